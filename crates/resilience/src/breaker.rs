@@ -119,6 +119,18 @@ impl Breaker {
         Phase::state(self.phase.load(Relaxed))
     }
 
+    /// Whether [`Self::enter`] would let a call through now, for a caller that chooses between
+    /// dependencies. It changes nothing.
+    #[must_use]
+    pub fn would_admit(&self, now: Duration) -> bool {
+        let phase = Phase::unpack(self.phase.load(Relaxed));
+        match phase.state {
+            State::Closed | State::ForcedClosed => true,
+            State::ForcedOpen => false,
+            State::Open | State::HalfOpen => phase.value <= millis(now),
+        }
+    }
+
     /// Requests permission for a call.
     ///
     /// # Errors

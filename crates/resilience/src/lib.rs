@@ -5,6 +5,7 @@
 //! | Is the dependency worth a call at all? | [`Breaker`] |
 //! | Does the caller ask too often? | [`TokenBucket`] |
 //! | Do too many calls run at once? | [`Bulkhead`], whose size an [`AdaptiveLimit`] can find |
+//! | Whose turn is it? | [`FairQueue`] |
 //! | Who is refused first? | [`Priority`] |
 //! | When, and whether, to try again? | [`Backoff`], [`RetryBudget`] |
 //! | How reliable and how fast has it been? | [`ErrorBudget`], [`LatencyBudget`], [`CheckHistory`] |
@@ -28,7 +29,9 @@
 //! ```
 //!
 //! Every pattern is a small state machine that stands by itself: no I/O, clock, thread, timer, task
-//! or log, and no allocation for a call. The caller makes the call, waits, and reports the result.
+//! or log, and no allocation for a call, except in the fair queue. The caller makes the call,
+//! waits, and reports the result.
+//!
 //! Patterns that decide about calls are shared without a lock; those that take `&mut self` belong
 //! to one owner.
 //!
@@ -51,6 +54,7 @@ pub mod bulkhead;
 pub mod check_history;
 mod clock;
 pub mod error_budget;
+pub mod fair_queue;
 pub mod latency_budget;
 pub mod priority;
 pub mod retry_budget;
@@ -64,6 +68,7 @@ pub use breaker::Breaker;
 pub use bulkhead::Bulkhead;
 pub use check_history::CheckHistory;
 pub use error_budget::ErrorBudget;
+pub use fair_queue::FairQueue;
 pub use latency_budget::LatencyBudget;
 pub use priority::Priority;
 pub use retry_budget::RetryBudget;

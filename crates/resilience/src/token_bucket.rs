@@ -66,6 +66,22 @@ impl TokenBucket {
     /// [`Exceeded`] if there are fewer.
     #[inline]
     pub fn take_as(&self, priority: Priority, tokens: u32, now: Duration) -> Result<(), Exceeded> {
+        self.reserve(priority, tokens, now, Duration::ZERO).map(|_no_wait| ())
+    }
+
+    /// As [`Self::take_as`], but also takes tokens that are refilled within `patience`. Returns how
+    /// long the caller has to wait before it uses them.
+    ///
+    /// # Errors
+    /// [`Exceeded`] if the wait would be longer.
+    #[inline]
+    pub fn reserve(
+        &self,
+        priority: Priority,
+        tokens: u32,
+        now: Duration,
+        patience: Duration,
+    ) -> Result<Duration, Exceeded> {
         let now = nanos(now);
         let room = self.rooms[priority as usize];
         let cost = u64::from(tokens) * self.interval;
@@ -76,15 +92,21 @@ impl TokenBucket {
         let mut full_at = self.full_at.load(Relaxed);
         loop {
             let next = full_at.max(now).saturating_add(cost);
-            if next > latest {
+            if next > latest.saturating_add(nanos(patience)) {
                 let retry_after = Some(Duration::from_nanos(next - latest));
                 return Err(Exceeded { retry_after });
             }
             match self.full_at.compare_exchange_weak(full_at, next, Relaxed, Relaxed) {
-                Ok(_previous) => return Ok(()),
+                Ok(_previous) => return Ok(Duration::from_nanos(next.saturating_sub(latest))),
                 Err(changed) => full_at = changed,
             }
         }
+    }
+
+    /// Whether the bucket is as good as a new one, so that its owner can forget it.
+    #[must_use]
+    pub fn is_full(&self, now: Duration) -> bool {
+        self.full_at.load(Relaxed) <= nanos(now)
     }
 
     /// Gives back one token divided by `parts`. A full bucket gains nothing.
