@@ -9,10 +9,11 @@ use openraft::{async_runtime::WatchReceiver as _, metrics::RaftDataMetrics};
 
 use crate::{
     error::chain,
+    log::lanes::Handling,
     peer::message::{
         Answer, AutopilotState, Beat, Call, ElectionCause, Following, HandOver, HandOverError,
-        MemberChange, MemberRequest, MembershipError, Pong, SilenceReport, Troubles, Unapplied,
-        milliseconds,
+        Marks, MemberChange, MemberRequest, MembershipError, Pong, SilenceReport, Troubles,
+        Unapplied, milliseconds,
     },
     running::Running,
     type_config::{LogId, TypeConfig, Vote},
@@ -64,7 +65,12 @@ impl Running {
                 Answer::Pong(self.pong())
             }
             Call::HandOver(to) => Answer::HandedOver(self.hand_over_here(to).await),
-            Call::Forward(proposals) => Answer::Forwarded(self.take_forwarded(proposals).await),
+            Call::Forward(proposals) => {
+                Answer::Forwarded(self.take_forwarded(proposals, Marks::default()).await)
+            }
+            Call::ForwardMarked(proposals, marks) => {
+                Answer::Forwarded(self.take_forwarded(proposals, marks).await)
+            }
             Call::ReadIndex => Answer::ReadIndex(self.reads.index().await),
             Call::ReadIndexFor(following) => {
                 Answer::ReadIndex(self.reads.index_for(peer, following).await)
@@ -163,12 +169,22 @@ impl Running {
     }
 
     /// Proposes what a follower forwarded; returns the outcomes in order.
-    async fn take_forwarded(&self, bodies: Vec<Bytes>) -> Vec<Result<Applied, Unapplied>> {
+    async fn take_forwarded(
+        &self,
+        bodies: Vec<Bytes>,
+        marks: Marks,
+    ) -> Vec<Result<Applied, Unapplied>> {
         let leads = self.leadership.borrow().leads;
-        let submitted: Vec<_> = bodies
-            .into_iter()
-            .map(|body| if leads { self.proposals.submit(body) } else { Err(Unapplied::NotLeader) })
-            .collect();
+        let mut traced = marks.traced.into_iter().peekable();
+        let submit = |(position, body)| {
+            if !leads {
+                return Err(Unapplied::NotLeader);
+            }
+            let span = traced.next_if(|(traced, _span)| *traced == position);
+            let stopwatch = span.and_then(|(_position, span)| self.recorder.resume(span));
+            self.proposals.submit_as(body, Handling { is_urgent: marks.is_urgent, stopwatch })
+        };
+        let submitted: Vec<_> = (0..).zip(bodies).map(submit).collect();
         let mut outcomes = Vec::with_capacity(submitted.len());
         for outcome in submitted {
             outcomes.push(match outcome {

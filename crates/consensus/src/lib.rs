@@ -48,6 +48,7 @@ mod runtime;
 mod sabotage;
 mod server;
 mod signals;
+mod stages;
 mod state_machine;
 mod status;
 mod submission;
@@ -68,7 +69,7 @@ pub use applied_log::AppliedLogError;
 pub use durations::{DurationCounts, Durations};
 pub use error::{NotTaken, ProposeError, ReadIndexError, StartError};
 pub use leadership::detection::Detection;
-pub use log::{archive_floor::ArchiveFloor, format::HeldUp};
+pub use log::{archive_floor::ArchiveFloor, disk_space::relieves, format::HeldUp, lanes::Handling};
 pub use mainstay_failure_detector::{
     Adaptation, IgnoredCounts, Level, OwnHealth, OwnReading, Reading, Reason,
 };
@@ -82,6 +83,7 @@ pub use peer::{
         MemberRequest, MemberWish, MembershipError,
     },
 };
+pub use stages::{Recorder, Span, SpanContext, StageTimes, Stopwatch, WRITE_STAGES};
 pub use state_machine::{
     feed::{AppliedTurn, AppliedTurns, Feed},
     pinned_history::{HistoryError, PinnedHistory},

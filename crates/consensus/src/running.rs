@@ -51,6 +51,7 @@ use crate::{
         secret::ClusterSecret,
     },
     signals::Signals,
+    stages::Recorder,
     state_machine::{RaftHandle, SharedStore, StateMachine},
 };
 
@@ -66,6 +67,7 @@ pub(crate) struct Running {
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) proposals: Proposals,
     pub(crate) forwarding: Forwarding,
+    pub(crate) recorder: Arc<Recorder>,
     pub(crate) reads: Reads,
     pub(crate) retention: Arc<Retention>,
     pub(crate) batch_counters: Arc<BatchCounters>,
@@ -134,6 +136,7 @@ impl Running {
             leadership,
             proposals,
             forwarding,
+            recorder: Arc::clone(&signals.recorder),
             reads,
             retention,
             batch_counters,
@@ -170,6 +173,7 @@ impl<'a> Wiring<'a> {
         let network = PeerNetworkFactory {
             links: Arc::clone(&links),
             buggify: world.buggify.clone(),
+            recorder: Arc::clone(&signals.recorder),
             answer_deadline: (2 * lease).max(Duration::from_millis(500)),
             cause: Arc::clone(&cause),
         };
@@ -181,7 +185,8 @@ impl<'a> Wiring<'a> {
             signals.storage_failure.clone(),
         );
         let config = Arc::new(raft_config(&options.settings)?);
-        let log = LogStore::new(storage.clone(), world.buggify.clone());
+        let log =
+            LogStore::new(storage.clone(), world.buggify.clone(), Arc::clone(&signals.recorder));
         let raft: RaftHandle = Raft::new(node_id, config, network, log, machine)
             .await
             .map_err(|error| StartError::Consensus(Box::new(error)))?;

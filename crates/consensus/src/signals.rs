@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::{leader::Leadership, type_config::StoredMembership};
+use crate::{leader::Leadership, stages::Recorder, type_config::StoredMembership};
 
 /// The senders; readers subscribe.
 pub(crate) struct Signals {
@@ -22,6 +22,8 @@ pub(crate) struct Signals {
     pub(crate) removal: watch::Sender<bool>,
     /// Set when the node accepts no new proposals and is about to end.
     pub(crate) stopping: watch::Sender<bool>,
+    /// Where the tasks note the stages of timed writes.
+    pub(crate) recorder: Arc<Recorder>,
 }
 
 impl Signals {
@@ -35,6 +37,7 @@ impl Signals {
             leaving: watch::Sender::new(false),
             removal: watch::Sender::new(false),
             stopping: watch::Sender::new(false),
+            recorder: Arc::default(),
         }
     }
 }

@@ -5,7 +5,10 @@
 //! only waited for, and may end with an unknown outcome.
 
 use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -15,8 +18,10 @@ use mainstay_world::{self as world, Instant};
 use crate::{
     Consensus, PAUSE,
     error::{NotTaken, ProposeError},
+    log::lanes::Handling,
     peer::message::Unapplied,
     running::Running,
+    stages::Recorder,
     status::ReadOnlyReason,
     wait_for_change,
 };
@@ -42,9 +47,21 @@ impl Consensus {
         proposal: &Proposal,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
-        self.counters.pending.fetch_add(1, Relaxed);
-        let outcome = self.try_propose(proposal, deadline).await;
-        self.counters.pending.fetch_sub(1, Relaxed);
+        self.propose_as(proposal, &Handling::default(), deadline).await
+    }
+
+    /// As [`Self::propose`], for a proposal that may be urgent or timed.
+    ///
+    /// # Errors
+    /// As [`Self::propose`].
+    pub async fn propose_as(
+        &self,
+        proposal: &Proposal,
+        handling: &Handling,
+        deadline: Instant,
+    ) -> Result<Applied, ProposeError> {
+        let _pending = Pending::count(&self.counters.pending);
+        let outcome = self.try_propose(proposal, handling, deadline).await;
         match &outcome {
             Ok(_applied) => self.counters.committed.fetch_add(1, Relaxed),
             Err(_error) => self.counters.failed.fetch_add(1, Relaxed),
@@ -52,9 +69,24 @@ impl Consensus {
         outcome
     }
 
+    /// Times the stages of writes.
+    #[must_use]
+    pub fn recorder(&self) -> &Arc<Recorder> {
+        &self.core.signals.recorder
+    }
+
+    /// The shortest time that ordinary proposals have waited behind others on this node since the
+    /// last call; `None` if none has left a queue.
+    #[must_use]
+    pub fn take_queue_delay(&self) -> Option<Duration> {
+        let running = self.core.running()?;
+        running.proposals.delay.take().max(running.forwarding.delay.take())
+    }
+
     async fn try_propose(
         &self,
         proposal: &Proposal,
+        handling: &Handling,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
         let running = self.running()?;
@@ -67,10 +99,12 @@ impl Consensus {
             self.check_open()?;
             let seen = *leadership.borrow_and_update();
             let submitted = match seen.leader {
-                Some(_) if seen.leads => running.proposals.submit(body.clone()),
+                Some(_) if seen.leads => {
+                    running.proposals.submit_as(body.clone(), handling.clone())
+                }
                 Some(_) => {
                     self.core.world().buggify.note("proposal.forwarded", || []);
-                    running.forwarding.submit(body.clone())
+                    running.forwarding.submit(body.clone(), handling.clone())
                 }
                 None => Err(Unapplied::NotLeader),
             };
@@ -141,6 +175,22 @@ impl Consensus {
     fn why_nobody_led(&self) -> NotTaken {
         let reason = self.read_only_reason();
         reason.map_or(NotTaken::NoLeader, |reason| NotTaken::ReadOnly { reason })
+    }
+}
+
+/// Counts a proposal as pending until it is answered or its client goes away.
+struct Pending<'a>(&'a AtomicU64);
+
+impl<'a> Pending<'a> {
+    fn count(pending: &'a AtomicU64) -> Self {
+        pending.fetch_add(1, Relaxed);
+        Self(pending)
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
     }
 }
 

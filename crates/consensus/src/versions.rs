@@ -23,7 +23,7 @@ use mainstay_kv::{Command, SETTINGS_FORMAT, Store};
 use serde::{Deserialize, Serialize};
 
 /// The peer protocols that this version supports: that of the release before it, and the one that
-/// adds [`TROUBLES_SINCE`] and [`PROOFS_SINCE`].
+/// adds [`TROUBLES_SINCE`], [`PROOFS_SINCE`] and [`MARKS_SINCE`].
 const PROTOCOLS: (u16, u16) = (2, 3);
 
 /// The first protocol in which nodes report that their disks are nearly full and how many voters
@@ -32,6 +32,9 @@ pub(crate) const TROUBLES_SINCE: u16 = 3;
 
 /// The first protocol in which a caller proves that it knows the secret of the cluster.
 pub(crate) const PROOFS_SINCE: u16 = 3;
+
+/// The first protocol in which forwarded proposals can be urgent or traced.
+pub(crate) const MARKS_SINCE: u16 = 3;
 
 /// The oldest replicated format that this version applies.
 const FORMAT_MIN: u64 = 1;

@@ -133,6 +133,21 @@ pub fn wall_clock_ms() -> u64 {
     with_clock(NodeClock::wall_ms).unwrap_or_else(machine_wall_ms)
 }
 
+/// As [`wall_clock_ms`], in nanoseconds. A simulated clock has whole milliseconds.
+#[must_use]
+pub fn wall_clock_ns() -> u64 {
+    if is_simulated() {
+        return wall_clock_ms().saturating_mul(1_000_000);
+    }
+    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since_1970.as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// Whether the caller is a task of a simulated node.
+pub(crate) fn is_simulated() -> bool {
+    with_clock(|clock| !clock.is_real()).unwrap_or(false)
+}
+
 fn machine_wall_ms() -> u64 {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX)

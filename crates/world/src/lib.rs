@@ -41,6 +41,7 @@ use std::sync::Arc;
 pub use buggify::{Buggify, Saboteur};
 pub use clock::{
     Elapsed, Instant, NodeClock, sleep, sleep_until, timeout, true_duration, wall_clock_ms,
+    wall_clock_ns,
 };
 pub use disk::{Disk, DiskFuture, FileId};
 pub use error_class::{ErrorClass, is_out_of_descriptors};
@@ -53,7 +54,9 @@ pub use memory_objects::MemoryObjects;
 pub use net::{Listener, Net, NetFuture, Stream, Transport};
 pub use object_store::{OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore};
 pub use offload::offload;
-pub use process_limits::{lower_priority, memory_bytes_max, raise_open_files_limit};
+pub use process_limits::{
+    lower_priority, memory_bytes_max, memory_bytes_used, raise_open_files_limit,
+};
 pub use read_only_disk::{OnRead, ReadOnlyDisk};
 pub use real_disk::{RealDisk, capacity_bytes, free_bytes};
 pub use real_net::RealNet;

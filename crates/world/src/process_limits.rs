@@ -4,6 +4,8 @@ use std::{fs, path::Path};
 
 use rustix::process::{Resource, Rlimit, getrlimit, nice, setrlimit};
 
+use crate::clock::is_simulated;
+
 /// The upper bound for the raised limit of open files. Containers may allow a billion, and some
 /// programs allocate tables of this size.
 const OPEN_FILES_WANTED: u64 = 1 << 20;
@@ -56,9 +58,25 @@ pub fn memory_bytes_max() -> Option<u64> {
     own.chain(machine_memory(root)).chain(control_group_memory(root)).min()
 }
 
+/// The resident memory of this process that the system cannot reclaim, in bytes. `None` if the
+/// system does not report it, and for a simulated node, which has no process of its own.
+#[must_use]
+pub fn memory_bytes_used() -> Option<u64> {
+    if is_simulated() {
+        return None;
+    }
+    let status = Path::new("/proc/self/status");
+    bytes_in(status, "RssAnon:").or_else(|| bytes_in(status, "VmRSS:"))
+}
+
 fn machine_memory(root: &Path) -> Option<u64> {
-    let text = fs::read_to_string(root.join("proc/meminfo")).ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    bytes_in(&root.join("proc/meminfo"), "MemTotal:")
+}
+
+/// The size that follows `label` in a file of `/proc`.
+fn bytes_in(file: &Path, label: &str) -> Option<u64> {
+    let text = fs::read_to_string(file).ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix(label))?;
     let kibibytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(kibibytes * 1024)
 }

@@ -121,7 +121,8 @@ pub(crate) fn is_relief(proposal: &[u8]) -> bool {
 }
 
 /// Whether a command frees space, or keeps something alive and needs hardly any.
-fn relieves(command: &Command) -> bool {
+#[must_use]
+pub fn relieves(command: &Command) -> bool {
     match command {
         Command::Delete(_)
         | Command::Compact { .. }

@@ -4,7 +4,7 @@
 //! one call, and answered one by one as they are applied. While a batch is in flight the next one
 //! gathers; it is sent when the first is done, or after [`GATHERING_MAX`]. Before that, requests
 //! that have arrived may add their proposals. So batches grow under load, and without load nothing
-//! waits.
+//! waits. Urgent proposals go first, but leave half of a batch to the others.
 //!
 //! While nobody writes, the task proposes a tick when something in the store is due, or when leases
 //! exist and the store's clock has fallen behind. It also proposes the settings as the first entry
@@ -30,20 +30,22 @@ use crate::{
     leader::Leadership,
     log::{
         disk_space::{Intake, is_relief},
+        lanes::{Handling, Lanes, QueueDelay},
         replicated_clock::ReplicatedClock,
         ticket::Ticket,
     },
     peer::message::Unapplied,
     sabotage,
+    stages::Stage,
     state_machine::{RaftHandle, SharedStore},
     type_config::EncodedEnvelope,
 };
 
-/// Proposals that may wait.
+/// Proposals that may wait in a lane.
 const WAITING_MAX: usize = 16 * 1024;
 
 /// Bytes of proposals that may wait or be in flight, in KiB.
-const BYTES_KIB_MAX: usize = 64 * 1024;
+const BYTES_KIB_MAX: Lanes<usize> = Lanes { urgent: 16 * 1024, ordinary: 64 * 1024 };
 
 /// Entries of one batch.
 const BATCH_ENTRIES_MAX: usize = 2048;
@@ -84,21 +86,33 @@ struct Waiting {
     body: Bytes,
     reply: Reply,
     ticket: Ticket,
+    handling: Handling,
+    queued: Instant,
     _bytes: OwnedSemaphorePermit,
 }
 
 /// A handle to the task.
 #[derive(Clone)]
 pub(crate) struct Proposals {
-    queue: mpsc::Sender<Waiting>,
-    bytes: Arc<Semaphore>,
+    queues: Lanes<mpsc::Sender<Waiting>>,
+    bytes: Lanes<Arc<Semaphore>>,
+    pub(crate) delay: QueueDelay,
     places: Arc<Semaphore>,
     intake: watch::Receiver<Intake>,
 }
 
 impl Proposals {
-    /// Queues an encoded proposal; its outcome comes through the receiver.
+    /// Queues a proposal of the leader itself, such as a compaction, which is urgent.
     pub(crate) fn submit(&self, body: Bytes) -> Result<Submitted, Unapplied> {
+        self.submit_as(body, Handling { is_urgent: true, stopwatch: None })
+    }
+
+    /// Queues an encoded proposal; its outcome comes through the receiver.
+    pub(crate) fn submit_as(
+        &self,
+        body: Bytes,
+        handling: Handling,
+    ) -> Result<Submitted, Unapplied> {
         let intake = *self.intake.borrow();
         match intake {
             Intake::All => {}
@@ -107,13 +121,22 @@ impl Proposals {
             Intake::Successor => return Err(Unapplied::NotLeader),
         }
         let kib = u32::try_from(body.len() / 1024 + 1).unwrap_or(u32::MAX);
-        let permit = Arc::clone(&self.bytes)
+        let permit = Arc::clone(self.bytes.of(&handling))
             .try_acquire_many_owned(kib)
             .map_err(|_| Unapplied::OVERLOADED)?;
         let (reply, outcome) = oneshot::channel();
         let ticket = Ticket::new();
-        self.queue
-            .try_send(Waiting { body, reply, ticket: ticket.clone(), _bytes: permit })
+        let queued = Instant::now();
+        self.queues
+            .of(&handling)
+            .try_send(Waiting {
+                body,
+                reply,
+                ticket: ticket.clone(),
+                handling,
+                queued,
+                _bytes: permit,
+            })
             .map_err(|_full| Unapplied::OVERLOADED)?;
         Ok(Submitted { outcome, ticket })
     }
@@ -161,11 +184,14 @@ pub(crate) struct BatchingTask {
 impl BatchingTask {
     /// Starts the task; it ends with the last handle. `intake` says what is taken.
     pub(crate) fn start(self, intake: watch::Receiver<Intake>) -> Proposals {
-        let (queue, waiting) = mpsc::channel(WAITING_MAX);
+        let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
+        let (ordinary, waiting) = mpsc::channel(WAITING_MAX);
+        let delay = QueueDelay::new();
         let places = Arc::new(Semaphore::new(BATCHES_MAX));
         let state = Batching {
             task: self,
-            waiting,
+            waiting: Lanes { urgent: urgent_waiting, ordinary: waiting },
+            delay: delay.clone(),
             places: Arc::clone(&places),
             intake: intake.clone(),
             clock: None,
@@ -174,15 +200,18 @@ impl BatchingTask {
             settings_sent: None,
         };
         world::spawn(state.run());
-        let bytes = Arc::new(Semaphore::new(BYTES_KIB_MAX));
-        Proposals { queue, bytes, places, intake }
+        let room = |kib| Arc::new(Semaphore::new(kib));
+        let bytes =
+            Lanes { urgent: room(BYTES_KIB_MAX.urgent), ordinary: room(BYTES_KIB_MAX.ordinary) };
+        Proposals { queues: Lanes { urgent, ordinary }, bytes, delay, places, intake }
     }
 }
 
 /// The task's own state.
 struct Batching {
     task: BatchingTask,
-    waiting: mpsc::Receiver<Waiting>,
+    waiting: Lanes<mpsc::Receiver<Waiting>>,
+    delay: QueueDelay,
     places: Arc<Semaphore>,
     intake: watch::Receiver<Intake>,
     clock: Option<ReplicatedClock>,
@@ -204,7 +233,8 @@ impl Batching {
             };
             tokio::select! {
                 biased;
-                first = self.waiting.recv() => {
+                Some(first) = self.waiting.urgent.recv() => self.batch(first).await,
+                first = self.waiting.ordinary.recv() => {
                     let Some(first) = first else { return };
                     self.batch(first).await;
                 }
@@ -231,13 +261,7 @@ impl Batching {
         let place = self.place().await;
         tokio::task::yield_now().await;
         self.task.buggify.pause("consensus.before-batch").await;
-        let mut bytes = first.body.len();
-        let mut batch = vec![first];
-        while batch.len() < BATCH_ENTRIES_MAX && bytes < BATCH_BYTES_MAX {
-            let Ok(next) = self.waiting.try_recv() else { break };
-            bytes += next.body.len();
-            batch.push(next);
-        }
+        let mut batch = self.gather(first);
         if !self.ready_to_stamp().await {
             for waiting in batch {
                 let _ = waiting.reply.send(Err(Unapplied::NotLeader));
@@ -255,6 +279,28 @@ impl Batching {
             batch.insert(0, settings);
         }
         self.send(batch, place);
+    }
+
+    /// Takes the proposals of one batch from the lanes.
+    fn gather(&mut self, first: Waiting) -> Vec<Waiting> {
+        let Lanes { urgent, ordinary } = &mut self.waiting;
+        let first_bytes = first.body.len();
+        let mut batch = vec![first];
+        let mut fill = |lane: &mut mpsc::Receiver<Waiting>, mut bytes, parts| {
+            while batch.len() < BATCH_ENTRIES_MAX / parts && bytes < BATCH_BYTES_MAX / parts {
+                let Ok(next) = lane.try_recv() else { break };
+                bytes += next.body.len();
+                batch.push(next);
+            }
+            bytes
+        };
+        // The first proposal does not count yet: a large one must not keep urgent ones out.
+        let urgent_bytes = fill(urgent, 0, 2);
+        fill(ordinary, urgent_bytes + first_bytes, 1);
+        if let Some(newest) = batch.iter().rfind(|waiting| !waiting.handling.is_urgent) {
+            self.delay.note(newest.queued, ordinary.is_empty());
+        }
+        batch
     }
 
     /// The settings, if this cluster has none yet: they are its first entry.
@@ -285,7 +331,8 @@ impl Batching {
             .into_iter()
             .map(|waiting| {
                 let bytes = Envelope::stamp_bytes(epoch, stamp, wall_ms, &waiting.body);
-                (EncodedEnvelope(bytes), (waiting.reply, waiting._bytes))
+                waiting.handling.lap(Stage::Queue);
+                (EncodedEnvelope(bytes), (waiting.reply, waiting.handling, waiting._bytes))
             })
             .unzip();
         self.task.counters.record(envelopes.len());
@@ -381,21 +428,25 @@ async fn own(command: Command) -> Option<(Waiting, Outcome)> {
     let (reply, outcome) = oneshot::channel();
     let permit = Arc::new(Semaphore::new(1)).acquire_owned().await;
     let permit = permit.expect("the semaphore is never closed");
-    Some((Waiting { body, reply, ticket: Ticket::new(), _bytes: permit }, outcome))
+    let (handling, queued) = (Handling::default(), Instant::now());
+    Some((
+        Waiting { body, reply, ticket: Ticket::new(), handling, queued, _bytes: permit },
+        outcome,
+    ))
 }
 
 /// Writes one batch and hands out its outcomes.
 async fn write(
     raft: RaftHandle,
     envelopes: Vec<EncodedEnvelope>,
-    replies: Vec<(Reply, OwnedSemaphorePermit)>,
+    replies: Vec<(Reply, Handling, OwnedSemaphorePermit)>,
     place: OwnedSemaphorePermit,
 ) {
     let mut replies = replies.into_iter();
     match raft.client_write_many(envelopes).await {
         Ok(mut outcomes) => loop {
             let outcome = match outcomes.try_next().await {
-                Ok(Some(Ok(written))) => Ok(written.response),
+                Ok(Some(Ok(written))) => Ok(written),
                 Ok(Some(Err(ClientWriteError::ForwardToLeader(_)))) => Err(Unapplied::NotLeader),
                 Ok(Some(Err(_discarded))) => Err(Unapplied::Unknown),
                 Ok(None) => break,
@@ -404,13 +455,16 @@ async fn write(
                     break;
                 }
             };
-            let Some((reply, _bytes)) = replies.next() else { break };
+            let Some((reply, handling, _bytes)) = replies.next() else { break };
+            if let (Some(stopwatch), Ok(written)) = (handling.stopwatch, &outcome) {
+                stopwatch.applied(written.log_id.index);
+            }
             // The caller may have given up.
-            let _ = reply.send(outcome);
+            let _ = reply.send(outcome.map(|written| written.response));
         },
         Err(fatal) => warn!(error = %fatal, "consensus has stopped"),
     }
-    for (reply, _bytes) in replies {
+    for (reply, ..) in replies {
         let _ = reply.send(Err(Unapplied::Unknown));
     }
     drop(place);

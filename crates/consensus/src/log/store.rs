@@ -7,6 +7,7 @@ use std::{
     fmt::Debug,
     io,
     ops::{Bound, RangeBounds},
+    sync::Arc,
 };
 
 use futures_util::{Stream, stream};
@@ -19,6 +20,7 @@ use openraft::{
 
 use crate::{
     entry::{entry_note, entry_of, stored_entry},
+    stages::{Milestone, Recorder},
     status::MemberRecord,
     type_config::{
         Entry, EntryPayload, LogId, TypeConfig, Vote, log_id, position, stored_vote, vote,
@@ -36,11 +38,12 @@ const STREAM_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub(crate) struct LogStore {
     storage: Storage,
     buggify: Buggify,
+    recorder: Arc<Recorder>,
 }
 
 impl LogStore {
-    pub(crate) const fn new(storage: Storage, buggify: Buggify) -> Self {
-        Self { storage, buggify }
+    pub(crate) const fn new(storage: Storage, buggify: Buggify, recorder: Arc<Recorder>) -> Self {
+        Self { storage, buggify, recorder }
     }
 
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
@@ -144,6 +147,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         if let Some(committed) = committed {
             self.storage.save_committed(position(&committed));
+            self.recorder.reached(Milestone::Committed, committed.index);
         }
         Ok(())
     }
@@ -173,13 +177,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         for entry in &entries {
             self.buggify.note("log.appended", || entry_note(entry));
         }
-        let buggify = self.buggify.clone();
+        let (buggify, recorder) = (self.buggify.clone(), Arc::clone(&self.recorder));
         self.storage.append(
             entries,
             Box::new(move |outcome| {
                 if outcome.is_ok() {
                     // Notes the last index that openraft may take for durable.
                     buggify.note("log.flushed", || [last]);
+                    recorder.reached(Milestone::Synced, last);
                 }
                 callback.io_completed(outcome.map_err(failure));
             }),
@@ -263,8 +268,6 @@ fn failure(failure: StorageFailure) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use bytes::Bytes;
     use mainstay_storage::{Identity, LogEntry, StorageOptions};
     use mainstay_world::{Disk, RealDisk, Scope};
@@ -283,7 +286,7 @@ mod tests {
         let entry = |index| LogEntry { index, term: 1, payload: Bytes::new() };
         storage.append((1..=9).map(entry).collect(), Box::new(drop));
         storage.purge(LogPosition { index: 5, term: 1 });
-        let mut log = LogStore::new(storage, Buggify::none());
+        let mut log = LogStore::new(storage, Buggify::none(), Arc::default());
         let indexes = |entries: Vec<Entry>| -> Vec<u64> {
             entries.iter().map(|entry| entry.log_id.index).collect()
         };

@@ -33,6 +33,7 @@ use crate::{
         snapshot_stream::{self, SendError},
     },
     sabotage,
+    stages::{Milestone, Recorder},
     state_machine::SnapshotData,
     status::MemberRecord,
     type_config::{RpcError, TypeConfig, Vote},
@@ -46,6 +47,7 @@ pub(crate) type TransferCause = Arc<Mutex<ElectionCause>>;
 pub(crate) struct PeerNetworkFactory {
     pub(crate) links: Arc<Links>,
     pub(crate) buggify: Buggify,
+    pub(crate) recorder: Arc<Recorder>,
     /// The longest wait for the answer to one append; after it the stream is dropped.
     pub(crate) answer_deadline: Duration,
     /// The cause of the current hand-over, if there is one.
@@ -70,6 +72,7 @@ impl PeerNetworkFactory {
             link: self.links.to(target, node),
             links: Arc::clone(&self.links),
             buggify: self.buggify.clone(),
+            recorder: Arc::clone(&self.recorder),
             dial_deadline: self.links.dial_deadline(),
             answer_deadline: self.answer_deadline,
             cause: Arc::clone(&self.cause),
@@ -94,6 +97,7 @@ pub(crate) struct PeerNetwork {
     link: Link,
     links: Arc<Links>,
     buggify: Buggify,
+    recorder: Arc<Recorder>,
     dial_deadline: Duration,
     answer_deadline: Duration,
     cause: TransferCause,
@@ -170,6 +174,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let answers = log_stream::run(&mut self.connection, &route, terms, input)
                 .await
                 .map_err(stream_error)?;
+            let (recorder, synced) = (&self.recorder, Milestone::SyncedBy(self.link.node_id));
+            let answers = answers.inspect(move |answer| {
+                if let Ok(Ok(Some(last))) = answer {
+                    recorder.reached(synced, last.index);
+                }
+            });
             let answers: BoxStream<'s, _> =
                 Box::pin(answers.map(|answer| answer.map_err(stream_error)));
             Ok(answers)

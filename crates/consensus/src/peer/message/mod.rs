@@ -41,8 +41,9 @@ pub use self::{
     refusal::MembershipError,
 };
 use crate::{
+    stages::SpanContext,
     type_config::TypeConfig,
-    versions::{PROOFS_SINCE, TROUBLES_SINCE},
+    versions::{MARKS_SINCE, PROOFS_SINCE, TROUBLES_SINCE},
 };
 
 /// Frame kind of a call on a control or forward connection.
@@ -103,6 +104,17 @@ pub(crate) enum Call {
     TroubledHeartbeat(Beat, Troubles),
     /// A step of the agreement on the secret of the cluster.
     Secret(SecretCall),
+    /// As [`Self::Forward`], for proposals that are urgent or traced.
+    ForwardMarked(Vec<Bytes>, Marks),
+}
+
+/// What the leader is told about a batch of forwarded proposals.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Marks {
+    /// Whether all of them take the urgent lane.
+    pub(crate) is_urgent: bool,
+    /// The requests' spans of those that are traced, by ascending position in the batch.
+    pub(crate) traced: Vec<(u32, SpanContext)>,
 }
 
 impl Call {
@@ -112,6 +124,7 @@ impl Call {
         match self {
             Self::TroubledHeartbeat(..) => TROUBLES_SINCE,
             Self::Secret(_) => PROOFS_SINCE,
+            Self::ForwardMarked(..) => MARKS_SINCE,
             _ => 0,
         }
     }
@@ -132,7 +145,7 @@ pub(crate) enum Answer {
     HandedOver(Result<HandOver, HandOverError>),
     /// To [`Call::BirthQuery`] and [`Call::BirthNotice`].
     Birth(BirthState),
-    /// To [`Call::Forward`], one for each proposal, in order.
+    /// To [`Call::Forward`] and [`Call::ForwardMarked`], one for each proposal, in order.
     Forwarded(Vec<Result<Applied, Unapplied>>),
     /// To [`Call::ReadIndex`] and [`Call::ReadIndexFor`].
     ReadIndex(Option<u64>),
@@ -219,12 +232,16 @@ mod tests {
         };
         let shortage = Shortage { of_disk: true, refuses: false };
         let silences = SilenceReport { term: 3, age_ms: 0, members: vec![(2, 90)] };
+        let span = SpanContext { trace_id: [5; 16], span_id: [6; 8] };
+        let marks = Marks { is_urgent: true, traced: vec![(0, span)] };
+        let marked = [&[18, 1, 1, b'a', 1, 1, 0][..], &[5; 16], &[6; 8]].concat();
         for (call, golden) in [
             (Call::Heartbeat(beat.clone()), &[4, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0][..]),
             (Call::Ping, &[5]),
             (Call::HandOver(Some(2)), &[6, 1, 2]),
             (Call::BirthQuery, &[7]),
             (Call::Forward(vec![Bytes::from_static(b"ab")]), &[9, 1, 2, b'a', b'b']),
+            (Call::ForwardMarked(vec![Bytes::from_static(b"a")], marks), &marked),
             (Call::ReadIndex, &[10]),
             (Call::Autopilot(5), &[12, 5]),
             (Call::Silences(silences), &[13, 3, 0, 1, 2, 90]),

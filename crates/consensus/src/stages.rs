@@ -1,0 +1,398 @@
+//! Times the stages of single writes, for latency budgets and traces.
+//!
+//! A sampled write carries a [`Stopwatch`]. Inside openraft a write has no identity, so while any
+//! stopwatch runs, the [`Recorder`] notes when log indexes become durable and committed; the write
+//! looks its index up once it is applied. Without a stopwatch, each of these places costs one
+//! atomic load.
+//!
+//! Nothing is exported from here: spans wait in a bounded buffer until they are taken.
+
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use mainstay_world::{Instant, random_u64, wall_clock_ns};
+use serde::{Deserialize, Serialize};
+
+/// The stages of a write, whose times add up to its latency. `sync` ends when the leader's disk has
+/// the entry or it is committed, and `replication` is the remaining wait for a quorum. On a
+/// follower, `forwarding` includes all that the leader does.
+pub const WRITE_STAGES: [&str; 7] =
+    ["admission", "queue", "forwarding", "sync", "replication", "apply", "answer"];
+
+/// The time that a write spent in each of [`WRITE_STAGES`].
+pub type StageTimes = [Duration; WRITE_STAGES.len()];
+
+/// Spans that wait to be taken.
+const SPANS_MAX: usize = 16 * 1024;
+
+/// Milestones that are remembered; a batch has about five.
+const MILESTONES_MAX: usize = 256;
+
+/// Traced writes for which followers may still report a sync, and for how long.
+const REPLICATING_MAX: usize = 256;
+const REPLICATING_FOR: Duration = Duration::from_secs(2);
+
+/// An index in [`WRITE_STAGES`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Stage {
+    Admission,
+    Queue,
+    Forwarding,
+    Sync,
+    Replication,
+    Apply,
+    Answer,
+}
+
+/// What happened to the log up to an index.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Milestone {
+    /// It is on this node's disk.
+    Synced,
+    /// This follower has reported it on its disk.
+    SyncedBy(u64),
+    Committed,
+}
+
+/// Names a span in its trace. Part of the peer protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SpanContext {
+    /// The trace.
+    pub trace_id: [u8; 16],
+    /// The span; zero for the parent of a span that has none.
+    pub span_id: [u8; 8],
+}
+
+impl SpanContext {
+    fn child(self) -> Self {
+        Self { span_id: random_u64().max(1).to_be_bytes(), ..self }
+    }
+}
+
+/// A finished part of a trace. It contains no key and no value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Span {
+    /// The trace.
+    pub trace_id: [u8; 16],
+    /// This span.
+    pub span_id: [u8; 8],
+    /// The span that it is part of; zero for none.
+    pub parent_id: [u8; 8],
+    /// The operation or the stage.
+    pub name: &'static str,
+    /// Whether it is the whole request, and the parent of the stages.
+    pub is_request: bool,
+    /// The follower of a `follower_sync`.
+    pub member: Option<u64>,
+    /// The start on this node's wall clock, in nanoseconds since 1970.
+    pub start_unix_ns: u64,
+    /// The end, likewise.
+    pub end_unix_ns: u64,
+    /// Whether the request failed.
+    pub failed: bool,
+}
+
+/// The milestones and spans of one node.
+#[derive(Debug, Default)]
+pub struct Recorder {
+    /// Running stopwatches, and entries of `replicating`.
+    interested: AtomicUsize,
+    traces: AtomicBool,
+    recorded: Mutex<Recorded>,
+}
+
+#[derive(Debug, Default)]
+struct Recorded {
+    milestones: VecDeque<(Milestone, u64, Instant)>,
+    replicating: VecDeque<Replicating>,
+    spans: Vec<Span>,
+    spans_dropped: u64,
+}
+
+/// A traced write that was applied. Followers outside of its quorum report later.
+#[derive(Debug)]
+struct Replicating {
+    trace: Trace,
+    index: u64,
+    sent: Instant,
+    reported: Vec<u64>,
+}
+
+/// The request's span, and one reading of both clocks from which all its times are derived.
+#[derive(Debug, Clone, Copy)]
+struct Trace {
+    request: SpanContext,
+    began: Instant,
+    began_unix_ns: u64,
+}
+
+/// Times one write.
+#[derive(Debug)]
+pub struct Stopwatch {
+    recorder: Arc<Recorder>,
+    trace: Option<Trace>,
+    /// The client's span.
+    parent_id: [u8; 8],
+    /// The end of the last stage, and the times so far.
+    laps: Mutex<(Instant, StageTimes)>,
+}
+
+impl Recorder {
+    /// Starts to time a write; with a `parent`, its stages become spans, too.
+    #[must_use]
+    pub fn start(self: &Arc<Self>, parent: Option<SpanContext>) -> Arc<Stopwatch> {
+        self.stopwatch(parent.map(SpanContext::child), parent.map_or([0; 8], |span| span.span_id))
+    }
+
+    /// Continues the trace of a forwarded write, if this node traces.
+    pub(crate) fn resume(self: &Arc<Self>, request: SpanContext) -> Option<Arc<Stopwatch>> {
+        self.traces.load(Relaxed).then(|| self.stopwatch(Some(request), [0; 8]))
+    }
+
+    /// Sets whether somebody takes the spans of writes that other nodes forward.
+    pub fn set_tracing(&self, traces: bool) {
+        self.traces.store(traces, Relaxed);
+    }
+
+    /// Removes and returns the finished spans.
+    #[must_use]
+    pub fn take_spans(&self) -> Vec<Span> {
+        std::mem::take(&mut lock(&self.recorded).spans)
+    }
+
+    /// The number of spans that found the buffer full.
+    #[must_use]
+    pub fn spans_dropped(&self) -> u64 {
+        lock(&self.recorded).spans_dropped
+    }
+
+    /// Notes that the log up to `index` has reached a milestone.
+    pub(crate) fn reached(&self, milestone: Milestone, index: u64) {
+        if self.interested.load(Relaxed) == 0 {
+            return;
+        }
+        let reached = (milestone, index, Instant::now());
+        let mut recorded = lock(&self.recorded);
+        if recorded.milestones.len() == MILESTONES_MAX {
+            recorded.milestones.pop_front();
+        }
+        recorded.milestones.push_back(reached);
+        let is_over = |write: &mut Replicating| reached.2.since(write.sent) > REPLICATING_FOR;
+        while recorded.replicating.pop_front_if(is_over).is_some() {
+            self.interested.fetch_sub(1, Relaxed);
+        }
+        let writes = recorded.replicating.iter_mut();
+        let spans: Vec<_> = writes.filter_map(|write| write.span_of(reached)).collect();
+        recorded.keep(spans);
+    }
+
+    fn stopwatch(
+        self: &Arc<Self>,
+        request: Option<SpanContext>,
+        parent_id: [u8; 8],
+    ) -> Arc<Stopwatch> {
+        self.interested.fetch_add(1, Relaxed);
+        let began = Instant::now();
+        let trace = request.map(|request| Trace { request, began, began_unix_ns: wall_clock_ns() });
+        let laps = Mutex::new((began, StageTimes::default()));
+        Arc::new(Stopwatch { recorder: Arc::clone(self), trace, parent_id, laps })
+    }
+
+    /// Makes spans of the syncs of a write: now for those that are done, later for the others.
+    fn trace_syncs(&self, mut write: Replicating) {
+        let mut recorded = lock(&self.recorded);
+        let milestones = recorded.milestones.iter();
+        let spans: Vec<_> = milestones.filter_map(|reached| write.span_of(*reached)).collect();
+        recorded.keep(spans);
+        if recorded.replicating.len() == REPLICATING_MAX {
+            recorded.replicating.pop_front();
+        } else {
+            self.interested.fetch_add(1, Relaxed);
+        }
+        recorded.replicating.push_back(write);
+    }
+
+    /// When the entry that was sent at `sent` reached a milestone.
+    fn time_of(&self, wanted: Milestone, index: u64, sent: Instant) -> Option<Instant> {
+        let recorded = lock(&self.recorded);
+        let since_sent = recorded.milestones.iter().filter(|(.., at)| *at >= sent);
+        let covering = since_sent.filter(|(kind, upto, _at)| *kind == wanted && *upto >= index);
+        covering.map(|(.., at)| *at).next()
+    }
+}
+
+impl Recorded {
+    fn keep(&mut self, spans: impl IntoIterator<Item = Span>) {
+        for span in spans {
+            if self.spans.len() < SPANS_MAX {
+                self.spans.push(span);
+            } else {
+                self.spans_dropped += 1;
+            }
+        }
+    }
+}
+
+impl Replicating {
+    /// The span that a milestone ends, if it is a node's first sync of this write.
+    fn span_of(&mut self, (milestone, upto, at): (Milestone, u64, Instant)) -> Option<Span> {
+        let (name, member) = match milestone {
+            Milestone::Synced => ("leader_sync", None),
+            Milestone::SyncedBy(member) => ("follower_sync", Some(member)),
+            Milestone::Committed => return None,
+        };
+        // No member has the id 0.
+        let node = member.unwrap_or(0);
+        (upto >= self.index && at >= self.sent && !self.reported.contains(&node)).then(|| {
+            self.reported.push(node);
+            Span { member, ..self.trace.span(name, self.sent, at) }
+        })
+    }
+}
+
+impl Trace {
+    fn span(&self, name: &'static str, start: Instant, end: Instant) -> Span {
+        let unix_ns = |at: Instant| {
+            let since = u64::try_from(at.since(self.began).as_nanos()).unwrap_or(u64::MAX);
+            self.began_unix_ns.saturating_add(since)
+        };
+        Span {
+            trace_id: self.request.trace_id,
+            span_id: self.request.child().span_id,
+            parent_id: self.request.span_id,
+            name,
+            is_request: false,
+            member: None,
+            start_unix_ns: unix_ns(start),
+            end_unix_ns: unix_ns(end),
+            failed: false,
+        }
+    }
+}
+
+impl Stopwatch {
+    /// The write was admitted or refused.
+    pub fn admitted(&self) {
+        self.lap(Stage::Admission);
+    }
+
+    /// The answer to the request is ready; returns the times of the stages.
+    pub fn finish(&self, operation: &'static str, failed: bool) -> StageTimes {
+        self.lap(Stage::Answer);
+        let (end, times) = *lock(&self.laps);
+        self.emit(|trace| Span {
+            span_id: trace.request.span_id,
+            parent_id: self.parent_id,
+            is_request: true,
+            failed,
+            ..trace.span(operation, trace.began, end)
+        });
+        times
+    }
+
+    /// The request's span, if the write is traced.
+    pub(crate) fn span(&self) -> Option<SpanContext> {
+        self.trace.map(|trace| trace.request)
+    }
+
+    /// Ends a stage now.
+    pub(crate) fn lap(&self, stage: Stage) {
+        let now = Instant::now();
+        let start = self.add(stage, now);
+        self.emit(|trace| trace.span(WRITE_STAGES[stage as usize], start, now));
+    }
+
+    /// The write was applied as the entry at `index`, which ends all stages after the queue.
+    pub(crate) fn applied(&self, index: u64) {
+        let sent = lock(&self.laps).0;
+        let time_of = |milestone| self.recorder.time_of(milestone, index, sent);
+        let committed = time_of(Milestone::Committed).unwrap_or_else(Instant::now);
+        self.add(Stage::Sync, time_of(Milestone::Synced).unwrap_or(committed).min(committed));
+        self.add(Stage::Replication, committed);
+        self.lap(Stage::Apply);
+        if let Some(trace) = self.trace {
+            self.recorder.trace_syncs(Replicating { trace, index, sent, reported: Vec::new() });
+        }
+    }
+
+    /// Counts the time up to `end` for `stage`; returns when that time began.
+    fn add(&self, stage: Stage, end: Instant) -> Instant {
+        let (last, times) = &mut *lock(&self.laps);
+        times[stage as usize] += end.since(*last);
+        std::mem::replace(last, end)
+    }
+
+    fn emit(&self, span: impl FnOnce(&Trace) -> Span) {
+        if let Some(trace) = &self.trace {
+            lock(&self.recorder.recorded).keep([span(trace)]);
+        }
+    }
+}
+
+impl Drop for Stopwatch {
+    fn drop(&mut self) {
+        self.recorder.interested.fetch_sub(1, Relaxed);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CLIENT: SpanContext = SpanContext { trace_id: [1; 16], span_id: [2; 8] };
+
+    async fn after(ms: u64, step: impl FnOnce()) {
+        tokio::time::advance(Duration::from_millis(ms)).await;
+        step();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_trace_has_every_stage_and_also_the_follower_that_syncs_after_the_answer() {
+        let recorder = Arc::new(Recorder::default());
+        let stopwatch = recorder.start(Some(CLIENT));
+        after(1, || stopwatch.admitted()).await;
+        after(2, || stopwatch.lap(Stage::Queue)).await;
+        after(1, || recorder.reached(Milestone::Synced, 6)).await;
+        after(2, || recorder.reached(Milestone::Synced, 9)).await;
+        after(4, || recorder.reached(Milestone::SyncedBy(20), 7)).await;
+        recorder.reached(Milestone::Committed, 7);
+        after(5, || stopwatch.applied(7)).await;
+        let times = stopwatch.finish("put", false);
+        assert_eq!(times.map(|time| time.as_millis()), [1, 2, 0, 3, 4, 5, 0]);
+        drop(stopwatch);
+        after(8, || recorder.reached(Milestone::SyncedBy(30), 9)).await;
+        recorder.reached(Milestone::SyncedBy(20), 9);
+        let spans = recorder.take_spans();
+        let line = |span: &Span| {
+            format!("{} {}", span.name, (span.end_unix_ns - span.start_unix_ns) / 1_000_000)
+        };
+        assert_eq!(
+            spans.iter().map(line).collect::<Vec<_>>().join(", "),
+            "admission 1, queue 2, apply 5, leader_sync 3, follower_sync 7, answer 0, put 15, \
+             follower_sync 20"
+        );
+        let request = spans.iter().find(|span| span.is_request).expect("is there");
+        assert_eq!(request.parent_id, CLIENT.span_id);
+        assert!(spans.iter().all(|span| span.is_request || span.parent_id == request.span_id));
+        after(2_000, || recorder.reached(Milestone::Synced, 10)).await;
+        assert_eq!(recorder.interested.load(Relaxed), 0, "nothing is recorded any more");
+    }
+
+    #[test]
+    fn spans_that_nobody_takes_are_dropped_and_counted() {
+        let recorder = Arc::new(Recorder::default());
+        let stopwatch = recorder.start(Some(CLIENT));
+        (0..SPANS_MAX + 3).for_each(|_| stopwatch.admitted());
+        assert_eq!((recorder.take_spans().len(), recorder.spans_dropped()), (SPANS_MAX, 3));
+    }
+}
