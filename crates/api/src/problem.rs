@@ -37,7 +37,7 @@ pub struct Problem {
     /// When a retry may succeed, in milliseconds from now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after_ms: Option<u64>,
-    /// Why writes are refused; with code `read_only`.
+    /// Why writes are refused, with code `read_only`; the limit that was reached, with `overloaded`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The lowest readable revision as a decimal string; with code `compacted`.

@@ -9,8 +9,7 @@ use std::{net::SocketAddr, time::Duration};
 use bytes::Bytes;
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use mainstay_consensus::ReadOnlyReason;
-use mainstay_kv::Origin;
-use mainstay_service::{Identity, Priority, RequestContext, trace_id};
+use mainstay_service::{Identity, Listener, Priority, RequestContext};
 use mainstay_world::Instant;
 use tonic::{Request, Status};
 
@@ -46,15 +45,14 @@ impl Shared {
             return Err(error::no_leader());
         }
         let timeout = timeout(headers).unwrap_or(REQUEST_MAX).min(REQUEST_MAX);
-        let traceparent = headers.get(TRACEPARENT);
-        Ok(RequestContext {
-            identity: Identity::of(token(headers), extensions.get()),
-            client,
-            deadline: Instant::now() + timeout,
-            priority: priority(path),
-            trace_id: traceparent.map_or([0; 16], |parent| trace_id(parent.as_bytes())),
-            origin: Origin::Unnumbered,
-        })
+        let (identity, deadline) =
+            (Identity::of(token(headers), extensions.get()), Instant::now() + timeout);
+        let mut context = RequestContext::new(identity, client, deadline, priority(path));
+        context.listener = Listener::Etcd;
+        if let Some(traceparent) = headers.get(TRACEPARENT) {
+            context.join_trace(traceparent.as_bytes());
+        }
+        Ok(context)
     }
 
     /// Whether a leader is known.

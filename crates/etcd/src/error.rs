@@ -3,12 +3,14 @@
 //! Clients recognise errors by their text, and fall back to the code for unknown texts. Errors that
 //! etcd does not have get a text of our own, and the code that makes clients retry correctly.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use http::Response;
 use mainstay_consensus::{NotTaken, ReadOnlyReason};
 use mainstay_kv::{AuthRefusal, QueryError, Refusal};
 use mainstay_service::{Denied, DoorError};
-use tonic::{Code, Status};
+use tonic::{Code, Status, metadata::MetadataValue};
 
 macro_rules! errors {
     ($($(#[$comment:meta])* $name:ident = $code:ident $text:literal;)*) => {
@@ -140,12 +142,23 @@ pub(crate) fn of_door(error: DoorError) -> Status {
         }
         DoorError::Refused(refusal) | DoorError::RefusedBefore(refusal) => of_refusal(&refusal),
         DoorError::Query(error) => of_query(error),
-        DoorError::Overloaded { .. } => too_many_requests(),
+        DoorError::Overloaded { limit, retry_after, .. } => overloaded(limit.name(), retry_after),
         DoorError::AnswerTooLarge { .. } => answer_too_large(&error),
         DoorError::NotTaken(not_taken) => of_not_taken(&not_taken),
         DoorError::Held(_) => unhealthy(),
         DoorError::OutcomeUnknown { .. } | DoorError::ReadTimeout => timed_out(),
     }
+}
+
+/// A limit is reached. The text has to be etcd's, so the limit and the time to retry are metadata.
+fn overloaded(limit: &'static str, retry_after: Duration) -> Status {
+    let after_ms = u64::try_from(retry_after.as_millis()).unwrap_or(u64::MAX);
+    let mut status = too_many_requests();
+    let metadata = status.metadata_mut();
+    metadata.insert("mainstay-limit", MetadataValue::from_static(limit));
+    metadata.insert("retry-after", after_ms.div_ceil(1_000).into());
+    metadata.insert("grpc-retry-pushback-ms", after_ms.into());
+    status
 }
 
 /// Converts the error of a request that may not be made.
@@ -220,7 +233,7 @@ pub(crate) fn of_query(error: QueryError) -> Status {
 fn of_not_taken(not_taken: &NotTaken) -> Status {
     match not_taken {
         NotTaken::NoLeader => no_leader(),
-        NotTaken::Overloaded { .. } => too_many_requests(),
+        NotTaken::Overloaded { retry_after } => overloaded("proposals", *retry_after),
         NotTaken::TooLarge { .. } => request_too_large(),
         NotTaken::ReadOnly { reason } => of_read_only(*reason),
         NotTaken::NotReady => unhealthy(),

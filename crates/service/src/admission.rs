@@ -1,12 +1,27 @@
-//! Admission control: limits on the work that runs at the same time.
+//! The built-in limits on the work that a node holds at the same time, running or waiting.
 //!
 //! Reads, writes, watches and their memory are limited separately, so that one kind of work cannot
-//! starve another. A request over a limit is refused at once with a time to retry; nothing queues
-//! here.
+//! starve another. A request over a limit is refused at once with a time to retry. The limits that
+//! an operator sets, and all waiting, are in `entrance`.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::error::DoorError;
+use tokio::sync::Semaphore;
+
+use crate::{
+    entrance::Cost,
+    error::DoorError,
+    limit::{Limit, Tally},
+};
+
+/// Urgent requests may exceed a limit by this fraction of it.
+const URGENT_RESERVE: usize = 8;
+
+/// Answers, and the queues of watches, may each take this fraction of the node's memory.
+const BUFFER_SHARE: u64 = 4;
+
+/// Slices of long reads between two turns of all other tasks, however many such reads run.
+const SLICES_MAX: usize = 4;
 
 /// The limits of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,7 +68,7 @@ impl Default for Limits {
 }
 
 /// The work that is running.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Admission {
     limits: Limits,
     reads: AtomicUsize,
@@ -62,33 +77,94 @@ pub(crate) struct Admission {
     watches: AtomicUsize,
     histories: AtomicUsize,
     answers_bytes: AtomicUsize,
+    buffer_bytes_max: AtomicUsize,
+    pub(crate) slices: Semaphore,
+    pub(crate) tally: Tally,
 }
 
 impl Admission {
     pub(crate) fn new(limits: Limits) -> Self {
-        Self { limits, ..Self::default() }
+        Self {
+            limits,
+            reads: AtomicUsize::new(0),
+            writes: AtomicUsize::new(0),
+            write_bytes: AtomicUsize::new(0),
+            watches: AtomicUsize::new(0),
+            histories: AtomicUsize::new(0),
+            answers_bytes: AtomicUsize::new(0),
+            buffer_bytes_max: AtomicUsize::new(usize::MAX),
+            slices: Semaphore::new(SLICES_MAX),
+            tally: Tally::default(),
+        }
     }
 
     pub(crate) const fn limits(&self) -> &Limits {
         &self.limits
     }
 
-    /// Admits a read.
-    pub(crate) fn read(&self) -> Result<Permit<'_>, DoorError> {
-        Permit::take(&self.reads, 1, self.limits.reads_max, "reads")
+    /// Admits a read or a write.
+    pub(crate) fn take(&self, cost: Cost, is_urgent: bool) -> Result<Permits<'_>, DoorError> {
+        let permit = |counter, amount, max: usize, limit| {
+            let reserve = if is_urgent { max.div_ceil(URGENT_RESERVE) } else { 0 };
+            let reserved = self.reserve(counter, amount, max.saturating_add(reserve), limit);
+            reserved.map(|()| Permit { counter, amount })
+        };
+        let Limits { reads_max, writes_max, write_bytes_max, .. } = self.limits;
+        Ok(match cost {
+            Cost::Local | Cost::Read => (permit(&self.reads, 1, reads_max, Limit::Reads)?, None),
+            Cost::Write { bytes, .. } => (
+                permit(&self.writes, 1, writes_max, Limit::Writes)?,
+                Some(permit(&self.write_bytes, bytes, write_bytes_max, Limit::WriteBytes)?),
+            ),
+        })
     }
 
-    /// Admits a write of `bytes`.
-    pub(crate) fn write(&self, bytes: usize) -> Result<(Permit<'_>, Permit<'_>), DoorError> {
-        Ok((
-            Permit::take(&self.writes, 1, self.limits.writes_max, "writes")?,
-            Permit::take(&self.write_bytes, bytes, self.limits.write_bytes_max, "bytes of writes")?,
-        ))
+    /// Whether more than three quarters of the room for such requests is taken.
+    pub(crate) fn is_crowded(&self, cost: Cost) -> bool {
+        let above =
+            |counter: &AtomicUsize, max: usize| counter.load(Ordering::Relaxed) > max - max / 4;
+        match cost {
+            Cost::Local | Cost::Read => above(&self.reads, self.limits.reads_max),
+            Cost::Write { .. } => {
+                above(&self.writes, self.limits.writes_max)
+                    || above(&self.write_bytes, self.within_memory(self.limits.write_bytes_max))
+            }
+        }
+    }
+
+    /// The bytes of all writes and answers under way.
+    pub(crate) fn bytes_in_use(&self) -> usize {
+        self.write_bytes.load(Ordering::Relaxed) + self.answers_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Makes [`Self::within_memory`] follow the memory limit of the node.
+    pub(crate) fn fit_buffers(&self, memory_bytes_max: Option<u64>) {
+        let share = memory_bytes_max.and_then(|max| usize::try_from(max / BUFFER_SHARE).ok());
+        self.buffer_bytes_max.store(share.unwrap_or(usize::MAX), Ordering::Relaxed);
+    }
+
+    /// A limit on buffered bytes, lowered for a node with little memory.
+    pub(crate) fn within_memory(&self, bytes_max: usize) -> usize {
+        bytes_max.min(self.buffer_bytes_max.load(Ordering::Relaxed))
+    }
+
+    fn reserve(
+        &self,
+        counter: &AtomicUsize,
+        amount: usize,
+        max: usize,
+        limit: Limit,
+    ) -> Result<(), DoorError> {
+        if counter.fetch_add(amount, Ordering::Relaxed).saturating_add(amount) > max {
+            counter.fetch_sub(amount, Ordering::Relaxed);
+            return Err(self.tally.refuse(limit));
+        }
+        Ok(())
     }
 
     /// Admits a watch; [`Admission::watch_ended`] releases it.
     pub(crate) fn watch_started(&self) -> Result<(), DoorError> {
-        reserve(&self.watches, 1, self.limits.watches_max, "watches")
+        self.reserve(&self.watches, 1, self.limits.watches_max, Limit::Watches)
     }
 
     pub(crate) fn watch_ended(&self) {
@@ -97,7 +173,7 @@ impl Admission {
 
     /// Admits a reader of the history; [`Admission::history_ended`] releases it.
     pub(crate) fn history_started(&self) -> Result<(), DoorError> {
-        reserve(&self.histories, 1, self.limits.histories_max, "readers of the whole history")
+        self.reserve(&self.histories, 1, self.limits.histories_max, Limit::Histories)
     }
 
     pub(crate) fn history_ended(&self) {
@@ -121,34 +197,13 @@ pub(crate) struct Permit<'a> {
     amount: usize,
 }
 
-impl<'a> Permit<'a> {
-    fn take(
-        counter: &'a AtomicUsize,
-        amount: usize,
-        limit: usize,
-        what: &'static str,
-    ) -> Result<Self, DoorError> {
-        reserve(counter, amount, limit, what).map(|()| Self { counter, amount })
-    }
-}
+/// The permits of one request: for itself, and for its bytes.
+pub(crate) type Permits<'a> = (Permit<'a>, Option<Permit<'a>>);
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
         self.counter.fetch_sub(self.amount, Ordering::Relaxed);
     }
-}
-
-fn reserve(
-    counter: &AtomicUsize,
-    amount: usize,
-    limit: usize,
-    what: &'static str,
-) -> Result<(), DoorError> {
-    if counter.fetch_add(amount, Ordering::Relaxed).saturating_add(amount) > limit {
-        counter.fetch_sub(amount, Ordering::Relaxed);
-        return Err(DoorError::overloaded(what));
-    }
-    Ok(())
 }
 
 /// The bytes of one answer, released when dropped.
@@ -166,12 +221,13 @@ impl AnswerRoom<'_> {
 
     /// Adds `bytes`.
     pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), DoorError> {
-        let limits = &self.admission.limits;
-        if self.bytes + bytes > limits.answer_bytes_max {
-            return Err(DoorError::AnswerTooLarge { limit: limits.answer_bytes_max });
+        let admission = self.admission;
+        let limit = admission.within_memory(admission.limits.answer_bytes_max);
+        if self.bytes + bytes > limit {
+            return Err(DoorError::AnswerTooLarge { limit });
         }
-        let together = &self.admission.answers_bytes;
-        reserve(together, bytes, limits.answers_bytes_max, "bytes of answers")?;
+        let together = admission.within_memory(admission.limits.answers_bytes_max);
+        admission.reserve(&admission.answers_bytes, bytes, together, Limit::AnswerBytes)?;
         self.bytes += bytes;
         Ok(())
     }
@@ -211,9 +267,19 @@ mod tests {
         })
     }
 
-    fn overloaded(result: Result<impl Sized, DoorError>) -> Option<&'static str> {
+    impl Admission {
+        fn read(&self) -> Result<Permits<'_>, DoorError> {
+            self.take(Cost::Read, false)
+        }
+
+        fn write(&self, bytes: usize) -> Result<Permits<'_>, DoorError> {
+            self.take(Cost::Write { bytes, grows: true }, false)
+        }
+    }
+
+    fn overloaded(result: Result<impl Sized, DoorError>) -> Option<Limit> {
         match result {
-            Err(DoorError::Overloaded { what, .. }) => Some(what),
+            Err(DoorError::Overloaded { limit, .. }) => Some(limit),
             Err(_) | Ok(_) => None,
         }
     }
@@ -222,7 +288,7 @@ mod tests {
     fn one_kind_of_work_leaves_room_for_the_others_and_gives_its_place_back() {
         let admission = admission();
         let read = admission.read().expect("fits");
-        assert_eq!(overloaded(admission.read()), Some("reads"));
+        assert_eq!(overloaded(admission.read()), Some(Limit::Reads));
         admission.write(1).expect("reads do not count");
         drop(read);
         admission.read().expect("the place was given back");
@@ -232,9 +298,9 @@ mod tests {
     fn writes_are_bounded_by_number_and_by_bytes() {
         let admission = admission();
         let first = admission.write(6).expect("fits");
-        assert_eq!(overloaded(admission.write(5)), Some("bytes of writes"));
+        assert_eq!(overloaded(admission.write(5)), Some(Limit::WriteBytes));
         let second = admission.write(4).expect("what was refused took nothing");
-        assert_eq!(overloaded(admission.write(0)), Some("writes"));
+        assert_eq!(overloaded(admission.write(0)), Some(Limit::Writes));
         drop((first, second));
         admission.write(10).expect("all places were given back");
     }
@@ -243,7 +309,7 @@ mod tests {
     fn a_watch_holds_its_place_until_it_ends() {
         let admission = admission();
         admission.watch_started().expect("fits");
-        assert_eq!(overloaded(admission.watch_started()), Some("watches"));
+        assert_eq!(overloaded(admission.watch_started()), Some(Limit::Watches));
         admission.watch_ended();
         admission.watch_started().expect("the place was given back");
     }
@@ -255,7 +321,7 @@ mod tests {
         first.grow(8).expect("fits");
         assert_eq!(first.grow(1), Err(DoorError::AnswerTooLarge { limit: 8 }));
         let mut second = admission.answer();
-        assert_eq!(overloaded(second.grow(3)), Some("bytes of answers"));
+        assert_eq!(overloaded(second.grow(3)), Some(Limit::AnswerBytes));
         drop(first);
         second.grow(3).expect("the first gave its bytes back");
     }

@@ -20,6 +20,9 @@ pub enum Freshness {
     Linearizable,
     /// It is at most this old; `None` if there is no bound.
     Stale(Option<Duration>),
+    /// A linearizable read for which no leader answered; it is at most this old, as its client
+    /// allowed.
+    Degraded(Duration),
 }
 
 /// The result of a write that was committed and applied.

@@ -1,7 +1,7 @@
 //! What a request carries besides its operation: identity, client address, deadline, priority,
 //! trace and idempotency.
 
-use std::{fmt, net::SocketAddr, sync::Arc};
+use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_kv::{Origin, auth::Secret};
@@ -25,6 +25,68 @@ pub struct RequestContext {
     pub trace_id: [u8; 16],
     /// The session number or idempotency key by which a repeated write is recognised.
     pub origin: Origin,
+    /// The client's span in that trace, if the client records the trace.
+    pub sampled_span: Option<[u8; 8]>,
+    /// The API through which the request came.
+    pub listener: Listener,
+    /// How stale the answer to a linearizable read may be if no leader answers; `None` to fail then.
+    pub stale_if_error: Option<Duration>,
+}
+
+impl RequestContext {
+    /// A request to the native API without trace, idempotency or fallback.
+    #[must_use]
+    pub const fn new(
+        identity: Identity,
+        client: SocketAddr,
+        deadline: Instant,
+        priority: Priority,
+    ) -> Self {
+        Self {
+            identity,
+            client,
+            deadline,
+            priority,
+            trace_id: [0; 16],
+            origin: Origin::Unnumbered,
+            sampled_span: None,
+            listener: Listener::Native,
+            stale_if_error: None,
+        }
+    }
+
+    /// Reads a W3C `traceparent` header. A malformed one is ignored, because tracing must not fail
+    /// a request.
+    pub fn join_trace(&mut self, traceparent: &[u8]) {
+        let mut fields = std::str::from_utf8(traceparent).unwrap_or_default().split('-').skip(1);
+        let mut number = |len: usize| {
+            u128::from_str_radix(fields.next().filter(|digits| digits.len() == len)?, 16).ok()
+        };
+        let Some(trace) = number(32) else { return };
+        self.trace_id = trace.to_be_bytes();
+        let sampled = number(16).zip(number(2)).filter(|(_span, flags)| flags & 1 == 1);
+        self.sampled_span =
+            sampled.and_then(|(span, _flags)| span.to_be_bytes().last_chunk().copied());
+    }
+
+    /// How long the request can wait and still have time for its work.
+    pub(crate) fn patience(&self, now: Instant) -> Duration {
+        self.deadline.since(now) / 2
+    }
+}
+
+/// One of the APIs on the client port. Each protection can be rolled out for one of them alone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Listener {
+    /// The native HTTP API.
+    Native,
+    /// etcd's API, over gRPC or JSON.
+    Etcd,
+}
+
+impl Listener {
+    /// The names in settings, in the order of the variants.
+    pub(crate) const NAMES: [&str; 2] = ["native", "etcd"];
 }
 
 /// How a client identified itself.
@@ -91,29 +153,28 @@ pub enum Priority {
     Scan,
 }
 
-/// Reads the trace id of a W3C `traceparent` header; zero if it is malformed, because tracing must
-/// not fail a request.
-#[must_use]
-pub fn trace_id(traceparent: &[u8]) -> [u8; 16] {
-    let parse = || {
-        let digits = std::str::from_utf8(traceparent).ok()?.split('-').nth(1)?;
-        (digits.len() == 32).then_some(())?;
-        u128::from_str_radix(digits, 16).ok()
-    };
-    parse().unwrap_or_default().to_be_bytes()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn trace(traceparent: &[u8]) -> ([u8; 16], Option<[u8; 8]>) {
+        let client = ([127, 0, 0, 1], 1).into();
+        let mut context =
+            RequestContext::new(Identity::Anonymous, client, Instant::now(), Priority::Write);
+        context.join_trace(traceparent);
+        (context.trace_id, context.sampled_span)
+    }
 
     #[test]
     fn the_trace_id_is_read_and_a_malformed_one_ignored() {
         let parent = b"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         let id = 0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c_u128;
-        assert_eq!(trace_id(parent), id.to_be_bytes());
+        assert_eq!(
+            trace(parent),
+            (id.to_be_bytes(), Some(0xb7ad_6b71_6920_3331_u64.to_be_bytes()))
+        );
         for broken in [&b"00-zz-11-01"[..], b"", b"00", b"\xff-\xff"] {
-            assert_eq!(trace_id(broken), [0; 16], "{broken:?}");
+            assert_eq!(trace(broken), ([0; 16], None), "{broken:?}");
         }
     }
 }

@@ -21,11 +21,16 @@ use crate::{
     audit::Audit,
     authorization::{Access, Denied},
     context::RequestContext,
+    entrance::{Cost, Entrance, Request},
     error::DoorError,
+    fallback::Fallback,
     gate::{OpenGate, WriteGate},
     keep_alive::KeepAlives,
+    load::keep_up,
     permissions::{Caller, Permissions, look_after},
     reads::{PageBounds, RangeRead},
+    sabotage::Sabotage,
+    sampling::Sampler,
     validation::check_range,
     watch::{CancelReason, Watch, WatchRequest},
     watch_hub::WatchHub,
@@ -72,6 +77,9 @@ impl Door {
         mainstay_world::spawn(look_after(Arc::downgrade(&permissions), changes));
         let writes = Arc::new(Writes {
             permissions,
+            entrance: Entrance::new(Arc::clone(&admission), Sabotage(world.buggify.clone())),
+            sampler: Sampler::new(Arc::clone(consensus.recorder())),
+            fallback: Fallback::default(),
             consensus,
             admission: Arc::clone(&admission),
             gate,
@@ -79,6 +87,7 @@ impl Door {
             audit: Audit::new(),
         });
         let keep_alives = KeepAlives::start(Arc::clone(&writes));
+        mainstay_world::spawn(keep_up(Arc::downgrade(&writes)));
         Self(Arc::new(Inner { writes, admission, hub, keep_alives }))
     }
 
@@ -318,9 +327,8 @@ impl Door {
         page: Option<PageBounds>,
     ) -> Result<Read<RangeAnswer>, DoorError> {
         check_range(&query.range, &self.settings())?;
-        let _place = self.0.admission.read()?;
         let asked = ("range", Access::Read(&query.range));
-        let freshness = self.catch_up(context, asked, consistency).await?;
+        let (_pass, freshness) = self.enter_read(context, asked, consistency).await?;
         let (admission, deadline) = (&*self.0.admission, context.deadline);
         let read = RangeRead { query, admission, deadline, page };
         let (answer, revision) = read.run(self.consensus()).await?;
@@ -341,6 +349,13 @@ impl Door {
         self.0.writes.permissions.check_freshness()?;
         let changes = self.consensus().auth_changes();
         let caller = self.allow_now(context, "watch", Access::Read(&request.range))?;
+        let access = Access::Read(&request.range);
+        self.0.writes.entrance.admit_now(&Request::new(
+            context,
+            Some(&caller),
+            access,
+            Cost::Local,
+        ))?;
         let permit = WatchPermit::new(Arc::clone(&self.0.writes.permissions), caller, changes);
         check_range(&request.range, &self.settings())?;
         self.0.admission.watch_started()?;
@@ -422,32 +437,9 @@ impl Door {
         consistency: Consistency,
         read: impl FnOnce(&Store) -> T,
     ) -> Result<Read<T>, DoorError> {
-        let _place = self.0.admission.read()?;
-        let freshness = self.catch_up(context, asked, consistency).await?;
+        let (_pass, freshness) = self.enter_read(context, asked, consistency).await?;
         let (answer, revision) = self.store(|store| (read(store), store.revision()));
         Ok(Read { answer, revision, freshness })
-    }
-
-    /// Waits until this node's store is as fresh as `consistency` requires, and then checks the
-    /// permissions: only now those are known that were revoked before the request.
-    pub(crate) async fn catch_up(
-        &self,
-        context: &RequestContext,
-        (operation, access): (&'static str, Access<'_>),
-        consistency: Consistency,
-    ) -> Result<Freshness, DoorError> {
-        let freshness = match consistency {
-            Consistency::Linearizable => {
-                self.consensus().read_index(context.deadline).await?;
-                Freshness::Linearizable
-            }
-            Consistency::Stale => {
-                self.0.writes.permissions.check_freshness()?;
-                Freshness::Stale(self.consensus().staleness())
-            }
-        };
-        self.allow(context, operation, access).await?;
-        Ok(freshness)
     }
 
     /// Checks that the client may have `access`, and records a refusal.

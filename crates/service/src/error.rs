@@ -1,14 +1,11 @@
 //! The errors of operations, grouped by whether the operation may have taken effect.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use mainstay_consensus::{HandOverError, MembershipError, NotTaken, ProposeError, ReadIndexError};
 use mainstay_kv::{AuthRefusal, QueryError, Refusal};
 
-use crate::{authorization::Denied, gate::GateClosed};
-
-/// The time after which a refused client should retry.
-const RETRY_AFTER: Duration = Duration::from_millis(100);
+use crate::{authorization::Denied, gate::GateClosed, limit::Limit};
 
 /// An operation that failed.
 ///
@@ -28,10 +25,15 @@ pub enum DoorError {
     #[error(transparent)]
     Query(#[from] QueryError),
     /// A limit of this node is reached.
-    #[error("too many {what} are running; retry after {} ms", retry_after.as_millis())]
+    #[error(
+        "{}; nothing was done: retry after {} ms",
+        limit.explain(of.as_deref()), retry_after.as_millis()
+    )]
     Overloaded {
-        /// What is limited.
-        what: &'static str,
+        /// The limit.
+        limit: Limit,
+        /// The user or prefix, if it has a limit of its own.
+        of: Option<Arc<str>>,
         /// The time after which to retry.
         retry_after: Duration,
     },
@@ -114,11 +116,6 @@ impl DoorError {
     /// Whether the permissions have changed since the request was checked.
     pub(crate) const fn is_outdated(&self) -> bool {
         matches!(self, Self::Refused(Refusal::Auth(AuthRefusal::RevisionChanged)))
-    }
-
-    /// The limit on `what` is reached.
-    pub(crate) const fn overloaded(what: &'static str) -> Self {
-        Self::Overloaded { what, retry_after: RETRY_AFTER }
     }
 }
 

@@ -15,10 +15,12 @@ use mainstay_world::Instant;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::{
+    admission::Admission,
     answer::Written,
     authorization::{Access, Denied},
     context::RequestContext,
     error::DoorError,
+    limit::Limit,
     permissions::Caller,
     writes::Writes,
 };
@@ -50,14 +52,16 @@ struct Waiting {
 #[derive(Clone)]
 pub(crate) struct KeepAlives {
     waiting: mpsc::Sender<Waiting>,
+    admission: Arc<Admission>,
 }
 
 impl KeepAlives {
     /// Starts the batching task.
     pub(crate) fn start(writes: Arc<Writes>) -> Self {
         let (waiting, queue) = mpsc::channel(WAITING_MAX);
+        let admission = Arc::clone(&writes.admission);
         mainstay_world::spawn(run(writes, queue));
-        Self { waiting }
+        Self { waiting, admission }
     }
 
     /// Renews the lease `id`, which `caller` may do.
@@ -70,7 +74,7 @@ impl KeepAlives {
         let (answer, outcome) = oneshot::channel();
         let deadline = context.deadline;
         if self.waiting.try_send(Waiting { context, caller, id, answer }).is_err() {
-            return Err(DoorError::overloaded("keep-alives"));
+            return Err(self.admission.tally.refuse(Limit::KeepAlives));
         }
         match mainstay_world::timeout(deadline.since(Instant::now()), outcome).await {
             Ok(Ok(outcome)) => outcome,
@@ -203,13 +207,12 @@ mod tests {
 
     fn waiting(auth_revision: u64, id: u64, patience: Duration) -> Waiting {
         let caller = Caller::for_tests("ann", auth_revision);
+        let (client, deadline) =
+            (SocketAddr::from(([127, 0, 0, 1], 2379)), Instant::now() + patience);
         let context = RequestContext {
-            identity: Identity::Anonymous,
-            client: SocketAddr::from(([127, 0, 0, 1], 2379)),
-            deadline: Instant::now() + patience,
-            priority: Priority::Urgent,
             trace_id: [7; 16],
             origin: Origin::Key(bytes::Bytes::from_static(b"k")),
+            ..RequestContext::new(Identity::Anonymous, client, deadline, Priority::Urgent)
         };
         Waiting { context, caller, id, answer: oneshot::channel().0 }
     }

@@ -2,7 +2,7 @@
 //!
 //! Every request of a client, over any protocol, becomes a call of [`Door`] with a
 //! [`RequestContext`]: identity, client address, deadline, priority, trace and idempotency. The
-//! door validates the request, checks permissions ([`Access`]) and limits ([`Limits`]), and then
+//! door validates the request, checks permissions ([`Access`]) and limits ([`Protection`]), and then
 //! proposes the write, or waits for a read index and reads. A [`DoorError`] says whether the
 //! operation may have taken effect. One [hub](Watch) reads the feed of changes for all
 //! watches.
@@ -23,16 +23,23 @@ mod authorization;
 mod change_reader;
 mod context;
 mod door;
+mod entering;
+mod entrance;
 mod error;
+mod fallback;
 mod gate;
 mod history;
 mod keep_alive;
+mod limit;
+mod load;
 mod passwords;
 mod permissions;
+mod protection;
 mod range_tree;
 mod read_only;
 mod reads;
 mod sabotage;
+mod sampling;
 mod sorted_read;
 #[cfg(test)]
 mod store_for_tests;
@@ -52,11 +59,16 @@ pub use answer::{Consistency, Freshness, ImportState, Read, TxnAnswer, Written};
 pub use audit::{REFUSED_KIND, RefusedRequest};
 pub use audit_log::AUDIT_TARGET;
 pub use authorization::{Access, Denied};
-pub use context::{CertificateUser, Identity, Priority, RequestContext, trace_id};
+pub use context::{CertificateUser, Identity, Listener, Priority, RequestContext};
 pub use door::Door;
+pub use entrance::{Cost, Pass};
 pub use error::{DoorError, MembersError, SnapshotError, TransferError};
 pub use gate::{GateClosed, OpenGate, WriteGate};
 pub use history::History;
+pub use limit::{Limit, LimitCounts};
+pub use load::{Compartment, Load};
+pub use mainstay_consensus::{Span, StageTimes, WRITE_STAGES};
+pub use protection::{Protection, ProtectionError};
 pub use read_only::WriteMode;
 pub use reads::PageBounds;
 pub use watch::{CancelReason, Watch, WatchMessage, WatchPosition, WatchRequest};

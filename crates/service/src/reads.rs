@@ -164,6 +164,7 @@ impl RangeRead<'_> {
 
     /// Lets other tasks run between two slices.
     pub(crate) async fn let_others_run(&self) -> Result<(), DoorError> {
+        let _turn = self.admission.slices.acquire().await;
         tokio::task::yield_now().await;
         if Instant::now() >= self.deadline { Err(DoorError::ReadTimeout) } else { Ok(()) }
     }

@@ -1,5 +1,5 @@
-//! The planted bugs of watches and permissions, which show that a simulation detects them. In
-//! production, every method returns or keeps its argument.
+//! The planted bugs of watches, permissions and lanes, which show that a simulation detects them.
+//! In production, every method returns or keeps its argument.
 
 use mainstay_consensus::AppliedTurn;
 use mainstay_kv::{Changes, EventKind};
@@ -41,6 +41,11 @@ impl Sabotage {
     /// The revision from which a slow watch reads the store.
     pub(crate) fn resume_revision(&self, revision: u64) -> u64 {
         revision + u64::from(self.0.is_planted("lose-slow-watch"))
+    }
+
+    /// Whether a request takes the urgent lane.
+    pub(crate) fn is_urgent(&self, is_urgent: bool) -> bool {
+        is_urgent && !self.0.is_planted("one-lane")
     }
 
     /// The auth revision with which a checked write is proposed.

@@ -223,7 +223,8 @@ impl WatchHub {
 
     /// Whether queues may take more changes.
     pub(crate) fn has_room(&self) -> bool {
-        self.held.get() <= self.admission.limits().watch_changes_bytes_max
+        self.held.get()
+            <= self.admission.within_memory(self.admission.limits().watch_changes_bytes_max)
     }
 
     /// Counts changes for as long as a watch holds them.

@@ -1,9 +1,11 @@
-//! The steps of every write: permission, validation, admission, gate, proposal, gate again, answer.
+//! The steps of every write: permission, admission, validation, gate, proposal, gate again, answer.
 
 use std::{fmt, sync::Arc};
 
-use mainstay_consensus::Consensus;
-use mainstay_kv::{Command, Import, Operation, Origin, Outcome, Proposal, Refusal, Settings};
+use mainstay_consensus::{Consensus, Handling, Stopwatch, relieves};
+use mainstay_kv::{
+    Command, Import, Operation, Origin, Outcome, Proposal, RangeEnd, RangeQuery, Refusal, Settings,
+};
 use mainstay_world::History;
 
 use crate::{
@@ -12,10 +14,13 @@ use crate::{
     audit::Audit,
     audit_log,
     authorization::{Access, Denied},
-    context::RequestContext,
+    context::{Priority, RequestContext},
+    entrance::{Cost, Entrance, Pass, Request},
     error::DoorError,
+    fallback::Fallback,
     gate::WriteGate,
     permissions::{Caller, Permissions},
+    sampling::Sampler,
 };
 
 /// How often a write is checked and proposed again because the permissions have changed.
@@ -26,12 +31,32 @@ pub(crate) struct Writes {
     pub(crate) permissions: Arc<Permissions>,
     pub(crate) consensus: Consensus,
     pub(crate) admission: Arc<Admission>,
+    pub(crate) entrance: Entrance,
+    pub(crate) sampler: Sampler,
+    pub(crate) fallback: Fallback,
     pub(crate) gate: Arc<dyn WriteGate>,
     pub(crate) history: Arc<dyn History>,
     pub(crate) audit: Audit,
 }
 
 impl Writes {
+    /// See [`Door::enter`](crate::Door::enter).
+    pub(crate) async fn enter(
+        &self,
+        context: &RequestContext,
+        access: Access<'_>,
+        cost: Cost,
+    ) -> Result<Pass<'_>, DoorError> {
+        let caller = match cost {
+            Cost::Write { .. } => Some(self.permissions.admit(context, access).await?),
+            Cost::Local | Cost::Read => self.permissions.check(&context.identity, access).ok(),
+        };
+        let mut pass =
+            self.entrance.admit(&Request::new(context, caller.as_ref(), access, cost)).await?;
+        pass.caller = caller;
+        Ok(pass)
+    }
+
     /// Checks the permissions for `command`, proposes it, and returns its outcome once it is applied.
     pub(crate) async fn write(
         &self,
@@ -39,15 +64,34 @@ impl Writes {
         mut context: RequestContext,
         command: Command,
     ) -> Result<Written<Outcome>, DoorError> {
+        let sample = self.sampler.sample(&context);
+        if self.is_unlock(&command) {
+            context.priority = Priority::Urgent;
+        }
         let origin = std::mem::replace(&mut context.origin, Origin::Unnumbered);
         let (principal, trace_id) = (String::new(), context.trace_id);
         let mut proposal = Proposal { principal, auth_revision: 0, origin, trace_id, command };
-        let written = self.write_checked(&context, &mut proposal).await;
+        let stopwatch = sample.as_ref().map(|sample| &sample.stopwatch);
+        let written = self.write_checked(&context, &mut proposal, stopwatch).await;
         match &written {
             Ok(_outcome) => self.allowed(operation, &context, Some(&proposal.command)),
             Err(_refused) => self.note(operation, &context, &written),
         }
+        if let Some(sample) = &sample {
+            self.sampler.finish(sample, operation, written.is_err());
+        }
         written
+    }
+
+    /// Whether the command deletes one key that has a lease, which is how client libraries release
+    /// a lock or resign an office.
+    fn is_unlock(&self, command: &Command) -> bool {
+        let Command::Delete(delete) = command else { return false };
+        delete.range.end == RangeEnd::Single && {
+            let query = RangeQuery { keys_only: true, ..RangeQuery::new(delete.range.clone()) };
+            let found = self.consensus.read(|store| store.range(&query));
+            found.is_ok_and(|found| found.pairs.iter().any(|pair| pair.lease != 0))
+        }
     }
 
     /// Writes a line to the audit log about a request that was carried out.
@@ -67,11 +111,20 @@ impl Writes {
         &self,
         context: &RequestContext,
         proposal: &mut Proposal,
+        stopwatch: Option<&Arc<Stopwatch>>,
     ) -> Result<Written<Outcome>, DoorError> {
+        let command = &proposal.command;
+        let entered = self.enter(context, Access::Run(command), cost(command)).await;
+        stopwatch.inspect(|stopwatch| stopwatch.admitted());
+        let mut pass = entered?;
+        let handling = Handling { is_urgent: pass.is_urgent, stopwatch: stopwatch.cloned() };
         for _attempt in 0..ATTEMPTS_MAX {
-            let caller = self.permissions.admit(context, Access::Run(&proposal.command)).await?;
+            let caller = match pass.caller.take() {
+                Some(caller) => caller,
+                None => self.permissions.admit(context, Access::Run(&proposal.command)).await?,
+            };
             (proposal.principal, proposal.auth_revision) = self.permissions.signature(&caller);
-            match self.propose(proposal, context.deadline).await {
+            match self.propose(proposal, &handling, context.deadline).await {
                 Err(error) if error.is_outdated() => self.permissions.catch_up(context).await?,
                 written => return written,
             }
@@ -86,10 +139,13 @@ impl Writes {
         context: &RequestContext,
         command: Command,
     ) -> Result<Written<Outcome>, DoorError> {
+        let request = Request::new(context, Some(caller), Access::Run(&command), cost(&command));
+        let pass = self.entrance.admit(&request).await?;
+        let handling = Handling { is_urgent: pass.is_urgent, stopwatch: None };
         let (principal, auth_revision) = self.permissions.signature(caller);
         let (origin, trace_id) = (context.origin.clone(), context.trace_id);
         let proposal = Proposal { principal, auth_revision, origin, trace_id, command };
-        self.propose(&proposal, context.deadline).await
+        self.propose(&proposal, &handling, context.deadline).await
     }
 
     /// Records a refused write.
@@ -109,14 +165,14 @@ impl Writes {
     async fn propose(
         &self,
         proposal: &Proposal,
+        handling: &Handling,
         deadline: mainstay_world::Instant,
     ) -> Result<Written<Outcome>, DoorError> {
         // Saves a log entry for invalid input. `apply` checks again with the settings in force
         // then.
         check(proposal, &self.consensus.settings())?;
-        let _room = self.admission.write(command_bytes(&proposal.command))?;
         self.gate.may_propose()?;
-        let applied = self.consensus.propose(proposal, deadline).await?;
+        let applied = self.consensus.propose_as(proposal, handling, deadline).await?;
         if let Err(closed) = self.gate.may_acknowledge() {
             return Err(DoorError::OutcomeUnknown { why: closed.why });
         }
@@ -154,6 +210,10 @@ fn check(proposal: &Proposal, settings: &Settings) -> Result<(), Refusal> {
         return Err(Refusal::ReadOnly);
     }
     proposal.command.check(settings)
+}
+
+fn cost(command: &Command) -> Cost {
+    Cost::Write { bytes: command_bytes(command), grows: !relieves(command) }
 }
 
 /// The size of the keys and values in a command.

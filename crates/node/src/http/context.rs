@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::{Extensions, HeaderMap, HeaderValue, Method, Request};
 use mainstay_api::decode_base64;
 use mainstay_kv::{Origin, auth::Secret};
-use mainstay_service::{Identity, Priority, RequestContext, trace_id};
+use mainstay_service::{Identity, Priority, RequestContext};
 use mainstay_world::Instant;
 
 use crate::http::problem::Problem;
@@ -34,7 +34,8 @@ pub(crate) fn read(
     extensions: &Extensions,
 ) -> Result<RequestContext, Problem> {
     let mut timeout_ms = None;
-    let mut trace = [0; 16];
+    let mut traceparent = None;
+    let mut stale_if_error = None;
     let mut idempotency = Idempotency::default();
     let mut credentials = None;
     for (name, value) in headers {
@@ -50,7 +51,8 @@ pub(crate) fn read(
             }
             "idempotency-key" => once(&mut idempotency.key, name, value)?,
             "authorization" => once(&mut credentials, name, credentials_in(value)?)?,
-            "traceparent" => trace = trace_id(value.as_bytes()),
+            "traceparent" => traceparent = Some(value),
+            "cache-control" => stale_if_error = stale_if_error_in(value)?.or(stale_if_error),
             other if other.starts_with("mainstay-") => {
                 return Err(Problem::bad_header(other, "is not known"));
             }
@@ -60,15 +62,29 @@ pub(crate) fn read(
     if !timeout_ms.is_none_or(|ms| (1..=TIMEOUT_MAX_MS).contains(&ms)) {
         return Err(Problem::bad_header("Mainstay-Timeout-Ms", "is 1 to 60000 milliseconds"));
     }
-    Ok(RequestContext {
-        identity: credentials.unwrap_or_else(|| Identity::of(None, extensions.get())),
-        client,
-        deadline: started + timeout_ms.map_or(TIMEOUT_DEFAULT, Duration::from_millis),
-        priority,
-        trace_id: trace,
-        // Reads are idempotent.
-        origin: if method.is_safe() { Origin::Unnumbered } else { idempotency.origin()? },
-    })
+    let identity = credentials.unwrap_or_else(|| Identity::of(None, extensions.get()));
+    let deadline = started + timeout_ms.map_or(TIMEOUT_DEFAULT, Duration::from_millis);
+    let mut context = RequestContext::new(identity, client, deadline, priority);
+    if let Some(traceparent) = traceparent {
+        context.join_trace(traceparent.as_bytes());
+    }
+    // Reads are idempotent, and only they can fall back.
+    if method.is_safe() {
+        context.stale_if_error = stale_if_error;
+    } else {
+        context.origin = idempotency.origin()?;
+    }
+    Ok(context)
+}
+
+/// The directive `stale-if-error` of RFC 5861 in the header `Cache-Control`.
+fn stale_if_error_in(value: &HeaderValue) -> Result<Option<Duration>, Problem> {
+    let directives = value.to_str().unwrap_or_default().split(',').map(str::trim);
+    let mut directives = directives.map(|one| one.split_once('=').unwrap_or((one, "")));
+    let found = directives.find(|(name, _seconds)| name.eq_ignore_ascii_case("stale-if-error"));
+    let seconds = found.map(|(_name, seconds)| seconds.trim_matches('"').parse()).transpose();
+    let why = "gives stale-if-error a whole number of seconds";
+    Ok(seconds.map_err(|_| Problem::bad_header("Cache-Control", why))?.map(Duration::from_secs))
 }
 
 /// The credentials in the header `Authorization`: a token, or a name and a password.
@@ -231,6 +247,18 @@ mod tests {
         ] {
             let problem = origin(&pairs).expect_err("is refused");
             assert_eq!(problem.code(), code, "{pairs:?}");
+        }
+    }
+
+    #[test]
+    fn a_read_may_allow_a_stale_answer_among_other_directives() {
+        let allowed = |value| {
+            read_as(&Method::GET, &[("cache-control", value)]).map(|read| read.stale_if_error)
+        };
+        assert_eq!(allowed("no-cache, Stale-If-Error=30"), Ok(Some(Duration::from_secs(30))));
+        assert_eq!(allowed("max-age=0"), Ok(None));
+        for malformed in ["stale-if-error", "stale-if-error=-1", "stale-if-error=1s"] {
+            assert!(allowed(malformed).is_err(), "{malformed}");
         }
     }
 

@@ -12,7 +12,7 @@ use http::{
 use mainstay_api::TookEffect;
 use mainstay_consensus::{HandOverError, MembershipError, NotTaken, ReadOnlyReason};
 use mainstay_kv::{AuthRefusal, ImportRefusal, QueryError, Refusal};
-use mainstay_service::{Denied, DoorError};
+use mainstay_service::{Denied, DoorError, Limit};
 
 use crate::{
     http::{answer, body::Body, json, route::Route},
@@ -221,6 +221,12 @@ impl Problem {
             .retry_after(retry_after)
     }
 
+    /// Names the limit that was reached, for programs.
+    fn of_limit(mut self, limit: &str) -> Self {
+        self.0.document.reason = Some(limit.to_owned());
+        self
+    }
+
     /// Marks the repeated answer to an earlier request.
     pub(crate) fn repeated(mut self, repeated: bool) -> Self {
         self.0.repeated = repeated;
@@ -310,7 +316,13 @@ impl From<DoorError> for Problem {
             DoorError::Refused(refusal) => refused(&refusal, detail),
             DoorError::RefusedBefore(refusal) => refused(&refusal, detail).repeated(true),
             DoorError::Query(query) => not_readable(query, detail),
-            DoorError::Overloaded { retry_after, .. } => Self::overloaded(detail, retry_after),
+            // The node is in trouble, not the client, and another node may have room.
+            DoorError::Overloaded { limit: limit @ Limit::Memory, .. } => {
+                Self::unavailable("overloaded", detail).of_limit(limit.name())
+            }
+            DoorError::Overloaded { limit, retry_after, .. } => {
+                Self::overloaded(detail, retry_after).of_limit(limit.name())
+            }
             DoorError::AnswerTooLarge { .. } => Self::bad_request("answer_too_large", detail),
             DoorError::NotTaken(not_taken) => not_taken_problem(&not_taken, detail),
             DoorError::Held(_) => Self::read_only(ReadOnlyReason::DisasterRecovery, detail),
@@ -414,7 +426,9 @@ fn not_taken_problem(not_taken: &NotTaken, detail: String) -> Problem {
             Problem::unavailable("no_leader", detail).retry_after(Duration::from_millis(200))
         }
         NotTaken::NotReady => Problem::unavailable("not_ready", detail),
-        NotTaken::Overloaded { retry_after } => Problem::overloaded(detail, *retry_after),
+        NotTaken::Overloaded { retry_after } => {
+            Problem::overloaded(detail, *retry_after).of_limit("proposals")
+        }
         NotTaken::TooLarge { .. } => {
             Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", "Too large", detail)
         }

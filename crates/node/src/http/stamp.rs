@@ -19,6 +19,7 @@ const EPOCH: HeaderName = HeaderName::from_static("mainstay-epoch");
 const REVISION: HeaderName = HeaderName::from_static("mainstay-revision");
 const TERM: HeaderName = HeaderName::from_static("mainstay-term");
 const STALENESS_MS: HeaderName = HeaderName::from_static("mainstay-staleness-ms");
+const DEGRADED: HeaderName = HeaderName::from_static("mainstay-degraded");
 
 /// The initial capacity for the headers of an answer.
 const ROOM: usize = 12;
@@ -70,12 +71,18 @@ impl Stamp {
     /// The headers of an answer to a read.
     pub(crate) fn read(&self, revision: u64, freshness: Freshness) -> HeaderMap {
         let mut headers = self.at(revision);
-        if let Freshness::Stale(behind) = freshness {
-            let value = behind.map_or(HeaderValue::from_static("unknown"), |behind| {
-                HeaderValue::from(u64::try_from(behind.as_millis()).unwrap_or(u64::MAX))
-            });
-            headers.insert(STALENESS_MS, value);
-        }
+        let behind = match freshness {
+            Freshness::Linearizable => return headers,
+            Freshness::Stale(behind) => behind,
+            Freshness::Degraded(behind) => {
+                headers.insert(DEGRADED, HeaderValue::from_static("stale"));
+                Some(behind)
+            }
+        };
+        let value = behind.map_or(HeaderValue::from_static("unknown"), |behind| {
+            HeaderValue::from(u64::try_from(behind.as_millis()).unwrap_or(u64::MAX))
+        });
+        headers.insert(STALENESS_MS, value);
         headers
     }
 

@@ -1,0 +1,86 @@
+//! The steps before a request runs: permission, admission, and for a read the wait until this
+//! node's store is fresh enough.
+
+use crate::{
+    answer::{Consistency, Freshness},
+    authorization::Access,
+    context::RequestContext,
+    door::Door,
+    entrance::{Cost, Pass},
+    error::DoorError,
+    permissions::Caller,
+};
+
+impl Door {
+    /// Admits a request: checks its permission, the memory account and its rates, and waits for its
+    /// turn. Every read and write of the door starts with this.
+    ///
+    /// A read is not denied here, because its permission is only known after its read index. Until
+    /// then, one that seems to lack it counts for its address and not for a user.
+    ///
+    /// # Errors
+    /// [`DoorError::Overloaded`], or [`DoorError::Denied`] for a write. The refusal is recorded.
+    pub async fn enter(
+        &self,
+        context: &RequestContext,
+        (operation, access): (&'static str, Access<'_>),
+        cost: Cost,
+    ) -> Result<Pass<'_>, DoorError> {
+        let entered = self.writes().enter(context, access, cost).await;
+        self.writes().note(operation, context, &entered);
+        entered
+    }
+
+    /// Admits a read, waits until this node's store is as fresh as `consistency` requires, and then
+    /// checks the permissions: only now those are known that were revoked before the request.
+    pub(crate) async fn enter_read(
+        &self,
+        context: &RequestContext,
+        (operation, access): (&'static str, Access<'_>),
+        consistency: Consistency,
+    ) -> Result<(Pass<'_>, Freshness), DoorError> {
+        let cost = if consistency == Consistency::Stale { Cost::Local } else { Cost::Read };
+        let pass = self.enter(context, (operation, access), cost).await?;
+        let (writes, consensus) = (self.writes(), self.consensus());
+        let freshness = match (consistency, context.stale_if_error) {
+            (Consistency::Stale, _) => Freshness::Stale(consensus.staleness()),
+            // Only answers with keys say that they are degraded.
+            (Consistency::Linearizable, Some(staleness_max))
+                if pass.may_fall_back && matches!(access, Access::Read(_)) =>
+            {
+                Box::pin(writes.fallback.catch_up(consensus, context, staleness_max)).await?
+            }
+            (Consistency::Linearizable, _) => {
+                consensus.read_index(context.deadline).await?;
+                Freshness::Linearizable
+            }
+        };
+        if freshness != Freshness::Linearizable {
+            writes.permissions.check_freshness()?;
+        }
+        if !self.is_still_permitted(&pass, access) {
+            self.allow(context, operation, access).await?;
+        }
+        Ok((pass, freshness))
+    }
+
+    /// As [`Door::enter_read`], for an operation that is limited in another way while it runs.
+    pub(crate) async fn catch_up(
+        &self,
+        context: &RequestContext,
+        asked: (&'static str, Access<'_>),
+        consistency: Consistency,
+    ) -> Result<Freshness, DoorError> {
+        self.enter_read(context, asked, consistency).await.map(|(_pass, freshness)| freshness)
+    }
+
+    /// Whether the check at the entrance holds. The right to read keys depends on the permissions
+    /// alone; other rights also depend on the keys of leases.
+    fn is_still_permitted(&self, pass: &Pass<'_>, access: Access<'_>) -> bool {
+        let in_force = self.consensus().auth_in_force();
+        match (&pass.caller, access) {
+            (Some(Caller::User(rights)), Access::Read(_)) => rights.auth_revision == in_force,
+            _ => in_force == 0,
+        }
+    }
+}

@@ -1,0 +1,397 @@
+//! Decides whether a request runs now, waits, or is refused.
+//!
+//! ```text
+//! built-in limits ──> memory ──> rates ──> fair queue ──> runs
+//!        └──────────────── urgent ──────────────────────────^
+//! ```
+//!
+//! Waiting comes before refusing. A refusal costs a node nearly as much as an answer and brings the
+//! client back at once, while a request that waits costs nothing and slows its client down. No
+//! request waits for more than half of the time to its deadline, so one that starts can finish.
+//!
+//! Reads and writes have separate queues, so writes that wait for a disk do not hold up reads. All
+//! decisions are made under one lock, which is never held across a wait.
+
+mod rates;
+mod request;
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use mainstay_resilience::{AdaptiveLimit, FairQueue, fair_queue::Ticket, rollout::Action};
+use mainstay_world::{self as world, Instant};
+use tokio::sync::oneshot;
+
+use self::rates::{Rates, Throttled};
+pub use self::request::Cost;
+pub(crate) use self::request::Request;
+use crate::{
+    admission::{Admission, Permits},
+    error::DoorError,
+    limit::Limit,
+    load::{Compartment, Load},
+    permissions::Caller,
+    protection::{Pattern, Protection},
+    sabotage::Sabotage,
+};
+
+/// The longest wait for a token. etcd's clients do not retry a refusal, so a burst is delayed.
+const THROTTLE_MAX: Duration = Duration::from_millis(100);
+
+/// The time after which a request may retry that was shed or has waited in vain.
+const RETRY_LATER: Duration = Duration::from_secs(1);
+
+/// Fewer writes are admitted while every proposal waits longer than this behind others.
+const QUEUE_DELAY_TARGET: Duration = Duration::from_millis(50);
+
+/// How long a client is held to its share after a request of another one.
+const SHARED_FOR: Duration = Duration::from_secs(1);
+
+type Queue = FairQueue<oneshot::Sender<()>>;
+
+/// See the module comment.
+#[derive(Debug)]
+pub(crate) struct Entrance {
+    admission: Arc<Admission>,
+    sabotage: Sabotage,
+    /// The origin of the times that patterns get.
+    opened: Instant,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    protection: Protection,
+    rates: Option<Rates>,
+    reads: Queue,
+    writes: Queue,
+    write_places: AdaptiveLimit,
+    last_client: Option<u64>,
+    /// Whether the client has changed since the last upkeep.
+    has_company: bool,
+    shared_until: Duration,
+    memory_bytes_max: Option<u64>,
+    /// The memory of the process at the last upkeep.
+    resident_bytes: u64,
+    admitted: u64,
+    urgent: u64,
+}
+
+/// The admission of one request. Its places are free again when it is dropped.
+#[derive(Debug)]
+#[must_use = "the request counts as finished when this value is dropped"]
+pub struct Pass<'a> {
+    entrance: &'a Entrance,
+    cost: Cost,
+    ticket: Option<Ticket>,
+    _permits: Permits<'a>,
+    /// Who was permitted; `None` for a read that is denied unless newer permissions allow it.
+    pub(crate) caller: Option<Caller>,
+    /// Whether it takes the urgent lane.
+    pub(crate) is_urgent: bool,
+    /// Whether the rollout lets it fall back to a stale read.
+    pub(crate) may_fall_back: bool,
+}
+
+/// What a request waits for.
+enum Wait {
+    Token(Throttled),
+    Turn(Limit, oneshot::Receiver<()>),
+}
+
+impl Entrance {
+    pub(crate) fn new(admission: Arc<Admission>, sabotage: Sabotage) -> Self {
+        let protection = Protection::default();
+        let places = protection.concurrency;
+        let state = State {
+            protection,
+            rates: None,
+            reads: Queue::new(places, places),
+            writes: Queue::new(places, places),
+            write_places: AdaptiveLimit::new(places, QUEUE_DELAY_TARGET),
+            last_client: None,
+            has_company: false,
+            shared_until: Duration::ZERO,
+            memory_bytes_max: None,
+            resident_bytes: 0,
+            admitted: 0,
+            urgent: 0,
+        };
+        let entrance =
+            Self { admission, sabotage, opened: Instant::now(), state: Mutex::new(state) };
+        entrance.protect(Protection::default());
+        entrance
+    }
+
+    /// Admits a request, after a wait if necessary.
+    pub(crate) async fn admit(&self, request: &Request<'_>) -> Result<Pass<'_>, DoorError> {
+        let (mut pass, wait) = self.decide(request, THROTTLE_MAX)?;
+        if let Some(wait) = wait {
+            // Boxed: rare, and it keeps the futures of requests small.
+            Box::pin(self.wait(request, &mut pass, wait)).await?;
+        }
+        Ok(pass)
+    }
+
+    /// Admits a request of [`Cost::Local`] that cannot wait.
+    pub(crate) fn admit_now(&self, request: &Request<'_>) -> Result<(), DoorError> {
+        match self.decide(request, Duration::ZERO)? {
+            (_pass, Some(Wait::Token(throttled))) => Err(self.refuse(throttled)),
+            (_pass, Some(Wait::Turn(..)) | None) => Ok(()),
+        }
+    }
+
+    /// Takes the request as far as it gets without waiting.
+    fn decide(
+        &self,
+        request: &Request<'_>,
+        throttle_max: Duration,
+    ) -> Result<(Pass<'_>, Option<Wait>), DoorError> {
+        let mut state = self.state();
+        let is_on = |pattern| state.action(pattern, request) == Action::Enforce;
+        let is_urgent = self.sabotage.is_urgent(request.is_urgent() && is_on(Pattern::Lanes));
+        // Without a ticket, a pass can be dropped while the lock is held.
+        let mut pass = Pass {
+            entrance: self,
+            cost: request.cost,
+            ticket: None,
+            _permits: self.admission.take(request.cost, is_urgent)?,
+            caller: None,
+            is_urgent,
+            may_fall_back: request.context.stale_if_error.is_some() && is_on(Pattern::Fallback),
+        };
+        if !request.is_urgent() {
+            let last = state.last_client.replace(request.client);
+            state.has_company |= last.is_some_and(|last| last != request.client);
+            self.check_memory(&state, request)?;
+            if let Some(throttled) = self.charge(&mut state, request, throttle_max) {
+                return Ok((pass, Some(Wait::Token(throttled))));
+            }
+        }
+        let wait = self.join_queue(&mut state, request, &mut pass)?;
+        Ok((pass, wait))
+    }
+
+    fn check_memory(&self, state: &State, request: &Request<'_>) -> Result<(), DoorError> {
+        let room = state.memory_bytes_max.zip(request.shed_from());
+        if room.is_none_or(|(max, percent)| self.memory_bytes(state) < max / 100 * percent) {
+            return Ok(());
+        }
+        let tally = &self.admission.tally;
+        match state.action(Pattern::Memory, request) {
+            Action::Enforce => return Err(tally.refuse_for(Limit::Memory, None, RETRY_LATER)),
+            Action::Observe => tally.observe(Limit::Memory),
+            Action::Skip => {}
+        }
+        Ok(())
+    }
+
+    /// Running requests count on top of the last measurement, because a burst is faster than the
+    /// next one.
+    fn memory_bytes(&self, state: &State) -> u64 {
+        state.resident_bytes.saturating_add(self.admission.bytes_in_use() as u64)
+    }
+
+    fn charge(
+        &self,
+        state: &mut State,
+        request: &Request<'_>,
+        throttle_max: Duration,
+    ) -> Option<Throttled> {
+        let action = state.action(Pattern::Rates, request);
+        let rates = state.rates.as_mut().filter(|_rates| action != Action::Skip)?;
+        let now = Instant::now();
+        let patience = throttle_max.min(request.context.patience(now));
+        let throttled = rates.charge(request, now.since(self.opened), patience)?;
+        if action == Action::Observe {
+            self.admission.tally.observe(throttled.limit);
+            return None;
+        }
+        Some(throttled)
+    }
+
+    fn join_queue(
+        &self,
+        state: &mut State,
+        request: &Request<'_>,
+        pass: &mut Pass<'_>,
+    ) -> Result<Option<Wait>, DoorError> {
+        let Request { client, cost, .. } = *request;
+        let action = state.action(Pattern::Fairness, request);
+        if !pass.is_urgent && cost != Cost::Local && action != Action::Skip {
+            let queue = state.queue(cost);
+            pass.ticket = queue.enter(client, cost.places());
+            let limit = if queue.is_full() { Limit::Concurrency } else { Limit::ClientConcurrency };
+            match pass.ticket {
+                Some(_) => {}
+                None if action == Action::Observe => self.admission.tally.observe(limit),
+                // The rest of the waiting room is kept for the clients that are not in it yet.
+                None if queue.has_backlog(client) && self.admission.is_crowded(cost) => {
+                    return Err(self.admission.tally.refuse_for(limit, None, RETRY_LATER));
+                }
+                None => {
+                    let (waker, turn) = oneshot::channel();
+                    pass.ticket = Some(queue.wait(client, cost.places(), waker));
+                    return Ok(Some(Wait::Turn(limit, turn)));
+                }
+            }
+        }
+        state.admitted += 1;
+        state.urgent += u64::from(pass.is_urgent);
+        Ok(None)
+    }
+
+    async fn wait(
+        &self,
+        request: &Request<'_>,
+        pass: &mut Pass<'_>,
+        wait: Wait,
+    ) -> Result<(), DoorError> {
+        let now = Instant::now();
+        let patience = request.context.patience(now);
+        let wait = match wait {
+            Wait::Token(throttled) => {
+                self.await_token(throttled, request.cost, patience).await?;
+                self.join_queue(&mut self.state(), request, pass)?
+            }
+            Wait::Turn(..) => Some(wait),
+        };
+        let Some(Wait::Turn(limit, turn)) = wait else { return Ok(()) };
+        self.admission.tally.delay(limit);
+        match world::timeout(patience.saturating_sub(now.elapsed()), turn).await {
+            Ok(_started) => Ok(()),
+            Err(_elapsed) => Err(self.admission.tally.refuse_for(limit, None, RETRY_LATER)),
+        }
+    }
+
+    async fn await_token(
+        &self,
+        throttled: Throttled,
+        cost: Cost,
+        patience: Duration,
+    ) -> Result<(), DoorError> {
+        if self.admission.is_crowded(cost) {
+            return Err(self.refuse(throttled));
+        }
+        if throttled.is_reserved {
+            self.admission.tally.delay(throttled.limit);
+            world::sleep(throttled.wait).await;
+            return Ok(());
+        }
+        // The refusal is held back, or a client that retries at once would use up the processor
+        // with refusals. The jitter keeps its connections from returning together.
+        let percent = 50 + u32::from(world::random_u64().to_le_bytes()[0]) % 51;
+        world::sleep(THROTTLE_MAX.min(patience) * percent / 100).await;
+        Err(self.refuse(throttled))
+    }
+
+    fn refuse(&self, Throttled { limit, of, wait, .. }: Throttled) -> DoorError {
+        // Rounded up, since clients are told whole milliseconds.
+        self.admission.tally.refuse_for(limit, of, wait + Duration::from_micros(999))
+    }
+
+    /// Puts checked settings in force. Requests that run or wait keep their places.
+    pub(crate) fn protect(&self, protection: Protection) {
+        let memory_bytes_max = protection.memory_bytes.or_else(world::memory_bytes_max);
+        let mut state = self.state();
+        self.admission.fit_buffers(memory_bytes_max.filter(|_| protection.is_on(Pattern::Memory)));
+        if protection.rates != state.protection.rates {
+            state.rates = Rates::new(&protection.rates);
+        }
+        if protection.concurrency != state.protection.concurrency {
+            state.write_places = AdaptiveLimit::new(protection.concurrency, QUEUE_DELAY_TARGET);
+        }
+        (state.protection, state.memory_bytes_max) = (protection, memory_bytes_max);
+        state.resize(self.opened.elapsed());
+    }
+
+    pub(crate) fn protection(&self) -> Protection {
+        self.state().protection.clone()
+    }
+
+    /// Takes in the periodic measurements: the memory of the process, and the delay of proposals.
+    pub(crate) fn upkeep(&self, resident_bytes: u64, queue_delay: Option<Duration>) {
+        let (mut state, now) = (self.state(), self.opened.elapsed());
+        state.resident_bytes = resident_bytes;
+        let idle = (state.writes.used() == 0).then_some(Duration::ZERO);
+        if let Some(delay) = queue_delay.or(idle) {
+            state.write_places.record(delay, now);
+        }
+        if std::mem::take(&mut state.has_company) {
+            state.shared_until = now + SHARED_FOR;
+        }
+        if let Some(rates) = &mut state.rates {
+            rates.sweep(now);
+        }
+        state.resize(now);
+    }
+
+    /// The part of the load that the entrance knows.
+    pub(crate) fn load(&self) -> Load {
+        let state = self.state();
+        let compartment = |queue: &Queue| Compartment {
+            running: queue.used(),
+            waiting: queue.waiting() as u64,
+            places: queue.places().into(),
+            clients: queue.clients() as u64,
+        };
+        Load {
+            limits: self.admission.tally.counts(),
+            reads: compartment(&state.reads),
+            writes: compartment(&state.writes),
+            admitted: state.admitted,
+            urgent: state.urgent,
+            memory_bytes: self.memory_bytes(&state),
+            memory_bytes_max: state.memory_bytes_max,
+            ..Load::default()
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn action(&self, pattern: Pattern, request: &Request<'_>) -> Action {
+        self.protection.action(pattern, request.context.listener, request.client)
+    }
+
+    const fn queue(&mut self, cost: Cost) -> &mut Queue {
+        match cost {
+            Cost::Local | Cost::Read => &mut self.reads,
+            Cost::Write { .. } => &mut self.writes,
+        }
+    }
+
+    fn resize(&mut self, now: Duration) {
+        let all = self.protection.concurrency;
+        let share =
+            if now < self.shared_until { self.protection.client_concurrency() } else { all };
+        self.reads.resize(all, share);
+        self.writes.resize(self.write_places.limit(), share);
+        self.start_waiting();
+    }
+
+    fn start_waiting(&mut self) {
+        while let Some(waker) = self.writes.start_next().or_else(|| self.reads.start_next()) {
+            // A request that has just given up returns its places with its pass.
+            self.admitted += u64::from(waker.send(()).is_ok());
+        }
+    }
+}
+
+impl Drop for Pass<'_> {
+    fn drop(&mut self) {
+        if let Some(ticket) = self.ticket.take() {
+            let mut state = self.entrance.state();
+            state.queue(self.cost).leave(ticket);
+            state.start_waiting();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
