@@ -12,9 +12,14 @@
 //! otherwise a cluster that answers late would get a multiple of its load. If the budget is
 //! exhausted, the call waits for it until the deadline. After one attempt at every endpoint, there
 //! is always a pause. If an earlier attempt had an unknown outcome, the call's outcome stays
-//! unknown unless the last answer settles it.
+//! unknown unless the last answer settles it. While the circuit breakers of all endpoints are open,
+//! first attempts are charged, too.
 
-use std::{io::ErrorKind, sync::Arc, time::Duration};
+use std::{
+    io::{self, ErrorKind},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use http::{
@@ -24,7 +29,7 @@ use http::{
 use http_body_util::Full;
 use mainstay_api::{Problem, TookEffect};
 use mainstay_kv::Origin;
-use mainstay_resilience::Backoff;
+use mainstay_resilience::{Backoff, RetryBudget};
 use mainstay_world::{Instant, random_u64, sleep};
 use serde::de::DeserializeOwned;
 
@@ -138,6 +143,11 @@ impl Call {
         self.repeat == Repeat::Read
     }
 
+    /// Whether it renews or revokes a lease.
+    fn is_urgent(&self) -> bool {
+        !self.is_read() && self.path.starts_with("/v1/leases/")
+    }
+
     /// The request for one endpoint, with the timeout `wait`.
     pub(crate) fn request(
         &self,
@@ -202,7 +212,7 @@ impl Client {
         let shared = &*self.shared;
         let started = Instant::now();
         self.refresh_members_if_due(started);
-        shared.retries.deposit();
+        shared.budget(call).deposit();
         let mut progress = Progress {
             attempts: 0,
             tried: Vec::new(),
@@ -211,12 +221,21 @@ impl Client {
             started,
             backoff: Backoff::new(shared.options.backoff, shared.options.backoff_max),
         };
+        if !shared.affords_attempt(call, &mut progress, deadline).await {
+            let endpoint = shared.endpoints.preferred(started).endpoint().clone();
+            let source = io::Error::other("no endpoint answers, and all circuit breakers are open");
+            return Err(progress.into_error(call, Failure::Unreachable { endpoint, source }));
+        }
         loop {
             progress.attempts += 1;
             let node = progress.next_node(shared);
             let failure = match shared.attempt(&node, call, deadline).await {
                 Ok(answer) => {
                     shared.endpoints.answered(node.endpoint(), answer.term());
+                    if answer.is_degraded() {
+                        // Another node may reach the leader.
+                        shared.endpoints.failed(node.endpoint(), Instant::now());
+                    }
                     return Ok(answer);
                 }
                 Err(failure) => failure,
@@ -234,7 +253,7 @@ impl Client {
             if !wait.is_zero() {
                 sleep(wait).await;
             }
-            if !shared.affords_retry(&mut progress, deadline).await {
+            if !shared.affords_attempt(call, &mut progress, deadline).await {
                 return Err(progress.into_error(call, failure));
             }
         }
@@ -275,7 +294,12 @@ impl Shared {
             Repeat::Read | Repeat::Recognised => remaining.min(self.options.attempt_timeout),
         };
         let request = self.sign(call.request(transport.endpoint(), wait)?);
-        let answer = transport.exchange(request, wait).await?;
+        let attempt = transport.circuit.begin(Instant::now());
+        let answer = transport.exchange(request, wait, call.is_urgent()).await;
+        if let Some(state) = transport.circuit.end(attempt, answer.as_ref().err(), Instant::now()) {
+            tracing::debug!(endpoint = %transport.endpoint(), ?state, "the circuit breaker changed");
+        }
+        let answer = answer?;
         if answer.status.is_success() || call.also_answers == Some(answer.status) {
             return Ok(answer);
         }
@@ -318,12 +342,24 @@ impl Shared {
         self.retries.withdraw(now.since(self.started))
     }
 
-    /// Charges one retry to the budget, waiting for it if necessary; false if the deadline comes
-    /// first.
-    async fn affords_retry(&self, progress: &mut Progress, deadline: Instant) -> bool {
+    fn budget(&self, call: &Call) -> &RetryBudget {
+        if call.is_urgent() { &self.urgent_retries } else { &self.retries }
+    }
+
+    /// Charges the next attempt to the budget unless it is free, waiting for it if necessary; false
+    /// if the deadline comes first.
+    async fn affords_attempt(
+        &self,
+        call: &Call,
+        progress: &mut Progress,
+        deadline: Instant,
+    ) -> bool {
         loop {
             let now = Instant::now();
-            if self.pays_for_retry(now) {
+            let is_free =
+                progress.attempts == 0 && self.endpoints.preferred(now).circuit.admits(now);
+            let pay = || self.budget(call).withdraw(now.since(self.started));
+            if is_free || self.sabotage.may_retry(pay()) {
                 return true;
             }
             let wait = progress.backoff.wait(random_u64());

@@ -4,10 +4,11 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use http::Request;
 use mainstay_resilience::RetryBudget;
-use mainstay_world::{Instant, Net};
+use mainstay_world::{Buggify, Instant, Net};
 
 use crate::{
-    credentials::Credentials, endpoint::Endpoint, endpoints::Endpoints, session::Numbering,
+    credentials::Credentials, endpoint::Endpoint, endpoints::Endpoints, sabotage::Sabotage,
+    session::Numbering,
 };
 
 /// A client of one cluster. Clones are cheap and share connections, known members, the session for
@@ -46,7 +47,8 @@ pub struct ClientOptions {
     pub backoff: Duration,
     /// The longest pause between two attempts.
     pub backoff_max: Duration,
-    /// The maximum number of connections to one endpoint, not counting watches.
+    /// The maximum number of connections to one endpoint, not counting watches and four that are
+    /// reserved for renewing and revoking leases.
     pub connections_max: usize,
     /// How long a watch may be disconnected before it fails.
     pub watch_patience: Duration,
@@ -88,6 +90,9 @@ pub(crate) struct Shared {
     pub(crate) net: Arc<dyn Net>,
     pub(crate) endpoints: Endpoints,
     pub(crate) retries: RetryBudget,
+    /// A budget of their own for leases, which other calls cannot use up.
+    pub(crate) urgent_retries: RetryBudget,
+    pub(crate) sabotage: Sabotage,
     /// The origin of the time in `retries`.
     pub(crate) started: Instant,
     /// The session for writes without an origin; opened when first needed.
@@ -111,13 +116,23 @@ impl Client {
     /// If there is no endpoint, or `connections_max` is 0.
     #[must_use]
     pub fn new(net: Arc<dyn Net>, options: ClientOptions) -> Self {
+        Self::simulated(net, options, Buggify::none())
+    }
+
+    /// As [`Client::new`], with the planted bugs of a simulation.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn simulated(net: Arc<dyn Net>, options: ClientOptions, buggify: Buggify) -> Self {
+        let sabotage = Sabotage(buggify);
         assert!(options.connections_max > 0, "a client needs a connection");
         let now = Instant::now();
         Self {
             shared: Arc::new(Shared {
-                endpoints: Endpoints::new(Arc::clone(&net), &options, now),
+                endpoints: Endpoints::new(Arc::clone(&net), &options, sabotage.clone(), now),
                 net,
                 retries: RetryBudget::new(),
+                urgent_retries: RetryBudget::new(),
+                sabotage,
                 started: now,
                 numbering: tokio::sync::Mutex::default(),
                 options,

@@ -5,7 +5,8 @@
 //! configured endpoints all speak TLS uses it for every member, whatever the member publishes, and a
 //! client without TLS ignores endpoints that need it. Requests go to one
 //! preferred node as long as it works: the leader, once it is known, since other nodes would only
-//! forward them. A node that failed is avoided for a while, unless there is no other.
+//! forward them. A node that failed is avoided for a while, unless there is no other. One whose
+//! circuit breaker is open is left out, unless all are open.
 //!
 //! This module only keeps state and decides; it sends nothing. It also decides when to refresh the
 //! members: see [`Endpoints::is_refresh_due`].
@@ -17,7 +18,10 @@ use std::{
 
 use mainstay_world::{Instant, Net};
 
-use crate::{client::ClientOptions, cluster::Cluster, endpoint::Endpoint, transport::Transport};
+use crate::{
+    circuit::Circuit, client::ClientOptions, cluster::Cluster, endpoint::Endpoint,
+    sabotage::Sabotage, transport::Transport,
+};
 
 /// How long a failed node is used only if there is no other.
 const AVOIDED: Duration = Duration::from_secs(5);
@@ -46,6 +50,7 @@ struct Dial {
     net: Arc<dyn Net>,
     connect_timeout: Duration,
     connections_max: usize,
+    sabotage: Sabotage,
 }
 
 struct Known {
@@ -69,11 +74,17 @@ struct Node {
 
 impl Endpoints {
     /// Starts with the configured endpoints.
-    pub(crate) fn new(net: Arc<dyn Net>, options: &ClientOptions, now: Instant) -> Self {
+    pub(crate) fn new(
+        net: Arc<dyn Net>,
+        options: &ClientOptions,
+        sabotage: Sabotage,
+        now: Instant,
+    ) -> Self {
         let dial = Dial {
             net,
             connect_timeout: options.connect_timeout,
             connections_max: options.connections_max,
+            sabotage,
         };
         let mut nodes: Vec<Node> = Vec::new();
         for endpoint in &options.endpoints {
@@ -111,7 +122,9 @@ impl Endpoints {
         let untried =
             known.ring(known.preferred).filter(|node| !tried.contains(node.transport.endpoint()));
         let (mut avoided, mut first) = (None, None);
-        for node in untried {
+        let admits = |node: &Node| node.transport.circuit.admits(now);
+        let are_all_open = !known.nodes.iter().any(admits);
+        for node in untried.filter(|node| are_all_open || admits(node)) {
             if node.is_avoided(now) {
                 avoided = avoided.or(Some(node));
             } else {
@@ -124,7 +137,8 @@ impl Endpoints {
 
     /// The node for a new request.
     pub(crate) fn preferred(&self, now: Instant) -> Arc<Transport> {
-        self.pick(&[], now).expect("there is always a node")
+        // The last breaker may open while a node is picked.
+        self.pick(&[], now).unwrap_or_else(|| Arc::clone(&self.lock().nodes[0].transport))
     }
 
     /// The node to use after `endpoint`; the same one if there is no other.
@@ -278,6 +292,7 @@ impl Dial {
             endpoint.clone(),
             self.connect_timeout,
             self.connections_max,
+            Circuit::new(self.sabotage.clone()),
         );
         Node { transport: Arc::new(transport), avoided_until: None }
     }
@@ -295,7 +310,7 @@ mod tests {
 
     fn endpoints(ports: &[u16], now: Instant) -> Endpoints {
         let options = ClientOptions::new(ports.iter().map(|port| endpoint(*port)).collect());
-        Endpoints::new(Arc::new(RealNet), &options, now)
+        Endpoints::new(Arc::new(RealNet), &options, Sabotage::default(), now)
     }
 
     /// A cluster with these members, given as (id, port).
@@ -359,7 +374,7 @@ mod tests {
         let now = Instant::now();
         let secured = |port| endpoint(port).with_tls();
         let options = ClientOptions::new(vec![secured(1)]);
-        let known = Endpoints::new(Arc::new(RealNet), &options, now);
+        let known = Endpoints::new(Arc::new(RealNet), &options, Sabotage::default(), now);
         known.refreshed(Some(&cluster(3, Some(2), &[(1, 1), (2, 2)])), now);
         assert_eq!(known.all(), [secured(1), secured(2)]);
         assert_eq!(asked(&known, now), secured(2));
@@ -426,7 +441,7 @@ mod tests {
     fn a_client_that_is_told_not_to_does_not_ask() {
         let now = Instant::now();
         let options = ClientOptions { discover: false, ..ClientOptions::new(vec![endpoint(1)]) };
-        let known = Endpoints::new(Arc::new(RealNet), &options, now);
+        let known = Endpoints::new(Arc::new(RealNet), &options, Sabotage::default(), now);
         assert!(!known.is_refresh_due(now + Duration::from_secs(3_600)));
     }
 }

@@ -1,12 +1,12 @@
 //! Reading, writing and deleting keys, and reading many keys in pages.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{
     HeaderValue, Method, StatusCode,
-    header::{IF_MATCH, IF_NONE_MATCH},
+    header::{CACHE_CONTROL, IF_MATCH, IF_NONE_MATCH},
 };
 use mainstay_api::{Deleted, Page, Written};
 use mainstay_kv::{Origin, query::KeyValue};
@@ -123,11 +123,31 @@ impl Client {
         &self,
         request: impl Into<GetRequest>,
     ) -> Result<Answer<Option<KeyValue>>, CallError> {
-        let request = request.into();
+        self.read_key(request.into(), None).await
+    }
+
+    /// As [`Client::get`], but a node that reaches no leader answers from its copy if that is at most
+    /// `staleness_max` old, in whole seconds. Such an answer has an [`AnswerHeader::staleness`].
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn get_or_stale(
+        &self,
+        request: impl Into<GetRequest>,
+        staleness_max: Duration,
+    ) -> Result<Answer<Option<KeyValue>>, CallError> {
+        self.read_key(request.into(), Some(staleness_max)).await
+    }
+
+    async fn read_key(
+        &self,
+        request: GetRequest,
+        fallback: Option<Duration>,
+    ) -> Result<Answer<Option<KeyValue>>, CallError> {
         let mut path = key_path(&request.key)?;
         let mut query = Query::new(&mut path);
         query.read_options(request.revision, request.consistency);
-        let call = Call::read(path).also_answers(StatusCode::NOT_FOUND);
+        let call = read(path, fallback).also_answers(StatusCode::NOT_FOUND);
         let answer = self.call(&call).await?;
         let header = AnswerHeader::from_headers(&answer.headers);
         if answer.status == StatusCode::NOT_FOUND {
@@ -180,6 +200,26 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `compacted` if the cursor's revision was compacted.
     pub async fn page(&self, request: &PageRequest) -> Result<Answer<Page>, CallError> {
+        self.read_page(request, None).await
+    }
+
+    /// As [`Client::page`], with the fallback of [`Client::get_or_stale`].
+    ///
+    /// # Errors
+    /// As [`Client::page`].
+    pub async fn page_or_stale(
+        &self,
+        request: &PageRequest,
+        staleness_max: Duration,
+    ) -> Result<Answer<Page>, CallError> {
+        self.read_page(request, Some(staleness_max)).await
+    }
+
+    async fn read_page(
+        &self,
+        request: &PageRequest,
+        fallback: Option<Duration>,
+    ) -> Result<Answer<Page>, CallError> {
         let mut path = String::from("/v1/kv");
         let mut query = Query::new(&mut path);
         query.base64("prefix_base64", &request.prefix);
@@ -192,7 +232,7 @@ impl Client {
         query.flag("keys_only", request.keys_only);
         query.flag("count_only", request.count_only);
         query.read_options(request.revision, request.consistency);
-        self.call_json(&Call::read(path)).await
+        self.call_json(&read(path, fallback)).await
     }
 
     /// Reads all pages of `request`, at the same revision.
@@ -200,6 +240,13 @@ impl Client {
     pub fn pages(&self, request: PageRequest) -> Pages {
         Pages { client: self.clone(), next: Some(request) }
     }
+}
+
+/// A read that may be as stale as `fallback` if no leader answers. Older nodes ignore that.
+fn read(path: String, fallback: Option<Duration>) -> Call {
+    let Some(staleness_max) = fallback else { return Call::read(path) };
+    let directive = format!("stale-if-error={}", staleness_max.as_secs());
+    Call::read(path).header(CACHE_CONTROL, directive.parse().expect("it is letters and digits"))
 }
 
 impl Pages {

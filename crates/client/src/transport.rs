@@ -22,12 +22,14 @@ use hyper_util::rt::TokioIo;
 use mainstay_world::{Instant, Net, spawn, timeout};
 use tokio::sync::Semaphore;
 
-use crate::{endpoint::Endpoint, error::Failure};
+use crate::{circuit::Circuit, endpoint::Endpoint, error::Failure};
 
 /// The size limit of an answer: the largest page that a node returns, in base64.
 const ANSWER_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Connections idle for longer are not reused, because the node may be about to close them.
 const IDLE_MAX: Duration = Duration::from_secs(20);
+/// Connections beyond the limit for urgent requests.
+const RESERVED: usize = 4;
 
 /// A completely received answer.
 #[derive(Debug)]
@@ -39,6 +41,11 @@ pub(crate) struct RawAnswer {
 }
 
 impl RawAnswer {
+    /// Whether the node answered from its copy because it reached no leader.
+    pub(crate) fn is_degraded(&self) -> bool {
+        self.headers.contains_key("mainstay-degraded")
+    }
+
     /// The node's term; 0 if it is missing.
     pub(crate) fn term(&self) -> u64 {
         term(&self.headers)
@@ -58,6 +65,8 @@ pub(crate) struct Transport {
     connect_timeout: Duration,
     /// One permit for each connection in use.
     permits: Semaphore,
+    reserve: Semaphore,
+    pub(crate) circuit: Circuit,
     idle: Mutex<Vec<Idle>>,
 }
 
@@ -75,12 +84,15 @@ impl Transport {
         endpoint: Endpoint,
         connect_timeout: Duration,
         connections_max: usize,
+        circuit: Circuit,
     ) -> Self {
         Self {
             net,
             endpoint,
             connect_timeout,
             permits: Semaphore::new(connections_max),
+            reserve: Semaphore::new(RESERVED),
+            circuit,
             idle: Mutex::new(Vec::new()),
         }
     }
@@ -94,10 +106,18 @@ impl Transport {
         &self,
         request: Request<Full<Bytes>>,
         wait: Duration,
+        is_urgent: bool,
     ) -> Result<RawAnswer, Failure> {
         let deadline = Instant::now() + wait;
         let busy = || Failure::Busy { endpoint: self.endpoint.clone(), waited: wait };
-        let _permit = timeout(wait, self.permits.acquire())
+        let permit = async {
+            tokio::select! {
+                biased;
+                permit = self.permits.acquire() => permit,
+                permit = self.reserve.acquire(), if is_urgent => permit,
+            }
+        };
+        let _permit = timeout(wait, permit)
             .await
             .map_err(|_elapsed| busy())?
             .expect("the semaphore is never closed");

@@ -1,0 +1,96 @@
+//! The circuit breaker of one endpoint.
+//!
+//! Only attempts without any answer count as failures; a node that refuses a request is alive. An
+//! endpoint whose breaker is open is left out while there is another. If there is none, calls go on
+//! at the pace of the retry budget, because failing without an attempt would help nobody.
+
+use std::time::Duration;
+
+use mainstay_resilience::{
+    Breaker,
+    breaker::{BreakerSettings, Permit, State},
+};
+use mainstay_world::Instant;
+
+use crate::{error::Failure, sabotage::Sabotage};
+
+/// A node is back within seconds and a probe is cheap, so the breaker opens early and briefly.
+const SETTINGS: BreakerSettings =
+    BreakerSettings { failures: 3, open_for: Duration::from_millis(500), slow_after: None };
+
+/// See the module comment.
+#[derive(Debug)]
+pub(crate) struct Circuit {
+    breaker: Breaker,
+    created: Instant,
+    sabotage: Sabotage,
+}
+
+/// An attempt whose result the breaker awaits.
+#[derive(Debug)]
+pub(crate) struct Attempt {
+    permit: Option<Permit>,
+    is_probe: bool,
+}
+
+impl Circuit {
+    pub(crate) fn new(sabotage: Sabotage) -> Self {
+        Self { breaker: Breaker::new(SETTINGS), created: Instant::now(), sabotage }
+    }
+
+    /// Whether the breaker is closed, or a probe is due.
+    pub(crate) fn admits(&self, now: Instant) -> bool {
+        self.breaker.would_admit(self.time(now))
+    }
+
+    pub(crate) fn begin(&self, now: Instant) -> Attempt {
+        let is_probe = self.breaker.state() != State::Closed;
+        Attempt { permit: self.breaker.enter(self.time(now)).ok(), is_probe }
+    }
+
+    /// Takes in the result of an exchange; returns the new state if it has changed.
+    pub(crate) fn end(
+        &self,
+        attempt: Attempt,
+        failure: Option<&Failure>,
+        now: Instant,
+    ) -> Option<State> {
+        let changed = match failure {
+            // The client's own limit says nothing about the node.
+            Some(Failure::Busy { .. }) => None,
+            Some(_unanswered) => self.breaker.failed(attempt.permit?, self.time(now)),
+            // Also if the answer took so long that the next probe has started.
+            None if attempt.is_probe => self.breaker.reset(),
+            None => self.breaker.succeeded(attempt.permit?, self.time(now)),
+        };
+        changed.map(|transition| transition.to)
+    }
+
+    fn time(&self, now: Instant) -> Duration {
+        self.sabotage.breaker_time(now.since(self.created))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn three_attempts_without_an_answer_open_it_and_one_slow_answer_closes_it() {
+        let (circuit, now) = (Circuit::new(Sabotage::default()), Instant::now());
+        let (endpoint, waited) = (|| "127.0.0.1:1".parse().expect("an endpoint"), Duration::ZERO);
+        let fail = |failure| circuit.end(circuit.begin(now), Some(&failure), now);
+        let from_before = circuit.begin(now);
+        for expected in [None, None, Some(State::Open)] {
+            assert_eq!(fail(Failure::Busy { endpoint: endpoint(), waited }), None);
+            assert_eq!(fail(Failure::TimedOut { endpoint: endpoint(), waited }), expected);
+        }
+        assert_eq!(circuit.end(from_before, None, now), None, "a late answer proves nothing");
+        let (due, later) = (now + SETTINGS.open_for, now + 2 * SETTINGS.open_for);
+        assert!(!circuit.admits(now) && circuit.admits(due));
+        let probe = circuit.begin(due);
+        assert!(!circuit.admits(due), "one probe at a time");
+        let _next = circuit.begin(later);
+        assert_eq!(circuit.end(probe, None, later), Some(State::Closed));
+    }
+}
