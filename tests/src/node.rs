@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::{
-    client::{Client, Unanswered},
+    client::Client,
     patience::until,
     process::{Process, Signal},
 };
@@ -155,7 +155,7 @@ impl Node {
         code
     }
 
-    /// Waits until the node answers client requests.
+    /// Waits until the node has started; before, it answers only probes of its liveness.
     ///
     /// # Panics
     /// If it does not, or its process ends.
@@ -166,9 +166,12 @@ impl Node {
             if let Some(status) = process.ended() {
                 panic!("the node ended with {status}: {}", process.stderr());
             }
-            client.request("GET", "/health/live").send().await.map(|_answer| ())
+            match client.request("GET", "/version").send().await {
+                Ok(answer) if answer.status == 503 => Err(answer.text()),
+                answered => answered.map(|_answer| ()).map_err(|error| error.to_string()),
+            }
         };
-        until::<(), Unanswered>(&format!("an answer of {}", client.url()), look).await;
+        until(&format!("an answer of {}", client.url()), look).await;
     }
 
     /// The log of all its processes.

@@ -36,7 +36,7 @@ async fn a_command_runs_while_its_lock_is_held_and_is_ended_when_that_is_lost() 
         "trap 'echo ended >>{0}; exit 0' TERM; echo held >{0}; while :; do sleep 0.02; done",
         held.display()
     );
-    let hold = words(&["lock", "--ttl", "1s", "jobs", "sh", "-c", &script]);
+    let hold = words(&["lock", "--ttl", "3s", "jobs", "sh", "-c", &script]);
     let hold: Vec<&str> = hold.iter().map(String::as_str).collect();
     let is_held = async |wanted: &str| {
         until("the command", async || match std::fs::read_to_string(&held) {
