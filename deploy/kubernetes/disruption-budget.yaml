@@ -5,3 +5,4 @@ metadata:
   name: mainstay
 spec:
   maxUnavailable: 1
+  selector: {matchLabels: {app.kubernetes.io/name: mainstay}}

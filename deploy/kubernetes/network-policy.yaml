@@ -1,5 +1,5 @@
-# Whoever reaches the peer port can act as a member, so only the nodes do. Clients are let in from the
-# namespace of the cluster; an overlay admits others.
+# Only the nodes reach the peer port. Clients are let in from the namespace of the cluster;
+# an overlay admits others.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
