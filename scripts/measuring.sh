@@ -23,6 +23,14 @@ end_process() { # PID [SIGNAL]: waits for up to 40 s, longer than the shutdown o
   unset "running[$1]"
 }
 
+wait_for() { # COMMAND...: repeats it until it succeeds, for up to two minutes
+  local deadline=$((SECONDS + 120))
+  until "$@" >/dev/null 2>&1; do
+    ((SECONDS < deadline)) || { echo "waited in vain for: $*" >&2; exit 1; }
+    sleep 0.1
+  done
+}
+
 clean_up() {
   local pid
   for pid in "${!running[@]}"; do end_process "$pid" KILL; done
