@@ -85,6 +85,7 @@ pub use peer::{
 };
 pub use stages::{Recorder, Span, SpanContext, StageTimes, Stopwatch, WRITE_STAGES};
 pub use state_machine::{
+    authors::Author,
     feed::{AppliedTurn, AppliedTurns, Feed},
     pinned_history::{HistoryError, PinnedHistory},
 };
@@ -183,6 +184,14 @@ impl Consensus {
     /// Runs `read` on the store as it is. Keep it short: applying waits meanwhile.
     pub fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
         self.core.store.read(read)
+    }
+
+    /// Who wrote a revision and when, if this node has applied it recently.
+    #[must_use]
+    pub fn author(&self, revision: u64) -> Option<Author> {
+        self.read(|store| {
+            self.core.store.authors().of(revision).filter(|_| revision <= store.revision())
+        })
     }
 
     /// The auth revision of the applied state while authentication is enabled, otherwise 0. It is

@@ -121,6 +121,7 @@ impl Applier {
         let started = Instant::now();
         let mut turn = Turn::default();
         let mut store = self.store.lock_mut();
+        let mut authors = self.store.authors();
         let envelopes = commands.iter().filter_map(|command| command.envelope.as_ref());
         store.read_ahead(envelopes.map(|envelope| &envelope.proposal.command));
         let changes_before = store.changes_made();
@@ -141,6 +142,9 @@ impl Applier {
                     commands.push_front(command);
                     break;
                 }
+            }
+            if let Some(envelope) = &command.envelope {
+                authors.note(store.revision(), &envelope.proposal.principal, envelope.wall_ms);
             }
             let term = command.term();
             let applied = match command.envelope {
@@ -175,7 +179,7 @@ impl Applier {
         }
         // Prepared changes take a tenth of the time.
         self.note_work(changes(&store) - prepared + prepared / PREPARED_IS_FASTER);
-        drop(store);
+        drop((authors, store));
         let took = started.elapsed();
         self.store.note_apply(took);
         if took > SLOW_APPLY {
@@ -186,6 +190,7 @@ impl Applier {
 
     /// Replaces the store, and frees the old one in steps.
     pub(super) fn replace(&self, next: Store) {
+        self.store.authors().clear();
         let old = std::mem::replace(&mut *self.store.lock_mut(), next);
         if old.sequence() > 0 {
             let mut remains = old.dismantle();

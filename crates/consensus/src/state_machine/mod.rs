@@ -9,6 +9,7 @@
 
 mod applying;
 pub(crate) mod auth_in_force;
+pub(crate) mod authors;
 pub(crate) mod feed;
 mod pace;
 pub(crate) mod pinned_history;

@@ -7,7 +7,7 @@
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -20,6 +20,7 @@ use crate::{
     durations::{DurationCounts, Durations},
     state_machine::{
         auth_in_force::AuthInForce,
+        authors::Authors,
         feed::{AppliedTurn, Feed},
     },
     status::AppliedPosition,
@@ -51,6 +52,8 @@ struct Inner {
     removed: watch::Sender<BTreeSet<u64>>,
     /// Locked after `store`, if both are.
     feed: Feed,
+    /// Locked after `store`, if both are.
+    authors: Mutex<Authors>,
 }
 
 impl SharedStore {
@@ -72,6 +75,7 @@ impl SharedStore {
                 old_format_upto: AtomicU64::new(0),
                 removed: watch::Sender::new(BTreeSet::new()),
                 feed: Feed::default(),
+                authors: Mutex::default(),
             }),
         }
     }
@@ -183,6 +187,11 @@ impl SharedStore {
 
     pub(super) fn lock_mut(&self) -> RwLockWriteGuard<'_, Store> {
         self.inner.store.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Who wrote the recent revisions.
+    pub(crate) fn authors(&self) -> MutexGuard<'_, Authors> {
+        self.inner.authors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What is applied, for its followers.
