@@ -35,6 +35,7 @@ use crate::{
     watch::{CancelReason, Watch, WatchRequest},
     watch_hub::WatchHub,
     watch_permit::{WatchPermit, wake_watches},
+    watchers::{Watcher, Watchers},
     writes::Writes,
 };
 
@@ -46,6 +47,7 @@ struct Inner {
     writes: Arc<Writes>,
     admission: Arc<Admission>,
     hub: Arc<WatchHub>,
+    watchers: Watchers,
     keep_alives: KeepAlives,
 }
 
@@ -88,7 +90,7 @@ impl Door {
         });
         let keep_alives = KeepAlives::start(Arc::clone(&writes));
         mainstay_world::spawn(keep_up(Arc::downgrade(&writes)));
-        Self(Arc::new(Inner { writes, admission, hub, keep_alives }))
+        Self(Arc::new(Inner { writes, admission, hub, watchers: Watchers::default(), keep_alives }))
     }
 
     /// Writes one key.
@@ -356,7 +358,9 @@ impl Door {
             access,
             Cost::Local,
         ))?;
-        let permit = WatchPermit::new(Arc::clone(&self.0.writes.permissions), caller, changes);
+        let listed = self.0.watchers.add(&caller, context.client, &request.range);
+        let permit =
+            WatchPermit::new(Arc::clone(&self.0.writes.permissions), caller, changes, listed);
         check_range(&request.range, &self.settings())?;
         self.0.admission.watch_started()?;
         Ok(Watch::start(Arc::clone(&self.0.hub), request).with_permit(permit))
@@ -421,6 +425,12 @@ impl Door {
     #[must_use]
     pub fn watch_counts(&self) -> (usize, u64) {
         (self.0.admission.watches(), self.0.hub.slow_total())
+    }
+
+    /// The first `limit` clients that watch `key` on this node, and the number of all.
+    #[must_use]
+    pub fn watchers(&self, key: &[u8], limit: usize) -> (Vec<Watcher>, usize) {
+        self.0.watchers.of(key, limit)
     }
 
     /// The number of open watches that are catching up.

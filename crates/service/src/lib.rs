@@ -52,6 +52,7 @@ mod watch_index;
 mod watch_permit;
 mod watch_queue;
 mod watched_revision;
+mod watchers;
 mod writes;
 
 pub use admission::Limits;
@@ -71,5 +72,7 @@ pub use mainstay_consensus::{Span, StageTimes, WRITE_STAGES};
 pub use protection::{Protection, ProtectionError};
 pub use read_only::WriteMode;
 pub use reads::PageBounds;
+pub use tokens::{JwtKey, TokenPolicy};
 pub use watch::{CancelReason, Watch, WatchMessage, WatchPosition, WatchRequest};
 pub use watched_revision::WatchedRevision;
+pub use watchers::Watcher;

@@ -12,7 +12,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, PoisonError, RwLock, Weak,
+        Arc, OnceLock, PoisonError, RwLock, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -21,7 +21,7 @@ use std::{
 use bytes::Bytes;
 use mainstay_consensus::Consensus;
 use mainstay_kv::Auth;
-use mainstay_world::{Buggify, Instant, timeout, wall_clock_ms};
+use mainstay_world::{Buggify, Instant, Worker, timeout, wall_clock_ms};
 use tokio::sync::watch;
 
 use crate::{
@@ -30,7 +30,7 @@ use crate::{
     error::DoorError,
     passwords::Passwords,
     sabotage::Sabotage,
-    tokens::Claims,
+    tokens::{Claims, TokenPolicy},
 };
 
 /// The auth revision of a proposal without a user: any but 0, which marks the cluster's own.
@@ -39,8 +39,8 @@ const WITHOUT_USER: u64 = 1;
 /// Verified tokens that are remembered at most.
 const TOKENS_MAX: usize = 10_000;
 
-/// How long a token is valid.
-const TOKEN_TTL: Duration = Duration::from_secs(24 * 60 * 60);
+/// Logins that may wait for the signature of their JWT.
+const SIGNATURES_MAX: usize = 1_024;
 
 /// How long a node without news from the leader answers what needs no leader.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(60);
@@ -54,6 +54,9 @@ pub(crate) struct Permissions {
     sabotage: Sabotage,
     known: RwLock<Arc<Known>>,
     pub(crate) passwords: Passwords,
+    pub(crate) policy: OnceLock<TokenPolicy>,
+    /// Signs JWTs: with RSA that takes milliseconds.
+    signer: Worker,
     /// Whether the permissions may be outdated for too long.
     is_cut_off: AtomicBool,
 }
@@ -119,6 +122,8 @@ impl Permissions {
             sabotage: Sabotage(buggify),
             known: RwLock::default(),
             passwords: Passwords::new(),
+            policy: OnceLock::new(),
+            signer: Worker::new("tokens", SIGNATURES_MAX),
             is_cut_off: AtomicBool::new(false),
         }
     }
@@ -146,7 +151,7 @@ impl Permissions {
         match self.check(&context.identity, access) {
             Ok(caller) => Ok(caller),
             // Boxed: rare, and it keeps the futures of requests small.
-            Err(denied) => Box::pin(self.admit_again(context, access, denied)).await,
+            Err(_denied) => Box::pin(self.admit_again(context, access)).await,
         }
     }
 
@@ -159,11 +164,10 @@ impl Permissions {
         &self,
         context: &RequestContext,
         access: Access<'_>,
-        denied: Denied,
     ) -> Result<Caller, Denied> {
-        if self.catch_up(context).await.is_err() {
-            return Err(denied);
-        }
+        // Without a quorum the password is checked against what this node has, as a remembered one
+        // is: operators need the status most then.
+        let _caught_up = self.catch_up(context).await;
         if let Identity::Password { user, password } = &context.identity {
             let auth = self.auth();
             let stored = auth.user(user);
@@ -192,9 +196,23 @@ impl Permissions {
         let user = auth.user(name);
         self.passwords.check(context.client.ip(), name, user, password).await?;
         let login_revision = user.ok_or(Denied::WrongPassword)?.login_revision();
-        let ttl_ms = u64::try_from(TOKEN_TTL.as_millis()).unwrap_or(u64::MAX);
-        let ends_ms = wall_clock_ms().saturating_add(ttl_ms);
-        Ok(Claims { user: name.to_owned(), login_revision, ends_ms }.sign(&auth))
+        let TokenPolicy { ttl, jwt } = self.policy().clone();
+        let claims = Claims { user: name.to_owned(), login_revision, ends_ms: end_after(ttl) };
+        let Some(key) = jwt else { return Ok(claims.sign(&auth)) };
+        let signed = self.signer.run(move || claims.sign_jwt(&auth, &*key)).await;
+        Ok(signed.ok().flatten().ok_or(Denied::Busy)?)
+    }
+
+    /// A simple token for a verified user; `None` while authentication is disabled.
+    pub(crate) fn token_of(&self, caller: &Caller, ttl: Duration) -> Option<Bytes> {
+        let Caller::User(rights) = caller else { return None };
+        let (user, login_revision) = (rights.user.clone(), rights.stored.login_revision());
+        Some(Claims { user, login_revision, ends_ms: end_after(ttl) }.sign(&self.auth()))
+    }
+
+    fn policy(&self) -> &TokenPolicy {
+        static DEFAULT: TokenPolicy = TokenPolicy::DEFAULT;
+        self.policy.get().unwrap_or(&DEFAULT)
     }
 
     /// Whether a caller that was checked before still has `access`; returns it with its present
@@ -215,9 +233,10 @@ impl Permissions {
         match identity {
             Identity::Anonymous => String::new(),
             Identity::Certificate(user) | Identity::Password { user, .. } => (**user).to_owned(),
-            Identity::Token(token) => {
-                Claims::verify(&self.auth(), token).map_or_else(String::new, |claims| claims.user)
-            }
+            Identity::Token(token) => self
+                .policy()
+                .verify(&self.auth(), token)
+                .map_or_else(String::new, |claims| claims.user),
         }
     }
 
@@ -228,7 +247,7 @@ impl Permissions {
         }
         let rights = match identity {
             Identity::Anonymous => return Err(Denied::NoUser),
-            Identity::Token(token) => known.of_token(token)?,
+            Identity::Token(token) => known.of_token(self.policy(), token)?,
             Identity::Certificate(user) => known
                 .rights(user)
                 .ok_or_else(|| Denied::NotPermitted { user: (**user).to_owned() })?,
@@ -261,6 +280,11 @@ impl Permissions {
         *self.known.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&next);
         next
     }
+}
+
+/// The wall clock `ttl` from now.
+fn end_after(ttl: Duration) -> u64 {
+    wall_clock_ms().saturating_add(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// Notes when a node may not know the present permissions for too long. Ends with the door or with
@@ -305,7 +329,7 @@ impl Known {
         Some(rights)
     }
 
-    fn of_token(&self, token: &Bytes) -> Result<Arc<Rights>, Denied> {
+    fn of_token(&self, policy: &TokenPolicy, token: &Bytes) -> Result<Arc<Rights>, Denied> {
         let end = token.last_chunk::<8>().ok_or(Denied::InvalidToken)?;
         let now_ms = wall_clock_ms();
         let tokens = self.tokens.read().unwrap_or_else(PoisonError::into_inner);
@@ -315,7 +339,7 @@ impl Known {
         }
         drop(tokens);
         let Claims { user, login_revision, ends_ms } =
-            Claims::verify(&self.auth, token).ok_or(Denied::InvalidToken)?;
+            policy.verify(&self.auth, token).ok_or(Denied::InvalidToken)?;
         let rights = self
             .rights(&user)
             .filter(|rights| rights.stored.login_revision() == login_revision && now_ms < ends_ms)

@@ -5,11 +5,17 @@
 //! of all, also after a change of leader or a restart. A token ends with the credentials: with a
 //! new password, with its user, and when authentication is disabled.
 
+mod jwt;
+
+use std::{sync::Arc, time::Duration};
+
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use hmac::{Hmac, Mac as _};
 use mainstay_kv::Auth;
 use sha2::Sha256;
+
+pub use jwt::JwtKey;
 
 /// Makes tokens recognisable, for people and for tools that search for secrets.
 const PREFIX: &[u8] = b"mainstay.";
@@ -25,6 +31,28 @@ const SIGNATURE_LEN: usize = 32;
 /// The longest token; the name of a user is shorter.
 const TOKEN_LEN_MAX: usize = 1_024;
 
+/// The tokens that a node issues.
+#[derive(Debug, Clone)]
+pub struct TokenPolicy {
+    /// How long a token is valid.
+    pub ttl: Duration,
+    /// With a key, the node issues and accepts JSON Web Tokens. Simple tokens are always accepted.
+    pub jwt: Option<Arc<dyn JwtKey>>,
+}
+
+impl TokenPolicy {
+    /// Simple tokens that are valid for a day.
+    pub const DEFAULT: Self = Self { ttl: Duration::from_secs(24 * 60 * 60), jwt: None };
+
+    /// Reads a token of either form; `None` if this cluster did not issue it with its present key.
+    pub(crate) fn verify(&self, auth: &Auth, token: &[u8]) -> Option<Claims> {
+        match &self.jwt {
+            Some(key) if !token.starts_with(PREFIX) => Claims::verify_jwt(auth, &**key, token),
+            _ => Claims::verify(auth, token),
+        }
+    }
+}
+
 /// What a token states.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Claims {
@@ -36,19 +64,24 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
-    /// The signed token.
-    pub(crate) fn sign(&self, auth: &Auth) -> Bytes {
+    fn to_bytes(&self) -> Vec<u8> {
         let mut claims = vec![VERSION];
         claims.extend(self.login_revision.to_le_bytes());
         claims.extend(self.ends_ms.to_le_bytes());
         claims.extend(self.user.as_bytes());
+        claims
+    }
+
+    /// The signed simple token.
+    pub(crate) fn sign(&self, auth: &Auth) -> Bytes {
+        let mut claims = self.to_bytes();
         let signature = signing(auth, &claims).finalize().into_bytes();
         claims.extend(signature);
         Bytes::from([PREFIX, BASE64_URL_SAFE_NO_PAD.encode(claims).as_bytes()].concat())
     }
 
-    /// Reads a token that was signed with the present key; `None` if it is not one.
-    pub(crate) fn verify(auth: &Auth, token: &[u8]) -> Option<Self> {
+    /// Reads a simple token that was signed with the present key; `None` if it is not one.
+    fn verify(auth: &Auth, token: &[u8]) -> Option<Self> {
         if token.len() > TOKEN_LEN_MAX {
             return None;
         }

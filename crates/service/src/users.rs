@@ -13,6 +13,7 @@ use crate::{
     door::Door,
     error::DoorError,
     passwords::salt,
+    tokens::TokenPolicy,
 };
 
 /// The length of the key that signs tokens.
@@ -22,7 +23,32 @@ const TOKEN_KEY_LEN: usize = 32;
 const FORMAT_WAIT: Duration = Duration::from_millis(1_500);
 const FORMAT_CHECK: Duration = Duration::from_millis(50);
 
+/// How long a token of [`Door::delegate`] is valid; it allows for clocks that differ.
+const DELEGATION: Duration = Duration::from_secs(5 * 60);
+
 impl Door {
+    /// Sets which tokens this node issues, instead of [`TokenPolicy::DEFAULT`].
+    ///
+    /// # Panics
+    /// If it was set before.
+    pub fn issue_tokens(&self, policy: TokenPolicy) {
+        self.writes().permissions.policy.set(policy).expect("the policy is set once, at the start");
+    }
+
+    /// Checks that the client may see the status, and returns a short-lived token with which this
+    /// node asks other members as the same user; `None` while authentication is disabled.
+    ///
+    /// # Errors
+    /// [`Denied`](crate::Denied).
+    pub async fn delegate(
+        &self,
+        context: &RequestContext,
+        operation: &'static str,
+    ) -> Result<Option<Bytes>, DoorError> {
+        let caller = self.allow(context, operation, Access::Status).await?;
+        Ok(self.writes().permissions.token_of(&caller, DELEGATION))
+    }
+
     /// Logs a user in; returns a token for [`Identity::Token`](crate::Identity::Token).
     ///
     /// # Errors

@@ -15,6 +15,7 @@ use crate::{
     authorization::Access,
     permissions::{Caller, Permissions},
     watch_hub::WatchHub,
+    watchers::Listed,
 };
 
 /// See the module comment.
@@ -23,6 +24,7 @@ pub(crate) struct WatchPermit {
     caller: Caller,
     /// Subscribed before `caller` was checked.
     changes: watch::Receiver<u64>,
+    _listed: Listed,
 }
 
 impl WatchPermit {
@@ -30,8 +32,9 @@ impl WatchPermit {
         permissions: Arc<Permissions>,
         caller: Caller,
         changes: watch::Receiver<u64>,
+        listed: Listed,
     ) -> Self {
-        Self { permissions, caller, changes }
+        Self { permissions, caller, changes, _listed: listed }
     }
 
     /// Whether the watch may continue to read `range`.

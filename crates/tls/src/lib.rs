@@ -8,8 +8,8 @@
 //! content changes, without a restart and without an effect on open connections; files that cannot
 //! be used leave the old ones in force.
 //!
-//! [`authority`] makes certificates for development and small clusters. The crate does not know
-//! HTTP, users or members.
+//! [`authority`] makes certificates for development and small clusters, and [`SigningKey`] signs
+//! tokens with the same cryptography. The crate does not know HTTP, users or members.
 //!
 //! Start reading at [`Acceptor`].
 
@@ -22,6 +22,7 @@ mod error;
 mod explanation;
 mod files;
 mod reloaded;
+mod signing_key;
 mod turns;
 mod verification;
 
@@ -31,6 +32,7 @@ pub use certificate::Certificate;
 pub use dialling::{Protocol, TlsNet, peer_net};
 pub use error::TlsError;
 pub use files::Files;
+pub use signing_key::{SignMethod, SigningKey};
 
 use std::sync::Arc;
 
