@@ -31,7 +31,7 @@ use tonic::{Status, codec::CompressionEncoding};
 use crate::{
     alarm::{self, Raised},
     arriving::{Arriving, CountedBody},
-    auth::AuthService,
+    auth::{self, AuthService},
     cluster::ClusterService,
     election::ElectionService,
     error,
@@ -218,6 +218,8 @@ fn router(shared: &Arc<Shared>) -> Router {
 fn refused<B>(request: &http::Request<B>, status: &Status) -> Response<AnswerBody> {
     let response = if Gateway::is_meant(request.uri().path()) {
         refusal(status)
+    } else if request.uri().path() == auth::LOGIN {
+        error::response(&auth::of_login(status.clone()))
     } else {
         error::response(status)
     };

@@ -1,10 +1,11 @@
 //! The Auth service: users, roles and permissions, with etcd's rules and texts.
 //!
 //! Passwords arrive in plain text, as in etcd. They are hashed by `mainstay_service` and appear in
-//! no log, error or answer.
+//! no log, error or answer. An import sends the hash instead.
 
 use std::sync::Arc;
 
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use mainstay_etcd_protocol::{
     authpb::{self, permission::Type},
@@ -27,9 +28,12 @@ use mainstay_kv::{
     auth::{KeyAccess, Permission, ROOT, Secret},
 };
 use mainstay_service::{Access, RequestContext};
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use crate::{api::Shared, context::open, error, key_range::key_range};
+
+/// The length of a bcrypt hash as text.
+const BCRYPT_LEN: usize = 60;
 
 /// The Auth service.
 pub(crate) struct AuthService(pub(crate) Arc<Shared>);
@@ -84,7 +88,8 @@ impl Auth for AuthService {
     ) -> Result<Response<AuthenticateResponse>, Status> {
         let (context, AuthenticateRequest { name, password }) = open(request);
         let token = self.0.door.log_in(&context, &name, &secret(password)).await;
-        let token = String::from_utf8(token.map_err(error::of_door)?.to_vec())
+        let token = token.map_err(|error| of_login(error::of_door(error)))?;
+        let token = String::from_utf8(token.to_vec())
             .map_err(|_no_text| Status::internal("a token is text"))?;
         Ok(Response::new(AuthenticateResponse { header: Some(self.0.header()), token }))
     }
@@ -93,8 +98,14 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthUserAddRequest>,
     ) -> Result<Response<AuthUserAddResponse>, Status> {
-        let (context, AuthUserAddRequest { name, password, options, .. }) = open(request);
+        let (context, AuthUserAddRequest { name, password, options, hashed_password }) =
+            open(request);
         let has_password = !options.is_some_and(|options| options.no_password);
+        if has_password && let Some(hash) = given_hash(&password, &hashed_password)? {
+            let header =
+                self.change(context, AuthCommand::AddUser { name, password: Some(hash) }).await?;
+            return Ok(Response::new(AuthUserAddResponse { header }));
+        }
         let password = has_password.then(|| secret(password));
         let added = self.0.door.add_user(context, name, password).await.map_err(error::of_door)?;
         let header = Some(self.0.header_at(added.revision));
@@ -135,7 +146,13 @@ impl Auth for AuthService {
         &self,
         request: Request<AuthUserChangePasswordRequest>,
     ) -> Result<Response<AuthUserChangePasswordResponse>, Status> {
-        let (context, AuthUserChangePasswordRequest { name, password, .. }) = open(request);
+        let (context, AuthUserChangePasswordRequest { name, password, hashed_password }) =
+            open(request);
+        if let Some(password) = given_hash(&password, &hashed_password)? {
+            let header =
+                self.change(context, AuthCommand::ChangePassword { name, password }).await?;
+            return Ok(Response::new(AuthUserChangePasswordResponse { header }));
+        }
         let changed = self.0.door.change_password(context, name, secret(password)).await;
         let header = Some(self.0.header_at(changed.map_err(error::of_door)?.revision));
         Ok(Response::new(AuthUserChangePasswordResponse { header }))
@@ -225,8 +242,38 @@ impl Auth for AuthService {
     }
 }
 
+/// The path of a login over gRPC.
+pub(crate) const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
+
+/// The status for a login that failed.
+///
+/// etcd's Go client logs in before it resumes a watch. It replaces a status with one of etcd's texts
+/// by an error without a code, and then cancels the watch. With another text it sees `Unavailable`,
+/// and tries again.
+pub(crate) fn of_login(status: Status) -> Status {
+    match status.code() {
+        Code::Unavailable => Status::unavailable(format!("{}; log in again", status.message())),
+        _ => status,
+    }
+}
+
 fn secret(password: String) -> Secret {
     Secret::new(Bytes::from(password))
+}
+
+/// The bcrypt hash that a request has in base64 instead of a password.
+fn given_hash(password: &str, hashed: &str) -> Result<Option<Secret>, Status> {
+    if !password.is_empty() || hashed.is_empty() {
+        return Ok(None);
+    }
+    match BASE64_STANDARD.decode(hashed) {
+        Ok(hash) if hash.len() == BCRYPT_LEN && hash.starts_with(b"$2") => {
+            Ok(Some(Secret::new(hash.into())))
+        }
+        _ => Err(Status::invalid_argument(
+            "hashedPassword is no bcrypt hash in base64; nothing was done",
+        )),
+    }
 }
 
 /// The messages share the read buffer of the connection.

@@ -58,5 +58,6 @@ pub use api::EtcdApi;
 pub use hot_calls::AnswerBody;
 pub use mainstay_bbolt::Source as DatabaseSource;
 pub use saved_database::{SavedDatabase, SavedDatabaseError};
+pub use saved_users::{SavedRole, SavedUser, SavedUsers};
 pub use services::CallCounts;
 pub use version::{ETCD_VERSION, STORAGE_VERSION};

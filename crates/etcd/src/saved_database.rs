@@ -24,7 +24,7 @@ use mainstay_kv::{
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use crate::saved_users;
+use crate::saved_users::SavedUsers;
 
 /// A step ends with the revision that makes it this large.
 const STEP_BYTES: usize = 1024 * 1024;
@@ -118,15 +118,10 @@ impl SavedDatabase {
     /// # Errors
     /// [`SavedDatabaseError`].
     pub fn read(
-        mut source: impl Source<Error = io::Error>,
+        source: impl Source<Error = io::Error>,
         len: u64,
     ) -> Result<Self, SavedDatabaseError> {
-        let had_hash = len % PAGE_UNIT == HASH_LEN;
-        let len = if had_hash { len - HASH_LEN } else { len };
-        if had_hash {
-            verify(&mut source, len)?;
-        }
-        let mut file = FileReader::open(source, len).map_err(SavedDatabaseError::File)?;
+        let (mut file, had_hash) = open(source, len)?;
         let mut filling = Filling::begin(len)?;
         filling.leases(&mut file)?;
         filling.keys(&mut file)?;
@@ -137,15 +132,26 @@ impl SavedDatabase {
         };
         let index = number(value(&mut file, "meta", b"consistent_index")?);
         let term = number(value(&mut file, "meta", b"term")?);
-        let authentication = value(&mut file, "auth", b"authEnabled")?;
-        let had_authentication = authentication.is_some_and(|enabled| enabled == [1]);
+        let users = SavedUsers::of(&mut file)?;
+        let had_authentication = users.is_enabled;
         filling.finish(compacted)?;
-        for command in saved_users::commands(&mut file, had_authentication)? {
-            filling.apply(Command::Auth(command))?;
-        }
+        filling.users(users)?;
         let store = filling.store;
         Ok(Self { store, index, term, had_authentication, had_hash })
     }
+}
+
+/// Opens a file of `len` bytes, and says whether it had a hash, which then was verified.
+pub(crate) fn open<S: Source<Error = io::Error>>(
+    mut source: S,
+    len: u64,
+) -> Result<(FileReader<S>, bool), SavedDatabaseError> {
+    let had_hash = len % PAGE_UNIT == HASH_LEN;
+    let len = if had_hash { len - HASH_LEN } else { len };
+    if had_hash {
+        verify(&mut source, len)?;
+    }
+    Ok((FileReader::open(source, len).map_err(SavedDatabaseError::File)?, had_hash))
 }
 
 /// Compares the hash behind the first `len` bytes with theirs.
@@ -170,7 +176,7 @@ fn verify(source: &mut impl Source<Error = io::Error>, len: u64) -> Result<(), S
 }
 
 /// A store that is being filled.
-struct Filling {
+pub(crate) struct Filling {
     store: Store,
     /// The ids of all leases.
     leases: BTreeSet<u64>,
@@ -182,7 +188,7 @@ struct Filling {
 }
 
 impl Filling {
-    fn begin(file_len: u64) -> Result<Self, SavedDatabaseError> {
+    pub(crate) fn begin(file_len: u64) -> Result<Self, SavedDatabaseError> {
         let settings = Settings::default();
         let settings = Settings {
             format: SETTINGS_FORMAT,
@@ -200,6 +206,10 @@ impl Filling {
         filling.apply(Command::Configure(settings))?;
         filling.apply(Command::Import(Import::Begin { source: SOURCE }))?;
         Ok(filling)
+    }
+
+    pub(crate) fn users(&mut self, users: SavedUsers) -> Result<(), SavedDatabaseError> {
+        users.commands().into_iter().try_for_each(|command| self.apply(Command::Auth(command)))
     }
 
     fn leases<S: Source<Error = io::Error>>(
@@ -296,7 +306,7 @@ impl Filling {
 }
 
 /// The value of one row, if it is there.
-fn value<S: Source<Error = io::Error>>(
+pub(crate) fn value<S: Source<Error = io::Error>>(
     file: &mut FileReader<S>,
     bucket: &str,
     key: &[u8],
@@ -329,176 +339,4 @@ fn version_of(key: &[u8]) -> Option<(u64, bool)> {
 }
 
 #[cfg(test)]
-mod tests {
-    use mainstay_kv::{
-        Auth, AuthCommand, HistoryVersion, RangeQuery,
-        auth::{KeyAccess, Permission, Secret, User},
-        command::KeyRange,
-    };
-
-    use super::*;
-    use crate::database::{DatabasePlanner, DatabaseWriter, Frame};
-
-    struct Memory(Vec<u8>);
-
-    impl Source for Memory {
-        type Error = io::Error;
-
-        fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-            let at = usize::try_from(offset).expect("fits");
-            let part = self.0.get(at..at + buffer.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
-            buffer.copy_from_slice(part);
-            Ok(())
-        }
-    }
-
-    /// The file of a store, as an etcd client gets it.
-    fn file(store: &mut Store) -> Vec<u8> {
-        let mut walk = store.history_begin();
-        let mut planner = DatabasePlanner::new(Frame::new(&walk, 77, 5));
-        while store
-            .history_next(&mut walk, 1_000, |version| planner.version(version))
-            .expect("is whole")
-        {}
-        let (plan, frame) = planner.finish();
-        let mut writer = DatabaseWriter::new(plan, frame);
-        walk.rewind();
-        let mut show = |version: HistoryVersion<'_>| writer.version(version);
-        while store.history_next(&mut walk, 1_000, &mut show).expect("is whole") {}
-        let mut file = writer.take();
-        while writer.some_leases() {
-            file.extend(writer.take());
-        }
-        file.extend(writer.finish().expect("as planned"));
-        file
-    }
-
-    fn read(file: &[u8]) -> Result<SavedDatabase, SavedDatabaseError> {
-        SavedDatabase::read(Memory(file.to_vec()), file.len() as u64)
-    }
-
-    fn apply(store: &mut Store, command: Command) {
-        let envelope = Envelope {
-            format: ENVELOPE_FORMAT,
-            epoch: 1,
-            stamp: Stamp { term: 1, time_ms: 0 },
-            wall_ms: 0,
-            proposal: Proposal::unattributed(command),
-        };
-        store.apply(envelope, 1).result.expect("is done");
-    }
-
-    fn put(key: &str, value: &str, lease: u64) -> Command {
-        Command::Put(mainstay_kv::Put {
-            key: Bytes::copy_from_slice(key.as_bytes()),
-            value: Some(Bytes::copy_from_slice(value.as_bytes())),
-            lease: Some(lease),
-            want_previous: false,
-        })
-    }
-
-    /// A store with old versions, deletions and leases.
-    fn full() -> Store {
-        let mut store = Store::new();
-        apply(&mut store, Command::LeaseGrant { id: 7, ttl_ms: 60_000 });
-        apply(&mut store, Command::LeaseGrant { id: 8, ttl_ms: 60_000 });
-        for round in 0..40 {
-            for key in 0..50 {
-                let lease = if key % 7 == 0 { 7 } else { 0 };
-                let value = format!("{round}").repeat(50 + key);
-                apply(&mut store, put(&format!("key/{key}"), &value, lease));
-            }
-            apply(&mut store, put("ended", "v", 8));
-        }
-        apply(&mut store, Command::LeaseRevoke { id: 8 });
-        let range = KeyRange::key(Bytes::from_static(b"key/3"));
-        apply(&mut store, Command::Delete(mainstay_kv::Delete { range, want_previous: false }));
-        store
-    }
-
-    #[test]
-    fn a_file_gives_the_same_users_and_roles() {
-        let mut store = full();
-        apply(&mut store, Command::RaiseFormat { format: SETTINGS_FORMAT });
-        let permission = Permission {
-            range: KeyRange::prefix(Bytes::from_static(b"key/")),
-            access: KeyAccess::Read,
-        };
-        let (root, role) = ("root".to_owned(), "r".to_owned());
-        let secret = || Secret::new(Bytes::from_static(b"$2a$10$hash"));
-        for command in [
-            AuthCommand::AddRole { name: role.clone() },
-            AuthCommand::GrantPermission { role: role.clone(), permission },
-            AuthCommand::AddUser { name: "ann".to_owned(), password: None },
-            AuthCommand::GrantRole { user: "ann".to_owned(), role },
-            AuthCommand::AddUser { name: root.clone(), password: Some(secret()) },
-            AuthCommand::GrantRole { user: root.clone(), role: root },
-            AuthCommand::Enable { token_key: secret() },
-        ] {
-            apply(&mut store, Command::Auth(command));
-        }
-        let read = read(&file(&mut store)).expect("is whole");
-        let (before, after) = (store.auth(), read.store.auth());
-        assert!(read.had_authentication && after.is_enabled());
-        assert!(before.roles().eq(after.roles()));
-        let shown = |auth: &Auth| -> Vec<_> {
-            let user = |(name, user): (&str, &User)| {
-                (name.to_owned(), user.password().cloned(), user.roles().count())
-            };
-            auth.users().map(user).collect()
-        };
-        assert_eq!(shown(before), shown(after));
-        assert_ne!(before.token_key(), after.token_key());
-    }
-
-    #[test]
-    fn a_file_gives_the_same_keys_with_their_revisions_and_leases() {
-        let mut store = full();
-        let read = read(&file(&mut store)).expect("is whole");
-        let all = |store: &Store| store.range(&RangeQuery::new(KeyRange::all())).expect("reads");
-        assert_eq!(all(&read.store).pairs, all(&store).pairs);
-        assert_eq!(read.store.revision(), store.revision());
-        assert_eq!((read.index, read.term, read.had_authentication), (77, 5, false));
-        assert_eq!(read.store.lease_ids(), [7]);
-        assert_eq!(read.store.lease(7).map(|lease| lease.keys), store.lease(7).map(|it| it.keys));
-        assert_eq!(read.store.import_source(), None);
-    }
-
-    #[test]
-    fn the_hash_that_etcdctl_appends_is_verified() {
-        let mut whole = file(&mut full());
-        assert!(!read(&whole).expect("is whole").had_hash);
-        let hash = Sha256::digest(&whole);
-        whole.extend_from_slice(&hash);
-        assert!(read(&whole).expect("is whole").had_hash);
-        whole[5_000] ^= 1;
-        assert!(matches!(read(&whole), Err(SavedDatabaseError::Hash)));
-    }
-
-    #[test]
-    fn a_compaction_beyond_the_newest_version_sets_the_revision() {
-        let mut store = full();
-        let revision = store.revision();
-        apply(&mut store, Command::Compact { revision });
-        while store.next_deadline_ms() == Some(0) {
-            apply(&mut store, Command::Tick);
-        }
-        let read = read(&file(&mut store)).expect("is whole");
-        assert_eq!(read.store.revision(), revision, "the last version was a deletion");
-    }
-
-    #[test]
-    fn another_file_is_refused_with_what_is_wrong() {
-        assert!(matches!(read(&[0; 9_000]), Err(SavedDatabaseError::File(ReadError::Foreign))));
-        let mut planner = mainstay_bbolt::FilePlanner::new();
-        planner.bucket("other");
-        let mut writer = mainstay_bbolt::FileWriter::new(planner.finish());
-        writer.bucket("other");
-        let other = writer.finish().expect("as planned");
-        assert!(matches!(read(&other), Err(SavedDatabaseError::Foreign { bucket: "key" })));
-        let mut store = full();
-        let whole = file(&mut store);
-        let cut = &whole[..whole.len() / 2];
-        assert!(matches!(read(cut), Err(SavedDatabaseError::File(ReadError::Short { .. }))));
-    }
-}
+mod tests;

@@ -26,5 +26,13 @@ pub(crate) fn refusal(status: &Status) -> Response<Body> {
     *response.status_mut() = http_status(status.code());
     let json = HeaderValue::from_static("application/json");
     response.headers_mut().insert(CONTENT_TYPE, json);
+    // Which limit refused the call, and when to try again.
+    for name in ["retry-after", "mainstay-limit"] {
+        let value =
+            status.metadata().get(name).map(|value| HeaderValue::from_bytes(value.as_bytes()));
+        if let Some(Ok(value)) = value {
+            response.headers_mut().insert(name, value);
+        }
+    }
     response
 }
