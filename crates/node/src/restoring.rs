@@ -19,6 +19,7 @@ use std::{
 use mainstay_consensus::{MemberRecord, NewCluster, Seed};
 pub use mainstay_disaster_recovery::{Archive, RestoreFailure, Restored, Target, Verification};
 use mainstay_disaster_recovery::{ArchiveError, Progress as Step, restore, verify};
+pub use mainstay_etcd::{DatabaseSource, SavedRole, SavedUser, SavedUsers};
 use mainstay_kv::{EPOCH_JUMP, Reached, Store};
 use mainstay_storage::LogPosition;
 use mainstay_world::{Scope, wall_clock_ms};

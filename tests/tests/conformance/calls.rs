@@ -19,6 +19,7 @@ use tonic::{
     body::Body,
     client::Grpc,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
+    metadata::MetadataMap,
 };
 
 use crate::messages;
@@ -38,6 +39,8 @@ const BRIEFLY: Duration = Duration::from_millis(300);
 pub(crate) struct Calls {
     client: Client<HttpConnector, Body>,
     origin: http::Uri,
+    /// Sent with every call.
+    metadata: MetadataMap,
 }
 
 /// A running call.
@@ -66,7 +69,15 @@ impl Calls {
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
         let client = Client::builder(TokioExecutor::new()).http2_only(true).build(connector);
-        Self { client, origin: format!("http://{address}").parse().expect("is a URI") }
+        let origin = format!("http://{address}").parse().expect("is a URI");
+        Self { client, origin, metadata: MetadataMap::new() }
+    }
+
+    /// Makes all further calls as the user of this request to `Authenticate`.
+    pub(crate) async fn log_in(&mut self, request: &str) {
+        let answer = self.answer("Auth/Authenticate", request).await;
+        let token = answer.get_field_by_name("token").expect("has a token");
+        self.metadata.insert("token", token.as_str().expect("is text").parse().expect("is ASCII"));
     }
 
     /// Starts a call of `Service/Method`.
@@ -76,7 +87,8 @@ impl Calls {
         let path = PathAndQuery::try_from(path).expect("a name of a method is a path");
         let (requests, mut waiting) = mpsc::unbounded_channel();
         let (came, answers) = mpsc::unbounded_channel();
-        let waiting = stream::poll_fn(move |context| waiting.poll_recv(context));
+        let mut waiting = Request::new(stream::poll_fn(move |context| waiting.poll_recv(context)));
+        *waiting.metadata_mut() = self.metadata.clone();
         let grpc = Grpc::with_origin(self.client.clone(), self.origin.clone())
             .max_decoding_message_size(ANSWER_BYTES_MAX);
         let output = method.output();
@@ -161,13 +173,13 @@ impl Call {
 /// Executes a call and forwards its events.
 async fn tell(
     mut grpc: Grpc<Client<HttpConnector, Body>>,
-    requests: impl Stream<Item = Bytes> + Send + 'static,
+    requests: Request<impl Stream<Item = Bytes> + Send + 'static>,
     path: PathAndQuery,
     output: MessageDescriptor,
     came: &mpsc::UnboundedSender<Came>,
 ) -> Result<(), Status> {
     grpc.ready().await.map_err(|error| Status::unavailable(format!("{error}")))?;
-    let answers = grpc.streaming(Request::new(requests), path, AsBytes).await?;
+    let answers = grpc.streaming(requests, path, AsBytes).await?;
     let mut answers = answers.into_inner();
     while let Some(answer) = answers.next().await {
         let answer = DynamicMessage::decode(output.clone(), answer?)

@@ -36,6 +36,23 @@ impl Comparison {
         Self { mainstay, etcd }
     }
 
+    /// Enables authentication on both sides; all further gRPC calls carry a token of `root`.
+    pub(crate) async fn with_authentication(mut self) -> Self {
+        const ROOT: &str = r#"name: "root" password: "r""#;
+        let etcd = self.etcd.iter_mut().map(|(side, _version)| side);
+        for side in etcd.chain([&mut self.mainstay]) {
+            side.takes_users().await;
+            let node = &side.nodes[0];
+            node.answer("Auth/UserAdd", ROOT).await;
+            node.answer("Auth/UserGrantRole", r#"user: "root" role: "root""#).await;
+            node.answer("Auth/AuthEnable", "").await;
+            for node in &mut side.nodes {
+                node.log_in(ROOT).await;
+            }
+        }
+        self
+    }
+
     /// Mainstay, followed by etcd if it is available.
     pub(crate) fn sides(&self) -> impl Iterator<Item = &Side> {
         std::iter::once(&self.mainstay).chain(self.etcd.iter().map(|(side, _version)| side))

@@ -277,6 +277,57 @@ async fn everything_of_etcd_comes_along_with_its_revisions() {
 }
 
 #[tokio::test]
+async fn users_come_along_with_their_passwords_and_permissions() {
+    let alone = ONE_AT_A_TIME.lock().await;
+    let source = match Etcd::find() {
+        Ok(etcd) => Side::etcd(&etcd).await,
+        Err(_absent) => Side::mainstay().await,
+    };
+    let migration = Migration::new(source, alone).await;
+    migration.source.takes_users().await;
+    migration.source().put("app/a", "1", 0).await;
+    let gateway = mainstay_tests::Client::new(&format!("http://{}", migration.source.addresses[0]));
+    let perm = json!({"permType": "READ", "key": base64("app/"), "range_end": base64("app0")});
+    for (call, request) in [
+        ("role/add", json!({"name": "app"})),
+        ("role/grant", json!({"name": "app", "perm": perm})),
+        ("user/add", json!({"name": "ann", "password": "secret"})),
+        ("user/grant", json!({"user": "ann", "role": "app"})),
+        ("user/add", json!({"name": "bob", "options": {"no_password": true}})),
+        ("user/grant", json!({"user": "bob", "role": "app"})),
+        ("user/add", json!({"name": "root", "password": "top"})),
+        ("user/grant", json!({"user": "root", "role": "root"})),
+        ("enable", json!({})),
+    ] {
+        gateway.post(&format!("/v3/auth/{call}"), &request).answer().await.expect_status(200);
+    }
+    for (words, wanted) in [
+        (&[][..], "--from-user"),
+        (&["--from-user", "ann:secret"], "role root"),
+        (&["--from-user", "root:wrong"], "authentication failed"),
+    ] {
+        let said = migration.refused(words, FAILED).await;
+        assert!(said.contains(wanted), "{said}");
+    }
+    let without =
+        migration.import(&["--from-user", "root:top", "--without-users", "--dry-run"]).await;
+    assert_eq!((text(&without["users"]), &without["authentication"]), ("0", &json!(false)));
+    let report = migration.import(&["--from-user", "root:top"]).await;
+    assert_eq!((text(&report["users"]), &report["authentication"]), ("3", &json!(true)));
+    for (command, exit) in [
+        ("get app/a", FAILED),
+        ("get app/a --user ann:secret", DONE),
+        ("get app/a --user ann:", FAILED),
+        ("get app/a --user bob:", FAILED),
+        ("put app/a 2 --user ann:secret", FAILED),
+        ("put app/a 2 --user root:top", DONE),
+    ] {
+        let command = format!("{command} --endpoints {}", migration.here.endpoints());
+        migration.commands.run(&command.split(' ').collect::<Vec<_>>()).await.expect_exit(exit);
+    }
+}
+
+#[tokio::test]
 async fn a_source_that_is_written_meanwhile_gives_one_picture() {
     let migration = Migration::from_mainstay().await;
     migration.source().fill().await;

@@ -57,8 +57,31 @@ async fn etcdctl_says_what_it_says_of_etcd() {
 #[tokio::test]
 async fn users_may_do_what_they_may_in_etcd() {
     match commands::etcdctl() {
-        Ok(_program) => Comparison::start().await.hold(include_str!("cases/users.txt")).await,
+        Ok(_program) => {
+            let comparison = Comparison::start().await;
+            for side in comparison.sides() {
+                side.takes_users().await;
+            }
+            comparison.hold(include_str!("cases/users.txt")).await;
+        }
         Err(why) => comparison::say(&format!("skipped: users ({why})")),
+    }
+}
+
+#[tokio::test]
+async fn with_authentication_the_answers_are_still_those_of_etcd() {
+    let comparison = Comparison::start().await.with_authentication().await;
+    for cases in [
+        include_str!("cases/keys.txt"),
+        include_str!("cases/ranges.txt"),
+        include_str!("cases/transactions.txt"),
+        include_str!("cases/compaction.txt"),
+        include_str!("cases/leases.txt"),
+        include_str!("cases/watches.txt"),
+        include_str!("cases/queues.txt"),
+        include_str!("cases/members.txt"),
+    ] {
+        comparison.hold(cases).await;
     }
 }
 

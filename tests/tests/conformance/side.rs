@@ -9,7 +9,7 @@ use std::{
 use mainstay_tests::{Cluster, Process, free_port, http_client, until};
 use tempfile::TempDir;
 
-use crate::calls::Calls;
+use crate::calls::{Calls, Came};
 
 /// The interval of automatic progress notifications in milliseconds: the minimum that both systems
 /// support.
@@ -47,6 +47,17 @@ pub(crate) struct Etcd {
 pub(crate) struct Version(pub(crate) u32, pub(crate) u32, pub(crate) u32);
 
 impl Side {
+    /// Waits until the Auth service takes changes: a new cluster begins with a format without users.
+    pub(crate) async fn takes_users(&self) {
+        until("the format with users", async || {
+            match self.nodes[0].call("Auth/RoleDelete", r#"role: "none""#, 0).await.pop() {
+                Some(Came::Refusal(status)) if status.message().contains("not found") => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await;
+    }
+
     /// Starts three nodes of Mainstay.
     pub(crate) async fn mainstay() -> Self {
         let program = env!("CARGO_BIN_EXE_mainstay-under-test");

@@ -252,7 +252,7 @@ fn nonsense_is_a_usage_error() {
 /// would delete too much; those that determine what a recovery does and on which folder; those that
 /// determine the kind of a membership change or of an import; those of a restore. The flags of `serve` are missing too,
 /// because the node reads their variables itself.
-const NOT_IN_ENVIRONMENT: [&str; 38] = [
+const NOT_IN_ENVIRONMENT: [&str; 39] = [
     "del --prefix",
     "del --all",
     "doctor --data-dir",
@@ -271,6 +271,7 @@ const NOT_IN_ENVIRONMENT: [&str; 38] = [
     "promote --dry-run",
     "remove --dry-run",
     "remove --force",
+    "import-etcd --without-users",
     "import-etcd --dry-run",
     "import-etcd --abandon",
     "restore --from",

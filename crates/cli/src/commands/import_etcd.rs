@@ -1,5 +1,5 @@
-//! `mainstay import-etcd`: copies the keys and leases of a running etcd into an empty cluster, with
-//! their revisions.
+//! `mainstay import-etcd`: copies the keys of a running etcd into an empty cluster, with their
+//! revisions, and its leases, users and roles.
 //!
 //! The import has three phases, one after the other. First the whole source is read at one revision
 //! into a file (`etcd`, `spool`). Then the data is checked (`survey`). Then it is written to the
@@ -14,19 +14,22 @@ mod interruption;
 mod report;
 mod spool;
 mod survey;
+mod users;
 
 use std::{collections::BTreeSet, path::PathBuf};
 
 use anyhow::Context;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use mainstay_client::{Client, Import, ImportedLease};
+use mainstay_client::{AuthChange, Client, Import, ImportedLease};
+use mainstay_node::restoring::SavedUsers;
 use mainstay_tls::Protocol;
 
 use crate::{
     arguments::{ClusterArguments, EndpointList, Output},
     certificates::CertificateArguments,
     complaint::note,
+    credentials::UserArgument,
     exit::{Exit, Refusal, Unavailable},
     screen::{Screen, line},
 };
@@ -64,6 +67,18 @@ pub(crate) struct ImportEtcdArguments {
     /// The private key of --from-cert
     #[arg(long, value_name = "FILE", env = "MAINSTAY_FROM_KEY", hide_env_values = true)]
     from_key: Option<PathBuf>,
+    /// Log in to the etcd to read as this user, which has the role root; asks for the password
+    /// unless it is given
+    #[arg(
+        long,
+        value_name = "NAME[:PASSWORD]",
+        env = "MAINSTAY_FROM_USER",
+        hide_env_values = true
+    )]
+    from_user: Option<UserArgument>,
+    /// Leave users and roles out, and do not enable authentication
+    #[arg(long)]
+    without_users: bool,
     /// Read and check everything, say what would be done, and write nothing
     #[arg(long)]
     dry_run: bool,
@@ -103,31 +118,44 @@ pub(crate) async fn run(
     let endpoints: Vec<_> = endpoints.collect();
     let net = certificates.net(&endpoints, Protocol::Http2)?;
     let mut source = Etcd::connect(net, endpoints).await.map_err(of_source)?;
-    let about = source.about().await.map_err(of_source)?;
-    if about.auth == Some(true) {
-        let why = "the etcd to read asks for passwords, and an import has none to give: allow it \
-            for the time of the import with `etcdctl auth disable`; nothing was done";
-        return Err(Refusal(why.to_owned()).into());
+    if let Some(user) = &arguments.from_user {
+        let password = user.password("Password in etcd of")?;
+        source.log_in(user.name.clone(), password).await.map_err(of_source)?;
     }
+    let about = source.about().await.map_err(of_source)?;
     let endpoints = cluster.endpoints();
     let net = cluster.certificates.net(&endpoints, Protocol::Http2)?;
     let mut destination = Destination::look(&client, net, endpoints).await?;
     destination.check(&about)?;
+    let users = if about.has_users && !arguments.without_users {
+        users::read(&mut source, &spool_dir).await.map_err(of_reading)?
+    } else {
+        SavedUsers::default()
+    };
     let mut reading = read(&mut source, &destination, &spool_dir, cluster.output).await?;
     let survey = Survey::of(&mut reading, &destination)?;
     survey.check()?;
     destination.check_revision(survey.first_revision, reading.revision)?;
-    let mut report = Report::new(&about, &reading);
+    let mut report = Report::new(&about, &reading, &users);
     if !arguments.dry_run {
         destination.wait_for_format(&client).await?;
         let mut interruption = Interruption::listen()?;
         destination.begin(&client, about.cluster_id).await?;
-        let writing = write(&client, &mut destination, &mut reading);
-        interruption.or(writing).await.context(
+        let writing = write(&client, &mut destination, &mut reading, &users);
+        let existing = interruption.or(writing).await.context(
             "the import is not complete, and the cluster refuses writes until it is: repeat the \
              command to go on, or give it up with --abandon",
         )?;
-        report.here = Some(interruption.or(verify(&mut destination, &reading)).await?);
+        report.note_existing(&existing);
+        let verified = interruption.or(verify(&mut destination, &reading)).await;
+        // Last, because it locks this command out; and whatever the verification found.
+        if users.is_enabled {
+            client.change_auth(&AuthChange::Enable {}).await.context(
+                "the import has ended, but the cluster may be open to everybody: run `mainstay auth \
+                 enable`",
+            )?;
+        }
+        report.here = Some(verified?);
     }
     print(&report, cluster.output)?;
     Ok(Exit::Done)
@@ -197,12 +225,13 @@ async fn read_once(
     })
 }
 
-/// Writes the data to the destination.
+/// Writes the data to the destination; returns the users that it had already.
 async fn write(
     client: &Client,
     destination: &mut Destination,
     reading: &mut Reading,
-) -> anyhow::Result<()> {
+    users: &SavedUsers,
+) -> anyhow::Result<Vec<String>> {
     if !destination.is_empty() {
         let bar = bar("compare", reading.spool.by_key().len() as u64);
         destination.forget_what_changed(client, reading, &bar).await?;
@@ -213,7 +242,9 @@ async fn write(
     let bar = bar("write", places.len() as u64);
     destination.write_pairs(client, &mut reading.spool, &places, &bar).await?;
     bar.finish_and_clear();
-    destination.end(client, reading.revision).await
+    let existing = users::write(destination.etcd(), users).await?;
+    destination.end(client, reading.revision).await?;
+    Ok(existing)
 }
 
 /// Reads the destination back through the same API as the source, and compares.
@@ -289,6 +320,11 @@ fn of_source(error: EtcdError) -> anyhow::Error {
         EtcdError::Unavailable(why) => {
             Unavailable(format!("etcd cannot be read: {why}; nothing was done")).into()
         }
+        _ if error.needs_login() || error.says("permission denied") => Refusal(format!(
+            "etcd cannot be read: {error}; nothing was done: name a user with the role root with \
+             --from-user"
+        ))
+        .into(),
         EtcdError::Refused { .. } | EtcdError::Compacted { .. } => {
             Refusal(format!("etcd cannot be read: {error}; nothing was done")).into()
         }

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use http::{Request, Response};
+use http::{HeaderValue, Request, Response};
 use hyper::{
     body::Incoming,
     client::conn::http2::{Builder, SendRequest},
@@ -30,10 +30,18 @@ const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
 /// A connection; cheap to clone.
 #[derive(Debug, Clone)]
-pub(super) struct Channel(SendRequest<Body>);
+pub(super) struct Channel {
+    sender: SendRequest<Body>,
+    /// The token of a login, sent with every request.
+    token: Option<HeaderValue>,
+}
 
 impl Channel {
-    pub(super) async fn open(net: &dyn Net, endpoint: &Endpoint) -> io::Result<Self> {
+    pub(super) async fn open(
+        net: &dyn Net,
+        endpoint: &Endpoint,
+        token: Option<HeaderValue>,
+    ) -> io::Result<Self> {
         let opening = async {
             let stream = endpoint.connect(net).await?;
             let (sender, connection) = Builder::new(WorldExecutor)
@@ -45,7 +53,7 @@ impl Channel {
             // If the connection breaks, its pending requests fail, so the error is not reported
             // here.
             world::spawn(async move { drop(connection.await) });
-            Ok(Self(sender))
+            Ok(Self { sender, token })
         };
         world::timeout(CONNECT_DEADLINE, opening)
             .await
@@ -59,11 +67,14 @@ impl Service<Request<Body>> for Channel {
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.0.poll_ready(context)
+        self.sender.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        Box::pin(self.0.send_request(request))
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if let Some(token) = &self.token {
+            request.headers_mut().insert("token", token.clone());
+        }
+        Box::pin(self.sender.send_request(request))
     }
 }
 

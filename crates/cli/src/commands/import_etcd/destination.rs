@@ -65,10 +65,16 @@ impl Destination {
     ) -> anyhow::Result<Self> {
         let cluster = client.cluster().await?.value;
         let state = client.import_state().await?.value;
-        let etcd = Etcd::connect(net, endpoints).await.map_err(|error| match error {
+        let mut etcd = Etcd::connect(net, endpoints).await.map_err(|error| match error {
             EtcdError::Unavailable(why) => anyhow::Error::from(Unavailable(why)),
             other => other.into(),
         })?;
+        if etcd.revision().await.is_err_and(|error| error.needs_login()) {
+            let why = "this cluster asks for a user, and an import can only prove one by \
+                certificate: give --cert and --key, or run `mainstay auth disable` first; nothing \
+                was done";
+            return Err(Refusal(why.to_owned()).into());
+        }
         let limits = Limits {
             key_bytes_max: setting(&cluster, "key_bytes_max")?,
             value_bytes_max: setting(&cluster, "value_bytes_max")?,

@@ -1,20 +1,24 @@
 //! A client that reads from a server of the etcd v3 API: the keys of one revision page by page, the
-//! leases, and the number of users and roles, which cannot be imported.
+//! leases, and a snapshot.
 //!
 //! Calls that fail for a temporary reason are retried a few times, each time at the next endpoint.
 //! All pages are read at the same revision, so the result is consistent even if the store is
 //! written in the meantime. If that revision is compacted while it is read, the caller has to start
 //! again.
 
-use std::{collections::BTreeSet, future::Future, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet, fs::File, future::Future, io::Write as _, sync::Arc, time::Duration,
+};
 
+use anyhow::Context as _;
 use bytes::Bytes;
+use http::HeaderValue;
 use mainstay_client::{Endpoint, KeyValue};
 use mainstay_etcd_protocol::etcdserverpb::{
-    AuthRoleListRequest, AuthStatusRequest, AuthUserListRequest, LeaseLeasesRequest,
+    AuthRoleListRequest, AuthUserListRequest, AuthenticateRequest, LeaseLeasesRequest,
     LeaseTimeToLiveRequest, MemberListRequest, RangeRequest, RangeResponse, ResponseHeader,
-    StatusRequest, auth_client::AuthClient, cluster_client::ClusterClient, kv_client::KvClient,
-    lease_client::LeaseClient, maintenance_client::MaintenanceClient,
+    SnapshotRequest, StatusRequest, auth_client::AuthClient, cluster_client::ClusterClient,
+    kv_client::KvClient, lease_client::LeaseClient, maintenance_client::MaintenanceClient,
 };
 use mainstay_world::{self as world, Net};
 use tonic::{Code, Response, Status};
@@ -67,7 +71,25 @@ pub(super) enum EtcdError {
     },
 }
 
-/// The status of a server, and the number of users and roles, which cannot be imported.
+impl EtcdError {
+    /// Whether it is a refusal with this text; etcd's codes do not tell its errors apart.
+    pub(super) fn says(&self, text: &str) -> bool {
+        matches!(self, Self::Refused { message, .. } if message.contains(text))
+    }
+
+    /// Whether the request had no user, or a token that has ended.
+    pub(super) fn needs_login(&self) -> bool {
+        let texts = [
+            "user name is empty",
+            "user name not found",
+            "invalid auth token",
+            "auth store is old",
+        ];
+        texts.iter().any(|text| self.says(text))
+    }
+}
+
+/// The status of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct About {
     pub(super) cluster_id: u64,
@@ -76,10 +98,8 @@ pub(super) struct About {
     pub(super) members: usize,
     /// The errors that the server reports, such as alarms.
     pub(super) errors: Vec<String>,
-    /// Whether authentication is enabled; `None` if the server's version cannot tell.
-    pub(super) auth: Option<bool>,
-    pub(super) users: usize,
-    pub(super) roles: usize,
+    /// Whether it has any user or role.
+    pub(super) has_users: bool,
 }
 
 /// A lease of a server.
@@ -97,15 +117,17 @@ pub(super) struct Etcd {
     /// The index of the endpoint in use.
     at: usize,
     clients: Clients,
+    login: Option<AuthenticateRequest>,
+    token: Option<HeaderValue>,
 }
 
 #[derive(Debug, Clone)]
-struct Clients {
+pub(super) struct Clients {
     kv: KvClient<Channel>,
     lease: LeaseClient<Channel>,
     cluster: ClusterClient<Channel>,
     maintenance: MaintenanceClient<Channel>,
-    auth: AuthClient<Channel>,
+    pub(super) auth: AuthClient<Channel>,
 }
 
 impl Etcd {
@@ -116,13 +138,57 @@ impl Etcd {
     ) -> Result<Self, EtcdError> {
         let mut failures = Vec::new();
         for (at, endpoint) in endpoints.iter().enumerate() {
-            match Clients::connect(net.as_ref(), endpoint).await {
-                Ok(clients) => return Ok(Self { net, at, clients, endpoints }),
+            match Clients::connect(net.as_ref(), endpoint, None).await {
+                Ok(clients) => {
+                    return Ok(Self { net, at, clients, endpoints, login: None, token: None });
+                }
                 Err(error) => failures.push(format!("{}: {error}", endpoint.address())),
             }
         }
         let failures = failures.join("; ");
         Err(EtcdError::Unavailable(format!("no endpoint can be reached: {failures}")))
+    }
+
+    /// Logs in, now and whenever the token ends. A server without authentication needs no login.
+    pub(super) async fn log_in(&mut self, name: String, password: String) -> Result<(), EtcdError> {
+        self.login = Some(AuthenticateRequest { name, password });
+        match self.renew_token().await {
+            Err(error) if error.says("authentication is not enabled") => Ok(()),
+            renewed => renewed,
+        }
+    }
+
+    async fn renew_token(&mut self) -> Result<(), EtcdError> {
+        // etcd refuses even a login that carries an old token.
+        if self.token.take().is_some() {
+            self.go_on_elsewhere().await;
+        }
+        let login = &self.login.clone().unwrap_or_default();
+        let ask =
+            |mut clients: Clients| async move { clients.auth.authenticate(login.clone()).await };
+        self.token = HeaderValue::try_from(self.retry("log the user in", ask).await?.token).ok();
+        self.token.iter_mut().for_each(|token| token.set_sensitive(true));
+        self.go_on_elsewhere().await;
+        Ok(())
+    }
+
+    /// Writes a snapshot to `file` that has every change before the call.
+    pub(super) async fn snapshot(&mut self, file: &mut File) -> anyhow::Result<()> {
+        let mut pieces = self
+            .call("send a snapshot", |mut clients: Clients| async move {
+                clients.kv.range(present()).await?;
+                clients.maintenance.snapshot(SnapshotRequest {}).await
+            })
+            .await?;
+        let broken = |why: &str| EtcdError::Unavailable(format!("its snapshot broke off: {why}"));
+        loop {
+            let next = world::timeout(CALL_DEADLINE, pieces.message()).await;
+            let next = next.map_err(|_elapsed| broken("no answer in time"))?;
+            let Some(piece) = next.map_err(|status| broken(status.message()))? else {
+                return Ok(());
+            };
+            file.write_all(&piece.blob).context("keep a snapshot of etcd; see --spool-dir")?;
+        }
     }
 
     /// Queries the status of the server.
@@ -137,36 +203,22 @@ impl Etcd {
                 clients.cluster.member_list(MemberListRequest::default()).await
             })
             .await?;
-        let auth = self
-            .call("say whether it asks for passwords", |mut clients: Clients| async move {
-                clients.auth.auth_status(AuthStatusRequest {}).await
-            })
-            .await;
-        let auth = match auth {
-            Ok(status) => Some(status.enabled),
-            Err(EtcdError::Refused { code: Code::Unimplemented, .. }) => None,
-            Err(error) => return Err(error),
-        };
         let users = self
             .call("list its users", |mut clients: Clients| async move {
                 clients.auth.user_list(AuthUserListRequest {}).await
             })
-            .await;
+            .await?;
         let roles = self
             .call("list its roles", |mut clients: Clients| async move {
                 clients.auth.role_list(AuthRoleListRequest {}).await
             })
-            .await;
+            .await?;
         Ok(About {
             cluster_id: status.header.unwrap_or_default().cluster_id,
             version: status.version,
             members: members.members.len(),
             errors: status.errors,
-            auth,
-            // If this client may not list them, reading the keys will fail too and report the
-            // reason.
-            users: users.map_or(0, |list| list.users.len()),
-            roles: roles.map_or(0, |list| list.roles.len()),
+            has_users: !users.users.is_empty() || !roles.roles.is_empty(),
         })
     }
 
@@ -283,7 +335,25 @@ impl Etcd {
         .await
     }
 
-    async fn call<R, F>(
+    /// Makes a call; `what` is a verb phrase for errors.
+    pub(super) async fn call<R, F>(
+        &mut self,
+        what: &'static str,
+        ask: impl Fn(Clients) -> F,
+    ) -> Result<R, EtcdError>
+    where
+        F: Future<Output = Result<Response<R>, Status>>,
+    {
+        match self.retry(what, &ask).await {
+            Err(error) if self.login.is_some() && error.needs_login() => {
+                self.renew_token().await?;
+                self.retry(what, &ask).await
+            }
+            answer => answer,
+        }
+    }
+
+    async fn retry<R, F>(
         &mut self,
         what: &'static str,
         ask: impl Fn(Clients) -> F,
@@ -319,7 +389,9 @@ impl Etcd {
     async fn go_on_elsewhere(&mut self) {
         for step in 1..=self.endpoints.len() {
             let at = (self.at + step) % self.endpoints.len();
-            if let Ok(clients) = Clients::connect(self.net.as_ref(), &self.endpoints[at]).await {
+            if let Ok(clients) =
+                Clients::connect(self.net.as_ref(), &self.endpoints[at], self.token.clone()).await
+            {
                 (self.at, self.clients) = (at, clients);
                 return;
             }
@@ -328,8 +400,12 @@ impl Etcd {
 }
 
 impl Clients {
-    async fn connect(net: &dyn Net, endpoint: &Endpoint) -> std::io::Result<Self> {
-        let channel = Channel::open(net, endpoint).await?;
+    async fn connect(
+        net: &dyn Net,
+        endpoint: &Endpoint,
+        token: Option<HeaderValue>,
+    ) -> std::io::Result<Self> {
+        let channel = Channel::open(net, endpoint, token).await?;
         let origin: http::Uri = endpoint.to_string().parse().map_err(std::io::Error::other)?;
         Ok(Self {
             kv: KvClient::with_origin(channel.clone(), origin.clone())

@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 
+use mainstay_node::restoring::SavedUsers;
 use serde_json::{Value, json};
 
 use super::{Reading, etcd::About};
@@ -12,6 +13,10 @@ use crate::table::Table;
 pub(super) struct Report {
     about: About,
     source: Side,
+    users: usize,
+    roles: usize,
+    /// Whether the import enables authentication.
+    authentication: bool,
     /// The content of the destination, as read back; `None` after a dry run.
     pub(super) here: Option<Side>,
     /// What was not imported, one sentence each.
@@ -39,7 +44,7 @@ impl Side {
 }
 
 impl Report {
-    pub(super) fn new(about: &About, reading: &Reading) -> Self {
+    pub(super) fn new(about: &About, reading: &Reading, saved: &SavedUsers) -> Self {
         let fingerprint = reading.spool.fingerprint();
         let source = Side {
             keys: fingerprint.keys(),
@@ -47,8 +52,20 @@ impl Report {
             leases: (reading.leases.len() - reading.ended_leases) as u64,
             revision: reading.revision,
         };
-        let not_kept = not_kept(about, &source, reading.ended_leases);
-        Self { about: about.clone(), source, here: None, not_kept }
+        let mut not_kept = not_kept(about, &source, reading.ended_leases);
+        let (users, roles, authentication) =
+            (saved.users.len(), saved.roles.len(), saved.is_enabled);
+        if about.has_users && users + roles == 0 {
+            not_kept.push("users and roles, as --without-users says".to_owned());
+        }
+        Self { about: about.clone(), source, users, roles, authentication, here: None, not_kept }
+    }
+
+    /// Notes the users that the destination had already.
+    pub(super) fn note_existing(&mut self, users: &[String]) {
+        let sentence =
+            |user| format!("the password of {user:?}, who was here already and keeps its own");
+        self.not_kept.extend(users.iter().map(sentence));
     }
 
     /// The report as text.
@@ -66,6 +83,12 @@ impl Report {
             table.row([name.to_owned(), source.to_string(), here]);
         }
         text.push_str(&table.render());
+        let Self { users, roles, .. } = self;
+        if users + roles > 0 {
+            let state = if self.authentication { ", and authentication enabled" } else { "" };
+            writeln!(text, "\nwith {users} users and {roles} roles{state}")
+                .expect("a string takes all that is written");
+        }
         text.push_str("\nnot kept:\n");
         for sentence in &self.not_kept {
             writeln!(text, "- {sentence}").expect("a string takes all that is written");
@@ -92,6 +115,9 @@ impl Report {
                 "leases": side.leases.to_string(),
                 "revision": side.revision.to_string(),
             })),
+            "users": self.users.to_string(),
+            "roles": self.roles.to_string(),
+            "authentication": self.authentication,
             "not_kept": self.not_kept,
         })
     }
@@ -113,16 +139,6 @@ fn not_kept(about: &About, source: &Side, ended_leases: usize) -> Vec<String> {
             "{ended_leases} leases ended while the source was read: their keys end here shortly, too"
         ));
     }
-    let (users, roles) = (about.users, about.roles);
-    if users + roles > 0 {
-        lost.push(format!("{users} users and {roles} roles: Mainstay has none yet"));
-    }
-    if about.auth.is_none() {
-        lost.push(format!(
-            "whether etcd {} asks for passwords, which it does not tell",
-            about.version
-        ));
-    }
     for error in &about.errors {
         lost.push(format!("an alarm of the source: {error}"));
     }
@@ -141,19 +157,17 @@ mod tests {
             version: "3.4.23".to_owned(),
             members: 3,
             errors: Vec::new(),
-            auth: Some(false),
-            users: 0,
-            roles: 0,
+            has_users: false,
         };
         let side = Side { keys: 2, bytes: 10, leases: 0, revision: 9 };
         let plain = not_kept(&about, &side, 0).join("\n");
         assert!(plain.contains("before revision 9") && plain.contains("3 members"), "{plain}");
-        for word in ["lease", "users", "alarm", "passwords"] {
+        for word in ["lease", "alarm"] {
             assert!(!plain.contains(word), "{plain}");
         }
-        let about = About { users: 2, errors: vec!["NOSPACE".to_owned()], auth: None, ..about };
+        let about = About { errors: vec!["NOSPACE".to_owned()], ..about };
         let all = not_kept(&about, &Side { leases: 1, ..side }, 3).join("\n");
-        for word in ["whole time to live", "3 leases ended", "2 users", "NOSPACE", "passwords"] {
+        for word in ["whole time to live", "3 leases ended", "NOSPACE"] {
             assert!(all.contains(word), "{word}: {all}");
         }
     }

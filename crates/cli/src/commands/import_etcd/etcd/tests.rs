@@ -80,7 +80,7 @@ async fn lagging_member() -> (String, Arc<Mutex<Vec<String>>>) {
                 };
                 let trailers = HeaderMap::from_iter([(
                     http::HeaderName::from_static("grpc-status"),
-                    http::HeaderValue::from_static("0"),
+                    HeaderValue::from_static("0"),
                 )]);
                 let body = Full::new(framed(&answer)).with_trailers(async { Some(Ok(trailers)) });
                 let response = http::Response::builder().header("content-type", "application/grpc");
