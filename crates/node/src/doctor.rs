@@ -9,7 +9,7 @@ mod checks;
 use std::{collections::BTreeMap, time::Duration};
 
 use mainstay_client::{
-    CallError, Client, Cluster, Endpoint, Failure, FailureDetector, Member, NodeReport,
+    Backup, CallError, Client, Cluster, Endpoint, Failure, FailureDetector, Member, NodeReport,
 };
 use mainstay_world::{BoxFuture, Instant, spawn, wall_clock_ms};
 
@@ -110,6 +110,8 @@ pub struct Told {
     pub clock: Clock,
     /// Its failure detector; `None` if it is in no cluster.
     pub detector: Option<FailureDetector>,
+    /// Its archive; `None` if its version has none.
+    pub backup: Option<Backup>,
 }
 
 /// The difference between a node's wall clock and this machine's.
@@ -211,10 +213,11 @@ async fn ask(client: &Client) -> Result<Told, String> {
     }
     // A node without a cluster has no failure detector.
     let detector = client.failure_detector(ELECTIONS_MAX).await.ok().map(|answer| answer.value);
+    let backup = client.backup().await.ok().map(|answer| answer.value);
     let (Some(node), Some(clock)) = (node, clock) else {
         return Err("it does not say how it is".to_owned());
     };
-    Ok(Told { cluster, node, clock, detector })
+    Ok(Told { cluster, node, clock, detector, backup })
 }
 
 fn reason(error: &CallError) -> String {

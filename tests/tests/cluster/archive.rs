@@ -106,6 +106,12 @@ async fn an_archive_that_is_away_is_told_and_caught_up_with() {
     })
     .await;
     assert!(told.contains(archive.to_str().expect("a plain name")), "{told}");
+    until("the finding of the doctor", async || {
+        let doctor = ["doctor", "--endpoints", &cluster.endpoints()];
+        let found = CommandLine::new(PROGRAM).run(&doctor).await.stdout;
+        if found.contains("archive-unreachable.md") { Ok(()) } else { Err(found) }
+    })
+    .await;
     fs::remove_file(&archive).expect("it is there");
     wait_until_archived(&cluster).await;
     let state = backup(&cluster, 0).await;

@@ -2,6 +2,7 @@
 //!
 //! The thresholds are documented in `docs/operations.md`; change them together.
 
+mod archive;
 mod certificates;
 
 use std::{collections::BTreeSet, time::Duration};
@@ -9,6 +10,7 @@ use std::{collections::BTreeSet, time::Duration};
 use mainstay_client::{Cluster, FormatReport, Member};
 
 use super::{Examined, Finding, Told};
+use archive::archive;
 use certificates::certificates;
 
 /// Syncs above this make writes slow.
@@ -68,6 +70,7 @@ pub(super) fn judge(examined: &Examined) -> Vec<Finding> {
         findings.push(scheduling(told));
         findings.extend(round_trips(told));
         findings.extend(certificates(told));
+        findings.extend(told.backup.as_ref().and_then(|backup| archive(&name(told), backup)));
     }
     findings.push(lag(&told));
     findings

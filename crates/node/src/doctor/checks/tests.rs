@@ -67,6 +67,7 @@ fn told(id: u64) -> Told {
         },
         clock: Clock { offset_ms: 0, uncertainty_ms: 1 },
         detector: None,
+        backup: None,
     }
 }
 
