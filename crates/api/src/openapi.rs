@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use crate::{
     AllSettings, AllVersions, AtRevision, AuthChange, AuthChanged, AuthStatus, Autopilot, Backup,
     BackupPoint, Cluster, CompactRequest, Compacted, Deleted, DrillStarted, Drills,
-    FailureDetector, GrantRequest, Health, ImportProgress, ImportRequest, ImportState,
+    FailureDetector, GrantRequest, Health, ImportProgress, ImportRequest, ImportState, KeyUse,
     LeaderChange, LeaderRequest, Lease, LeaseGranted, Leases, LoggedIn, LoginRequest, MemberChange,
     NewMember, NodeReport, Page, Problem, Role, Roles, SessionOpened, SettingsChange,
     SnapshotTaken, TxnAnswer, TxnForm, User, Users, Written,
@@ -241,6 +241,7 @@ fn schemas() -> Map<String, Value> {
     add::<Drills>(&mut answers);
     add::<DrillStarted>(&mut answers);
     add::<FailureDetector>(&mut answers);
+    add::<KeyUse>(&mut answers);
     add::<NodeReport>(&mut answers);
     add::<Health>(&mut answers);
     add::<AllVersions>(&mut answers);

@@ -181,7 +181,7 @@ const READ: &str = "GET, HEAD, OPTIONS";
 const POST: &str = "POST, OPTIONS";
 
 /// All routes.
-pub const ROUTES: [Route; 48] = [
+pub const ROUTES: [Route; 49] = [
     route(
         "/v1/kv/{key}",
         "GET, HEAD, PUT, DELETE, OPTIONS",
@@ -431,6 +431,13 @@ pub const ROUTES: [Route; 48] = [
         .or(&[503])],
     ),
     route(
+        "/v1/key-use",
+        READ,
+        &[local("GET", "keyUse", "Reports who wrote a key, and who watches it on this node")
+            .answers(Json("KeyUse"))
+            .with(&[WATCHED_KEY, WATCHED_KEY_BASE64, NEWEST])],
+    ),
+    route(
         "/v1/node",
         READ,
         &[local(
@@ -555,7 +562,7 @@ pub const ROUTES: [Route; 48] = [
     ),
     // The console and its files, which are for people.
     route("/", READ, &[]),
-    route("/console/", READ, &[]),
+    route("/console/", "GET, HEAD, POST, OPTIONS", &[]),
 ];
 
 #[cfg(test)]

@@ -60,6 +60,7 @@ mod error;
 mod import;
 mod json;
 mod kept_lease;
+mod key_use;
 mod keys;
 mod leader;
 mod lease;
@@ -92,9 +93,10 @@ pub use mainstay_api::{
     AuthChange, AuthChanged, AuthStatus, Autopilot, AutopilotAdvice, AutopilotDecision, Backup,
     BackupPoint, Compacted, Deleted, DiskReport, Drill, DrillStarted, Drills, Election,
     ElectionPhases, FailureDetector, FormatReport, Health, HealthCheck, HeldUpFormat,
-    IgnoredHeartbeats, ImportProgress, ImportState, LeaderChange, Lease, LeaseGranted,
-    MemberChange, NewMember, NodeReport, OwnReading, Page, Password, PeerReading, PeerReport,
-    Problem, ReadOnly, Role, Span, StoreReport, TookEffect, TxnAnswer, User, Version, Written,
+    IgnoredHeartbeats, ImportProgress, ImportState, KeyAuthor, KeyUse, KeyWatcher, LeaderChange,
+    Lease, LeaseGranted, MemberChange, NewMember, NodeReport, OwnReading, Page, Password,
+    PeerReading, PeerReport, Problem, ReadOnly, Role, Span, StoreReport, TookEffect, TxnAnswer,
+    User, Version, Written,
 };
 pub use mainstay_kv::{
     Event, EventKind, IMPORT_FORMAT, Import, ImportedLease, Origin, RevisionChanges,

@@ -1,11 +1,14 @@
-//! `mainstay explain`: everything that the cluster knows about one key: when it was written, its
-//! lease, and its earlier versions.
+//! `mainstay explain`: everything that the cluster knows about one key: its lease, its earlier
+//! versions, who wrote them, and who watches it.
+
+mod usage;
 
 use std::io::Write;
 
 use clap::Args;
 use mainstay_client::{Client, GetRequest, KeyValue, Lease, pair_json};
 
+use self::usage::Usage;
 use crate::{
     arguments::Output,
     commands::get::EncodingArguments,
@@ -22,7 +25,7 @@ const VALUE_WIDTH: usize = 72;
 pub(crate) struct ExplainArguments {
     /// The key
     key: String,
-    /// How many versions to show
+    /// How many versions to show, and how many watchers of each node
     #[arg(long, env = "MAINSTAY_LIMIT", value_name = "COUNT", default_value_t = 10)]
     #[arg(hide_env_values = true, value_parser = clap::value_parser!(u64).range(1..=1000))]
     limit: u64,
@@ -38,6 +41,7 @@ struct Explanation {
     lease: Option<Lease>,
     /// Why there are no further versions, if there were more.
     end: Option<&'static str>,
+    usage: Usage,
 }
 
 pub(crate) async fn run(
@@ -61,6 +65,8 @@ pub(crate) async fn run(
             "versions": explanation.versions.iter().map(pair_json).collect::<Vec<_>>(),
             "lease": explanation.lease,
             "end": explanation.end,
+            "authors": explanation.usage.authors.values().rev().collect::<Vec<_>>(),
+            "nodes": explanation.usage.nodes,
         }))?,
         Output::Simple | Output::Table => {
             screen.write_all(text(&explanation, arguments.encoding.encoding()).as_bytes())?;
@@ -103,11 +109,12 @@ async fn explain(
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(Some(Explanation { versions, lease, end }))
+    let usage = Usage::ask(client, &arguments.key, arguments.limit).await?;
+    Ok(Some(Explanation { versions, lease, end, usage }))
 }
 
 fn text(explanation: &Explanation, encoding: Encoding) -> String {
-    let Explanation { versions, lease, end } = explanation;
+    let Explanation { versions, lease, end, usage } = explanation;
     let newest = &versions[0];
     let times = match newest.version {
         1 => "once".to_owned(),
@@ -131,12 +138,13 @@ fn text(explanation: &Explanation, encoding: Encoding) -> String {
     );
     for version in versions {
         let value = cut(&encoding.show(&version.value), VALUE_WIDTH);
-        text.push_str(&format!("  at {:<10}  {value}\n", version.mod_revision));
+        let author = usage.author(version.mod_revision);
+        text.push_str(&format!("  at {:<10}  {value}{author}\n", version.mod_revision));
     }
     if let Some(end) = end {
         text.push_str(&format!("  ({end})\n"));
     }
-    text
+    text + &usage.watchers(encoding)
 }
 
 #[cfg(test)]
@@ -158,11 +166,12 @@ mod tests {
             versions: vec![version(3, "c\n"), version(2, "b")],
             lease: Some(Lease { id: 7, ttl_ms: 30_000, remaining_ms: 12_000, keys: vec![] }),
             end: Some("earlier versions were compacted"),
+            usage: Usage::default(),
         };
         let text = text(&explanation, Encoding::Text);
         assert!(text.contains("written  3 times since revision 5, last at 8\n"), "{text}");
         assert!(text.contains("lease    7: it ends in 12s of 30s"), "{text}");
         assert!(text.contains("at 8           c\\n\n"), "{text}");
-        assert!(text.ends_with("compacted)\n"), "{text}");
+        assert!(text.ends_with("compacted)\nwatchers 0\n"), "{text}");
     }
 }

@@ -1,0 +1,19 @@
+//! Who wrote and who watches a key.
+
+use mainstay_api::KeyUse;
+
+use crate::{answer::Answer, call::Call, client::Client, error::CallError, keys::Query};
+
+impl Client {
+    /// Up to `limit` authors and watchers of a key, as the answering node knows them.
+    ///
+    /// # Errors
+    /// [`CallError`]; it needs the role `root`.
+    pub async fn key_use(&self, key: &[u8], limit: u64) -> Result<Answer<KeyUse>, CallError> {
+        let mut path = "/v1/key-use".to_owned();
+        let mut query = Query::new(&mut path);
+        query.base64("key_base64", key);
+        query.number("limit", limit);
+        self.call_json(&Call::read(path)).await
+    }
+}
