@@ -1,16 +1,18 @@
 //! The web console: the state of the cluster as a page at `/` of every node.
 //!
 //! The page is rendered here, so a browser without scripts shows it, too; a small script replaces its
-//! content every two seconds. It asks every member, as `mainstay doctor` does, at most once a second
+//! content every second. It asks every member, as `mainstay doctor` does, at most twice a second
 //! however many browsers are open. The page for keys is a script that uses the native API, with the
 //! rights of its user.
 //!
-//! Nothing in the console writes. Text from the cluster reaches the page only through
+//! Only the commands of [`admin`] write. Text from the cluster reaches the page only through
 //! [`html::Html::text`], which escapes it, and the content security policy allows only the scripts
 //! and styles of this module.
 
+mod admin;
 mod archive;
 mod chart;
+mod command;
 mod html;
 mod overview;
 mod runbook;
@@ -21,17 +23,15 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use http::{
     HeaderName, HeaderValue, Response, StatusCode,
-    header::{
-        AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_FRAME_OPTIONS,
-    },
+    header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_FRAME_OPTIONS},
 };
 use mainstay_client::{Client, ClientOptions, Credentials};
 use mainstay_consensus::MemberStatus;
-use mainstay_service::Access;
 use mainstay_world::{Instant, Net};
 use tokio::sync::Mutex;
 
 use crate::{
+    config::Security,
     doctor::{Examined, examine},
     http::{
         answer, backup,
@@ -48,7 +48,7 @@ use self::{html::Html, samples::Samples};
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long the answers of the members are shown before they are asked again.
-const FRESH: Duration = Duration::from_secs(1);
+const FRESH: Duration = Duration::from_millis(500);
 
 /// Nothing but the files of the console, no inline scripts or styles, and no other site as a frame.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -70,11 +70,14 @@ pub(crate) struct Console {
     client: Client,
     examined: Mutex<Option<(Instant, Arc<Examined>)>>,
     pub(crate) samples: Samples,
+    /// Whether commands are carried out, or only their dry runs.
+    administers: bool,
 }
 
 impl Console {
-    /// The console of a node that clients reach at `url`.
-    pub(crate) fn new(net: Arc<dyn Net>, url: &str) -> Self {
+    /// The console of a node that clients reach at `urls`.
+    pub(crate) fn new(net: Arc<dyn Net>, urls: &[String], security: &Security) -> Self {
+        let url = urls.first().map_or("", String::as_str);
         // The default port of this machine, if the URL is none.
         let own = url.parse().or_else(|_invalid| "127.0.0.1".parse()).expect("is an address");
         let options = ClientOptions {
@@ -87,6 +90,7 @@ impl Console {
             client: Client::new(net, options),
             examined: Mutex::new(None),
             samples: Samples::default(),
+            administers: security.console_administers,
         }
     }
 
@@ -125,7 +129,7 @@ pub(crate) async fn page(front: SharedFront, request: Asked) -> Answered {
     Ok(respond(&front, HTML, html.finish()))
 }
 
-/// `GET /console/{file}`: the content of the page alone, the page for keys, and the files.
+/// `GET /console/{file}`: the content of the page alone, the other pages, and the files.
 pub(crate) async fn file(front: SharedFront, request: Asked) -> Answered {
     let path = request.uri().path().to_owned();
     let name = path.trim_start_matches("/console/");
@@ -134,6 +138,7 @@ pub(crate) async fn file(front: SharedFront, request: Asked) -> Answered {
             let state = state_of(&front, request).await?;
             return Ok(respond(&front, HTML, state.finish()));
         }
+        "admin" => return admin::page(&front, request).await,
         "keys" => return Ok(respond(&front, HTML, include_str!("console/keys.html").into())),
         _ => {}
     }
@@ -146,11 +151,20 @@ pub(crate) async fn file(front: SharedFront, request: Asked) -> Answered {
     }
 }
 
+/// `POST /console/{file}`: carries out a command.
+pub(crate) async fn post(front: SharedFront, request: Asked) -> Answered {
+    if request.uri().path() != "/console/admin" {
+        return Err(Problem::method_not_allowed("POST", Some("GET, HEAD, OPTIONS")));
+    }
+    admin::page(&front, request).await
+}
+
 /// The state of the cluster, for every user. The other members are asked as the same user.
 async fn state_of(front: &SharedFront, mut request: Asked) -> Result<Html, Problem> {
     let context = context::take(&mut request);
-    front.door.require(&context, "console", Access::Status).await?;
-    let credentials = request.headers().get(AUTHORIZATION).cloned().map(Credentials::of_header);
+    let token = front.door.delegate(&context, "console").await?;
+    let bearer = |token: Bytes| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok();
+    let credentials = token.and_then(bearer).map(Credentials::of_header);
     let status = front.door.consensus().status();
     let examined = front.console.examined(&status.members, credentials).await;
     let (backup, drills) = (backup::report(front), front.drills.newest(1));
@@ -164,7 +178,8 @@ fn respond(front: &SharedFront, content_type: &'static str, content: Bytes) -> R
     let headers: [(HeaderName, &'static str); 4] = [
         (CONTENT_SECURITY_POLICY, POLICY),
         (X_FRAME_OPTIONS, "DENY"),
-        (REFERRER_POLICY, "no-referrer"),
+        // With `no-referrer`, browsers would send forms with the origin `null`, which is refused.
+        (REFERRER_POLICY, "same-origin"),
         (CACHE_CONTROL, "no-store"),
     ];
     for (name, value) in headers {

@@ -28,6 +28,7 @@ pub(crate) mod gathered_stream;
 pub(crate) mod health;
 pub(crate) mod import;
 pub(crate) mod json;
+pub(crate) mod key_use;
 pub(crate) mod keys;
 pub(crate) mod leader;
 pub(crate) mod leases;

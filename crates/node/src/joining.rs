@@ -7,6 +7,7 @@
 //! its cluster id is only compared with the member's, provided that the member answers.
 
 mod obstacle;
+pub(crate) mod scaling_down;
 
 use std::{
     path::{Path, PathBuf},

@@ -29,7 +29,7 @@ use crate::{
         connection::Connections, front::Front, server::Server, starting::answer_meanwhile,
         web_pages::WebPages,
     },
-    joining::{JoinError, join},
+    joining::{JoinError, join, scaling_down},
     metrics::Metrics,
     process::default_quota_bytes,
     removed_folder::begin_anew_if_removed,
@@ -316,6 +316,7 @@ async fn live(
     observe(&consensus);
     let archiver = archive::start(&config, &world, &consensus, floor);
     let door = Door::open(consensus.clone(), &world, Limits::default());
+    door.issue_tokens(config.security.auth_token.policy());
     let connections = Arc::new(Connections::new(world.net.connections_max()));
     let etcd = EtcdApi::new(door.clone(), config.watch_progress_interval, tls.peer_scheme());
     let drill_log = Arc::new(DrillLog::new(Arc::clone(&world.history)));
@@ -330,7 +331,7 @@ async fn live(
         tls,
     );
     let urls = consensus.own_record().client_urls;
-    let console = Console::new(Arc::clone(&world.net), urls.first().map_or("", String::as_str));
+    let console = Console::new(Arc::clone(&world.net), &urls, &config.security);
     let metrics_access = config.security.metrics_access;
     let front =
         Front::new(door, etcd, archiver.clone(), metrics, drill_log, metrics_access, console);
@@ -363,6 +364,7 @@ async fn live(
         biased;
         reason = until_the_end(&consensus, shutdown) => Ok(reason),
         Err(error) = joining => Err(RunError::Join(error)),
+        never = scaling_down::look_after(&consensus, &config.birth) => match never {},
         never = each_second::look_after(&front) => match never {},
     };
     info!(?reason, "the node is stopping");

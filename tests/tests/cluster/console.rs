@@ -9,6 +9,8 @@ use crate::PROGRAM;
 /// A key that would run a script if a page took it for markup.
 const HOSTILE: &str = "<img src=x onerror=document.title='owned'>";
 
+const ADMINISTER: &str = "--console-access=administer";
+
 #[expect(clippy::print_stderr, reason = "the test runner shows it beside the test")]
 #[tokio::test]
 async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
@@ -16,16 +18,21 @@ async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
         eprintln!("skipped: the console in a browser (there is no chromedriver)");
         return;
     };
-    let mut cluster = Cluster::three(PROGRAM).await;
+    let mut cluster = Cluster::planned(PROGRAM, 3).await;
+    for at in 0..3 {
+        cluster[at].plan.extra.push(ADMINISTER.to_owned());
+    }
+    cluster.start_all();
+    cluster.serves().await;
     let leader = cluster.leader().await;
     let other = cluster.others(leader)[0];
     let url = cluster[other].plan.url();
     cluster[other].client().put(HOSTILE, "<script>alert(1)</script>").answer().await;
 
     browser.go(&format!("{url}/")).await;
-    assert_eq!(browser.text("#verdict h1").await, "One more node may fail");
+    shows(&browser, "#verdict h1", "One more node may fail").await;
     let before = format!("{} leads", cluster[leader].plan.name);
-    assert_eq!(browser.text("#leader h2").await, before);
+    shows(&browser, "#leader h2", &before).await;
     assert_eq!(browser.value("document.querySelectorAll('#members tbody tr').length").await, 3);
 
     // The open page follows without being loaded again.
@@ -38,9 +45,9 @@ async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
         if is_next && is_told { Ok(()) } else { Err(format!("{leads}; {verdict}")) }
     })
     .await;
-    let why = browser.text("#leader p").await;
-    assert!(why.contains("in term") && why.contains("leader"), "{why}");
-    assert!(browser.text("#members tr.fail").await.contains("does not answer"));
+    shows(&browser, "#leader p", "in term").await;
+    shows(&browser, "#leader p", "leader").await;
+    shows(&browser, "#members tr.fail", "does not answer").await;
     photograph(&browser, "overview.png").await;
 
     browser.go(&format!("{url}/console/keys")).await;
@@ -58,7 +65,59 @@ async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
     photograph(&browser, "keys.png").await;
     assert_eq!(browser.value("document.images.length").await, 0);
     assert_eq!(browser.value("document.title").await, "Keys – Mainstay");
+
+    browser.go(&format!("{url}/console/admin")).await;
+    browser.value("document.querySelector('#read_only + button').click()").await;
+    shows(&browser, "#verdict", "Writes would be refused").await;
+    photograph(&browser, "admin.png").await;
+    browser.value("document.querySelector('#confirm').click()").await;
+    shows(&browser, "#verdict", "Read-only mode is on").await;
     assert_eq!(browser.complaints().await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_command_has_a_dry_run_and_is_carried_out_only_where_the_option_allows_it() {
+    let mut cluster = Cluster::planned(PROGRAM, 3).await;
+    cluster[0].plan.extra.push(ADMINISTER.to_owned());
+    cluster.start_all();
+    cluster.serves().await;
+    let (allowing, reading) = (cluster[0].client(), cluster[1].client());
+    let says = async |method: &str, command: &str, wanted: &str| {
+        until(wanted, async || {
+            let page =
+                allowing.request(method, &format!("/console/admin?{command}")).answer().await;
+            let page = String::from_utf8_lossy(&page.body).into_owned();
+            if page.contains(wanted) { Ok(()) } else { Err(page) }
+        })
+        .await;
+    };
+    let path = "/console/admin?read_only=true";
+    says("GET", "read_only=true", "mainstay read-only on").await;
+    reading.request("POST", path).answer().await.expect_problem(403, "not_permitted");
+    let foreign = allowing.request("POST", path).header("origin", "http://other.example");
+    foreign.answer().await.expect_problem(403, "foreign_origin");
+    let written = reading.put("a", "nothing has happened").answer().await;
+    let revision = written.expect_status(200).revision();
+
+    says("GET", "compact=999", "This would be refused").await;
+    says("GET", &format!("compact={revision}"), "could no longer be read").await;
+    says("POST", &format!("compact={revision}"), "The history begins").await;
+    let next = cluster.others(cluster.leader().await)[0];
+    let id = cluster[next].client().get("a").answer().await.number("Mainstay-Member-Id");
+    says("GET", &format!("remove={id}"), "This would be refused").await;
+    says("GET", &format!("leader={id}"), "would lead").await;
+    says("POST", &format!("leader={id}"), " leads").await;
+    says("POST", "read_only=true", "Read-only mode is on").await;
+    allowing.put("a", "2").answer().await.expect_problem(503, "read_only");
+}
+
+/// Waits until an element contains a text.
+async fn shows(browser: &Browser, selector: &str, wanted: &str) {
+    until(wanted, async || {
+        let text = browser.text(selector).await;
+        if text.contains(wanted) { Ok(()) } else { Err(text) }
+    })
+    .await;
 }
 
 /// Keeps a picture for people, if they name a folder.

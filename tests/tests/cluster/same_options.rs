@@ -65,3 +65,41 @@ async fn a_lost_volume_heals_and_a_removed_node_begins_anew_without_another_opti
     assert!(cluster[fourth].plan.data_dir.join(format!("removed-{removed}/folder")).exists());
     cluster[fourth].client().get("harness/serves").answer().await.expect_status(200);
 }
+
+#[tokio::test]
+async fn nodes_that_were_scaled_away_are_removed_and_can_come_back() {
+    let mut cluster = Cluster::planned(PROGRAM, 3).await;
+    for at in 0..3 {
+        let url = cluster[(at + 1) % 3].plan.url();
+        cluster[at].plan.extra.extend(["--join".to_owned(), url]);
+    }
+    cluster.start_all();
+    cluster.serves().await;
+    let client = cluster[0].client().clone();
+    client.configure(r#"{"learner_stable_ms":"100"}"#).await;
+    let added = ["n4", "n5"].map(|name| cluster.plan_joining(name, 0));
+    for at in added {
+        cluster[at].plan.bootstrap = cluster[0].plan.bootstrap.clone();
+        cluster.start(at);
+    }
+    sees_voters(&cluster, 0, &["n1", "n2", "n3", "n4", "n5"]).await;
+
+    for at in added {
+        cluster[at].kill().await;
+    }
+    cluster.serves().await;
+    client.configure(r#"{"dead_after_ms":"1000"}"#).await;
+    until("three members that tolerate a failure", async || {
+        let view = client.request("GET", "/v1/cluster").answer().await.json();
+        let members = view["members"].as_array().map_or(0, Vec::len);
+        if members == 3 && view["failures_tolerated"] == 1 { Ok(()) } else { Err(view) }
+    })
+    .await;
+    client.configure(r#"{"dead_after_ms":"600000"}"#).await;
+
+    // With its old volume a node learns of its removal and ends; its supervisor starts it again.
+    cluster.start(added[0]);
+    cluster[added[0]].ended().await;
+    cluster.start(added[0]);
+    sees_voters(&cluster, 0, &["n1", "n2", "n3", "n4"]).await;
+}

@@ -1,6 +1,9 @@
 //! Users and roles as an operator sets them up, with the command line.
 
-use mainstay_tests::{Cluster, CommandLine, Finished, until};
+use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
+use mainstay_tests::{Client, Cluster, CommandLine, Finished, base64, until};
+use mainstay_tls::authority::Authority;
+use serde_json::{Value, json};
 
 use crate::PROGRAM;
 
@@ -27,6 +30,90 @@ impl Shell {
     }
 }
 
+/// Waits until a new cluster has the format with users.
+async fn takes_users(client: &Client) {
+    until("the format with users", async || {
+        let view = client.request("GET", "/v1/cluster").answer().await.json();
+        let format = view["settings"]["format"].to_string().trim_matches('"').parse::<u64>();
+        if format.is_ok_and(|format| format >= 3) { Ok(()) } else { Err(view) }
+    })
+    .await;
+}
+
+/// Writes `app/a`, and enables authentication for `root:top`, and `ann:secret` who has `app/`.
+pub(crate) async fn enable_for_root_and_ann(client: &Client) {
+    takes_users(client).await;
+    let shell = Shell { commands: CommandLine::new(PROGRAM), endpoints: client.url().to_owned() };
+    shell
+        .administer(&[
+            "user add root:top",
+            "user grant-role root root",
+            "role add app",
+            "role grant-permission app readwrite app/ --prefix",
+            "user add ann:secret",
+            "user grant-role ann app",
+            "put app/a 0",
+            "auth enable",
+        ])
+        .await;
+}
+
+/// Logs in; returns the value for the header `Authorization`.
+pub(crate) async fn log_in(client: &Client, name: &str, password: &str) -> String {
+    until("a login", async || {
+        let login = json!({"name": name, "password": password});
+        let answer = client.post("/v1/auth/login", &login).answer().await.json();
+        answer["token"].as_str().map(|token| format!("Bearer {token}")).ok_or(answer)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_jwt_is_valid_on_every_node_until_it_expires_and_a_password_without_a_quorum() {
+    let mut cluster = Cluster::planned(PROGRAM, 2).await;
+    // Any private key will do.
+    Authority::open(&cluster.folder().join("tls")).expect("an authority");
+    let key = cluster.folder().join("tls/ca.key");
+    for (at, ttl) in ["1h", "1s"].into_iter().enumerate() {
+        let option = format!("--auth-token=jwt,priv-key={},ttl={ttl}", key.display());
+        cluster[at].plan.extra.push(option);
+    }
+    cluster.start_all();
+    cluster.serves().await;
+    let (first, second) = (cluster[0].client().clone(), cluster[1].client().clone());
+    enable_for_root_and_ann(&first).await;
+    let (long, short) =
+        (log_in(&first, "ann", "secret").await, log_in(&second, "ann", "secret").await);
+    let claims = BASE64_URL_SAFE_NO_PAD.decode(long.split('.').nth(1).expect("has claims"));
+    let claims: Value = serde_json::from_slice(&claims.expect("is base64")).expect("is JSON");
+    assert_eq!(claims["username"], "ann");
+    let gets = async |path: &str, authorization: &str, status: u16| {
+        until(&format!("{status} for {path}"), async || {
+            let answer =
+                second.request("GET", path).header("authorization", authorization).answer().await;
+            if answer.status == status { Ok(()) } else { Err(answer.text()) }
+        })
+        .await;
+    };
+    gets("/v1/kv/app/a", &short, 401).await;
+    gets("/v1/kv/app/a", &long, 200).await;
+    gets("/v1/kv/other", &long, 403).await;
+    gets("/", &long, 200).await;
+    gets("/console/admin", &long, 403).await;
+
+    // The second node has never seen this password.
+    cluster[0].kill().await;
+    gets("/v1/cluster", &format!("Basic {}", base64("root:top")), 200).await;
+    gets("/v1/cluster", &format!("Basic {}", base64("root:wrong")), 401).await;
+    // With exactly etcd's text, its Go client would cancel its watches.
+    let login = json!({"name": "ann", "password": "secret"});
+    until("a refused login", async || {
+        let refused = second.post("/v3/auth/authenticate", &login).answer().await.text();
+        if refused.contains("; log in again") { Ok(()) } else { Err(refused) }
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_user_may_do_what_its_roles_permit_until_they_are_revoked() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
@@ -40,18 +127,7 @@ async fn a_user_may_do_what_its_roles_permit_until_they_are_revoked() {
     cluster.serves().await;
     let shell = Shell { commands: CommandLine::new(PROGRAM), endpoints: cluster.endpoints() };
     let leader = cluster.leader().await;
-    shell
-        .administer(&[
-            "user add root:top",
-            "user grant-role root root",
-            "role add app",
-            "role grant-permission app readwrite app/ --prefix",
-            "user add ann:secret",
-            "user grant-role ann app",
-            "put other 1",
-            "auth enable",
-        ])
-        .await;
+    enable_for_root_and_ann(cluster[0].client()).await;
 
     shell.run_as("ann:secret", &["put", "app/a", "1"]).await.expect_exit(DONE);
     let denied = shell.run_as("ann:secret", &["get", "other"]).await;
@@ -76,18 +152,27 @@ async fn a_user_may_do_what_its_roles_permit_until_they_are_revoked() {
         if told.contains("app/a") { Ok(()) } else { Err(told + &watch.stderr()) }
     })
     .await;
+    until("the authors and the watcher", async || {
+        let told = shell.run_as("root:top", &["explain", "app/a"]).await.stdout;
+        let has_watcher = told.contains("watchers 1\n") && told.contains("ann at 127.0.0.1:");
+        if has_watcher && told.matches(" by ann)").count() == 2 { Ok(()) } else { Err(told) }
+    })
+    .await;
+    let told = shell.run_as("ann:secret", &["explain", "app/a"]).await;
+    assert!(!told.expect_exit(DONE).stdout.contains(" by ann"), "only for root: {told:?}");
     shell.administer(&["role revoke-permission app app/ --prefix"]).await;
     assert_eq!(watch.exit_code().await, FAILED, "the watch ends: {}", watch.stderr());
     shell.run_as("ann:secret", &["put", "app/a", "3"]).await.expect_exit(FAILED);
     shell.administer(&["auth disable"]).await;
 
-    let audit: String = audit_logs
-        .iter()
-        .map(|path| std::fs::read_to_string(path).expect("the node writes it"))
-        .collect();
-    for wanted in ["GrantRole", "user=\"ann\"", "refused", "allowed"] {
-        assert!(audit.contains(wanted), "{wanted} is missing in\n{audit}");
-    }
+    // A thread of its own writes the lines.
+    let audit = until("the audit log", async || {
+        let read = |path| std::fs::read_to_string(path).expect("the node writes it");
+        let audit: String = audit_logs.iter().map(read).collect();
+        let wanted = ["GrantRole", "user=\"ann\"", "refused", "allowed"];
+        if wanted.iter().all(|word| audit.contains(word)) { Ok(audit) } else { Err(audit) }
+    })
+    .await;
     for secret in ["secret", "top", "$2a$"] {
         assert!(!audit.contains(secret), "{secret} is in\n{audit}");
     }

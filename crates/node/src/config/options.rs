@@ -74,7 +74,7 @@ pub struct Options {
 impl Options {
     /// The names of all options as written in the file. Flags use dashes, and environment variables
     /// capitals.
-    pub const NAMES: [&'static str; 39] = [
+    pub const NAMES: [&'static str; 41] = [
         "name",
         "data_dir",
         "client_addr",
@@ -102,6 +102,8 @@ impl Options {
         "runtime",
         "allowed_hosts",
         "metrics_access",
+        "console_access",
+        "auth_token",
         "tls_mode",
         "cert_file",
         "key_file",

@@ -1,10 +1,13 @@
-//! The options for TLS and for browsers. Those of TLS exist twice, for clients and for peers, and
-//! have the names of etcd's flags.
+//! The options for TLS, tokens and browsers. Those of TLS exist twice, for clients and for peers,
+//! and have the names of etcd's flags.
+
+mod auth_token;
 
 use std::{path::PathBuf, str::FromStr};
 
 use mainstay_tls::{Certificates, Files, Mode, ServerOptions};
 
+use self::auth_token::AuthToken;
 use super::{
     ConfigError, Options,
     options::{UnknownChoice, list, word},
@@ -18,6 +21,10 @@ pub struct SecurityOptions {
     pub allowed_hosts: Option<Vec<String>>,
     /// Who may read the metrics once authentication is enabled.
     pub metrics_access: Option<MetricsAccess>,
+    /// What the console may do: `read` or `administer`.
+    pub console_access: Option<String>,
+    /// The tokens for logins: `simple` or `jwt`, with their parameters.
+    pub auth_token: Option<String>,
     /// For clients.
     pub client: TlsOptions,
     /// For peers.
@@ -132,6 +139,8 @@ impl SecurityOptions {
         Self {
             allowed_hosts: self.allowed_hosts.or(lower.allowed_hosts),
             metrics_access: self.metrics_access.or(lower.metrics_access),
+            console_access: self.console_access.or(lower.console_access),
+            auth_token: self.auth_token.or(lower.auth_token),
             client: self.client.over(lower.client),
             peer: self.peer.over(lower.peer),
         }
@@ -140,20 +149,16 @@ impl SecurityOptions {
     /// Parses `text` as the value of the option `name`. An unknown name is ignored.
     pub(super) fn set_text(&mut self, name: &str, text: &str) -> Result<(), String> {
         let choices = |error: UnknownChoice| error.to_string();
-        if name == "allowed_hosts" {
-            self.allowed_hosts = Some(list(text));
-            return Ok(());
-        }
-        if name == "metrics_access" {
-            self.metrics_access = Some(text.parse().map_err(choices)?);
-            return Ok(());
-        }
         let (options, name) = match name.strip_prefix("peer_") {
             Some(name) => (&mut self.peer, name),
             None => (&mut self.client, name),
         };
         let path = || Some(PathBuf::from(text));
         match name {
+            "allowed_hosts" => self.allowed_hosts = Some(list(text)),
+            "metrics_access" => self.metrics_access = Some(text.parse().map_err(choices)?),
+            "console_access" => self.console_access = Some(text.to_owned()),
+            "auth_token" => self.auth_token = Some(text.to_owned()),
             "tls_mode" => options.mode = Some(text.parse().map_err(choices)?),
             "cert_file" => options.cert_file = path(),
             "key_file" => options.key_file = path(),
@@ -186,6 +191,9 @@ pub struct Security {
     pub allowed_hosts: Vec<String>,
     /// See [`SecurityOptions::metrics_access`].
     pub metrics_access: MetricsAccess,
+    /// Whether the console carries out administrative commands.
+    pub(crate) console_administers: bool,
+    pub(crate) auth_token: AuthToken,
     /// How clients are served; `None` for plain text.
     pub client: Option<ServerOptions>,
     /// How peers are served and dialled; `None` for plain text.
@@ -194,9 +202,22 @@ pub struct Security {
 
 impl Security {
     pub(super) fn resolve(options: SecurityOptions) -> Result<Self, ConfigError> {
+        let console_administers = match options.console_access.as_deref().map(word).as_deref() {
+            None | Some("read") => false,
+            Some("administer") => true,
+            Some(other) => {
+                return Err(ConfigError::invalid(
+                    "console_access",
+                    other,
+                    "it is read or administer",
+                ));
+            }
+        };
         Ok(Self {
             allowed_hosts: options.allowed_hosts.unwrap_or_default(),
             metrics_access: options.metrics_access.unwrap_or_default(),
+            console_administers,
+            auth_token: AuthToken::resolve(&options.auth_token.unwrap_or_default())?,
             client: server(options.client, &CLIENT)?,
             peer: server(options.peer, &PEER)?,
         })

@@ -73,6 +73,8 @@ fn every_option_can_stand_in_the_file_and_in_the_environment() {
         runtime = "multi_thread"
         allowed_hosts = ["console.example.com"]
         metrics_access = "users"
+        console_access = "administer"
+        auth_token = "simple,ttl=1h"
         tls_mode = "allow"
         cert_file = "n1.crt"
         key_file = "n1.key"
@@ -114,6 +116,8 @@ fn every_option_can_stand_in_the_file_and_in_the_environment() {
         ("RUNTIME", "multi_thread"),
         ("ALLOWED_HOSTS", "console.example.com"),
         ("METRICS_ACCESS", "users"),
+        ("CONSOLE_ACCESS", "administer"),
+        ("AUTH_TOKEN", "simple,ttl=1h"),
         ("TLS_MODE", "allow"),
         ("CERT_FILE", "n1.crt"),
         ("KEY_FILE", "n1.key"),

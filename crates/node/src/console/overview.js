@@ -1,7 +1,8 @@
-// Replaces the state on the page with a new one every two seconds while the page is visible.
+// Replaces the state on the page with a new one every second while the page is visible.
 // The node renders it; this script only keeps what the reader has opened, focused and scrolled.
 
-const PAUSE_MS = 2000;
+// With the second that the node waits for a member, a silent one is shown within two.
+const PAUSE_MS = 900;
 const ANSWER_MS = 4000;
 const state = document.getElementById("state");
 const connection = document.getElementById("connection");

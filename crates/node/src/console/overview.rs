@@ -30,7 +30,7 @@ pub(super) const BEGIN: &str = r#"<!doctype html>
 <title>Mainstay</title>
 <body>
 <header><a href="/" aria-current="page">Mainstay</a>
-<nav><a href="/console/keys">Keys</a><a href="/console/README.md">Runbook</a><a href="/metrics">Metrics</a></nav>
+<nav><a href="/console/keys">Keys</a><a href="/console/admin">Administration</a><a href="/console/README.md">Runbook</a><a href="/metrics">Metrics</a></nav>
 <p id="connection" role="status"></p></header>
 <noscript><p>This is how it was when the page was loaded. Load it again for news.</p></noscript>
 <main id="state">

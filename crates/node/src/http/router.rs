@@ -17,7 +17,7 @@ use crate::{
         body::Body,
         cluster, compaction, detector, drills,
         front::{Answered, Asked, Front, SharedFront},
-        health, import, leader, leases, listing, members, metrics_page, node, openapi,
+        health, import, key_use, leader, leases, listing, members, metrics_page, node, openapi,
         problem::Problem,
         route::Route,
         saved_state, txn, watches,
@@ -39,8 +39,9 @@ pub(crate) fn router(front: &Arc<Front>) -> Router {
     ];
     let mut router = Router::new()
         .route("/", get(via(console::page)))
-        .route("/console/{file}", get(via(console::file)))
+        .route("/console/{file}", get(via(console::file)).post(via(console::post)))
         .route("/v1/kv", get(via(listing::get)))
+        .route("/v1/key-use", get(via(key_use::get)))
         .route("/v1/txn", post(via(txn::post)))
         .route("/v1/compact", post(via(compaction::post)))
         .route("/v1/watch", get(via(watches::get)))

@@ -1,4 +1,4 @@
-//! The flags of `mainstay serve` for TLS and browsers.
+//! The flags of `mainstay serve` for TLS, tokens and browsers.
 
 use std::path::PathBuf;
 
@@ -14,6 +14,13 @@ pub(super) struct SecurityArguments {
     /// Who may read the metrics once authentication is enabled: all, or users [default: all]
     #[arg(long, value_name = "WHO")]
     metrics_access: Option<MetricsAccess>,
+    /// What the web console may do: read, or administer [default: read]
+    #[arg(long, value_name = "WHAT")]
+    console_access: Option<String>,
+    /// The tokens for logins: simple, or jwt,priv-key=FILE; either may be followed by ,ttl=10m
+    /// [default: simple,ttl=24h]
+    #[arg(long, value_name = "KIND,...")]
+    auth_token: Option<String>,
     /// Speak TLS with clients: off, allow (plain text, too) or require [default: require if there
     /// is a certificate]
     #[arg(long, value_name = "MODE")]
@@ -61,6 +68,8 @@ impl SecurityArguments {
         SecurityOptions {
             allowed_hosts: self.allowed_hosts,
             metrics_access: self.metrics_access,
+            console_access: self.console_access,
+            auth_token: self.auth_token,
             client: TlsOptions {
                 mode: self.tls_mode,
                 cert_file: self.cert_file,

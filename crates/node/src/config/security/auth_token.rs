@@ -1,0 +1,138 @@
+//! The option `auth_token`, in the syntax of etcd's flag: a kind, then `NAME=VALUE` pairs.
+
+use std::{sync::Arc, time::Duration};
+
+use mainstay_service::{JwtKey, TokenPolicy};
+use mainstay_tls::{SignMethod, SigningKey};
+
+use crate::config::{
+    ConfigError,
+    options::{list, word},
+};
+
+/// The longest time to live, in seconds: a year.
+const TTL_MAX: u64 = 365 * 24 * 3_600;
+
+/// The tokens that a node issues, with the key that was read for them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct AuthToken {
+    ttl: Option<Duration>,
+    key: Option<Arc<Key>>,
+}
+
+impl AuthToken {
+    pub(super) fn resolve(text: &str) -> Result<Self, ConfigError> {
+        let invalid = |why| ConfigError::invalid("auth_token", text, why);
+        let parts = list(text);
+        let Some((kind, pairs)) = parts.split_first() else { return Ok(Self::default()) };
+        let is_jwt = match word(kind).as_str() {
+            "simple" => false,
+            "jwt" => true,
+            _ => return Err(invalid("it begins with simple or jwt")),
+        };
+        let (mut ttl, mut file, mut method) = (None, None, None);
+        for pair in pairs {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            match (word(name).as_str(), value.trim()) {
+                ("ttl", value) => {
+                    let why = "ttl is between 1s and a year, written as 90s, 10m or 1h30m";
+                    ttl = Some(duration(value).ok_or_else(|| invalid(why))?);
+                }
+                ("sign_method", value) if is_jwt => {
+                    let why = "sign-method is one of EdDSA, ES256, ES384, RS256, RS384, RS512, \
+                        PS256, PS384 and PS512";
+                    method = Some(SignMethod::named(value).ok_or_else(|| invalid(why))?);
+                }
+                ("priv_key", value) if is_jwt => file = Some(value),
+                // The private key contains it.
+                ("pub_key", _value) if is_jwt => {}
+                _ => {
+                    return Err(invalid(
+                        "it takes ttl, and for jwt priv-key, pub-key and sign-method",
+                    ));
+                }
+            }
+        }
+        if !is_jwt {
+            return Ok(Self { ttl, key: None });
+        }
+        let file =
+            file.ok_or_else(|| invalid("every node issues tokens, so jwt needs priv-key=FILE"))?;
+        let pem = std::fs::read(file)
+            .map_err(|source| ConfigError::Unreadable { path: file.into(), source })?;
+        let why = "priv-key is a private key in PEM without a passphrase that fits sign-method: \
+            Ed25519, P-256, P-384, or RSA of 2048 to 4096 bits";
+        let key = SigningKey::from_pem(&pem, method).ok_or_else(|| invalid(why))?;
+        Ok(Self { ttl, key: Some(Arc::new(Key(key))) })
+    }
+
+    pub(crate) fn policy(&self) -> TokenPolicy {
+        TokenPolicy {
+            ttl: self.ttl.unwrap_or(TokenPolicy::DEFAULT.ttl),
+            jwt: self.key.clone().map(|key| key as Arc<dyn JwtKey>),
+        }
+    }
+}
+
+/// Whole hours, minutes and seconds, as Go writes them.
+fn duration(text: &str) -> Option<Duration> {
+    let (mut rest, mut seconds) = (text, 0);
+    for (unit, length) in [('h', 3_600), ('m', 60), ('s', 1)] {
+        if let Some((count, after)) = rest.split_once(unit) {
+            seconds += u64::from(count.parse::<u32>().ok()?) * length;
+            rest = after;
+        }
+    }
+    (rest.is_empty() && (1..=TTL_MAX).contains(&seconds)).then(|| Duration::from_secs(seconds))
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Key(SigningKey);
+
+impl JwtKey for Key {
+    fn algorithm(&self) -> &'static str {
+        self.0.method().name()
+    }
+
+    fn sign(&self, message: &[u8]) -> Option<Vec<u8>> {
+        self.0.sign(message)
+    }
+
+    fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
+        self.0.verify(message, signature)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_time_to_live_is_read_as_it_is_written() {
+        let ttl = |text: &str| AuthToken::resolve(text).expect(text).policy().ttl.as_secs();
+        assert_eq!([ttl(""), ttl("simple"), ttl(" Simple, ttl = 10m,")], [86_400, 86_400, 600]);
+        for seconds in (1..=TTL_MAX).step_by(99_991) {
+            let (hours, minutes) = (seconds / 3_600, seconds / 60 % 60);
+            assert_eq!(ttl(&format!("simple,ttl={hours}h{minutes}m{}s", seconds % 60)), seconds);
+        }
+    }
+
+    #[test]
+    fn a_mistake_is_refused_with_what_to_write() {
+        for (text, wanted) in [
+            ("oauth", "simple or jwt"),
+            ("simple,ttl=300", "10m"),
+            ("simple,ttl=5ms", "10m"),
+            ("simple,ttl=0s", "between 1s"),
+            ("simple,ttl=4294967295h", "a year"),
+            ("simple,priv-key=a", "for jwt"),
+            ("jwt,pub-key=a", "priv-key=FILE"),
+            ("jwt,sign-method=none", "one of EdDSA"),
+            ("jwt,priv-key=missing.key", "missing.key cannot be read"),
+            ("jwt,priv-key=/dev/null", "in PEM"),
+        ] {
+            let said = AuthToken::resolve(text).expect_err(text).to_string();
+            assert!(said.contains(wanted), "{text}: {said}");
+        }
+    }
+}

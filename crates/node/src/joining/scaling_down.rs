@@ -1,0 +1,85 @@
+//! Removes the members that a supervisor has scaled away.
+//!
+//! A node cannot tell being scaled away from being restarted, so it never removes itself. Instead the
+//! leader removes a member that is no founder and has been silent for `dead_after_ms`. Autopilot alone
+//! would keep two dead voters of five, because removing one of them gains nothing yet.
+//!
+//! This applies only where nodes have both `bootstrap` and `join`: there a removed node that returns
+//! joins anew by itself. The removal is not forced, so it never lowers the failures tolerated.
+
+use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+
+use mainstay_consensus::{Birth, Consensus, MemberRequest, MemberStatus, MemberWish, Role};
+use mainstay_world::{Instant, sleep};
+use tracing::{debug, info};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+const REMOVAL_MAX: Duration = Duration::from_secs(10);
+
+/// Runs until it is dropped.
+pub(crate) async fn look_after(consensus: &Consensus, birth: &Birth) -> Infallible {
+    if !matches!(birth, Birth::BootstrapOrJoin(..)) {
+        return std::future::pending().await;
+    }
+    let mut silent_since = BTreeMap::new();
+    loop {
+        sleep(INTERVAL).await;
+        let (status, settings) = (consensus.status(), consensus.settings());
+        let decides = status.role == Role::Leader && status.has_quorum && settings.autopilot;
+        let silent = if decides { dispensable(&status.members, birth) } else { Vec::new() };
+        silent_since.retain(|id, _since| silent.contains(id));
+        for id in silent {
+            silent_since.entry(id).or_insert_with(Instant::now);
+        }
+        let dead_after = Duration::from_millis(settings.dead_after_ms);
+        let Some((&id, _)) = silent_since.iter().find(|(_, since)| since.elapsed() >= dead_after)
+        else {
+            continue;
+        };
+        let request =
+            MemberRequest { wish: MemberWish::Remove { id }, force: false, dry_run: false };
+        match consensus.change_members(&request, Instant::now() + REMOVAL_MAX).await {
+            Ok(change) => {
+                info!(name = change.name, "a silent member that is no founder was removed")
+            }
+            Err(error) => debug!(%error, node = id, "a silent member cannot be removed yet"),
+        }
+    }
+}
+
+/// The silent members that are no founders, provided that all founders vote and answer: otherwise
+/// the silence is an outage, or the list does not describe this cluster any more.
+fn dispensable(members: &BTreeMap<u64, MemberStatus>, birth: &Birth) -> Vec<u64> {
+    let serves = |name: &str| {
+        members.values().any(|member| member.record.name == name && member.voter && member.healthy)
+    };
+    if !birth.founders().iter().all(|founder| serves(&founder.name)) {
+        return Vec::new();
+    }
+    let added = members.values().filter(|member| !birth.is_founder(&member.record.name));
+    added.filter(|member| !member.healthy).map(|member| member.id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_consensus::{BootstrapPeer, MemberRecord};
+
+    use super::*;
+
+    #[test]
+    fn only_added_members_go_and_only_while_all_founders_serve() {
+        let founder = |id| BootstrapPeer { name: format!("n{id}"), peer_address: String::new() };
+        let birth = Birth::BootstrapOrJoin((1..=3).map(founder).collect(), String::new());
+        let of = |silent: &[u64]| {
+            let member = |id| {
+                let record = MemberRecord { name: format!("n{id}"), ..MemberRecord::default() };
+                (id, MemberStatus { id, record, voter: true, healthy: !silent.contains(&id) })
+            };
+            dispensable(&(1..=5).map(member).collect(), &birth)
+        };
+        assert_eq!(of(&[4, 5]), [4, 5]);
+        for silent in [&[][..], &[3], &[3, 5]] {
+            assert!(of(silent).is_empty(), "{silent:?}");
+        }
+    }
+}
