@@ -30,6 +30,8 @@ pub struct Operator {
     /// Replacements for texts in the pages.
     places: Vec<(String, String)>,
     ports: BTreeMap<String, u16>,
+    /// The `export` commands of the present page so far.
+    exports: String,
     _place: Place,
 }
 
@@ -81,6 +83,7 @@ impl Operator {
             processes: BTreeMap::new(),
             places,
             ports,
+            exports: String::new(),
             folder,
             _place: place,
         };
@@ -115,6 +118,12 @@ impl Operator {
         self.places.push((there.to_owned(), here.to_owned()));
     }
 
+    /// A file below the folder in which the commands run; `etc` there is `/etc/mainstay`.
+    #[must_use]
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
     /// The initial data folder of a node.
     #[must_use]
     pub fn data_dir(&self, name: &str) -> PathBuf {
@@ -131,11 +140,12 @@ impl Operator {
         process.end().await;
     }
 
-    /// Executes all steps of the page in order.
+    /// Executes all steps of the page in order, in a new shell.
     ///
     /// # Panics
     /// If a command does not end with the expected exit code.
     pub async fn follow(&mut self, page: &Page) {
+        self.exports.clear();
         for step in &page.steps {
             self.take(page, step).await;
         }
@@ -146,6 +156,8 @@ impl Operator {
             let what = format!("{}, line {}: {command}", page.name, step.line);
             if let Some(words) = command.strip_prefix("systemctl ") {
                 self.systemctl(&what, words).await;
+            } else if command.starts_with("export ") {
+                self.exports += &format!("{command}\n");
             } else if step.until {
                 until(&what, async || {
                     let finished = self.run(command).await;
@@ -169,14 +181,15 @@ impl Operator {
 
     /// Runs a command in a shell after the replacements.
     async fn run(&self, command: &str) -> Finished {
-        let mut command = command.to_owned();
+        let mut command = format!("{}{command}", self.exports);
         for (there, here) in &self.places {
             command = command.replace(there, here);
         }
         let endpoints: Vec<_> =
             self.ports.values().map(|port| format!("127.0.0.1:{port}")).collect();
         let script = format!(
-            "export PATH='{}':\"$PATH\" MAINSTAY_ENDPOINTS={}\n{command}",
+            "cd '{}'\nexport PATH='{}':\"$PATH\" MAINSTAY_ENDPOINTS={}\n{command}",
+            self.folder.path().display(),
             self.folder.path().join("bin").display(),
             endpoints.join(",")
         );

@@ -1,6 +1,8 @@
 //! Tests the runbook: every command on every page is executed against a cluster in the described
 //! state.
 
+mod security;
+
 use std::{collections::BTreeSet, fs};
 
 use mainstay_tests::{Client, Ledger, Operator, Page, Writer, pages, until};
@@ -11,14 +13,18 @@ use crate::PROGRAM;
 const ARCHIVED: &str = "archive = \"/var/lib/mainstay/archive\"\n";
 
 /// The pages that are tested below.
-const TESTED: [&str; 10] = [
+const TESTED: [&str; 14] = [
     "archive-unreachable.md",
     "deleted-keys.md",
     "full-disk.md",
+    "leaked-token.md",
     "lost-node.md",
     "lost-quorum.md",
+    "lost-root-password.md",
     "restored-cluster.md",
     "rolling-upgrade.md",
+    "rotating-authority.md",
+    "securing.md",
     "slow-disk.md",
     "tuning.md",
     "wiped-node.md",
