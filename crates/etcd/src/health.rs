@@ -3,11 +3,13 @@
 //! The empty service name stands for the node. It is serving even without a quorum: a supervisor
 //! that restarts unhealthy nodes must not restart all of them because of a network failure. A named
 //! service is serving if its usual calls succeed on this node, which for most requires a leader.
+//! Keys and leases stay serving on a read-only cluster, whose clients must still read, renew and
+//! delete; on a site without the permit they do not, so that clients go to the one that has it.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::stream;
-use mainstay_consensus::Role;
+use mainstay_consensus::{ReadOnlyReason, Role};
 use mainstay_etcd_protocol::{
     DESCRIPTORS,
     health::{
@@ -27,6 +29,14 @@ const NODE: &str = "";
 
 /// The service for diagnosis, which works without a leader.
 const MAINTENANCE: &str = "etcdserverpb.Maintenance";
+
+/// The services that are of no use without writes.
+const LOCK: &str = "v3lockpb.Lock";
+const ELECTION: &str = "v3electionpb.Election";
+
+/// The services that read and write.
+const KV: &str = "etcdserverpb.KV";
+const LEASE: &str = "etcdserverpb.Lease";
 
 /// The health service.
 pub(crate) struct HealthService(pub(crate) Arc<Shared>);
@@ -93,6 +103,8 @@ struct Serving {
     node: bool,
     /// Calls that need a leader.
     leader: bool,
+    /// Why writes are refused.
+    read_only: Option<ReadOnlyReason>,
 }
 
 impl Serving {
@@ -102,12 +114,14 @@ impl Serving {
         // An etcd exits when its disk fails.
         let has_failed = api.consensus().storage_failure().borrow().is_some();
         let node = is_member && !has_failed && !*api.stopping().borrow();
-        Self { node, leader: leader(&status).is_some() }
+        Self { node, leader: leader(&status).is_some(), read_only: api.door.write_mode().reason() }
     }
 
     fn of(self, service: &str) -> ServingStatus {
         let serves = match service {
             NODE | MAINTENANCE => self.node,
+            LOCK | ELECTION if self.read_only.is_some() => false,
+            KV | LEASE if self.read_only == Some(ReadOnlyReason::DisasterRecovery) => false,
             _ if is_known(service) => self.node && self.leader,
             _ => return ServingStatus::ServiceUnknown,
         };
@@ -130,15 +144,29 @@ mod tests {
     use ServingStatus::{NotServing, ServiceUnknown, Serving as Serves};
 
     #[test]
+    fn a_node_that_refuses_writes_serves_what_is_of_use_without_them() {
+        let all = [NODE, "etcdserverpb.Watch", KV, LEASE, LOCK, ELECTION];
+        for (read_only, expected) in [
+            (None, &all[..]),
+            (Some(ReadOnlyReason::Quota), &all[..4]),
+            (Some(ReadOnlyReason::DisasterRecovery), &all[..2]),
+        ] {
+            let serving = Serving { node: true, leader: true, read_only };
+            let served: Vec<_> =
+                all.into_iter().filter(|name| serving.of(name) == Serves).collect();
+            assert_eq!(served, expected);
+        }
+    }
+
+    #[test]
     fn a_node_without_a_leader_serves_what_needs_none() {
-        let kv = "etcdserverpb.KV";
         for (node, leader, expected) in [
             (true, true, [Serves, Serves, Serves]),
             (true, false, [Serves, Serves, NotServing]),
             (false, true, [NotServing, NotServing, NotServing]),
         ] {
-            let serving = Serving { node, leader };
-            assert_eq!([NODE, MAINTENANCE, kv].map(|name| serving.of(name)), expected);
+            let serving = Serving { node, leader, read_only: None };
+            assert_eq!([NODE, MAINTENANCE, KV].map(|name| serving.of(name)), expected);
             for unknown in ["etcd", "KV", "grpc.health.v1.Health"] {
                 assert_eq!(serving.of(unknown), ServiceUnknown, "{unknown}");
             }
