@@ -41,6 +41,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
             "service",
             "etcd",
             "client",
+            "resilience",
             "tls",
         ],
     ),

@@ -3,8 +3,8 @@
 use mainstay_consensus::{Birth, BootstrapPeer, Versions};
 use mainstay_disaster_recovery::RetentionRule;
 use mainstay_node::{
-    ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Profile, RuntimeKind,
-    Security, StorageOptions, WATCH_PROGRESS_INTERVAL_DEFAULT,
+    ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Profile, Protection,
+    ReliabilityConfig, RuntimeKind, Security, StorageOptions, WATCH_PROGRESS_INTERVAL_DEFAULT,
 };
 
 use super::{client_address, client_url, host_name, peer_address};
@@ -92,6 +92,8 @@ pub(super) fn config(shape: &Shape, node: u32) -> Config {
         audit_detail: AuditDetail::default(),
         runtime: RuntimeKind::CurrentThread,
         security: Security::default(),
+        protection: Protection::default(),
+        reliability: ReliabilityConfig::default(),
         versions: shape.versions,
     }
 }

@@ -17,6 +17,7 @@ mod auth;
 mod autopilot;
 mod backup;
 mod base64_text;
+mod capacity;
 mod cluster;
 mod detector;
 mod drill;
@@ -34,6 +35,8 @@ mod outcome;
 mod pair;
 mod parameter;
 mod problem;
+mod protection;
+mod reliability;
 mod routes;
 mod settings;
 mod txn;
@@ -46,6 +49,7 @@ pub use auth::{
 pub use autopilot::{Autopilot, AutopilotAdvice, AutopilotDecision};
 pub use backup::{Backup, BackupPoint};
 pub use base64_text::{FOR_URLS, decode as decode_base64};
+pub use capacity::Capacity;
 pub use cluster::{Cluster, Member, NodeState, SnapshotTaken};
 pub use detector::{
     Election, ElectionPhases, FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading,
@@ -68,6 +72,11 @@ pub use outcome::{TxnAnswer, TxnResult};
 pub use pair::Pair;
 pub use parameter::Parameter;
 pub use problem::{Problem, ReadOnly, TookEffect};
+pub use protection::{LimitReport, Protection, ProtectionChange};
+pub use reliability::{
+    Alert, BurnRate, CircuitBreaker, ErrorBudget, HealthMonitor, LatencyBudget, LatencyStage,
+    MonitorCheck, Reliability, Uptime,
+};
 pub use routes::{Content, Kind, Operation, ROUTES, Route};
 pub use settings::{AllSettings, SettingsChange};
 pub use txn::{MalformedTxn, TxnForm};

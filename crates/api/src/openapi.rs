@@ -5,11 +5,12 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     AllSettings, AllVersions, AtRevision, AuthChange, AuthChanged, AuthStatus, Autopilot, Backup,
-    BackupPoint, Cluster, CompactRequest, Compacted, Deleted, DrillStarted, Drills,
-    FailureDetector, GrantRequest, Health, ImportProgress, ImportRequest, ImportState, KeyUse,
-    LeaderChange, LeaderRequest, Lease, LeaseGranted, Leases, LoggedIn, LoginRequest, MemberChange,
-    NewMember, NodeReport, Page, Problem, Role, Roles, SessionOpened, SettingsChange,
-    SnapshotTaken, TxnAnswer, TxnForm, User, Users, Written,
+    BackupPoint, Capacity, CircuitBreaker, Cluster, CompactRequest, Compacted, Deleted,
+    DrillStarted, Drills, FailureDetector, GrantRequest, Health, ImportProgress, ImportRequest,
+    ImportState, KeyUse, LeaderChange, LeaderRequest, Lease, LeaseGranted, Leases, LoggedIn,
+    LoginRequest, MemberChange, NewMember, NodeReport, Page, Problem, Protection, ProtectionChange,
+    Reliability, Role, Roles, SessionOpened, SettingsChange, SnapshotTaken, TxnAnswer, TxnForm,
+    User, Users, Written,
     parameter::Parameter,
     routes::{Content, Kind, Operation, ROUTES, SHARED_PARAMETERS},
 };
@@ -99,7 +100,7 @@ fn tag(path: &str) -> &str {
     match path.strip_prefix("/v1/").and_then(|path| path.split('/').next()) {
         Some("kv" | "txn" | "compact") => "keys",
         Some("watch") => "watches",
-        Some("failure-detector" | "node") => "cluster",
+        Some("failure-detector" | "node" | "capacity" | "protection") => "cluster",
         Some(resource) => resource,
         None => "health",
     }
@@ -209,6 +210,7 @@ fn schemas() -> Map<String, Value> {
     add::<ImportRequest>(&mut requests);
     add::<LeaderRequest>(&mut requests);
     add::<NewMember>(&mut requests);
+    add::<ProtectionChange>(&mut requests);
     add::<LoginRequest>(&mut requests);
     add::<AuthChange>(&mut requests);
     let mut answers = settings.for_serialize().into_generator();
@@ -243,6 +245,10 @@ fn schemas() -> Map<String, Value> {
     add::<FailureDetector>(&mut answers);
     add::<KeyUse>(&mut answers);
     add::<NodeReport>(&mut answers);
+    add::<Capacity>(&mut answers);
+    add::<Protection>(&mut answers);
+    add::<Reliability>(&mut answers);
+    add::<CircuitBreaker>(&mut answers);
     add::<Health>(&mut answers);
     add::<AllVersions>(&mut answers);
     add::<Problem>(&mut answers);

@@ -37,6 +37,12 @@ pub(crate) const KEY: Parameter = path(
 pub(crate) const LEASE_ID: Parameter = path("id", "The lease.", NUMBER);
 pub(crate) const MEMBER: Parameter = path("id", "The name or id of a member.", TEXT);
 pub(crate) const NAME: Parameter = path("name", "The name of the user or role.", TEXT);
+pub(crate) const BREAKER: Parameter = path("name", "The name of a circuit breaker.", TEXT);
+pub(crate) const HOLD: Parameter = query(
+    "hold",
+    "The state that the breaker keeps until the next reset or restart.",
+    r#"{"type":"string","enum":["open","closed"]}"#,
+);
 pub(crate) const CHECK: Parameter =
     path("check", "The name of a check, or etcd's name of it.", TEXT);
 pub(crate) const KEY_BASE64: Parameter =

@@ -3,11 +3,11 @@
 //! The node takes paths and methods from here. Schemas are named as in the document.
 
 use crate::parameter::{
-    CHECK, CONSISTENCY, COUNT_ONLY, CURSOR, DRY_RUN, EXCLUDE, FILTER, FORCE, FROM_REVISION,
-    IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, IF_NONE_MATCH_TAG, KEY, KEY_BASE64, KEYS_ONLY,
-    LAST_EVENT_ID, LEASE, LEASE_ID, LIMIT, MEMBER, NAME, NEWEST, PREFIX, PREFIX_BASE64, PREVIOUS,
-    PROGRESS_MS, Parameter, RANGE_END_BASE64, REVISION, SERIALIZABLE, SESSION,
-    SESSION_LOWEST_AWAITED, SESSION_NUMBER, TIMEOUT, TRACEPARENT, VERBOSE, WATCHED_KEY,
+    BREAKER, CHECK, CONSISTENCY, COUNT_ONLY, CURSOR, DRY_RUN, EXCLUDE, FILTER, FORCE,
+    FROM_REVISION, HOLD, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, IF_NONE_MATCH_TAG, KEY,
+    KEY_BASE64, KEYS_ONLY, LAST_EVENT_ID, LEASE, LEASE_ID, LIMIT, MEMBER, NAME, NEWEST, PREFIX,
+    PREFIX_BASE64, PREVIOUS, PROGRESS_MS, Parameter, RANGE_END_BASE64, REVISION, SERIALIZABLE,
+    SESSION, SESSION_LOWEST_AWAITED, SESSION_NUMBER, TIMEOUT, TRACEPARENT, VERBOSE, WATCHED_KEY,
     WATCHED_KEY_BASE64,
 };
 
@@ -181,7 +181,7 @@ const READ: &str = "GET, HEAD, OPTIONS";
 const POST: &str = "POST, OPTIONS";
 
 /// All routes.
-pub const ROUTES: [Route; 49] = [
+pub const ROUTES: [Route; 53] = [
     route(
         "/v1/kv/{key}",
         "GET, HEAD, PUT, DELETE, OPTIONS",
@@ -446,6 +446,38 @@ pub const ROUTES: [Route; 49] = [
             "Reports the measurements of this node: disk, store and connections",
         )
         .answers(Json("Node"))],
+    ),
+    route(
+        "/v1/capacity",
+        READ,
+        &[local("GET", "capacity", "Reports what this node uses of its resources")
+            .answers(Json("Capacity"))],
+    ),
+    route(
+        "/v1/protection",
+        "GET, HEAD, PUT, OPTIONS",
+        &[
+            local("GET", "protection", "Describes the limits of this node")
+                .answers(Json("Protection")),
+            local("PUT", "changeProtection", "Changes limits of this node until its restart")
+                .answers(Json("Protection"))
+                .takes(Json("ProtectionChange"))
+                .or(&[413]),
+        ],
+    ),
+    route(
+        "/reliability",
+        READ,
+        &[local("GET", "reliability", "Reports alerts, uptime, budgets and breakers of this node")
+            .answers(Json("Reliability"))],
+    ),
+    route(
+        "/reliability/circuit-breaker/{name}/reset",
+        POST,
+        &[local("POST", "resetBreaker", "Closes a circuit breaker of this node")
+            .answers(Json("CircuitBreaker"))
+            .with(&[BREAKER, HOLD])
+            .or(&[404])],
     ),
     route(
         "/v1/backup/drills",

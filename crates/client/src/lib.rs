@@ -69,6 +69,7 @@ mod member;
 mod node;
 mod queue;
 mod read_only;
+mod reliability;
 mod sabotage;
 mod session;
 mod snapshot;
@@ -90,13 +91,14 @@ pub use kept_lease::KeptLease;
 pub use keys::{Condition, Consistency, DeleteRequest, GetRequest, PageRequest, Pages, PutRequest};
 pub use lock::{Lock, LockRequest};
 pub use mainstay_api::{
-    AuthChange, AuthChanged, AuthStatus, Autopilot, AutopilotAdvice, AutopilotDecision, Backup,
-    BackupPoint, Compacted, Deleted, DiskReport, Drill, DrillStarted, Drills, Election,
-    ElectionPhases, FailureDetector, FormatReport, Health, HealthCheck, HeldUpFormat,
-    IgnoredHeartbeats, ImportProgress, ImportState, KeyAuthor, KeyUse, KeyWatcher, LeaderChange,
-    Lease, LeaseGranted, MemberChange, NewMember, NodeReport, OwnReading, Page, Password,
-    PeerReading, PeerReport, Problem, ReadOnly, Role, Span, StoreReport, TookEffect, TxnAnswer,
-    User, Version, Written,
+    Alert, AuthChange, AuthChanged, AuthStatus, Autopilot, AutopilotAdvice, AutopilotDecision,
+    Backup, BackupPoint, BurnRate, Capacity, CircuitBreaker, Compacted, Deleted, DiskReport, Drill,
+    DrillStarted, Drills, Election, ElectionPhases, ErrorBudget, FailureDetector, FormatReport,
+    Health, HealthCheck, HealthMonitor, HeldUpFormat, IgnoredHeartbeats, ImportProgress,
+    ImportState, KeyAuthor, KeyUse, KeyWatcher, LatencyBudget, LatencyStage, LeaderChange, Lease,
+    LeaseGranted, LimitReport, MemberChange, MonitorCheck, NewMember, NodeReport, OwnReading, Page,
+    Password, PeerReading, PeerReport, Problem, Protection, ProtectionChange, ReadOnly,
+    Reliability, Role, Span, StoreReport, TookEffect, TxnAnswer, Uptime, User, Version, Written,
 };
 pub use mainstay_kv::{
     Event, EventKind, IMPORT_FORMAT, Import, ImportedLease, Origin, RevisionChanges,
@@ -106,6 +108,7 @@ pub use mainstay_kv::{
 };
 pub use queue::QueueError;
 pub use read_only::ReadOnlyChange;
+pub use reliability::ForcedState;
 pub use session::{Session, fresh_key};
 pub use snapshot::SnapshotStream;
 pub use text::{NotText, decode_text};

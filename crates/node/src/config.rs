@@ -17,6 +17,9 @@ mod error;
 mod file;
 mod log_filter;
 mod options;
+mod percent;
+mod protection;
+mod reliability;
 mod security;
 
 use std::{
@@ -26,6 +29,7 @@ use std::{
 
 use mainstay_consensus::{Birth, Versions};
 use mainstay_kv::Settings;
+use mainstay_service::Protection;
 
 use addresses::{client_url, host_and_port, is_everywhere, peer};
 use log_filter::log_filter;
@@ -33,6 +37,8 @@ use log_filter::log_filter;
 pub use archive::ArchiveConfig;
 pub use error::ConfigError;
 pub use options::{AuditDetail, LogFormat, Options, Profile, RuntimeKind, UnknownChoice};
+pub use percent::Percent;
+pub use reliability::{ReliabilityConfig, ReliabilityOptions};
 pub use security::{CertAuth, MetricsAccess, Security, SecurityOptions, TlsMode, TlsOptions};
 
 /// The default address for clients.
@@ -109,6 +115,10 @@ pub struct Config {
     pub runtime: RuntimeKind,
     /// TLS, and what browsers may do.
     pub security: Security,
+    /// The limits against overload with which the node starts.
+    pub protection: Protection,
+    /// Health checks, objectives, circuit breakers, webhooks and traces.
+    pub reliability: ReliabilityConfig,
     /// The protocol and format versions that this node supports. Not configurable: simulations of
     /// an upgrade set it to make a node behave like an earlier version.
     pub versions: Versions,
@@ -207,6 +217,11 @@ impl Config {
             audit_detail: options.audit_detail.unwrap_or_default(),
             runtime: options.runtime.unwrap_or_default(),
             security: Security::resolve(options.security)?,
+            protection: protection::resolve(&options.protection.unwrap_or_default())?,
+            reliability: ReliabilityConfig::resolve(
+                options.reliability,
+                options.profile.unwrap_or_default(),
+            )?,
             versions: Versions::default(),
             name,
         })

@@ -25,9 +25,11 @@ mod life;
 mod member_names;
 mod metrics;
 mod new_folder;
+mod outbound;
 mod process;
 mod read_only;
 pub mod recovery;
+mod reliability;
 mod removed_folder;
 pub mod restoring;
 mod supervisor;
@@ -35,12 +37,13 @@ mod tls;
 
 pub use config::{
     ArchiveConfig, AuditDetail, AuditLog, CLIENT_ADDR_DEFAULT, CertAuth, Config, ConfigError,
-    JOIN_TIMEOUT_DEFAULT, LogFormat, MetricsAccess, Options, PEER_ADDR_DEFAULT, Profile,
-    RuntimeKind, Security, SecurityOptions, TlsMode, TlsOptions, UnknownChoice,
-    WATCH_PROGRESS_INTERVAL_DEFAULT,
+    JOIN_TIMEOUT_DEFAULT, LogFormat, MetricsAccess, Options, PEER_ADDR_DEFAULT, Percent, Profile,
+    ReliabilityConfig, ReliabilityOptions, RuntimeKind, Security, SecurityOptions, TlsMode,
+    TlsOptions, UnknownChoice, WATCH_PROGRESS_INTERVAL_DEFAULT,
 };
 pub use examination::{Examination, ExaminationError};
 pub use joining::JoinError;
 pub use life::{ExitReason, Life, Listeners, RunError, run, run_in, run_observed, runtime};
-pub use mainstay_service::AUDIT_TARGET;
+pub use mainstay_service::{AUDIT_TARGET, Protection};
 pub use mainstay_storage::{LogPosition, StorageOptions};
+pub use reliability::ReceiverError;

@@ -9,7 +9,7 @@ use std::{future::Future, io, path::Path, pin::Pin, sync::Arc, time::Duration};
 
 use mainstay_consensus::{Birth, Consensus, StartError};
 use mainstay_etcd::EtcdApi;
-use mainstay_service::{Door, Limits};
+use mainstay_service::{Door, Limits, ProtectionError};
 use mainstay_storage::StorageOptions;
 use mainstay_tls::TlsError;
 use mainstay_world::{
@@ -23,8 +23,7 @@ use crate::{
     archive,
     config::{Config, RuntimeKind},
     console::Console,
-    drills::{self, DrillLog},
-    each_second,
+    drills, each_second,
     http::{
         connection::Connections, front::Front, server::Server, starting::answer_meanwhile,
         web_pages::WebPages,
@@ -32,6 +31,7 @@ use crate::{
     joining::{JoinError, join, scaling_down},
     metrics::Metrics,
     process::default_quota_bytes,
+    reliability::{ReceiverError, Reliability, monitor},
     removed_folder::begin_anew_if_removed,
     supervisor,
     tls::{NodeTls, client_net},
@@ -126,6 +126,12 @@ pub enum RunError {
     /// The files for TLS cannot be used.
     #[error("TLS cannot be served")]
     Tls(#[from] TlsError),
+    /// A webhook or the collector of traces cannot be set up.
+    #[error(transparent)]
+    Receiver(#[from] ReceiverError),
+    /// The limits in the configuration contradict each other.
+    #[error(transparent)]
+    Protection(#[from] ProtectionError),
     /// Consensus could not start.
     #[error("the node cannot start")]
     Start(#[from] StartError),
@@ -292,7 +298,7 @@ fn observed<'a>(
 }
 
 async fn live(
-    world: World,
+    mut world: World,
     listeners: Listeners,
     tls: NodeTls,
     config: Config,
@@ -301,6 +307,7 @@ async fn live(
     mut shutdown: Shutdown<'_>,
 ) -> Result<ExitReason, RunError> {
     let started = Instant::now();
+    let reliability = Reliability::open(&config, &mut world)?;
     let Listeners { mut client, peer } = listeners;
     let client_addr = bound(client.as_ref(), &config.client_addr);
     let peer_addr = bound(peer.as_ref(), &config.peer_addr);
@@ -317,16 +324,16 @@ async fn live(
     let archiver = archive::start(&config, &world, &consensus, floor);
     let door = Door::open(consensus.clone(), &world, Limits::default());
     door.issue_tokens(config.security.auth_token.policy());
+    door.protect(config.protection.clone())?;
     let connections = Arc::new(Connections::new(world.net.connections_max()));
     let etcd = EtcdApi::new(door.clone(), config.watch_progress_interval, tls.peer_scheme());
-    let drill_log = Arc::new(DrillLog::new(Arc::clone(&world.history)));
-    drills::start(&config, archiver.as_ref(), &consensus, &drill_log);
+    drills::start(&config, archiver.as_ref(), &consensus, &reliability.drills);
     let metrics = Metrics::new(
         door.clone(),
         etcd.clone(),
         archiver.clone(),
         Arc::clone(&connections),
-        Arc::clone(&drill_log),
+        Arc::clone(&reliability),
         started,
         tls,
     );
@@ -334,7 +341,7 @@ async fn live(
     let console = Console::new(Arc::clone(&world.net), &urls, &config.security);
     let metrics_access = config.security.metrics_access;
     let front =
-        Front::new(door, etcd, archiver.clone(), metrics, drill_log, metrics_access, console);
+        Front::new(door, etcd, archiver.clone(), metrics, reliability, metrics_access, console);
     let front = Arc::new(front);
     let server = Server::start(client, Arc::clone(&front), connections, WebPages::new(&config));
     let status = consensus.status();
@@ -366,12 +373,14 @@ async fn live(
         Err(error) = joining => Err(RunError::Join(error)),
         never = scaling_down::look_after(&consensus, &config.birth) => match never {},
         never = each_second::look_after(&front) => match never {},
+        never = Box::pin(monitor::run(&front)) => match never {},
     };
     info!(?reason, "the node is stopping");
     let (unfinished, ()) = tokio::join!(server.stop(DRAIN_MAX), consensus.step_down());
     if unfinished > 0 {
         warn!(unfinished, "requests were left unfinished after the time to finish them");
     }
+    monitor::finish(&front);
     if let Some(archiver) = archiver {
         archiver.stop().await;
     }

@@ -4,6 +4,7 @@
 //! them at each scrape. Metrics with the same meaning as in etcd have etcd's names, so that
 //! existing dashboards work; all others start with `mainstay_`.
 
+mod admission;
 mod archive;
 mod certificates;
 mod detector;
@@ -11,6 +12,7 @@ mod drills;
 mod grpc;
 mod network;
 mod page;
+mod reliability;
 mod requests;
 mod sources;
 mod traffic;
@@ -31,8 +33,8 @@ use prometheus_client::{encoding::text::encode, registry::Registry};
 pub(crate) use self::{requests::RequestTotals, traffic::ClientTraffic};
 use self::{requests::Requests, sources::Sources};
 use crate::{
-    drills::DrillLog,
     http::{connection::Connections, route::Route},
+    reliability::Reliability,
     tls::NodeTls,
 };
 
@@ -41,6 +43,9 @@ use crate::{
 pub(crate) struct Metrics {
     requests: Arc<Requests>,
     registry: Arc<Registry>,
+    pub(crate) connections: Arc<Connections>,
+    /// When the node started.
+    pub(crate) started: Instant,
     tls: NodeTls,
 }
 
@@ -50,7 +55,7 @@ impl Metrics {
         etcd: EtcdApi,
         archiver: Option<Archiver>,
         connections: Arc<Connections>,
-        drills: Arc<DrillLog>,
+        reliability: Arc<Reliability>,
         started: Instant,
         tls: NodeTls,
     ) -> Self {
@@ -60,14 +65,14 @@ impl Metrics {
             door,
             etcd,
             archiver,
-            connections,
-            drills,
+            connections: Arc::clone(&connections),
+            reliability,
             started,
             started_wall_ms: mainstay_world::wall_clock_ms(),
             requests: Arc::clone(&requests),
             tls: tls.clone(),
         }));
-        Self { requests, registry: Arc::new(registry), tls }
+        Self { requests, registry: Arc::new(registry), connections, started, tls }
     }
 
     /// The certificates that the node presents.
@@ -99,6 +104,12 @@ impl Metrics {
     /// The answered requests by duration.
     pub(crate) fn request_totals(&self) -> RequestTotals {
         self.requests.totals()
+    }
+
+    /// The status codes of the answers on the routes whose label `counts`, with their numbers.
+    pub(crate) fn statuses(&self, counts: fn(&str) -> bool) -> impl Iterator<Item = (u16, u64)> {
+        let routes = Route::all().filter(move |route| counts(route.label()));
+        routes.flat_map(|route| self.requests.statuses(route))
     }
 
     /// All metrics in the Prometheus text format.

@@ -40,6 +40,15 @@ fn resident_of(status: &str) -> Option<u64> {
     Some(kibibytes * 1024)
 }
 
+/// How long a thread of the event loop has been busy, on average. Unlike the processor time, it
+/// excludes the disk threads and includes the wait for a processor.
+pub(crate) fn busy_time() -> Duration {
+    let runtime = tokio::runtime::Handle::current().metrics();
+    let threads = runtime.num_workers();
+    let busy: Duration = (0..threads).map(|at| runtime.worker_total_busy_duration(at)).sum();
+    busy.div_f64(threads as f64)
+}
+
 /// The user and system time of this process.
 pub(crate) fn cpu_time() -> Option<Duration> {
     cpu_of(&std::fs::read_to_string("/proc/self/stat").ok()?)

@@ -152,7 +152,10 @@ impl Door {
     }
 
     /// Checks that the client may administer the cluster, and records it.
-    async fn administer(
+    ///
+    /// # Errors
+    /// [`Denied`], which is also recorded.
+    pub async fn administer(
         &self,
         context: &RequestContext,
         operation: &'static str,

@@ -4,6 +4,7 @@
 //! starts the log and handles signals: SIGINT and SIGTERM shut the node down in good order, and a
 //! second signal ends the process immediately.
 
+mod reliability;
 mod security;
 
 use std::{ffi::OsString, path::PathBuf, process};
@@ -16,7 +17,7 @@ use mainstay_node::{
 use mainstay_world::{raise_open_files_limit, spawn};
 use tokio::signal::unix::{SignalKind, signal};
 
-use self::security::SecurityArguments;
+use self::{reliability::ReliabilityFlags, security::SecurityArguments};
 use crate::{
     exit::{Exit, UsageError},
     log,
@@ -107,8 +108,13 @@ pub(crate) struct ServeArguments {
     /// The scheduler: current_thread or multi_thread [default: current_thread]
     #[arg(long, value_name = "KIND")]
     runtime: Option<RuntimeKind>,
+    /// Limits against overload, as in client_rate=1000; see docs/protection.md
+    #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',')]
+    protection: Option<Vec<String>>,
     #[command(flatten)]
     security: SecurityArguments,
+    #[command(flatten)]
+    reliability: ReliabilityFlags,
 }
 
 impl ServeArguments {
@@ -141,6 +147,8 @@ impl ServeArguments {
             audit_detail: self.audit_detail,
             runtime: self.runtime,
             security: self.security.into_options(),
+            protection: self.protection,
+            reliability: self.reliability.into_options(),
         };
         (self.config, options)
     }

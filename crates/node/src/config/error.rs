@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use mainstay_object_store::LocationError;
+use mainstay_service::ProtectionError;
 
 /// An invalid configuration. The node has not changed anything yet.
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +68,17 @@ pub enum ConfigError {
     /// The URL of the archive. It is not repeated, because it may contain credentials.
     #[error("the option archive cannot be used")]
     Archive(#[source] LocationError),
+    /// An option whose value is not repeated, because it may contain a token or does not matter.
+    #[error("the option {option} cannot be used: {why}")]
+    Unusable {
+        /// The option's name.
+        option: &'static str,
+        /// The reason.
+        why: &'static str,
+    },
+    /// A setting of the option `protection`.
+    #[error(transparent)]
+    Protection(#[from] ProtectionError),
     /// An invalid value, from any source.
     #[error("the option {option} cannot be {value:?}: {why}")]
     Invalid {

@@ -1,4 +1,4 @@
-//! The configuration file: flat TOML, one key for each option.
+//! The configuration file: TOML with one key for each option.
 //!
 //! It is read from the parser's tree instead of with `serde`, so that every error names the file,
 //! the line, the key and the expected type.
@@ -11,7 +11,7 @@ use toml::{
     de::{DeTable, DeValue},
 };
 
-use super::{ConfigError, Options};
+use super::{ConfigError, Options, protection};
 
 /// The type of an option in the file.
 enum Kind {
@@ -19,6 +19,8 @@ enum Kind {
     Number,
     List,
     Switch,
+    Percent,
+    Settings,
 }
 
 impl Kind {
@@ -26,12 +28,18 @@ impl Kind {
         match name {
             "quota_bytes"
             | "join_timeout_ms"
+            | "health_check_interval_ms"
+            | "latency_budget_ms"
+            | "breaker_failures"
+            | "breaker_open_ms"
             | "watch_progress_interval_ms"
             | "archive_days"
             | "archive_daily_days"
             | "archive_log_bytes" => Self::Number,
-            "advertise_client_urls" | "bootstrap" | "allowed_hosts" => Self::List,
+            "advertise_client_urls" | "bootstrap" | "allowed_hosts" | "webhook_urls" => Self::List,
             "client_cert_auth" | "peer_client_cert_auth" => Self::Switch,
+            "availability_objective" | "latency_objective" | "trace_percent" => Self::Percent,
+            "protection" => Self::Settings,
             _ => Self::Text,
         }
     }
@@ -41,6 +49,8 @@ impl Kind {
             Self::Text => "a string",
             Self::Number => "a whole number that is not negative",
             Self::List => "a list of strings",
+            Self::Percent => "a percentage from 0 to 100 with at most four decimals",
+            Self::Settings => "a table of strings and whole numbers",
             Self::Switch => "true, false or \"optional\"",
         }
     }
@@ -104,15 +114,20 @@ impl Options {
         let kind = Kind::of(name);
         let wrong = |found: &DeValue<'_>| (kind.wanted(), describe(found));
         let text = match (&kind, value.get_ref()) {
-            (Kind::Text | Kind::Switch, DeValue::String(text)) => text.to_string(),
+            (Kind::Text | Kind::Switch | Kind::Percent, DeValue::String(text)) => text.to_string(),
             (Kind::Switch, DeValue::Boolean(switch)) => switch.to_string(),
-            (Kind::Number, DeValue::Integer(number)) => {
+            (Kind::Percent, DeValue::Float(number)) => number.as_str().to_owned(),
+            (Kind::Settings, table @ DeValue::Table(_)) => {
+                self.protection = Some(protection::flatten("", table).map_err(wrong)?);
+                return Ok(());
+            }
+            (Kind::Number | Kind::Percent, DeValue::Integer(number)) => {
                 let digits = number.as_str();
                 u64::from_str_radix(digits, number.radix())
                     .map_err(|_error| (kind.wanted(), digits.to_owned()))?
                     .to_string()
             }
-            (Kind::List, DeValue::Array(parts)) => {
+            (Kind::List | Kind::Settings, DeValue::Array(parts)) => {
                 let parts = parts.iter().map(|part| match part.get_ref() {
                     DeValue::String(text) => Ok(text.as_ref()),
                     other => Err(wrong(other)),
@@ -120,7 +135,7 @@ impl Options {
                 parts.collect::<Result<Vec<_>, _>>()?.join(",")
             }
             // A list with one element may be written as a string, as in a flag.
-            (Kind::List, DeValue::String(text)) => text.to_string(),
+            (Kind::List | Kind::Settings, DeValue::String(text)) => text.to_string(),
             (_, other) => return Err(wrong(other)),
         };
         let choices = match name {
@@ -129,7 +144,8 @@ impl Options {
             "metrics_access" => "\"all\" or \"users\"",
             "audit_detail" => "\"administration\" or \"writes\"",
             "tls_mode" | "peer_tls_mode" => "\"off\", \"allow\" or \"require\"",
-            _ if matches!(kind, Kind::Switch) => kind.wanted(),
+            "breaker_failures" => "a number of calls below 2^32",
+            _ if matches!(kind, Kind::Switch | Kind::Percent) => kind.wanted(),
             _ => "\"current_thread\" or \"multi_thread\"",
         };
         self.set_text(name, &text).map_err(|_why| (choices, format!("{text:?}")))

@@ -8,7 +8,7 @@ use std::{
     str::FromStr,
 };
 
-use super::{ConfigError, SecurityOptions};
+use super::{ConfigError, ReliabilityOptions, SecurityOptions};
 
 /// The prefix of all environment variables.
 pub(super) const ENVIRONMENT_PREFIX: &str = "MAINSTAY_";
@@ -69,12 +69,16 @@ pub struct Options {
     pub runtime: Option<RuntimeKind>,
     /// TLS and browsers.
     pub security: SecurityOptions,
+    /// Limits against overload, `KEY=VALUE` each.
+    pub protection: Option<Vec<String>>,
+    /// Health checks, objectives, circuit breakers, webhooks and traces.
+    pub reliability: ReliabilityOptions,
 }
 
 impl Options {
     /// The names of all options as written in the file. Flags use dashes, and environment variables
     /// capitals.
-    pub const NAMES: [&'static str; 41] = [
+    pub const NAMES: [&'static str; 52] = [
         "name",
         "data_dir",
         "client_addr",
@@ -116,6 +120,17 @@ impl Options {
         "peer_trusted_ca_file",
         "peer_client_cert_auth",
         "peer_crl_file",
+        "health_check_interval_ms",
+        "availability_objective",
+        "latency_budget_ms",
+        "latency_objective",
+        "breaker_failures",
+        "breaker_open_ms",
+        "webhook_urls",
+        "webhook_secret_file",
+        "trace_url",
+        "trace_percent",
+        "protection",
     ];
 
     /// Merges two sources: options that `self` does not set are taken from `lower`.
@@ -157,6 +172,13 @@ impl Options {
             audit_detail: self.audit_detail.or(lower.audit_detail),
             runtime: self.runtime.or(lower.runtime),
             security: self.security.over(lower.security),
+            // Merged by key: the last value of a key counts.
+            protection: lower
+                .protection
+                .into_iter()
+                .chain(self.protection)
+                .reduce(|lower, own| [lower, own].concat()),
+            reliability: self.reliability.over(lower.reliability),
         }
     }
 
@@ -263,7 +285,11 @@ impl Options {
             "audit_log" => self.audit_log = owned(),
             "audit_detail" => self.audit_detail = choice(text)?,
             "runtime" => self.runtime = choice(text)?,
-            _ => self.security.set_text(name, text)?,
+            "protection" => self.protection = Some(list(text)),
+            _ => {
+                self.security.set_text(name, text)?;
+                self.reliability.set_text(name, text)?;
+            }
         }
         Ok(())
     }
@@ -274,7 +300,7 @@ pub(super) fn word(text: &str) -> String {
     text.trim().to_ascii_lowercase().replace('-', "_")
 }
 
-fn milliseconds(text: &str) -> Result<u64, &'static str> {
+pub(super) fn milliseconds(text: &str) -> Result<u64, &'static str> {
     text.parse().map_err(|_error| "it is a whole number of milliseconds")
 }
 

@@ -43,9 +43,8 @@ fn a_flag_goes_over_the_environment_and_that_over_the_file() {
     assert_eq!(config.site, "of-file");
 }
 
-#[test]
-fn every_option_can_stand_in_the_file_and_in_the_environment() {
-    let text = r#"
+/// A file that sets every option.
+const EVERY_OPTION: &str = r#"
         name = "n1"
         data_dir = "/data"
         client_addr = "10.0.0.1:2379"
@@ -87,7 +86,22 @@ fn every_option_can_stand_in_the_file_and_in_the_environment() {
         peer_trusted_ca_file = "ca.crt"
         peer_client_cert_auth = "optional"
         peer_crl_file = "revoked.pem"
+        health_check_interval_ms = 1000
+        availability_objective = 99.95
+        latency_budget_ms = 20
+        latency_objective = 98
+        breaker_failures = 3
+        breaker_open_ms = 5000
+        webhook_urls = "http://d:4/alerts"
+        webhook_secret_file = "/secret/webhook"
+        trace_url = "http://e:4318"
+        trace_percent = 0.5
+        protection = "client_rate=100"
     "#;
+
+#[test]
+fn every_option_can_stand_in_the_file_and_in_the_environment() {
+    let text = EVERY_OPTION;
     let environment = options(&[
         ("NAME", "n1"),
         ("DATA_DIR", "/data"),
@@ -130,6 +144,17 @@ fn every_option_can_stand_in_the_file_and_in_the_environment() {
         ("PEER_TRUSTED_CA_FILE", "ca.crt"),
         ("PEER_CLIENT_CERT_AUTH", "optional"),
         ("PEER_CRL_FILE", "revoked.pem"),
+        ("HEALTH_CHECK_INTERVAL_MS", "1000"),
+        ("AVAILABILITY_OBJECTIVE", "99.95"),
+        ("LATENCY_BUDGET_MS", "20"),
+        ("LATENCY_OBJECTIVE", "98"),
+        ("BREAKER_FAILURES", "3"),
+        ("BREAKER_OPEN_MS", "5000"),
+        ("WEBHOOK_URLS", "http://d:4/alerts"),
+        ("WEBHOOK_SECRET_FILE", "/secret/webhook"),
+        ("TRACE_URL", "http://e:4318"),
+        ("TRACE_PERCENT", "0.5"),
+        ("PROTECTION", "client_rate=100"),
         ("ENDPOINTS", "a flag of the client"),
     ]);
     let from_file = file(text).expect("parses");

@@ -7,7 +7,7 @@
 use std::{
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -33,6 +33,7 @@ use crate::{
     drills::DrillLog,
     http::{body::Body, context, keys, problem::Problem, route::Route, stamp::Stamp},
     metrics::Metrics,
+    reliability::Reliability,
 };
 
 /// The longest time to receive the body of a request.
@@ -49,8 +50,11 @@ pub(crate) struct Front {
     pub(crate) metrics: Metrics,
     pub(crate) console: Console,
     pub(crate) drills: Arc<DrillLog>,
+    pub(crate) reliability: Arc<Reliability>,
+    /// Held from reading the limits to replacing them, so that no concurrent change is lost.
+    pub(crate) changing_protection: Mutex<()>,
     pub(crate) metrics_access: MetricsAccess,
-    etcd: EtcdApi,
+    pub(crate) etcd: EtcdApi,
     /// The archive, if this node has one.
     pub(crate) archiver: Option<Archiver>,
     all_done: Notify,
@@ -64,7 +68,7 @@ impl Front {
         etcd: EtcdApi,
         archiver: Option<Archiver>,
         metrics: Metrics,
-        drills: Arc<DrillLog>,
+        reliability: Arc<Reliability>,
         metrics_access: MetricsAccess,
         console: Console,
     ) -> Self {
@@ -74,7 +78,9 @@ impl Front {
             stamp,
             metrics,
             console,
-            drills,
+            drills: Arc::clone(&reliability.drills),
+            reliability,
+            changing_protection: Mutex::new(()),
             metrics_access,
             etcd,
             archiver,

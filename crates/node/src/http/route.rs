@@ -35,6 +35,8 @@ impl Route {
         if path.starts_with(KEY_PREFIX) {
             return Self::KEY;
         }
+        let is_reset =
+            path.starts_with("/reliability/circuit-breaker/") && path.ends_with("/reset");
         let template =
             match (path.strip_prefix("/v1/leases/"), path.strip_prefix("/v1/cluster/members/")) {
                 (Some(rest), _) if rest.ends_with("/keep-alive") => "/v1/leases/{id}/keep-alive",
@@ -44,6 +46,7 @@ impl Route {
                 (None, None) if is_below("/v1/auth/users/", path) => "/v1/auth/users/{name}",
                 (None, None) if is_below("/v1/auth/roles/", path) => "/v1/auth/roles/{name}",
                 (None, None) if path.starts_with("/console/") => "/console/",
+                (None, None) if is_reset => "/reliability/circuit-breaker/{name}/reset",
                 (None, None) if is_below("/livez/", path) => "/livez/{check}",
                 (None, None) if is_below("/readyz/", path) => "/readyz/{check}",
                 (None, None) => path,
@@ -75,7 +78,7 @@ impl Route {
     /// Whether its requests have a context: all but probes and unknown paths.
     pub(crate) fn has_context(self) -> bool {
         let path = ROUTES.get(self.0).map_or("", |route| route.path);
-        path.starts_with("/v1/") || OF_PEOPLE.contains(&path)
+        path.starts_with("/v1/") || path.starts_with("/reliability") || OF_PEOPLE.contains(&path)
     }
 
     /// The priority of a request with `method`.
@@ -94,7 +97,7 @@ impl Route {
     /// Whether it reports on the node itself; such routes are also answered while the node stops.
     pub(crate) fn is_about_the_node(self) -> bool {
         self.methods().is_some() && !self.has_context()
-            || ["/v1/cluster", "/v1/failure-detector"].contains(&self.label())
+            || ["/v1/cluster", "/v1/failure-detector", "/reliability"].contains(&self.label())
             || OF_PEOPLE.contains(&self.label())
     }
 }
@@ -127,6 +130,7 @@ mod tests {
             ("/readyz/", "/readyz/"),
             ("/readyz/linearizable_read", "/readyz/{check}"),
             ("/livez/serializable_read", "/livez/{check}"),
+            ("/reliability/circuit-breaker/a/reset", "/reliability/circuit-breaker/{name}/reset"),
             ("/livez/a/b", "none"),
             ("/", "/"),
             ("/console/keys", "/console/"),

@@ -15,10 +15,11 @@ use crate::{
     http::{
         auth, autopilot, backup,
         body::Body,
-        cluster, compaction, detector, drills,
+        capacity, cluster, compaction, detector, drills,
         front::{Answered, Asked, Front, SharedFront},
         health, import, key_use, leader, leases, listing, members, metrics_page, node, openapi,
         problem::Problem,
+        protection, reliability,
         route::Route,
         saved_state, txn, watches,
     },
@@ -66,6 +67,10 @@ pub(crate) fn router(front: &Arc<Front>) -> Router {
         .route("/v1/auth/roles/{name}", get(via(auth::get_role)))
         .route("/v1/failure-detector", get(via(detector::get)))
         .route("/v1/node", get(via(node::get)))
+        .route("/v1/capacity", get(via(capacity::get)))
+        .route("/v1/protection", get(via(protection::get)).put(via(protection::put)))
+        .route("/reliability", get(via(reliability::get)))
+        .route("/reliability/circuit-breaker/{name}/reset", post(via(reliability::reset)))
         .route("/v1/snapshot", get(via(saved_state::get)))
         .route("/v1/backup/drills", get(via(drills::get)).post(via(drills::start)))
         .route("/v1/backup", get(via(backup::get)))

@@ -8,7 +8,7 @@ use super::{page::Page, sources::Sources};
 
 impl Sources {
     pub(super) fn drills(&self, page: &mut Page<'_>) -> fmt::Result {
-        let drills = self.drills.newest(usize::MAX);
+        let drills = self.reliability.drills.newest(usize::MAX);
         let Some(latest) = drills.first() else { return Ok(()) };
         let failed = latest.error.is_some();
         page.gauges(&[(

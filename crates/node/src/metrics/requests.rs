@@ -118,6 +118,13 @@ impl Requests {
         })
     }
 
+    /// The status codes of the answers on a route with their numbers, once for each method.
+    pub(super) fn statuses(&self, route: Route) -> impl Iterator<Item = (u16, u64)> {
+        let methods = self.routes[route.index()].answered.iter();
+        let counts = methods.flat_map(|counts| STATUSES.into_iter().zip(counts));
+        counts.map(|(status, count)| (status, count.load(Ordering::Relaxed)))
+    }
+
     /// All requests by duration.
     pub(super) fn totals(&self) -> RequestTotals {
         let of = |at: usize| {

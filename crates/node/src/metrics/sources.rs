@@ -16,7 +16,7 @@ use super::{
     requests::Requests,
 };
 use crate::{
-    drills::DrillLog, http::connection::Connections, life::VERSION, process, tls::NodeTls,
+    http::connection::Connections, life::VERSION, process, reliability::Reliability, tls::NodeTls,
 };
 
 /// The sources of all metrics.
@@ -25,7 +25,7 @@ pub(super) struct Sources {
     pub(super) etcd: EtcdApi,
     pub(super) archiver: Option<Archiver>,
     pub(super) connections: Arc<Connections>,
-    pub(super) drills: Arc<DrillLog>,
+    pub(super) reliability: Arc<Reliability>,
     pub(super) started: Instant,
     pub(super) started_wall_ms: u64,
     pub(super) requests: Arc<Requests>,
@@ -54,6 +54,8 @@ impl Collector for Sources {
         self.clients(&mut page)?;
         self.requests(&mut page)?;
         self.calls(&mut page)?;
+        self.admission(&mut page)?;
+        self.reliability(&mut page)?;
         self.certificates(&mut page)?;
         self.process(&mut page)
     }

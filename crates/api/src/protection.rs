@@ -1,0 +1,44 @@
+//! The limits by which a node protects itself from overload.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::encoding::{As, Decimal};
+
+/// The limits of a node, and what they have done since its start.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Protection {
+    /// All settings in force.
+    pub settings: BTreeMap<String, String>,
+    /// The requests that met each limit.
+    pub limits: Vec<LimitReport>,
+}
+
+/// The requests that met a limit.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct LimitReport {
+    /// The limit.
+    pub name: String,
+    /// Those that it refused.
+    #[serde(with = "As::<Decimal>")]
+    pub refused: u64,
+    /// Those that it made wait.
+    #[serde(with = "As::<Decimal>")]
+    pub delayed: u64,
+    /// Those that it would have acted on, had it been enforced.
+    #[serde(with = "As::<Decimal>")]
+    pub observed: u64,
+}
+
+/// A change of the limits of a node, which lasts until its restart.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ProtectionChange {
+    /// The settings to change; the value `default` resets one.
+    #[serde(default)]
+    pub settings: BTreeMap<String, String>,
+}

@@ -1,0 +1,73 @@
+//! The reliability, capacity and limits of the answering node. [`Client::only`] selects the node.
+
+use http::Method;
+use mainstay_api::{Capacity, CircuitBreaker, Protection, ProtectionChange, Reliability};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::{answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes};
+
+/// A state that a circuit breaker keeps until it is reset or its node restarts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ForcedState {
+    /// It rejects all calls.
+    Open,
+    /// It lets all calls through.
+    Closed,
+}
+
+impl Client {
+    /// The alerts, health checks, budgets and circuit breakers of the answering node.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn reliability(&self) -> Result<Answer<Reliability>, CallError> {
+        self.call_json(&Call::read("/reliability".to_owned())).await
+    }
+
+    /// Closes a circuit breaker of the answering node, or forces it into a state.
+    ///
+    /// # Errors
+    /// [`CallError`]; the code is `breaker_not_found` if the node has none of that name.
+    pub async fn reset_breaker(
+        &self,
+        name: &str,
+        force: Option<ForcedState>,
+    ) -> Result<Answer<CircuitBreaker>, CallError> {
+        let query = match force {
+            None => "",
+            Some(ForcedState::Open) => "?hold=open",
+            Some(ForcedState::Closed) => "?hold=closed",
+        };
+        let name = utf8_percent_encode(name, NON_ALPHANUMERIC);
+        let path = format!("/reliability/circuit-breaker/{name}/reset{query}");
+        self.call_json(&Call::write(Method::POST, path).repeatable()).await
+    }
+
+    /// What the answering node uses of its resources.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn capacity(&self) -> Result<Answer<Capacity>, CallError> {
+        self.call_json(&Call::read("/v1/capacity".to_owned())).await
+    }
+
+    /// The limits of the answering node.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn protection(&self) -> Result<Answer<Protection>, CallError> {
+        self.call_json(&Call::read("/v1/protection".to_owned())).await
+    }
+
+    /// Changes limits of the answering node until its restart: all that are named, or none.
+    ///
+    /// # Errors
+    /// [`CallError`]; the code is `bad_setting` if a setting is refused.
+    pub async fn change_protection(
+        &self,
+        change: &ProtectionChange,
+    ) -> Result<Answer<Protection>, CallError> {
+        let call = Call::write(Method::PUT, "/v1/protection".to_owned()).json(to_bytes(change));
+        self.call_json(&call.repeatable()).await
+    }
+}

@@ -1,0 +1,246 @@
+//! The options for health checks, objectives, circuit breakers, webhooks and traces.
+
+use std::{path::PathBuf, time::Duration};
+
+use mainstay_resilience::{breaker::BreakerSettings, error_budget::Objective};
+
+use super::{
+    ConfigError, Options, Percent, Profile,
+    options::{list, milliseconds},
+};
+use crate::outbound::HttpUrl;
+
+/// The most webhooks of a node.
+const WEBHOOKS_MAX: usize = 8;
+
+/// The options from one source. `None` means that the source does not set the option.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ReliabilityOptions {
+    /// The time between two health checks.
+    pub health_check_interval_ms: Option<u64>,
+    /// The share of requests that should not fail.
+    pub availability_objective: Option<Percent>,
+    /// The time that a write may take.
+    pub latency_budget_ms: Option<u64>,
+    /// The share of writes that should take no longer.
+    pub latency_objective: Option<Percent>,
+    /// The failures in a row that open a circuit breaker.
+    pub breaker_failures: Option<u32>,
+    /// The time until an open breaker of a webhook or of the collector lets a probe through.
+    pub breaker_open_ms: Option<u64>,
+    /// Where to send alerts.
+    pub webhook_urls: Option<Vec<String>>,
+    /// The file with the secret that signs them.
+    pub webhook_secret_file: Option<PathBuf>,
+    /// The collector of traces.
+    pub trace_url: Option<String>,
+    /// The share of writes that is traced.
+    pub trace_percent: Option<Percent>,
+}
+
+impl ReliabilityOptions {
+    pub(super) fn over(self, lower: Self) -> Self {
+        Self {
+            health_check_interval_ms: self
+                .health_check_interval_ms
+                .or(lower.health_check_interval_ms),
+            availability_objective: self.availability_objective.or(lower.availability_objective),
+            latency_budget_ms: self.latency_budget_ms.or(lower.latency_budget_ms),
+            latency_objective: self.latency_objective.or(lower.latency_objective),
+            breaker_failures: self.breaker_failures.or(lower.breaker_failures),
+            breaker_open_ms: self.breaker_open_ms.or(lower.breaker_open_ms),
+            webhook_urls: self.webhook_urls.or(lower.webhook_urls),
+            webhook_secret_file: self.webhook_secret_file.or(lower.webhook_secret_file),
+            trace_url: self.trace_url.or(lower.trace_url),
+            trace_percent: self.trace_percent.or(lower.trace_percent),
+        }
+    }
+
+    /// Parses `text` as the value of the option `name`. An unknown name is ignored.
+    pub(super) fn set_text(&mut self, name: &str, text: &str) -> Result<(), &'static str> {
+        match name {
+            "health_check_interval_ms" => self.health_check_interval_ms = Some(milliseconds(text)?),
+            "availability_objective" => self.availability_objective = Some(text.parse()?),
+            "latency_budget_ms" => self.latency_budget_ms = Some(milliseconds(text)?),
+            "latency_objective" => self.latency_objective = Some(text.parse()?),
+            "breaker_failures" => {
+                self.breaker_failures = Some(text.parse().or(Err("it is a number of calls"))?);
+            }
+            "breaker_open_ms" => self.breaker_open_ms = Some(milliseconds(text)?),
+            "webhook_urls" => self.webhook_urls = Some(list(text)),
+            "webhook_secret_file" => self.webhook_secret_file = Some(PathBuf::from(text)),
+            "trace_url" => self.trace_url = Some(text.to_owned()),
+            "trace_percent" => self.trace_percent = Some(text.parse()?),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// The validated [`ReliabilityOptions`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReliabilityConfig {
+    pub(crate) check_interval: Duration,
+    pub(crate) availability_objective: Percent,
+    pub(crate) latency_budget: Duration,
+    pub(crate) latency_objective: Percent,
+    pub(crate) breaker: BreakerSettings,
+    pub(crate) webhook_urls: Vec<HttpUrl>,
+    /// Present exactly if there are webhooks.
+    pub(crate) webhook_secret_file: Option<PathBuf>,
+    pub(crate) trace_url: Option<HttpUrl>,
+    pub(crate) trace_sample: Percent,
+}
+
+impl Default for ReliabilityConfig {
+    fn default() -> Self {
+        Self {
+            check_interval: Duration::from_secs(30),
+            availability_objective: Percent::of_millionths(999_000),
+            latency_budget: Duration::from_millis(100),
+            latency_objective: Percent::of_millionths(990_000),
+            breaker: BreakerSettings::default(),
+            webhook_urls: Vec::new(),
+            webhook_secret_file: None,
+            trace_url: None,
+            trace_sample: Percent::of_millionths(10_000),
+        }
+    }
+}
+
+impl ReliabilityConfig {
+    pub(super) fn resolve(
+        options: ReliabilityOptions,
+        profile: Profile,
+    ) -> Result<Self, ConfigError> {
+        let default = match profile {
+            Profile::Lan => Self::default(),
+            Profile::Wan => Self { latency_budget: Duration::from_millis(500), ..Self::default() },
+        };
+        let interval = period("health_check_interval_ms", options.health_check_interval_ms)?;
+        let availability = objective("availability_objective", options.availability_objective)?;
+        let latency = objective("latency_objective", options.latency_objective)?;
+        if let Some(ms) = options.latency_budget_ms.filter(|ms| !(1..=60_000).contains(ms)) {
+            return Err(ConfigError::invalid(
+                "latency_budget_ms",
+                &ms.to_string(),
+                "it is 1 to 60000",
+            ));
+        }
+        if options.breaker_failures == Some(0) {
+            return Err(ConfigError::invalid("breaker_failures", "0", "it is at least 1"));
+        }
+        let open_for = period("breaker_open_ms", options.breaker_open_ms)?;
+        let webhook_urls = webhook_urls(&options.webhook_urls.unwrap_or_default())?;
+        let secret = (!webhook_urls.is_empty()).then(|| secret_file(options.webhook_secret_file));
+        // An empty URL switches traces off, whatever a lower source says about their share.
+        if options.trace_percent.is_some() && options.trace_url.is_none() {
+            let why = "it needs trace_url, where the traces go";
+            return Err(ConfigError::Unusable { option: "trace_percent", why });
+        }
+        let trace_url = options.trace_url.filter(|text| !text.trim().is_empty());
+        let trace_url = trace_url.map(|text| url("trace_url", &text)).transpose()?;
+        Ok(Self {
+            check_interval: interval.unwrap_or(default.check_interval),
+            availability_objective: availability.unwrap_or(default.availability_objective),
+            latency_budget: options
+                .latency_budget_ms
+                .map_or(default.latency_budget, Duration::from_millis),
+            latency_objective: latency.unwrap_or(default.latency_objective),
+            breaker: BreakerSettings {
+                failures: options.breaker_failures.unwrap_or(default.breaker.failures),
+                open_for: open_for.unwrap_or(default.breaker.open_for),
+                ..default.breaker
+            },
+            webhook_urls,
+            webhook_secret_file: secret.transpose()?,
+            trace_url: trace_url.map(|url| url.or_path("/v1/traces")),
+            trace_sample: options.trace_percent.unwrap_or(default.trace_sample),
+        })
+    }
+}
+
+/// At most four minutes: with rarer checks, the shortest window of a burn rate could be empty.
+fn period(option: &'static str, said: Option<u64>) -> Result<Option<Duration>, ConfigError> {
+    match said {
+        None | Some(500..=240_000) => Ok(said.map(Duration::from_millis)),
+        Some(ms) => Err(ConfigError::invalid(option, &ms.to_string(), "it is 500 to 240000")),
+    }
+}
+
+fn objective(option: &'static str, said: Option<Percent>) -> Result<Option<Percent>, ConfigError> {
+    match said {
+        Some(percent) if Objective::new(percent.share()).is_err() => Err(ConfigError::invalid(
+            option,
+            &percent.as_f64().to_string(),
+            "it is a percentage of at least 95 and below 100, such as 99.9",
+        )),
+        _ => Ok(said),
+    }
+}
+
+fn url(option: &'static str, text: &str) -> Result<HttpUrl, ConfigError> {
+    text.parse().map_err(|why| ConfigError::Unusable { option, why })
+}
+
+fn webhook_urls(texts: &[String]) -> Result<Vec<HttpUrl>, ConfigError> {
+    let (option, texts) = ("webhook_urls", list(&texts.join(",")));
+    if texts.len() > WEBHOOKS_MAX {
+        return Err(ConfigError::Unusable { option, why: "a node has at most 8 webhooks" });
+    }
+    texts.iter().map(|text| url(option, text)).collect()
+}
+
+fn secret_file(said: Option<PathBuf>) -> Result<PathBuf, ConfigError> {
+    let why = "it needs webhook_secret_file, since notifications are signed; openssl rand -base64 32 \
+               prints a secret";
+    let path = said.ok_or(ConfigError::Unusable { option: "webhook_urls", why })?;
+    Options::check_path(&path)
+        .map_err(|why| ConfigError::invalid("webhook_secret_file", &path.to_string_lossy(), why))?;
+    Ok(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn resolve(file: &str) -> Result<ReliabilityConfig, ConfigError> {
+        ReliabilityConfig::resolve(
+            Options::from_toml(file, "node.toml".as_ref())?.reliability,
+            Profile::Lan,
+        )
+    }
+
+    #[test]
+    fn a_percentage_is_a_number_or_a_string() {
+        for file in [
+            "",
+            "availability_objective = 99.9",
+            "latency_objective = 99",
+            "latency_objective = '99 %'",
+        ] {
+            assert_eq!(resolve(file).expect(file), ReliabilityConfig::default());
+        }
+    }
+
+    #[test]
+    fn a_refusal_names_the_options_and_no_token() {
+        for (file, expected) in [
+            ("availability_objective = 0.999", "at least 95"),
+            ("latency_objective = 100", "below 100"),
+            ("trace_percent = 101", "percentage"),
+            ("trace_percent = 5", "trace_url"),
+            ("health_check_interval_ms = 30", "500 to"),
+            ("breaker_failures = 0", "at least 1"),
+            ("breaker_failures = 5000000000", "number"),
+            ("webhook_urls = 'https://localhost/hunter2'", "webhook_secret_file"),
+            ("webhook_urls = 'localhost/hunter2'", "https://HOST/PATH"),
+            ("trace_url = 'http://ann:hunter2@localhost'", "password"),
+        ] {
+            let refusal = resolve(file).expect_err(file).to_string();
+            let option = file.split(' ').next().unwrap();
+            assert!(refusal.contains(option) && refusal.contains(expected), "{refusal}");
+            assert!(!refusal.contains("hunter2"), "{refusal}");
+        }
+    }
+}

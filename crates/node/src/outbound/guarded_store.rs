@@ -1,0 +1,128 @@
+//! An object store behind a circuit breaker and a bulkhead.
+//!
+//! Only a store that is unreachable, overloaded or silent counts as failing. "Already exists" and
+//! "not found" are answers, and so is a refusal: a missing permission to delete must not stop the
+//! archiving. Deadlines and retries stay with the callers.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use mainstay_resilience::breaker::BreakerSettings;
+use mainstay_world::{BoxFuture, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore};
+
+use super::Dependency;
+
+/// Much shorter than for other dependencies, because the time until the next probe adds to the
+/// writes that are lost with a site, and to the duration of a failover.
+const OPEN_FOR: Duration = Duration::from_secs(1);
+
+/// The calls that may run at once: twice as many as a replay reads ahead.
+const CALLS_MAX: u32 = 64;
+
+struct GuardedStore {
+    store: Arc<dyn ObjectStore>,
+    dependency: Arc<Dependency>,
+}
+
+/// Puts `store` behind a breaker that opens after `failures` in a row.
+pub(crate) fn guard(store: &mut Arc<dyn ObjectStore>, failures: u32) -> Arc<Dependency> {
+    let breaker = BreakerSettings { failures, open_for: OPEN_FOR, slow_after: None };
+    let (name, place) = ("archive".to_owned(), store.place().to_owned());
+    let dependency = Arc::new(Dependency::new(name, place, breaker, CALLS_MAX));
+    *store =
+        Arc::new(GuardedStore { store: Arc::clone(store), dependency: Arc::clone(&dependency) });
+    dependency
+}
+
+impl GuardedStore {
+    /// `begin` is a function, because a store may start its work before its future is polled.
+    fn call<'a, T: 'a>(
+        &'a self,
+        begin: impl FnOnce() -> BoxFuture<'a, Result<T, ObjectError>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<T, ObjectError>> {
+        Box::pin(async move {
+            let call = self.dependency.enter().map_err(|not_called| {
+                ObjectError::new(ObjectErrorKind::Temporary, not_called.to_string())
+            })?;
+            let result = begin().await;
+            let failure = result.as_ref().err().filter(|error| error.may_pass());
+            call.finish(failure.map(ToString::to_string));
+            result
+        })
+    }
+}
+
+impl ObjectStore for GuardedStore {
+    fn place(&self) -> &str {
+        self.store.place()
+    }
+
+    fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), ObjectError>> {
+        self.call(move || self.store.create(name, bytes))
+    }
+
+    fn get<'a>(
+        &'a self,
+        name: &'a str,
+        bytes_max: usize,
+    ) -> BoxFuture<'a, Result<Bytes, ObjectError>> {
+        self.call(move || self.store.get(name, bytes_max))
+    }
+
+    fn list<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<ObjectEntry>, ObjectError>> {
+        self.call(move || self.store.list(prefix, after))
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ObjectError>> {
+        self.call(move || self.store.delete(name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_world::MemoryObjects;
+
+    use super::*;
+    use crate::outbound::Switch;
+
+    fn kind<T>(result: Result<T, ObjectError>) -> Option<ObjectErrorKind> {
+        result.err().map(|error| error.kind)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn answers_of_the_store_are_no_failures() {
+        let mut store: Arc<dyn ObjectStore> = Arc::new(MemoryObjects::default());
+        let dependency = guard(&mut store, 1);
+        assert_eq!(kind(store.get("a", 9).await), Some(ObjectErrorKind::NotFound));
+        assert_eq!(kind(store.create("a", "one".into()).await), None);
+        assert_eq!(
+            kind(store.create("a", "two".into()).await),
+            Some(ObjectErrorKind::AlreadyExists)
+        );
+        assert_eq!(kind(store.get("a", 1).await), Some(ObjectErrorKind::Refused));
+        let report = dependency.report();
+        assert_eq!((report.state.as_str(), report.succeeded), ("closed", 4));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rejected_call_changes_nothing_and_the_probe_comes_after_a_second() {
+        let mut store: Arc<dyn ObjectStore> = Arc::new(MemoryObjects::default());
+        // A second guard below the one under test makes the store fail on request.
+        let outage = guard(&mut store, 1);
+        let dependency = guard(&mut store, 3);
+        outage.switch(Switch::ForceOpen);
+        for _call in 0..10 {
+            assert_eq!(kind(store.list("", "").await), Some(ObjectErrorKind::Temporary));
+        }
+        assert_eq!((dependency.report().failed, dependency.report().rejected), (3, 7));
+        outage.switch(Switch::Reset);
+        assert_eq!(kind(store.create("a", "one".into()).await), Some(ObjectErrorKind::Temporary));
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(kind(store.get("a", 9).await), Some(ObjectErrorKind::NotFound));
+        assert_eq!(dependency.report().state, "closed");
+    }
+}

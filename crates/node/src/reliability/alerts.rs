@@ -1,0 +1,162 @@
+//! Turns conditions into alerts: one fires when its condition has held for a while, and is resolved
+//! when the condition has been absent for a while. So an election or a flapping link wakes nobody.
+//!
+//! What fires is kept in the node's history, because an alert that a restart cures must be resolved,
+//! too.
+
+use std::{sync::Arc, time::Duration};
+
+use mainstay_api::Alert;
+use mainstay_world::{History, Instant};
+
+/// The kind of records in the node's history.
+const KIND: &str = "alerts";
+
+/// How long a condition must hold, unless it says otherwise, and how long it must be absent.
+const HOLD: Duration = Duration::from_secs(5);
+
+/// Something that is wrong at this moment. Name and subject identify it.
+#[derive(Debug, Clone)]
+pub(super) struct Condition {
+    name: &'static str,
+    subject: String,
+    summary: String,
+    hold: Duration,
+}
+
+impl Condition {
+    pub(super) fn new(name: &'static str, subject: &str, summary: String) -> Self {
+        Self { name, subject: subject.to_owned(), summary, hold: HOLD }
+    }
+
+    /// Sets how long it must hold before its alert fires.
+    pub(super) fn after(self, hold: Duration) -> Self {
+        Self { hold, ..self }
+    }
+}
+
+/// An alert begins to fire, or is resolved.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Change {
+    pub(super) alert: Alert,
+    pub(super) fires: bool,
+}
+
+/// The alerts of a node.
+pub(super) struct Alerts {
+    history: Arc<dyn History>,
+    tracked: Vec<Tracked>,
+}
+
+struct Tracked {
+    alert: Alert,
+    phase: Phase,
+    since: Instant,
+    absent_since: Option<Instant>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Pending,
+    Firing,
+    /// It fired before the restart. It is announced again, since its notification may be lost.
+    Inherited,
+}
+
+impl Alerts {
+    pub(super) fn load(history: Arc<dyn History>) -> Self {
+        let record = history.newest(KIND, 1).pop();
+        let alerts: Option<Vec<Alert>> =
+            record.and_then(|it| serde_json::from_slice(&it.bytes).ok());
+        let inherit = |alert| Tracked::new(alert, Phase::Inherited);
+        Self { history, tracked: alerts.into_iter().flatten().map(inherit).collect() }
+    }
+
+    /// Takes all conditions that hold at `now_ms` since 1970.
+    pub(super) fn update(&mut self, mut conditions: Vec<Condition>, now_ms: u64) -> Vec<Change> {
+        let mut changes = Vec::new();
+        self.tracked.retain_mut(|tracked| {
+            let Some(at) = conditions.iter().position(|condition| tracked.is_of(condition)) else {
+                if tracked.phase == Phase::Pending {
+                    return false;
+                }
+                let is_over =
+                    tracked.absent_since.get_or_insert_with(Instant::now).elapsed() >= HOLD;
+                changes
+                    .extend(is_over.then(|| Change { alert: tracked.alert.clone(), fires: false }));
+                return !is_over;
+            };
+            let condition = conditions.remove(at);
+            (tracked.alert.summary, tracked.absent_since) = (condition.summary, None);
+            if tracked.phase != Phase::Firing && tracked.since.elapsed() >= condition.hold {
+                tracked.phase = Phase::Firing;
+                changes.push(Change { alert: tracked.alert.clone(), fires: true });
+            }
+            true
+        });
+        for Condition { name, subject, summary, .. } in conditions {
+            let alert = Alert { name: name.to_owned(), subject, summary, since_ms: now_ms };
+            self.tracked.push(Tracked::new(alert, Phase::Pending));
+        }
+        if !changes.is_empty() {
+            let record = serde_json::to_vec(&self.firing()).expect("alerts are plain data");
+            self.history.append(KIND, record.into(), 1);
+        }
+        changes
+    }
+
+    /// The alerts that fire, oldest first.
+    pub(super) fn firing(&self) -> Vec<Alert> {
+        let firing = self.tracked.iter().filter(|tracked| tracked.phase != Phase::Pending);
+        firing.map(|tracked| tracked.alert.clone()).collect()
+    }
+}
+
+impl Tracked {
+    fn new(alert: Alert, phase: Phase) -> Self {
+        Self { alert, phase, since: Instant::now(), absent_since: None }
+    }
+
+    fn is_of(&self, condition: &Condition) -> bool {
+        self.alert.name == condition.name && self.alert.subject == condition.subject
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_world::MemoryHistory;
+
+    use super::*;
+
+    /// Plays one second for each character: `x` while the condition holds. The result has `F` where
+    /// the alert fires and `R` where it is resolved.
+    async fn play(history: &Arc<MemoryHistory>, seconds: &str) -> String {
+        let mut alerts = Alerts::load(Arc::clone(history) as _);
+        let mut told = String::new();
+        for second in seconds.chars() {
+            let condition = (second == 'x').then(|| Condition::new("fire", "roof", String::new()));
+            told.push(match alerts.update(condition.into_iter().collect(), 0).pop() {
+                Some(Change { fires: true, .. }) => 'F',
+                Some(Change { fires: false, .. }) => 'R',
+                None => '.',
+            });
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+        told
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn short_disturbances_and_short_recoveries_are_not_announced() {
+        let told = play(&Arc::default(), "xxxxx.xxxxxxx.....xx.......").await;
+        assert_eq!(told, "...........F.............R.");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_restart_an_alert_fires_again_or_is_resolved() {
+        let history = Arc::default();
+        assert_eq!(play(&history, "xxxxxxx").await, ".....F.");
+        assert_eq!(play(&history, "..xxxxx").await, ".....F.");
+        assert_eq!(play(&history, ".......").await, ".....R.");
+        assert_eq!(play(&history, ".......").await, ".......");
+    }
+}

@@ -1,0 +1,96 @@
+//! What an operator is woken for. Each node judges by itself, so that alerts need no quorum.
+
+use std::time::Duration;
+
+use mainstay_api::{CircuitBreaker, Drill, ErrorBudget};
+use mainstay_consensus::{ReadOnlyReason, Role, Status};
+
+use super::alerts::Condition;
+use crate::{
+    http::{backup, front::Front},
+    member_names::MemberNames,
+};
+
+/// Longer than the restart of a member.
+const MEMBER_HOLD: Duration = Duration::from_secs(120);
+
+/// All conditions that hold now.
+pub(super) fn present(front: &Front) -> Vec<Condition> {
+    let mut conditions = of_members(&front.door.consensus().status());
+    conditions.extend(front.door.write_mode().reason().and_then(of_read_only));
+    let archive = front.archiver.as_ref().and_then(backup::trouble);
+    conditions.extend(archive.map(|why| Condition::new("archive_behind", "", why)));
+    conditions.extend(of_drills(&front.drills.newest(2)));
+    conditions.extend(front.reliability.error_budgets().iter().filter_map(of_budget));
+    conditions.extend(front.reliability.breakers().iter().filter_map(of_breaker));
+    conditions
+}
+
+fn of_members(status: &Status) -> Vec<Condition> {
+    if status.role == Role::Outsider {
+        return Vec::new();
+    }
+    let names = MemberNames::of(status);
+    let silent = status.members.values().filter(|it| !it.healthy && it.id != status.node_id);
+    let lost = silent.map(|member| {
+        let name = names.spoken(member.id);
+        let summary = format!("{name} is not heard; see docs/runbook/lost-node.md");
+        Condition::new("member_lost", &name, summary).after(MEMBER_HOLD)
+    });
+    let leaderless = (status.leader.is_none() || !status.has_quorum).then(|| {
+        let summary = "this node knows no leader with a quorum; run mainstay doctor";
+        Condition::new("leader_lost", "", summary.to_owned())
+    });
+    lost.chain(leaderless).collect()
+}
+
+fn of_read_only(reason: ReadOnlyReason) -> Option<Condition> {
+    // The first has its own alert, and the second is the normal state of a standby.
+    if matches!(reason, ReadOnlyReason::NoQuorum | ReadOnlyReason::DisasterRecovery) {
+        return None;
+    }
+    let summary = format!("writes are refused: {}; {}", reason.why(), reason.remedy());
+    Some(Condition::new("read_only", reason.as_str(), summary))
+}
+
+/// A drill restores the newest point, and then a random one if there is one.
+fn of_drills(newest_first: &[Drill]) -> Option<Condition> {
+    let latest = newest_first.split_inclusive(|drill| drill.point == "newest").next()?;
+    let error = latest.iter().find_map(|drill| drill.error.as_ref())?;
+    let summary = format!("the latest restore drill failed: {error}; see mainstay backup drills");
+    Some(Condition::new("drill_failed", "", summary))
+}
+
+fn of_budget(budget: &ErrorBudget) -> Option<Condition> {
+    (budget.alert.as_deref() == Some("page")).then(|| {
+        let ErrorBudget { name, objective_percent, .. } = budget;
+        let summary = format!(
+            "the {name} objective of {objective_percent} % is being missed at a rate that spends \
+             the budget of 30 days in 5 days or less; see mainstay reliability"
+        );
+        Condition::new("budget_burning", name, summary)
+    })
+}
+
+fn of_breaker(breaker: &CircuitBreaker) -> Option<Condition> {
+    breaker.open_for_ms?;
+    let error = breaker.last_error.as_deref().filter(|_error| breaker.state != "forced_open");
+    let why = error.unwrap_or("an operator holds the circuit breaker open");
+    let summary = format!("calls to {} are suspended: {why}", breaker.target);
+    Some(Condition::new("breaker_open", &breaker.name, summary))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_drill_has_failed_if_either_of_its_restores_has() {
+        let good = |point: &str| Drill { point: point.to_owned(), ..Drill::default() };
+        let bad = |point| Drill { error: Some("damaged".to_owned()), ..good(point) };
+        assert!(of_drills(&[]).is_none());
+        assert!(of_drills(&[good("random"), bad("newest")]).is_some());
+        assert!(of_drills(&[bad("random"), good("newest")]).is_some());
+        assert!(of_drills(&[good("newest"), bad("random")]).is_none(), "that was the one before");
+    }
+}

@@ -1,0 +1,102 @@
+//! The loops by which a node observes itself. They share one future, and end when it is dropped.
+
+use std::{convert::Infallible, time::Duration};
+
+use futures_util::future::{OptionFuture, join_all};
+use mainstay_api::Alert;
+use mainstay_consensus::ReadOnlyReason;
+use mainstay_world::{Instant, sleep, sleep_until, wall_clock_ms};
+use tracing::{info, warn};
+
+use super::{
+    conditions,
+    ledger::{Event, Requests},
+    outcomes::Outcomes,
+    wall_clock,
+    webhooks::Webhook,
+};
+use crate::http::front::Front;
+
+const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time limit of a health check: that of a request.
+const CHECK_MAX: Duration = Duration::from_secs(5);
+
+/// Checks, collects, alerts and exports. Never returns.
+pub(crate) async fn run(front: &Front) -> Infallible {
+    let reliability = &front.reliability;
+    front.door.time_writes(true);
+    let export = reliability.exporter.as_ref().map(|exporter| {
+        front.door.trace_writes(Some(reliability.config.trace_sample.millionths()));
+        exporter.send(&reliability.node, front.door.consensus())
+    });
+    let notify = join_all(reliability.webhooks.iter().map(Webhook::send));
+    tokio::join!(check(front), collect(front), notify, OptionFuture::from(export)).0
+}
+
+/// Records the requests since the last check, at the end of the node.
+pub(crate) fn finish(front: &Front) {
+    record(front, Event::Stopped);
+}
+
+async fn check(front: &Front) -> Infallible {
+    let interval = front.reliability.config.check_interval;
+    front.reliability.state().ledger.note_start(interval, wall_clock());
+    let mut started = Instant::now();
+    loop {
+        // From start to start, or slow checks would be rarer than fast ones.
+        sleep_until(started + interval).await;
+        started = Instant::now();
+        let failure = failure(front, started + CHECK_MAX.min(interval)).await;
+        record(front, Event::Checked { took: started.elapsed(), failure });
+    }
+}
+
+/// Why a client would not be served now. The read index proves a leader, its quorum, and that this
+/// node applies what is committed.
+async fn failure(front: &Front, deadline: Instant) -> Option<String> {
+    use ReadOnlyReason::{DisasterRecovery, Import, Operator};
+    if let Err(error) = front.door.consensus().read_index(deadline).await {
+        return Some(format!("a linearizable read failed: {error}"));
+    }
+    let reason = front.door.write_mode().reason()?;
+    let is_intended = matches!(reason, Operator | Import | DisasterRecovery);
+    (!is_intended).then(|| format!("writes are refused: {}", reason.why()))
+}
+
+fn record(front: &Front, event: Event) {
+    let outcomes = Outcomes::of(front);
+    let mut state = front.reliability.state();
+    let availability = state.intervals.end(outcomes);
+    let requests = Requests { availability, latency: state.latency.take_counts() };
+    state.ledger.record(event, requests, wall_clock());
+}
+
+async fn collect(front: &Front) -> Infallible {
+    loop {
+        sleep(COLLECT_INTERVAL).await;
+        front.reliability.state().latency.record(&front.door.take_timings());
+        if let Some(exporter) = &front.reliability.exporter {
+            exporter.queue(front.door.take_spans());
+        }
+        announce(front);
+    }
+}
+
+/// Logs the alerts that begin or end, and queues them for the webhooks.
+fn announce(front: &Front) {
+    let (reliability, conditions) = (&front.reliability, conditions::present(front));
+    let changes = reliability.state().alerts.update(conditions, wall_clock_ms());
+    for change in changes {
+        let Alert { name, subject, summary, .. } = &change.alert;
+        if change.fires {
+            warn!(alert = name, subject, "an alert fires: {summary}");
+        } else {
+            info!(alert = name, subject, "an alert is resolved");
+        }
+        let cluster_id = front.door.consensus().status().cluster_id;
+        for webhook in &reliability.webhooks {
+            webhook.notify(&change, cluster_id, &reliability.node);
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Exports the spans of sampled writes to an OpenTelemetry collector, in batches.
+//!
+//! Spans that the collector does not take in time are dropped and counted; no request waits for it.
+
+use std::{convert::Infallible, time::Duration};
+
+use http::HeaderMap;
+use mainstay_consensus::Consensus;
+use mainstay_service::Span;
+use mainstay_world::Instant;
+
+use super::otlp::{self, Source};
+use crate::{
+    member_names::MemberNames,
+    outbound::{Outbox, Receiver},
+};
+
+/// The spans that may wait: a few megabytes.
+const WAITING_MAX: usize = 32_768;
+
+/// The spans in one request. Encoding them must not hold up the event loop.
+const BATCH_MAX: usize = 2_048;
+
+/// How long a batch is retried.
+const DELIVERY_MAX: Duration = Duration::from_secs(30);
+
+/// See the module comment.
+pub(super) struct Exporter {
+    pub(super) receiver: Receiver,
+    waiting: Outbox<Span>,
+}
+
+impl Exporter {
+    pub(super) fn new(receiver: Receiver) -> Self {
+        Self { receiver, waiting: Outbox::new(WAITING_MAX) }
+    }
+
+    pub(super) fn queue(&self, spans: Vec<Span>) {
+        let dropped = spans.into_iter().filter_map(|span| self.waiting.push(span)).count();
+        self.receiver.dependency.count_dropped(dropped);
+    }
+
+    /// Sends what is queued, as the spans of `node`. Never returns.
+    pub(super) async fn send(&self, node: &str, consensus: &Consensus) -> Infallible {
+        loop {
+            let spans = self.waiting.take(BATCH_MAX).await;
+            let status = consensus.status();
+            let names = MemberNames::of(&status);
+            let members = status.members.keys().map(|id| (*id, names.spoken(*id))).collect();
+            let body =
+                otlp::encode(&Source { node, cluster_id: status.cluster_id, members }, &spans);
+            if !self.receiver.deliver(&body, HeaderMap::new, Instant::now() + DELIVERY_MAX).await {
+                self.receiver.dependency.count_dropped(spans.len());
+            }
+        }
+    }
+}
