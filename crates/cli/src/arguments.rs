@@ -40,9 +40,11 @@ use crate::{
         lease::LeaseArguments,
         man::ManArguments,
         member::MemberArguments,
+        protection::ProtectionArguments,
         put::PutArguments,
         read_only::ReadOnlyArguments,
         recover::RecoverArguments,
+        reliability::ReliabilityArguments,
         restore::RestoreArguments,
         restore_keys::RestoreKeysArguments,
         role::RoleArguments,
@@ -197,6 +199,10 @@ pub(crate) enum Command {
     Detector(DetectorArguments),
     /// Check the health of every endpoint
     Health(HealthArguments),
+    /// Show uptime, budgets, circuit breakers and alerts, or reset a breaker
+    Reliability(ReliabilityArguments),
+    /// Show or change the limits against overload
+    Protection(ProtectionArguments),
     /// Diagnose a cluster, or the data folder of a stopped node, and recommend actions
     Doctor(DoctorArguments),
     /// Create a new cluster from the surviving data after the loss of a majority
@@ -312,6 +318,8 @@ impl Command {
             Self::Auth(auth) => auth.changes_something(),
             Self::User(user) => user.changes_something(),
             Self::Role(role) => role.changes_something(),
+            Self::Reliability(reliability) => reliability.changes_something(),
+            Self::Protection(protection) => protection.changes_something(),
             Self::Dev(_)
             | Self::Serve(_)
             | Self::Get(_)

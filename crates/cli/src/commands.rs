@@ -20,9 +20,11 @@ pub(crate) mod leader;
 pub(crate) mod lease;
 pub(crate) mod man;
 pub(crate) mod member;
+pub(crate) mod protection;
 pub(crate) mod put;
 pub(crate) mod read_only;
 pub(crate) mod recover;
+pub(crate) mod reliability;
 pub(crate) mod restore;
 pub(crate) mod restore_keys;
 pub(crate) mod role;
@@ -89,6 +91,8 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
         Command::Role(role) => role::run(role, &client, output).await,
         Command::Leader(leader) => leader::run(&leader, &client, output).await,
         Command::Detector(detector) => detector::run(&detector, &client, output).await,
+        Command::Reliability(arguments) => reliability::run(&arguments, &client, output).await,
+        Command::Protection(arguments) => protection::run(&arguments, &client, output).await,
         Command::Health(health) => health::run(&health, &client, output).await,
         Command::Doctor(doctor) => doctor::run(doctor, &client, output).await,
         Command::ImportEtcd(import) => Box::pin(import_etcd::run(import, &cluster)).await,

@@ -17,6 +17,7 @@ mod certificates;
 mod commands;
 mod complaint;
 mod credentials;
+mod each_member;
 mod encoding;
 mod exit;
 mod log;

@@ -130,6 +130,9 @@ fn every_documented_line_is_understood() {
     for line in [
         "dev",
         "doctor",
+        "doctor --capacity",
+        "reliability reset archive --hold open --node n1",
+        "protection client_rate=100 rollout.rates=25%",
         "doctor --data-dir d -o json",
         "recover --data-dir a --data-dir b --into c --name n1 --yes --force",
         "recover --data-dir a --dry-run -o json",
@@ -252,10 +255,14 @@ fn nonsense_is_a_usage_error() {
 /// would delete too much; those that determine what a recovery does and on which folder; those that
 /// determine the kind of a membership change or of an import; those of a restore. The flags of `serve` are missing too,
 /// because the node reads their variables itself.
-const NOT_IN_ENVIRONMENT: [&str; 39] = [
+const NOT_IN_ENVIRONMENT: [&str; 43] = [
     "del --prefix",
     "del --all",
     "doctor --data-dir",
+    "doctor --capacity",
+    "reliability --node",
+    "reset --hold",
+    "protection --node",
     "recover --data-dir",
     "recover --into",
     "recover --name",

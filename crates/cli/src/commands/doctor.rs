@@ -5,6 +5,7 @@
 //! frame, every chunk of the snapshot, every entry. In both cases it changes nothing. Exit code 1
 //! means that a check failed.
 
+mod capacity;
 mod folder;
 mod report;
 
@@ -17,7 +18,7 @@ use mainstay_node::doctor::{Finding, Verdict, examine};
 use crate::{arguments::Output, encoding::legible, exit::Exit, screen::Screen};
 
 /// The timeout for one member.
-const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 #[command(after_help = "Exit code 1 says that something failed. docs/operations.md has the \
@@ -26,6 +27,9 @@ pub(crate) struct DoctorArguments {
     /// Check the data folder of a stopped node instead; it is only read
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+    /// Say instead how far each member is from its limits, and which limit comes first
+    #[arg(long, conflicts_with = "data_dir")]
+    capacity: bool,
 }
 
 pub(crate) async fn run(
@@ -35,6 +39,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Exit> {
     let findings = match arguments.data_dir {
         Some(data_dir) => folder::check(&data_dir).await,
+        None if arguments.capacity => capacity::check(client).await?,
         None => {
             let options = client.options().clone();
             let timeout = options.timeout.min(MEMBER_TIMEOUT);
