@@ -4,8 +4,8 @@
 #   scripts/check-monitoring.sh [--binary PROGRAM] [--port FIRST]
 #
 # A real Prometheus scrapes three nodes under load. Every query of the dashboard must return data and
-# no alert may fire. Then nodes are killed and frozen, the cluster is made read-only and the store is
-# filled, and each time exactly the alerts for that state must fire, and none once it is over.
+# no alert may fire. Then nodes are killed and frozen, the cluster is made read-only, store and memory
+# are filled, and each time exactly the alerts for that state must fire, and none once it is over.
 #
 # It takes four minutes and 33 ports from FIRST on (default: 26900). It needs Prometheus, promtool and
 # jq (Debian: prometheus, jq), and ends every process that it starts, by process id.
@@ -42,6 +42,7 @@ build_mainstay
 MAINSTAY_ENDPOINTS="$(mainstay_endpoints)"
 MAINSTAY_QUOTA_BYTES=16777216
 export MAINSTAY_ENDPOINTS MAINSTAY_QUOTA_BYTES
+export MAINSTAY_ARCHIVE="$work/archive" MAINSTAY_HEALTH_CHECK_INTERVAL_MS=2000 MAINSTAY_LATENCY_BUDGET_MS=2000
 prometheus_url="http://127.0.0.1:$((MAINSTAY_PORT + 32))"
 
 # ---- Prometheus, with short waits -------------------------------------------------------------------
@@ -75,6 +76,7 @@ firing() { # the names of all firing alerts, on one line
 
 # These fire rightly if other programs keep the processors or the disk busy.
 BUSY_MACHINE="NodeStandsStill RestlessLeader SlowDisk"
+lingering="" # alerts that look back an hour, and so outlast their state
 
 expect() { # STATE SECONDS [ALERT...]: these alerts fire before the time is over, and no others
   local state="$1" deadline=$((SECONDS + $2)) now="" busy
@@ -83,7 +85,7 @@ expect() { # STATE SECONDS [ALERT...]: these alerts fire before the time is over
   wanted="$(printf '%s\n' "$@" | sort | xargs)"
   while ((SECONDS < deadline)); do
     now="$(firing)"
-    for busy in $BUSY_MACHINE; do
+    for busy in $BUSY_MACHINE $lingering; do
       [[ " $wanted " == *" $busy "* ]] || now="$(xargs <<<"${now/$busy/}")"
     done
     if [[ "$now" == "$wanted" ]]; then
@@ -158,13 +160,19 @@ expect "an operator holds writes back" 20 WritesRefused
 "$mainstay" read-only off >/dev/null
 expect "writes are taken again" 20
 
+"$mainstay" reliability reset archive --hold open >/dev/null
+expect "calls to the archive are suspended" 20 BreakerOpen
+"$mainstay" reliability reset archive >/dev/null
+expect "the archive is called again" 20
+
 leader="$(mainstay_leader)"
 one=$(((leader + 1) % 3)) two=$(((leader + 2) % 3))
 end_process "${mainstay_pids[$one]}" KILL
 expect "one node is down" 30 NodeDown NextFailureStopsWrites
 end_process "${mainstay_pids[$two]}" KILL
 expect "two nodes are down, and the leader survives" 30 \
-  NodeDown NextFailureStopsWrites NoLeader WritesRefused
+  NodeDown NextFailureStopsWrites NoLeader WritesRefused HealthChecksFail
+lingering=HealthChecksFail
 start_mainstay_node "$one" "$work"
 start_mainstay_node "$two" "$work"
 expect "all are back" 60
@@ -178,3 +186,7 @@ expect "there is room again" 60
 
 for _ in 1 2 3 4 5; do freeze "$(mainstay_leader)" 2; sleep 2; done
 expect "leaders stand still again and again" 30 NodeStandsStill RestlessLeader
+
+"$mainstay" protection memory_bytes=1MiB >/dev/null 2>&1
+curl -s "http://127.0.0.1:$(mainstay_port 0)/v1/kv?limit=[1-10000]&keys_only=true" >/dev/null
+expect "memory runs out, and scans are shed" 60 NearMemoryLimit ShedsLoad RequestsFail ErrorBudgetBurnsFast

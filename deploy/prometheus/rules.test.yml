@@ -33,6 +33,14 @@ tests:
       - {series: 'mainstay_certificate_expiry_timestamp_seconds{job="m", instance="n1"}', values: "1e7x60"}
       - {series: 'mainstay_format_newest{job="m", instance="n1"}', values: "2x60"}
       - {series: 'mainstay_format_in_force{job="m", instance="n1"}', values: "2x60"}
+      - {series: 'mainstay_error_budget_burning{job="m", instance="n1", budget="availability", urgency="page"}', values: "0x90"}
+      - {series: 'mainstay_error_budget_burning{job="m", instance="n1", budget="latency", urgency="ticket"}', values: "0x90"}
+      - {series: 'mainstay_uptime_ratio{job="m", instance="n1", window="1h"}', values: "0.99x90"}
+      - {series: 'mainstay_circuit_breaker_open{job="m", instance="n1", dependency="archive"}', values: "0 1 1 0x90"}
+      - {series: 'mainstay_admission_refused_total{job="m", instance="n1", limit="client_rate"}', values: "0+6000x90"}
+      - {series: 'mainstay_admission_refused_total{job="m", instance="n1", limit="memory"}', values: "0x90"}
+      - {series: 'mainstay_memory_accounted_bytes{job="m", instance="n1"}', values: "40x90"}
+      - {series: 'mainstay_memory_limit_bytes{job="m", instance="n1"}', values: "100x90"}
     promql_expr_test:
       - {expr: 'ALERTS', eval_time: 5m, exp_samples: []}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 60m, exp_samples: []}
@@ -102,6 +110,28 @@ tests:
           - {labels: '{alertname="MainstayArchiveLags"}', value: 1}
           - {labels: '{alertname="MainstayArchiveGapAhead"}', value: 1}
           - {labels: '{alertname="MainstayCertificateExpires", instance="n1"}', value: 1}
+
+  - name: a node is overloaded, misses its objectives and cannot reach a dependency
+    interval: 1m
+    input_series:
+      - {series: 'mainstay_error_budget_burning{job="m", instance="n1", budget="availability", urgency="page"}', values: "1x90"}
+      - {series: 'mainstay_error_budget_burning{job="m", instance="n1", budget="latency", urgency="ticket"}', values: "1x90"}
+      - {series: 'mainstay_uptime_ratio{job="m", instance="n1", window="1h"}', values: "0.9x90"}
+      - {series: 'mainstay_circuit_breaker_open{job="m", instance="n1", dependency="archive"}', values: "1x90"}
+      - {series: 'mainstay_admission_refused_total{job="m", instance="n1", limit="client_rate"}', values: "0x90"}
+      - {series: 'mainstay_admission_refused_total{job="m", instance="n1", limit="memory"}', values: "0+6000x90"}
+      - {series: 'mainstay_memory_accounted_bytes{job="m", instance="n1"}', values: "90x90"}
+      - {series: 'mainstay_memory_limit_bytes{job="m", instance="n1"}', values: "100x90"}
+    promql_expr_test:
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="MainstayErrorBudgetBurnsFast", instance="n1"}', value: 1}
+          - {labels: '{alertname="MainstayErrorBudgetBurnsSlowly", instance="n1"}', value: 1}
+          - {labels: '{alertname="MainstayHealthChecksFail", instance="n1"}', value: 1}
+          - {labels: '{alertname="MainstayBreakerOpen", instance="n1"}', value: 1}
+          - {labels: '{alertname="MainstayShedsLoad", instance="n1"}', value: 1}
+          - {labels: '{alertname="MainstayNearMemoryLimit", instance="n1"}', value: 1}
 
   - name: an upgrade was left unfinished
     interval: 5m

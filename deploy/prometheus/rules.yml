@@ -56,6 +56,54 @@ groups:
           summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the requests fail"
           runbook: docs/runbook/README.md
 
+      - alert: MainstayErrorBudgetBurnsFast
+        expr: mainstay_error_budget_burning{urgency="page"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the {{ $labels.budget }} budget of 30 days lasts 5 days or less"
+          runbook: docs/reliability.md
+
+      - alert: MainstayErrorBudgetBurnsSlowly
+        expr: mainstay_error_budget_burning{urgency="ticket"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the {{ $labels.budget }} objective has been missed over 3 days"
+          runbook: docs/reliability.md
+
+      - alert: MainstayHealthChecksFail
+        expr: mainstay_uptime_ratio{window="1h"} < 0.95
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: only {{ $value | humanizePercentage }} of the recent health checks passed"
+          runbook: docs/reliability.md
+
+      - alert: MainstayBreakerOpen
+        expr: mainstay_circuit_breaker_open == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: calls to {{ $labels.dependency }} are suspended"
+          runbook: docs/reliability.md
+
+      - alert: MainstayShedsLoad
+        expr: sum by (job, instance) (rate(mainstay_admission_refused_total{limit!~".*_rate"}[2m])) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanize }} requests a second are refused because of overload"
+          runbook: docs/protection.md
+
+      - alert: MainstayNearMemoryLimit
+        expr: mainstay_memory_accounted_bytes / mainstay_memory_limit_bytes > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the memory are in use"
+          runbook: docs/protection.md
+
       - alert: MainstayNearQuota
         expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.8
         for: 10m
