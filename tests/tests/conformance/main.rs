@@ -71,6 +71,7 @@ async fn users_may_do_what_they_may_in_etcd() {
 #[tokio::test]
 async fn with_authentication_the_answers_are_still_those_of_etcd() {
     let comparison = Comparison::start().await.with_authentication().await;
+    // Not `members`, which has the cases for authentication that is off.
     for cases in [
         include_str!("cases/keys.txt"),
         include_str!("cases/ranges.txt"),
@@ -79,7 +80,6 @@ async fn with_authentication_the_answers_are_still_those_of_etcd() {
         include_str!("cases/leases.txt"),
         include_str!("cases/watches.txt"),
         include_str!("cases/queues.txt"),
-        include_str!("cases/members.txt"),
     ] {
         comparison.hold(cases).await;
     }
