@@ -1,11 +1,22 @@
 //! Restores every point of an archive at the end of a run, and compares the state with the one that
 //! the cluster had there.
+//!
+//! The replay here is independent of the product's restore, which is compared with it at random
+//! revisions.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use mainstay_disaster_recovery::{Archive, ArchiveError, Base, Segment};
-use mainstay_kv::{Envelope, Store, StoreRestore};
+use mainstay_disaster_recovery::{Archive, ArchiveError, Base, Segment, Target};
+use mainstay_kv::{Envelope, KeyRange, KeyValue, RangeQuery, Store, StoreRestore};
 use mainstay_world::{MemoryObjects, ObjectStore};
+
+use crate::dice::Dice;
+
+/// The revisions of a run that the product restores.
+const RANDOM_POINTS: usize = 50;
+
+/// All pairs of the store, by revision.
+type States = BTreeMap<u64, Vec<KeyValue>>;
 
 /// What an archive holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -44,12 +55,39 @@ async fn restore_each(objects: Arc<dyn ObjectStore>) -> Result<Held, String> {
         return Err(format!("no base is left for the points after entry {start}"));
     }
     let mut held = Held::default();
+    let mut states = States::new();
     for base in &bases {
-        let restored = restore(&archive, base, &segments).await?;
+        let restored = restore(&archive, base, &segments, &mut states).await?;
         held.revision = held.revision.max(restored.revision);
         held.points += restored.points;
     }
+    restore_random_points(&archive, &states, &mut Dice::new(cluster)).await?;
     Ok(held)
+}
+
+async fn restore_random_points(
+    archive: &Archive,
+    states: &States,
+    dice: &mut Dice,
+) -> Result<(), String> {
+    let mut points: Vec<_> = states.iter().collect();
+    dice.shuffle(&mut points);
+    for (&revision, wanted) in points.into_iter().take(RANDOM_POINTS) {
+        let restored =
+            mainstay_disaster_recovery::restore(archive, Target::Revision(revision), &|_step| {});
+        let store = restored.await.map_err(|error| format!("revision {revision}: {error}"))?.store;
+        if store.revision() != revision || pairs(&store) != *wanted {
+            let reached = store.revision();
+            return Err(format!(
+                "the restore of revision {revision} is another state, at {reached}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn pairs(store: &Store) -> Vec<KeyValue> {
+    store.range(&RangeQuery::new(KeyRange::all())).expect("the present can be read").pairs
 }
 
 /// All segments, which must follow each other.
@@ -80,7 +118,12 @@ async fn next_number(archive: &Archive, known: &[Segment]) -> Result<Option<u64>
 }
 
 /// Applies everything after `base`, and compares the state wherever it is known.
-async fn restore(archive: &Archive, base: &Base, segments: &[Segment]) -> Result<Held, String> {
+async fn restore(
+    archive: &Archive,
+    base: &Base,
+    segments: &[Segment],
+    states: &mut States,
+) -> Result<Held, String> {
     let mut reader = archive.read_base(base);
     let mut restoring = StoreRestore::new();
     while let Some(chunk) = reader.next_chunk().await.map_err(told)? {
@@ -102,6 +145,7 @@ async fn restore(archive: &Archive, base: &Base, segments: &[Segment]) -> Result
             if !entry.payload.is_empty() {
                 let envelope = Envelope::from_bytes(&entry.payload);
                 store.apply(envelope.map_err(|error| error.to_string())?, entry.term);
+                states.entry(store.revision()).or_insert_with(|| pairs(&store));
             }
             reached = entry.index;
         }
