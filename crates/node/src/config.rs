@@ -176,6 +176,8 @@ impl Config {
             .iter()
             .map(|url| client_url("advertise_client_urls", url))
             .collect::<Result<Vec<_>, _>>()?;
+        let security = Security::resolve(options.security)?;
+        security.check_advertised(&advertise_client_urls, &client_addr)?;
         if advertise_client_urls.is_empty() && is_everywhere(client_host) {
             return Err(ConfigError::invalid(
                 "client_addr",
@@ -216,7 +218,7 @@ impl Config {
             audit_log: audit_log(options.audit_log)?,
             audit_detail: options.audit_detail.unwrap_or_default(),
             runtime: options.runtime.unwrap_or_default(),
-            security: Security::resolve(options.security)?,
+            security,
             protection: protection::resolve(&options.protection.unwrap_or_default())?,
             reliability: ReliabilityConfig::resolve(
                 options.reliability,

@@ -223,6 +223,27 @@ impl Security {
         })
     }
 
+    /// Refuses a URL with the node's own address and a scheme that it does not serve there. Any other
+    /// address may be that of a proxy.
+    pub(super) fn check_advertised(
+        &self,
+        urls: &[String],
+        client_addr: &str,
+    ) -> Result<(), ConfigError> {
+        let (scheme, why) = match self.client.as_ref().map(|options| options.mode) {
+            None => (
+                "https://",
+                "the node has no TLS there; write http://, or set cert_file and key_file",
+            ),
+            Some(Mode::Require) => ("http://", "the node requires TLS there; write https://"),
+            Some(Mode::Allow) => return Ok(()),
+        };
+        match urls.iter().find(|url| url.strip_prefix(scheme) == Some(client_addr)) {
+            Some(url) => Err(ConfigError::invalid("advertise_client_urls", url, why)),
+            None => Ok(()),
+        }
+    }
+
     /// The scheme of the URLs that the node advertises by default. While it serves both, clients
     /// that know no authority must be able to follow them.
     pub(crate) fn client_scheme(&self) -> &'static str {
@@ -312,4 +333,27 @@ fn server(options: TlsOptions, names: &Names) -> Result<Option<ServerOptions>, C
         revoked: crl_file,
     };
     Ok(Some(ServerOptions { mode, files, certificates }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_that_nobody_serves_is_refused_and_that_of_a_proxy_is_not() {
+        for (mode, url, is_valid) in [
+            (TlsMode::Off, "https://n1:2379", false),
+            (TlsMode::Off, "https://proxy:443", true),
+            (TlsMode::Allow, "http://n1:2379", true),
+            (TlsMode::Require, "http://n1:2379", false),
+            (TlsMode::Require, "https://n1:2379", true),
+        ] {
+            let (cert_file, key_file) = (Some("n1.crt".into()), Some("n1.key".into()));
+            let client = TlsOptions { mode: Some(mode), cert_file, key_file, ..Default::default() };
+            let security = Security::resolve(SecurityOptions { client, ..Default::default() });
+            let checked =
+                security.expect("is valid").check_advertised(&[url.to_owned()], "n1:2379");
+            assert_eq!(checked.is_ok(), is_valid, "{mode:?} {url}");
+        }
+    }
 }
