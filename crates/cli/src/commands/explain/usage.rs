@@ -92,7 +92,7 @@ impl Usage {
 fn reason(error: &CallError) -> String {
     match error.code() {
         Some("not_permitted") => "authors and watchers are shown to the role root".to_owned(),
-        _ => error.to_string(),
+        _ => error.failure.to_string(),
     }
 }
 
