@@ -15,6 +15,7 @@ mod chart;
 mod command;
 mod html;
 mod overview;
+mod reliability;
 mod runbook;
 mod samples;
 
@@ -169,7 +170,8 @@ async fn state_of(front: &SharedFront, mut request: Asked) -> Result<Html, Probl
     let examined = front.console.examined(&status.members, credentials).await;
     let (backup, drills) = (backup::report(front), front.drills.newest(1));
     let samples = front.console.samples.all();
-    Ok(overview::state(&examined, status.node_id, &backup, drills.first(), &samples))
+    let report = front.reliability.report();
+    Ok(overview::state(&examined, status.node_id, &backup, drills.first(), &report, &samples))
 }
 
 fn respond(front: &SharedFront, content_type: &'static str, content: Bytes) -> Response<Body> {

@@ -48,6 +48,7 @@ async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
     shows(&browser, "#leader p", "in term").await;
     shows(&browser, "#leader p", "leader").await;
     shows(&browser, "#members tr.fail", "does not answer").await;
+    shows(&browser, "#reliability", "of the error budget is left").await;
     photograph(&browser, "overview.png").await;
 
     browser.go(&format!("{url}/console/keys")).await;

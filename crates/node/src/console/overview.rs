@@ -3,7 +3,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use mainstay_api::{Backup, Drill};
+use mainstay_api::{Backup, Drill, Reliability};
 use mainstay_client::{Cluster, Election, Member};
 
 use crate::{
@@ -15,6 +15,7 @@ use super::{
     archive::archive,
     chart::{Chart, Line, short},
     html::Html,
+    reliability::reliability,
     runbook,
     samples::Sample,
 };
@@ -46,6 +47,7 @@ pub(super) fn state(
     own: u64,
     backup: &Backup,
     drill: Option<&Drill>,
+    report: &Reliability,
     samples: &[Sample],
 ) -> Html {
     let mut html = Html::new();
@@ -67,6 +69,7 @@ pub(super) fn state(
     members(&mut html, cluster, examined, own);
     findings(&mut html, &examined.findings());
     archive(&mut html, backup, drill, examined.now_ms);
+    reliability(&mut html, report, examined.now_ms);
     charts(&mut html, cluster, own, samples);
     html
 }
@@ -305,7 +308,7 @@ mod tests {
         let told = Err("connection <refused>".to_owned());
         let asked = vec![Asked { endpoint: "http://a:1".to_owned(), told }];
         let (examined, backup) = (Examined { asked, now_ms: 0 }, Backup::default());
-        let html = state(&examined, 1, &backup, None, &[]).finish();
+        let html = state(&examined, 1, &backup, None, &Reliability::default(), &[]).finish();
         let text = String::from_utf8(html.to_vec()).expect("is text");
         assert!(text.contains("http://a:1: connection &lt;refused&gt;"), "{text}");
     }
