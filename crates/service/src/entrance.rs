@@ -16,11 +16,14 @@ mod rates;
 mod request;
 
 use std::{
+    num::NonZeroU32,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use mainstay_resilience::{AdaptiveLimit, FairQueue, fair_queue::Ticket, rollout::Action};
+use mainstay_resilience::{
+    AdaptiveLimit, FairQueue, Priority as Room, TokenBucket, fair_queue::Ticket, rollout::Action,
+};
 use mainstay_world::{self as world, Instant};
 use tokio::sync::oneshot;
 
@@ -40,6 +43,10 @@ use crate::{
 /// The longest wait for a token. etcd's clients do not retry a refusal, so a burst is delayed.
 const THROTTLE_MAX: Duration = Duration::from_millis(100);
 
+/// Further refusals by rates are held back, or a client that retries at once would use up the
+/// processor with them.
+const REFUSALS_PER_SECOND: NonZeroU32 = NonZeroU32::new(200).expect("is not zero");
+
 /// The time after which a request may retry that was shed or has waited in vain.
 const RETRY_LATER: Duration = Duration::from_secs(1);
 
@@ -58,6 +65,7 @@ pub(crate) struct Entrance {
     sabotage: Sabotage,
     /// The origin of the times that patterns get.
     opened: Instant,
+    refusals: TokenBucket,
     state: Mutex<State>,
 }
 
@@ -84,6 +92,7 @@ struct State {
 #[must_use = "the request counts as finished when this value is dropped"]
 pub struct Pass<'a> {
     entrance: &'a Entrance,
+    client: u64,
     cost: Cost,
     ticket: Option<Ticket>,
     _permits: Permits<'a>,
@@ -93,6 +102,8 @@ pub struct Pass<'a> {
     pub(crate) is_urgent: bool,
     /// Whether the rollout lets it fall back to a stale read.
     pub(crate) may_fall_back: bool,
+    /// Whether a rate made it wait.
+    pub(crate) was_throttled: bool,
 }
 
 /// What a request waits for.
@@ -119,15 +130,20 @@ impl Entrance {
             admitted: 0,
             urgent: 0,
         };
-        let entrance =
-            Self { admission, sabotage, opened: Instant::now(), state: Mutex::new(state) };
+        let entrance = Self {
+            admission,
+            sabotage,
+            opened: Instant::now(),
+            refusals: TokenBucket::new(REFUSALS_PER_SECOND, REFUSALS_PER_SECOND),
+            state: Mutex::new(state),
+        };
         entrance.protect(Protection::default());
         entrance
     }
 
     /// Admits a request, after a wait if necessary.
     pub(crate) async fn admit(&self, request: &Request<'_>) -> Result<Pass<'_>, DoorError> {
-        let (mut pass, wait) = self.decide(request, THROTTLE_MAX)?;
+        let (mut pass, wait) = self.decide(request)?;
         if let Some(wait) = wait {
             // Boxed: rare, and it keeps the futures of requests small.
             Box::pin(self.wait(request, &mut pass, wait)).await?;
@@ -135,38 +151,38 @@ impl Entrance {
         Ok(pass)
     }
 
-    /// Admits a request of [`Cost::Local`] that cannot wait.
+    /// Admits a request of [`Cost::Local`] that cannot wait. It uses a reserved token early, or a
+    /// client that is being slowed down to its rate could never start a watch.
     pub(crate) fn admit_now(&self, request: &Request<'_>) -> Result<(), DoorError> {
-        match self.decide(request, Duration::ZERO)? {
-            (_pass, Some(Wait::Token(throttled))) => Err(self.refuse(throttled)),
-            (_pass, Some(Wait::Turn(..)) | None) => Ok(()),
+        match self.decide(request)? {
+            (_pass, Some(Wait::Token(throttled))) if !throttled.is_reserved => {
+                Err(self.refuse(throttled))
+            }
+            (_pass, _wait) => Ok(()),
         }
     }
 
     /// Takes the request as far as it gets without waiting.
-    fn decide(
-        &self,
-        request: &Request<'_>,
-        throttle_max: Duration,
-    ) -> Result<(Pass<'_>, Option<Wait>), DoorError> {
+    fn decide(&self, request: &Request<'_>) -> Result<(Pass<'_>, Option<Wait>), DoorError> {
         let mut state = self.state();
         let is_on = |pattern| state.action(pattern, request) == Action::Enforce;
         let is_urgent = self.sabotage.is_urgent(request.is_urgent() && is_on(Pattern::Lanes));
         // Without a ticket, a pass can be dropped while the lock is held.
         let mut pass = Pass {
             entrance: self,
+            client: request.client,
             cost: request.cost,
             ticket: None,
             _permits: self.admission.take(request.cost, is_urgent)?,
             caller: None,
             is_urgent,
+            was_throttled: false,
             may_fall_back: request.context.stale_if_error.is_some() && is_on(Pattern::Fallback),
         };
         if !request.is_urgent() {
-            let last = state.last_client.replace(request.client);
-            state.has_company |= last.is_some_and(|last| last != request.client);
+            state.note_active(request.client);
             self.check_memory(&state, request)?;
-            if let Some(throttled) = self.charge(&mut state, request, throttle_max) {
+            if let Some(throttled) = self.charge(&mut state, request) {
                 return Ok((pass, Some(Wait::Token(throttled))));
             }
         }
@@ -194,16 +210,15 @@ impl Entrance {
         state.resident_bytes.saturating_add(self.admission.bytes_in_use() as u64)
     }
 
-    fn charge(
-        &self,
-        state: &mut State,
-        request: &Request<'_>,
-        throttle_max: Duration,
-    ) -> Option<Throttled> {
+    fn charge(&self, state: &mut State, request: &Request<'_>) -> Option<Throttled> {
         let action = state.action(Pattern::Rates, request);
         let rates = state.rates.as_mut().filter(|_rates| action != Action::Skip)?;
         let now = Instant::now();
-        let patience = throttle_max.min(request.context.patience(now));
+        // Not by the deadline, which has long passed for a watch on an old stream.
+        let patience = match request.cost {
+            Cost::Local => THROTTLE_MAX,
+            Cost::Read | Cost::Write { .. } => THROTTLE_MAX.min(request.context.patience(now)),
+        };
         let throttled = rates.charge(request, now.since(self.opened), patience)?;
         if action == Action::Observe {
             self.admission.tally.observe(throttled.limit);
@@ -254,6 +269,7 @@ impl Entrance {
         let wait = match wait {
             Wait::Token(throttled) => {
                 self.await_token(throttled, request.cost, patience).await?;
+                pass.was_throttled = true;
                 self.join_queue(&mut self.state(), request, pass)?
             }
             Wait::Turn(..) => Some(wait),
@@ -280,10 +296,8 @@ impl Entrance {
             world::sleep(throttled.wait).await;
             return Ok(());
         }
-        // The refusal is held back, or a client that retries at once would use up the processor
-        // with refusals. The jitter keeps its connections from returning together.
-        let percent = 50 + u32::from(world::random_u64().to_le_bytes()[0]) % 51;
-        world::sleep(THROTTLE_MAX.min(patience) * percent / 100).await;
+        let paced = self.refusals.reserve(Room::Critical, 1, self.opened.elapsed(), patience);
+        world::sleep(paced.unwrap_or(patience)).await;
         Err(self.refuse(throttled))
     }
 
@@ -359,6 +373,11 @@ impl State {
         self.protection.action(pattern, request.context.listener, request.client)
     }
 
+    /// Notes that a request arrives or ends; a client with a backlog is active without new ones.
+    fn note_active(&mut self, client: u64) {
+        self.has_company |= self.last_client.replace(client).is_some_and(|last| last != client);
+    }
+
     const fn queue(&mut self, cost: Cost) -> &mut Queue {
         match cost {
             Cost::Local | Cost::Read => &mut self.reads,
@@ -367,10 +386,8 @@ impl State {
     }
 
     fn resize(&mut self, now: Duration) {
-        let all = self.protection.concurrency;
-        let share =
-            if now < self.shared_until { self.protection.client_concurrency() } else { all };
-        self.reads.resize(all, share);
+        let share = self.protection.share(now < self.shared_until);
+        self.reads.resize(self.protection.concurrency, share);
         self.writes.resize(self.write_places.limit(), share);
         self.start_waiting();
     }
@@ -387,6 +404,7 @@ impl Drop for Pass<'_> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket.take() {
             let mut state = self.entrance.state();
+            state.note_active(self.client);
             state.queue(self.cost).leave(ticket);
             state.start_waiting();
         }

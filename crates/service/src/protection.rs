@@ -162,7 +162,8 @@ impl Protection {
         let mut entries: BTreeMap<_, _> =
             rates.map(|(key, rate)| (key, text_or(rate, "off"))).collect();
         entries.insert("concurrency".to_owned(), self.concurrency.to_string());
-        entries.insert("client_concurrency".to_owned(), self.client_concurrency().to_string());
+        entries
+            .insert("client_concurrency".to_owned(), text_or(self.client_concurrency, "default"));
         entries.insert("memory_bytes".to_owned(), text_or(self.memory_bytes, "default"));
         for (pattern, rollout) in PATTERNS.iter().zip(&self.rollouts) {
             entries.insert(format!("rollout.{pattern}"), step_text(rollout.step));
@@ -189,7 +190,7 @@ impl Protection {
         let rates = self.rates.parts();
         let rates = rates
             .filter_map(|(key, rate)| Some(((key, rate?.get()), ("node_rate", (*node)?.get()))));
-        let share = ("client_concurrency".to_owned(), self.client_concurrency());
+        let share = ("client_concurrency".to_owned(), self.share(true));
         let mut pairs = rates.chain([(share, ("concurrency", self.concurrency))]);
         match pairs.find(|(part, whole)| part.1 > whole.1) {
             Some((part, whole)) => Err(ProtectionError::Contradiction { part, whole }),
@@ -197,9 +198,11 @@ impl Protection {
         }
     }
 
-    /// The places that one client may hold while others are active.
-    pub(crate) fn client_concurrency(&self) -> u32 {
-        self.client_concurrency.unwrap_or(CLIENT_CONCURRENCY_DEFAULT.min(self.concurrency))
+    /// The places that one client may hold. A setting holds without company, too, because the client
+    /// also competes with those of other nodes, which this node does not see.
+    pub(crate) fn share(&self, has_company: bool) -> u32 {
+        let by_default = if has_company { CLIENT_CONCURRENCY_DEFAULT } else { u32::MAX };
+        self.client_concurrency.unwrap_or(by_default.min(self.concurrency))
     }
 
     /// What `pattern` does for a request of `client` at `listener`.

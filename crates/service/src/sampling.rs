@@ -46,8 +46,17 @@ struct Timings {
 /// A write that was chosen.
 #[derive(Debug)]
 pub(crate) struct Sample {
-    pub(crate) stopwatch: Arc<Stopwatch>,
+    stopwatch: Arc<Stopwatch>,
     is_timed: bool,
+}
+
+impl Sample {
+    /// Ends the admission. A wait for a rate is intended, so it stays out of the latency budget.
+    pub(crate) fn admitted(&mut self, was_throttled: bool) -> Arc<Stopwatch> {
+        self.is_timed &= !was_throttled;
+        self.stopwatch.admitted();
+        Arc::clone(&self.stopwatch)
+    }
 }
 
 impl Sampler {
@@ -156,5 +165,9 @@ mod tests {
             mainstay_world::sleep(Duration::from_millis(1)).await;
         }
         assert_eq!((sampler.take_timings().len(), sampler.recorder.take_spans().len()), (10, 0));
+        let mut throttled = sampler.sample(&context("")).expect("is due");
+        throttled.admitted(true);
+        sampler.finish(&throttled, "put", false);
+        assert!(sampler.take_timings().is_empty(), "a wait for a rate is no latency of the node");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use mainstay_consensus::{Consensus, Handling, Stopwatch, relieves};
+use mainstay_consensus::{Consensus, Handling, relieves};
 use mainstay_kv::{
     Command, Import, Operation, Origin, Outcome, Proposal, RangeEnd, RangeQuery, Refusal, Settings,
 };
@@ -20,7 +20,7 @@ use crate::{
     fallback::Fallback,
     gate::WriteGate,
     permissions::{Caller, Permissions},
-    sampling::Sampler,
+    sampling::{Sample, Sampler},
 };
 
 /// How often a write is checked and proposed again because the permissions have changed.
@@ -64,15 +64,14 @@ impl Writes {
         mut context: RequestContext,
         command: Command,
     ) -> Result<Written<Outcome>, DoorError> {
-        let sample = self.sampler.sample(&context);
+        let mut sample = self.sampler.sample(&context);
         if self.is_unlock(&command) {
             context.priority = Priority::Urgent;
         }
         let origin = std::mem::replace(&mut context.origin, Origin::Unnumbered);
         let (principal, trace_id) = (String::new(), context.trace_id);
         let mut proposal = Proposal { principal, auth_revision: 0, origin, trace_id, command };
-        let stopwatch = sample.as_ref().map(|sample| &sample.stopwatch);
-        let written = self.write_checked(&context, &mut proposal, stopwatch).await;
+        let written = self.write_checked(&context, &mut proposal, sample.as_mut()).await;
         match &written {
             Ok(_outcome) => self.allowed(operation, &context, Some(&proposal.command)),
             Err(_refused) => self.note(operation, &context, &written),
@@ -84,9 +83,16 @@ impl Writes {
     }
 
     /// Whether the command deletes one key that has a lease, which is how client libraries release
-    /// a lock or resign an office.
+    /// a lock or resign an office, and how a waiter that was refused leaves the queue.
     fn is_unlock(&self, command: &Command) -> bool {
-        let Command::Delete(delete) = command else { return false };
+        let delete = match command {
+            Command::Delete(delete) => delete,
+            Command::Txn(txn) => match (&txn.compares[..], &txn.success[..], &txn.failure[..]) {
+                ([only], [Operation::Delete(delete)], []) if only.range == delete.range => delete,
+                _ => return false,
+            },
+            _ => return false,
+        };
         delete.range.end == RangeEnd::Single && {
             let query = RangeQuery { keys_only: true, ..RangeQuery::new(delete.range.clone()) };
             let found = self.consensus.read(|store| store.range(&query));
@@ -111,13 +117,14 @@ impl Writes {
         &self,
         context: &RequestContext,
         proposal: &mut Proposal,
-        stopwatch: Option<&Arc<Stopwatch>>,
+        sample: Option<&mut Sample>,
     ) -> Result<Written<Outcome>, DoorError> {
         let command = &proposal.command;
         let entered = self.enter(context, Access::Run(command), cost(command)).await;
-        stopwatch.inspect(|stopwatch| stopwatch.admitted());
+        let was_throttled = entered.as_ref().is_ok_and(|pass| pass.was_throttled);
+        let stopwatch = sample.map(|sample| sample.admitted(was_throttled));
         let mut pass = entered?;
-        let handling = Handling { is_urgent: pass.is_urgent, stopwatch: stopwatch.cloned() };
+        let handling = Handling { is_urgent: pass.is_urgent, stopwatch };
         for _attempt in 0..ATTEMPTS_MAX {
             let caller = match pass.caller.take() {
                 Some(caller) => caller,

@@ -26,6 +26,7 @@ mod monitoring;
 mod peer_port;
 mod permissions;
 mod programs;
+mod protection;
 mod reads;
 mod receiver;
 mod recovery;

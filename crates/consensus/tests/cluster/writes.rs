@@ -1,9 +1,9 @@
 //! Writes and linearizable reads through any node.
 
-use mainstay_consensus::{NotTaken, ProposeError, ReadIndexError, ReadOnlyReason};
+use mainstay_consensus::{Handling, NotTaken, ProposeError, ReadIndexError, ReadOnlyReason};
 use mainstay_world::Instant;
 
-use crate::node::{Cluster, block_on, put};
+use crate::node::{Cluster, block_on, put, wait_for};
 
 #[test]
 fn a_write_through_any_node_is_read_through_every_other() {
@@ -14,6 +14,27 @@ fn a_write_through_any_node_is_read_through_every_other() {
         for reader in 0..3 {
             assert_eq!(cluster.get(reader, "k").as_deref(), Some(value.as_str()));
         }
+    }
+}
+
+#[test]
+fn an_urgent_proposal_passes_a_backlog_on_the_leader_and_on_a_follower() {
+    // Several batches, so that a backlog remains when the first ones have left.
+    const BACKLOG: usize = 24;
+    let cluster = Cluster::three();
+    let (large, small) = (put("large", &"x".repeat(256 * 1024)), put("small", "x"));
+    let (ordinary, urgent) = (Handling::default(), Handling { is_urgent: true, stopwatch: None });
+    for at in [cluster.leader(), cluster.follower()] {
+        wait_for("an urgent proposal before earlier ones", || {
+            let deadline = Instant::now() + crate::node::DEADLINE;
+            let proposals = [(&large, &ordinary); BACKLOG].into_iter().chain([(&small, &urgent)]);
+            let written =
+                proposals.map(|(one, how)| cluster.node(at).propose_as(one, how, deadline));
+            let mut written = block_on(futures_util::future::try_join_all(written)).ok()?;
+            let last = written.pop()?;
+            let passed = written.iter().filter(|earlier| earlier.sequence > last.sequence).count();
+            (passed >= BACKLOG / 4).then_some(())
+        });
     }
 }
 

@@ -33,6 +33,8 @@ const WRITE: Asked = Asked {
     listener: Listener::Native,
     cost: PUT,
 };
+/// It takes the default share of a client.
+const LARGE: Asked = Asked { cost: Cost::Write { bytes: 1 << 20, grows: true }, ..WRITE };
 const OTHER: Asked = Asked { host: 2, ..WRITE };
 const URGENT: Asked = Asked { priority: Priority::Urgent, ..WRITE };
 const READ: Asked = Asked { priority: Priority::Read, cost: Cost::Read, ..WRITE };
@@ -96,8 +98,8 @@ async fn urgent_writes_and_reads_pass_writes_that_fill_every_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_is_held_to_its_share_only_while_others_are_active() {
-    let entrance = entrance("client_concurrency=1");
-    let _running = entrance.ask(WRITE).await.expect("has room");
+    let entrance = entrance("");
+    let _running = entrance.ask(LARGE).await.expect("has room");
     assert_eq!((entrance.refusal(WRITE).await, entrance.refusal(OTHER).await), (None, None));
     entrance.upkeep(0, None);
     assert_eq!(entrance.refusal(OTHER).await, None);
@@ -108,6 +110,25 @@ async fn a_client_is_held_to_its_share_only_while_others_are_active() {
         entrance.upkeep(0, None);
     });
     assert_eq!(alone, None);
+    entrance.protect(protection("client_concurrency=256").expect("is valid"));
+    assert_eq!(
+        entrance.refusal(WRITE).await,
+        Some(Limit::ClientConcurrency),
+        "a setting always holds"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_works_off_a_backlog_stays_held_to_its_share() {
+    let entrance = entrance("");
+    let (ending, _running) = (entrance.ask(WRITE).await, entrance.ask(LARGE).await);
+    assert_eq!(entrance.refusal(OTHER).await, None);
+    entrance.upkeep(0, None);
+    world::sleep(SHARED_FOR).await;
+    drop(ending);
+    assert_eq!(entrance.refusal(OTHER).await, None);
+    entrance.upkeep(0, None);
+    assert_eq!(entrance.refusal(WRITE).await, Some(Limit::ClientConcurrency));
 }
 
 #[tokio::test(start_paused = true)]
@@ -130,6 +151,15 @@ async fn a_client_slightly_above_its_rate_is_slowed_down_to_it() {
         assert_eq!(entrance.refusal(WRITE).await, None);
     }
     assert_eq!(began.elapsed(), Duration::from_secs(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_retries_at_once_gets_its_refusals_slowly() {
+    let (entrance, began) = (entrance("client_rate=1"), Instant::now());
+    for _request in 0..600 {
+        entrance.refusal(WRITE).await;
+    }
+    assert!(began.elapsed() >= Duration::from_millis(1_950), "{:?}", began.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
