@@ -21,6 +21,7 @@ pub mod bucket;
 pub mod checkers;
 pub mod cluster;
 pub mod console;
+pub mod crowd;
 pub mod dice;
 pub mod disk;
 pub mod etcd_record;

@@ -258,6 +258,24 @@ pub const PLANTS: &[Plant] = &[
         rules: &[Rule::LeaseRevived],
     },
     Plant {
+        name: "one-lane",
+        summary: "renewals of leases wait in the same queues as other writes",
+        scenario: "protective-stack-under-load",
+        rules: &[Rule::UrgentPasses],
+    },
+    Plant {
+        name: "free-retries",
+        summary: "a client retries when its budget is exhausted",
+        scenario: "failing-dependencies",
+        rules: &[Rule::RetriesBounded],
+    },
+    Plant {
+        name: "breaker-stays-open",
+        summary: "the circuit breaker of an endpoint never lets a probe through",
+        scenario: "failing-dependencies",
+        rules: &[Rule::CascadeEnds],
+    },
+    Plant {
         name: "archive-exists-is-success",
         summary: "a segment whose number is taken in the archive counts as written",
         scenario: "archive",

@@ -122,6 +122,7 @@ impl Drop for Process {
 /// The result of a run whose process died.
 fn died(plan: &Plan, error: &io::Error) -> RunJson {
     RunJson {
+        longest_recovery_ms: None,
         scenario: plan.scenario.name.to_owned(),
         seed: plan.seed,
         trace_hash: String::new(),

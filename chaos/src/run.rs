@@ -105,18 +105,22 @@ pub struct RunJson {
     pub violations: Vec<String>,
     /// The number of events of each kind.
     pub coverage: BTreeMap<String, u64>,
+    /// The longest time from a fault that struck alone to the next acknowledged write.
+    pub longest_recovery_ms: Option<u64>,
 }
 
 impl RunReport {
     /// Converts the result for the JSON document.
     #[must_use]
     pub fn to_json(&self) -> RunJson {
+        let alone = self.recoveries.iter().filter(|recovery| recovery.alone);
         RunJson {
             scenario: self.scenario.to_owned(),
             seed: self.seed,
             trace_hash: format!("{:032x}", self.trace_hash),
             violations: self.violations.iter().map(ToString::to_string).collect(),
             coverage: self.coverage.iter().map(|(name, count)| (name.to_owned(), count)).collect(),
+            longest_recovery_ms: alone.filter_map(Recovery::took_us).max().map(|us| us / 1_000),
         }
     }
 

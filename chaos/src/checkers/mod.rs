@@ -179,6 +179,16 @@ rules! {
     HealthyNodeServes => "healthy-node-serves",
     /// A lease that is renewed through a healthy node survives any single fault.
     LeaseKept => "lease-kept",
+    /// A lease is renewed however many other requests wait or are refused.
+    UrgentPasses => "urgent-passes",
+    /// An overloaded node serves 90 % of its capacity, and all calls that are within it.
+    Goodput => "goodput",
+    /// A node sheds scans and then writes before its memory is full, and serves both once it is free.
+    MemoryBounded => "memory-bounded",
+    /// A client retries no more often than its budget allows.
+    RetriesBounded => "retries-bounded",
+    /// A client only probes a node after three failures, and uses it within 1.1 s of its return.
+    CascadeEnds => "cascade-ends",
     /// A temporary disk error ends neither the node nor its storage.
     PassingErrorPasses => "passing-error-passes",
     /// The size of a leader's log is limited, however far behind a follower is.

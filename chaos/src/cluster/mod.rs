@@ -4,6 +4,7 @@
 //! of every node is recorded. Between the steps a scenario injects faults: it cuts links, stops
 //! processes, or cuts the power. Nothing here waits for real time.
 
+mod crowds;
 mod hardship;
 mod members;
 mod observation;

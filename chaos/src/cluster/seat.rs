@@ -200,6 +200,11 @@ impl Seat {
         self.config().versions = versions;
     }
 
+    /// Changes a protection setting of the next process.
+    pub(crate) fn protect(&self, key: &str, value: &str) {
+        self.config().protection.set(key, value).expect("a scenario has valid settings");
+    }
+
     fn config(&self) -> MutexGuard<'_, Config> {
         self.inner.config.lock().unwrap_or_else(PoisonError::into_inner)
     }

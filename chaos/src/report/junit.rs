@@ -66,6 +66,7 @@ mod tests {
 
     fn case(seed: u64, violations: &[&str]) -> Case {
         let run = RunJson {
+            longest_recovery_ms: None,
             scenario: "steady".to_owned(),
             seed,
             trace_hash: String::new(),

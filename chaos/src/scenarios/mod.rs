@@ -23,6 +23,7 @@ mod lost_disk;
 mod maintenance;
 mod membership;
 mod one_way_cuts;
+mod overload;
 mod passing_errors;
 mod paused_leader;
 mod power_loss_of_all;
@@ -101,6 +102,10 @@ pub const SCENARIOS: &[Scenario] = &[
     lagging_follower::SCENARIO,
     falling_behind::SCENARIO,
     large_work::SCENARIO,
+    overload::STACK_UNDER_LOAD,
+    overload::FAILING_DEPENDENCIES,
+    overload::MEMORY_EXHAUSTION,
+    overload::RETURNING_CLIENTS,
     skewed_clocks::SCENARIO,
     clock_rates::SCENARIO,
     maintenance::ROLLING_RESTARTS,
