@@ -32,10 +32,14 @@ pub(crate) struct Held {
 /// # Errors
 /// The first point that cannot be restored, as a sentence.
 pub(crate) fn restore_all(objects: Arc<MemoryObjects>) -> Result<Held, String> {
+    on_the_side(restore_each(objects))
+}
+
+/// Reads an archive between two steps of a simulation.
+pub(crate) fn on_the_side<T>(reading: impl Future<Output = T>) -> T {
     // The objects are in memory, so nothing waits; the runtime is for the time limits of the calls.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-    let runtime = runtime.map_err(|error| error.to_string())?;
-    runtime.block_on(restore_each(objects))
+    runtime.expect("a runtime without I/O needs nothing that could fail").block_on(reading)
 }
 
 async fn restore_each(objects: Arc<dyn ObjectStore>) -> Result<Held, String> {

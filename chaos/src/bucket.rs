@@ -24,6 +24,8 @@ const LATE_MS_MAX: u64 = 15_000;
 pub struct BucketHardship {
     /// Whether it serves no call.
     pub is_away: bool,
+    /// The shortest a call takes in milliseconds.
+    pub least_ms: u64,
     /// The longest a call takes in milliseconds.
     pub slow_ms: u64,
     /// Puts that take effect and whose answer is lost, in percent.
@@ -37,12 +39,16 @@ pub struct BucketHardship {
 pub struct SimulatedBucket {
     objects: Arc<MemoryObjects>,
     state: Arc<Mutex<State>>,
+    /// The host that calls through this clone.
+    host: Option<u32>,
 }
 
 struct State {
     dice: Dice,
     hardship: BucketHardship,
     late: Vec<LatePut>,
+    /// The hosts that cannot reach it.
+    cut_off: Vec<u32>,
 }
 
 struct LatePut {
@@ -61,8 +67,23 @@ enum Fate {
 impl SimulatedBucket {
     pub(crate) fn new(seed: u64) -> Self {
         let dice = Dice::derive(seed, "bucket", 0);
-        let state = State { dice, hardship: BucketHardship::default(), late: Vec::new() };
-        Self { objects: Arc::default(), state: Arc::new(Mutex::new(state)) }
+        let state = State {
+            dice,
+            hardship: BucketHardship::default(),
+            late: Vec::new(),
+            cut_off: Vec::new(),
+        };
+        Self { objects: Arc::default(), state: Arc::new(Mutex::new(state)), host: None }
+    }
+
+    /// The store as one host reaches it.
+    pub(crate) fn seen_from(&self, host: u32) -> Self {
+        Self { host: Some(host), ..self.clone() }
+    }
+
+    /// Makes it unreachable for these hosts, and reachable for all others.
+    pub(crate) fn cut_off(&self, hosts: &[u32]) {
+        self.state().cut_off = hosts.to_vec();
     }
 
     /// Changes how the store behaves.
@@ -85,7 +106,7 @@ impl SimulatedBucket {
         let ms = {
             let mut state = self.state();
             let slow_ms = state.hardship.slow_ms.max(2);
-            state.dice.between(1..=slow_ms)
+            state.dice.between(1..=slow_ms).max(state.hardship.least_ms)
         };
         sleep(Duration::from_millis(ms)).await;
         let mut state = self.state();
@@ -97,7 +118,7 @@ impl SimulatedBucket {
             // Whoever was first stays.
             let _taken = self.objects.create_now(&put.name, put.bytes);
         }
-        if state.hardship.is_away {
+        if state.hardship.is_away || self.host.is_some_and(|host| state.cut_off.contains(&host)) {
             return Err(ObjectError::new(ObjectErrorKind::Temporary, "it cannot be reached"));
         }
         Ok(())

@@ -36,6 +36,7 @@ pub mod report;
 pub mod run;
 pub mod saboteur;
 pub mod scenarios;
+pub mod sites;
 pub mod story;
 pub mod timeline;
 pub mod trace;

@@ -13,6 +13,7 @@ use mainstay_client::Credentials;
 use crate::{
     checkers::{self, Configuration, Evidence, NodeEvent, NodeState, Violation},
     history::{Answer, Call, History, OperationId, Outcome},
+    sites::ledger::Ledger,
     timeline::{EventKind, Timeline, Voter},
 };
 
@@ -41,6 +42,8 @@ pub struct Record {
     pub timeline: Timeline,
     /// The violations found so far.
     pub violations: Vec<Violation>,
+    /// The record of a run with two sites.
+    pub(crate) sites: Ledger,
     /// Checks the rules of consensus during the run.
     consensus: Option<checkers::Cluster>,
     /// Acknowledged writes of the current step as (node, revision). They are checked after the

@@ -21,6 +21,7 @@ use crate::{
     recovery_time::Recovery,
     report,
     scenarios::Scenario,
+    sites::{clients, pair::Pair},
     story::{Story, Stuck},
     timeline::{EventKind, Timeline},
     trace::Trace,
@@ -164,14 +165,16 @@ pub fn run(plan: Plan) -> RunReport {
     let bounds = bounds(&shape);
     let places = shape.nodes + shape.spares;
     let mut cluster = Cluster::new(seed, shape, trace.clone(), record.clone());
-    cluster.add_clients(workload::run(
-        seed,
-        workload,
-        places,
-        orders.clone(),
-        record.clone(),
-        trace.clone(),
-    ));
+    let sites = cluster.shape().sites;
+    {
+        let (orders, record, trace) = (orders.clone(), record.clone(), trace.clone());
+        match sites {
+            Some(sites) => cluster.add_clients(clients::run(seed, sites, orders, record, trace)),
+            None => {
+                cluster.add_clients(workload::run(seed, workload, places, orders, record, trace))
+            }
+        }
+    }
     let mut story = Story::new(cluster, record.clone(), orders);
     let outcome = (scenario.story)(&mut story).and_then(|()| recover(&mut story));
     if let Some(panic) = story.broken() {
@@ -193,7 +196,10 @@ pub fn run(plan: Plan) -> RunReport {
     drop(story);
     watchdog::run_ended();
     let record = std::mem::take(&mut *record.lock());
-    let mut judgement = checkers::judge(&record.history, &record.timeline, &replicas, &bounds);
+    let mut judgement = match sites {
+        Some(_) => record.sites.judgement(),
+        None => checkers::judge(&record.history, &record.timeline, &replicas, &bounds),
+    };
     let mut violations = record.violations;
     violations.append(&mut judgement.violations);
     violations.sort();
@@ -235,6 +241,9 @@ fn bounds(shape: &Shape) -> Bounds {
 
 /// The second phase of a run: ends all faults and waits for the cluster to recover.
 fn recover(story: &mut Story) -> Result<(), Stuck> {
+    if story.shape().sites.is_some() {
+        return Pair::of(story).finish();
+    }
     story.heal();
     let wanted = story.acknowledged() + 10;
     story.wait("ten acknowledged writes after the last fault", LIVENESS_MS, |story| {

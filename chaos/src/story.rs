@@ -48,6 +48,10 @@ impl Story {
         Self { cluster, record, orders }
     }
 
+    pub(crate) const fn record(&self) -> &SharedRecord {
+        &self.record
+    }
+
     /// Waits for a leader and a first write. Returns the leader.
     ///
     /// # Errors

@@ -205,6 +205,16 @@ rules! {
     RevokedHolds => "revoked-holds",
     /// A transfer of leadership reports its true outcome, and a refused one changes nothing.
     TransferTruth => "transfer-truth",
+    /// A site answers no write or linearizable read that was sent after the other site opened.
+    OneSiteAnswers => "one-site-answers",
+    /// A site opens at the END of the chain that it followed, and nothing behind that END counts.
+    NothingBehindEnd => "nothing-behind-end",
+    /// A failover loses only what the standby said it would, and nothing older than the bound.
+    LossBounded => "loss-bounded",
+    /// No lease expires at a site that cannot prove that it is the primary.
+    ClosedSiteRests => "closed-site-rests",
+    /// After all faults have ended, there is one primary and one standby that has its writes.
+    SitesConverge => "sites-converge",
     /// Every point of the archive can be restored, with the state that the cluster had there.
     ArchiveTruth => "archive-truth",
     /// After an outage, the archive has every acknowledged write within the bound.

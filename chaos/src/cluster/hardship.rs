@@ -73,6 +73,14 @@ impl Cluster {
         self.begin(FaultKind::OneWayPartition, group, "nothing arrives there", undo)
     }
 
+    /// Drops all messages from some nodes to some others.
+    pub fn cut_between(&mut self, from: &[u32], to: &[u32]) -> FaultId {
+        let mut pairs = self.pairs_across(from);
+        pairs.retain(|(_from, other)| to.contains(other));
+        let undo = Undo::Join(self.cut(&pairs));
+        self.begin(FaultKind::OneWayPartition, from, &format!("nothing arrives at {to:?}"), undo)
+    }
+
     /// Splits the nodes into two groups. Only `bridge` reaches both.
     pub fn partition_but_for(&mut self, bridge: u32) -> FaultId {
         let mut others: Vec<_> = self.nodes().filter(|node| *node != bridge).collect();

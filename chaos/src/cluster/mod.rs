@@ -20,7 +20,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use mainstay_consensus::{Election, Versions};
+use mainstay_consensus::{Consensus, Election, Versions};
 use mainstay_kv::{
     command::KeyRange,
     query::{KeyValue, RangeQuery},
@@ -125,7 +125,9 @@ impl Cluster {
         let founds: Vec<bool> = (0..count).map(|number| number < founders).collect();
         {
             let mut record = record.lock();
-            record.watch_over();
+            if shape.sites.is_none() {
+                record.watch_over();
+            }
             record.in_use = (0..shape.nodes).collect();
         }
         Self {
@@ -219,6 +221,11 @@ impl Cluster {
     #[must_use]
     pub fn state(&self, node: u32) -> Option<NodeState> {
         self.observations[at(node)].state()
+    }
+
+    /// The consensus of the node, while its process is running.
+    pub(crate) fn consensus(&self, node: u32) -> Option<Consensus> {
+        self.seats[at(node)].consensus()
     }
 
     /// The leader with the highest term, if there is one.

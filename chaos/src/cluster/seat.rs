@@ -95,7 +95,7 @@ impl Seat {
                 seed,
                 trace,
                 config: Mutex::new(config(shape, number)),
-                bucket: shape.is_archived.then(|| bucket.clone()),
+                bucket: shape.has_archive(number).then(|| bucket.seen_from(number)),
                 storage,
                 incarnation: AtomicU32::new(0),
                 process: Mutex::new(Process { rate_per_mille: 1000, ..Process::default() }),

@@ -1,13 +1,15 @@
 //! The parameters of a cluster, and the configuration of its nodes.
 
 use mainstay_consensus::{Birth, BootstrapPeer, Versions};
-use mainstay_disaster_recovery::RetentionRule;
+use mainstay_disaster_recovery::{FailoverMode, RetentionRule};
 use mainstay_node::{
     ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Profile, Protection,
-    ReliabilityConfig, RuntimeKind, Security, StorageOptions, WATCH_PROGRESS_INTERVAL_DEFAULT,
+    ReliabilityConfig, RuntimeKind, Security, SitesConfig, StorageOptions,
+    WATCH_PROGRESS_INTERVAL_DEFAULT,
 };
 
 use super::{client_address, client_url, host_name, peer_address};
+use crate::sites::{SitesShape, WITNESS};
 
 /// The parameters of a cluster.
 #[derive(Debug, Clone)]
@@ -36,6 +38,8 @@ pub struct Shape {
     pub versions: Versions,
     /// Whether the cluster has an archive.
     pub is_archived: bool,
+    /// Makes two sites and a witness of the nodes, instead of one cluster.
+    pub sites: Option<SitesShape>,
     /// The planted bug, if any.
     pub planted: Option<&'static str>,
 }
@@ -54,14 +58,36 @@ impl Default for Shape {
             us_per_change: 0,
             versions: Versions::default(),
             is_archived: false,
+            sites: None,
             planted: None,
         }
     }
 }
 
+impl Shape {
+    pub(super) fn has_archive(&self, node: u32) -> bool {
+        self.is_archived || self.sites.is_some_and(|sites| node / sites.nodes_each != WITNESS)
+    }
+}
+
+fn sites_config(sites: SitesShape, node: u32) -> SitesConfig {
+    let witness = sites.cluster(WITNESS).into_iter().map(client_url);
+    SitesConfig {
+        begins_as_standby: node >= sites.nodes_each,
+        witness: witness.map(|url| url.parse().expect("a simulated host has a URL")).collect(),
+        failover: FailoverMode::On,
+        ack: sites.ack,
+        ..SitesConfig::default()
+    }
+}
+
 /// The configuration of a founding node or of a spare one.
 pub(super) fn config(shape: &Shape, node: u32) -> Config {
-    let peers = (0..shape.nodes)
+    let founders = shape.sites.map(|sites| sites.cluster(node / sites.nodes_each));
+    let sites = shape.sites.filter(|_sites| shape.has_archive(node));
+    let peers = founders
+        .unwrap_or_else(|| (0..shape.nodes).collect())
+        .into_iter()
         .map(|node| BootstrapPeer { name: host_name(node), peer_address: peer_address(node) })
         .collect();
     Config {
@@ -80,7 +106,8 @@ pub(super) fn config(shape: &Shape, node: u32) -> Config {
         join_user_file: None,
         watch_progress_interval: WATCH_PROGRESS_INTERVAL_DEFAULT,
         log: String::new(),
-        archive: shape.is_archived.then(|| ArchiveConfig {
+        sites: sites.map(|sites| sites_config(sites, node)).unwrap_or_default(),
+        archive: shape.has_archive(node).then(|| ArchiveConfig {
             url: "simulated://bucket".to_owned(),
             retention: RetentionRule::default(),
             log_bytes: 64 * 1024 * 1024,

@@ -33,6 +33,7 @@ mod restart_storm;
 mod revoked_permissions;
 mod shaky_links;
 mod silent_leader;
+mod sites;
 mod skewed_clocks;
 mod slow_disks;
 mod slow_leader_links;
@@ -131,6 +132,11 @@ pub const SCENARIOS: &[Scenario] = &[
     etcd::SLOW_WATCHERS,
     swarm::OVER_ETCD,
     archive::SCENARIO,
+    sites::SITES,
+    sites::LOST_SITE,
+    sites::MANY_FAILOVERS,
+    sites::ARCHIVE_ACK,
+    sites::STRETCHED,
     cascading_failures::SCENARIO,
     raft_under_chaos::SCENARIO,
     swarm::SCENARIO,

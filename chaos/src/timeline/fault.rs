@@ -125,6 +125,16 @@ fault_kinds! {
     LostDisk => "lost-disk",
     /// An operator transfers the leadership.
     LeadershipTransfer => "leadership-transfer",
+    /// The primary site loses all its nodes, or its quorum.
+    LostSite => "lost-site",
+    /// The primary site reaches only its clients.
+    IsolatedSite => "isolated-site",
+    /// All nodes of the witness are down.
+    LostWitness => "lost-witness",
+    /// The primary site cannot reach the object store.
+    LostStore => "lost-store",
+    /// An operator makes the standby the primary.
+    Switchover => "switchover",
     /// Members are added or removed.
     MembershipChange => "membership-change",
 }

@@ -38,7 +38,7 @@ use crate::{
 };
 
 /// The number of the clients' host in the trace.
-const CLIENTS_IN_TRACE: u32 = 1000;
+pub(crate) const CLIENTS_IN_TRACE: u32 = 1000;
 
 /// The parameters of the clients.
 #[derive(Debug, Clone)]

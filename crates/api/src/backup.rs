@@ -10,6 +10,9 @@ use crate::encoding::{As, Decimal};
 pub struct Backup {
     /// Where the archive is, without credentials; `None` if this node has none.
     pub archive: Option<String>,
+    /// The cluster whose id names the archive: this one, or the first primary of its pair of sites.
+    #[serde(with = "As::<Decimal>")]
+    pub cluster_id: u64,
     /// Whether this node writes the archive. The others look there every few seconds.
     pub archives: bool,
     /// The oldest point from which on every point can be restored.

@@ -39,6 +39,7 @@ mod protection;
 mod reliability;
 mod routes;
 mod settings;
+mod sites;
 mod txn;
 mod watch;
 
@@ -79,5 +80,6 @@ pub use reliability::{
 };
 pub use routes::{Content, Kind, Operation, ROUTES, Route};
 pub use settings::{AllSettings, SettingsChange};
+pub use sites::{OtherSite, SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus};
 pub use txn::{MalformedTxn, TxnForm};
 pub use watch::{Cancelled, Change, EventForm, Progress, StartCompacted};

@@ -9,8 +9,8 @@ use crate::{
     DrillStarted, Drills, FailureDetector, GrantRequest, Health, ImportProgress, ImportRequest,
     ImportState, KeyUse, LeaderChange, LeaderRequest, Lease, LeaseGranted, Leases, LoggedIn,
     LoginRequest, MemberChange, NewMember, NodeReport, Page, Problem, Protection, ProtectionChange,
-    Reliability, Role, Roles, SessionOpened, SettingsChange, SnapshotTaken, TxnAnswer, TxnForm,
-    User, Users, Written,
+    Reliability, Role, Roles, SessionOpened, SettingsChange, SitePlan, SiteRequest, SiteStatus,
+    SnapshotTaken, TxnAnswer, TxnForm, User, Users, Written,
     parameter::Parameter,
     routes::{Content, Kind, Operation, ROUTES, SHARED_PARAMETERS},
 };
@@ -208,6 +208,7 @@ fn schemas() -> Map<String, Value> {
     add::<GrantRequest>(&mut requests);
     add::<SettingsChange>(&mut requests);
     add::<ImportRequest>(&mut requests);
+    add::<SiteRequest>(&mut requests);
     add::<LeaderRequest>(&mut requests);
     add::<NewMember>(&mut requests);
     add::<ProtectionChange>(&mut requests);
@@ -240,6 +241,8 @@ fn schemas() -> Map<String, Value> {
     add::<Roles>(&mut answers);
     add::<Backup>(&mut answers);
     add::<BackupPoint>(&mut answers);
+    add::<SiteStatus>(&mut answers);
+    add::<SitePlan>(&mut answers);
     add::<Drills>(&mut answers);
     add::<DrillStarted>(&mut answers);
     add::<FailureDetector>(&mut answers);

@@ -180,8 +180,16 @@ const fn probe(method: &'static str, id: &'static str, summary: &'static str) ->
 const READ: &str = "GET, HEAD, OPTIONS";
 const POST: &str = "POST, OPTIONS";
 
+/// An operation that changes the roles of the sites.
+const fn site_order(id: &'static str, summary: &'static str) -> Operation {
+    administration("POST", id, summary)
+        .answers(Json("SitePlan"))
+        .takes(OptionalJson("SiteRequest"))
+        .or(&[409, 413])
+}
+
 /// All routes.
-pub const ROUTES: [Route; 53] = [
+pub const ROUTES: [Route; 58] = [
     route(
         "/v1/kv/{key}",
         "GET, HEAD, PUT, DELETE, OPTIONS",
@@ -504,6 +512,21 @@ pub const ROUTES: [Route; 53] = [
         &[local("GET", "backup", "Describes the archive of the cluster as this node sees it")
             .answers(Json("Backup"))],
     ),
+    route(
+        "/v1/dr",
+        READ,
+        &[local("GET", "site", "Describes the role of this site")
+            .answers(Json("SiteStatus"))
+            .or(&[409])],
+    ),
+    route("/v1/dr/switchover", POST, &[site_order("switchOver", "Makes the standby the primary")]),
+    route(
+        "/v1/dr/failover",
+        POST,
+        &[site_order("failOver", "Makes this standby the primary in place of a lost one")],
+    ),
+    route("/v1/dr/failback", POST, &[site_order("failBack", "Switches over to the first primary")]),
+    route("/v1/dr/drill", POST, &[site_order("drillSites", "Switches over and back")]),
     route(
         "/v1/backup/base",
         POST,

@@ -31,6 +31,7 @@ use crate::{
         detector::DetectorArguments,
         dev::DevArguments,
         doctor::DoctorArguments,
+        dr::DrArguments,
         explain::ExplainArguments,
         get::GetArguments,
         health::HealthArguments,
@@ -209,6 +210,8 @@ pub(crate) enum Command {
     Recover(RecoverArguments),
     /// Show, list, verify and test the archive of the cluster
     Backup(BackupArguments),
+    /// Show a primary site and its standby, switch over, fail over and fail back
+    Dr(DrArguments),
     /// Save the whole state to a file, or show the content of such a file
     Snapshot(SnapshotArguments),
     /// Create a new cluster from a point of an archive, or from a saved snapshot
@@ -312,6 +315,7 @@ impl Command {
             | Self::ImportEtcd(_) => true,
             Self::Lease(lease) => lease.changes_something(),
             Self::RestoreKeys(restore) => restore.changes_something(),
+            Self::Dr(dr) => dr.changes_something(),
             Self::Backup(backup) => backup.changes_something(),
             Self::ReadOnly(read_only) => read_only.changes_something(),
             Self::Member(member) => member.changes_something(),

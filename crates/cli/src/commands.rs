@@ -11,6 +11,7 @@ pub(crate) mod del;
 pub(crate) mod detector;
 pub(crate) mod dev;
 pub(crate) mod doctor;
+pub(crate) mod dr;
 pub(crate) mod explain;
 pub(crate) mod get;
 pub(crate) mod health;
@@ -84,6 +85,7 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
         Command::Compact(compact) => compact::run(&compact, &client, output).await,
         Command::ReadOnly(read_only) => read_only::run(&read_only, &client, output).await,
         Command::Snapshot(snapshot) => snapshot::run(snapshot, &client, output).await,
+        Command::Dr(dr) => Box::pin(dr::run(dr, &client, output)).await,
         Command::Status => status::run(&client, output).await,
         Command::Member(member) => member::run(&member, &client, output).await,
         Command::Auth(auth) => auth::run(&auth, &client, output).await,

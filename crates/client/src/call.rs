@@ -27,7 +27,7 @@ use http::{
     header::{CONTENT_TYPE, HOST},
 };
 use http_body_util::Full;
-use mainstay_api::{Problem, TookEffect};
+use mainstay_api::{Problem, ReadOnly, TookEffect};
 use mainstay_kv::Origin;
 use mainstay_resilience::{Backoff, RetryBudget};
 use mainstay_world::{Instant, random_u64, sleep};
@@ -433,6 +433,10 @@ fn verdict_on_refusal(problem: &Problem, repeatable: bool, is_read: bool) -> Ver
         (503, "shutting_down" | "not_ready") => Verdict::Elsewhere,
         (503, "read_only") if problem.read_only().is_some_and(|reason| passes(&reason)) => {
             Verdict::After(Duration::ZERO)
+        }
+        // Another endpoint may be one of the primary site.
+        (503, "read_only") if problem.read_only() == Some(ReadOnly::DisasterRecovery) => {
+            Verdict::Elsewhere
         }
         (503, "read_only") => Verdict::Final,
         (503 | 504, _) => Verdict::After(Duration::ZERO),

@@ -72,6 +72,7 @@ mod read_only;
 mod reliability;
 mod sabotage;
 mod session;
+mod sites;
 mod snapshot;
 mod sse;
 mod text;
@@ -96,9 +97,10 @@ pub use mainstay_api::{
     DrillStarted, Drills, Election, ElectionPhases, ErrorBudget, FailureDetector, FormatReport,
     Health, HealthCheck, HealthMonitor, HeldUpFormat, IgnoredHeartbeats, ImportProgress,
     ImportState, KeyAuthor, KeyUse, KeyWatcher, LatencyBudget, LatencyStage, LeaderChange, Lease,
-    LeaseGranted, LimitReport, MemberChange, MonitorCheck, NewMember, NodeReport, OwnReading, Page,
-    Password, PeerReading, PeerReport, Problem, Protection, ProtectionChange, ReadOnly,
-    Reliability, Role, Span, StoreReport, TookEffect, TxnAnswer, Uptime, User, Version, Written,
+    LeaseGranted, LimitReport, MemberChange, MonitorCheck, NewMember, NodeReport, OtherSite,
+    OwnReading, Page, Password, PeerReading, PeerReport, Problem, Protection, ProtectionChange,
+    ReadOnly, Reliability, Role, SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, Span,
+    StoreReport, TookEffect, TxnAnswer, Uptime, User, Version, Written,
 };
 pub use mainstay_kv::{
     Event, EventKind, IMPORT_FORMAT, Import, ImportedLease, Origin, RevisionChanges,
@@ -110,6 +112,7 @@ pub use queue::QueueError;
 pub use read_only::ReadOnlyChange;
 pub use reliability::ForcedState;
 pub use session::{Session, fresh_key};
+pub use sites::SiteOrder;
 pub use snapshot::SnapshotStream;
 pub use text::{NotText, decode_text};
 pub use txn::TxnRequest;

@@ -55,6 +55,17 @@ pub enum NotTaken {
     ShuttingDown,
 }
 
+impl NotTaken {
+    pub(crate) const SITE_CLOSED: Self =
+        Self::ReadOnly { reason: ReadOnlyReason::DisasterRecovery };
+}
+
+impl ProposeError {
+    pub(crate) const UNARCHIVED: Self = Self::OutcomeUnknown {
+        why: "the write could not be archived, and another site may take over without it",
+    };
+}
+
 /// Why there is no read index.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadIndexError {

@@ -48,6 +48,7 @@ mod runtime;
 mod sabotage;
 mod server;
 mod signals;
+mod site;
 mod stages;
 mod state_machine;
 mod status;
@@ -69,7 +70,13 @@ pub use applied_log::AppliedLogError;
 pub use durations::{DurationCounts, Durations};
 pub use error::{NotTaken, ProposeError, ReadIndexError, StartError};
 pub use leadership::detection::Detection;
-pub use log::{archive_floor::ArchiveFloor, disk_space::relieves, format::HeldUp, lanes::Handling};
+pub use log::{
+    archive_floor::ArchiveFloor,
+    disk_space::relieves,
+    format::HeldUp,
+    gate::{ARCHIVE_LAG_MAX, ArchiveAck, GateFacts, GateRules, WriteGate},
+    lanes::Handling,
+};
 pub use mainstay_failure_detector::{
     Adaptation, IgnoredCounts, Level, OwnHealth, OwnReading, Reading, Reason,
 };

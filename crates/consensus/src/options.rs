@@ -3,7 +3,11 @@
 use mainstay_kv::Settings;
 use mainstay_storage::StorageOptions;
 
-use crate::{log::archive_floor::ArchiveFloor, peer::message::BootstrapPeer, versions::Versions};
+use crate::{
+    log::{archive_floor::ArchiveFloor, gate::WriteGate},
+    peer::message::BootstrapPeer,
+    versions::Versions,
+};
 
 /// The options with which a node is started.
 #[derive(Debug, Clone)]
@@ -28,6 +32,8 @@ pub struct Options {
     pub storage: StorageOptions,
     /// What the archive needs of the log.
     pub archive_floor: ArchiveFloor,
+    /// Decides whether the site may write.
+    pub gate: WriteGate,
     /// Supported protocols and formats; only tests change them.
     pub versions: Versions,
 }

@@ -232,6 +232,7 @@ impl<'a> Wiring<'a> {
             leadership: self.leadership.clone(),
             epoch: self.introduction.epoch,
             lease: self.lease,
+            gate: self.options.gate.clone(),
             // A new cluster starts with the oldest format that its founders support.
             first_settings: Settings {
                 format: self.options.versions.formats.0,

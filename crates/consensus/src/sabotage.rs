@@ -5,7 +5,7 @@
 //! if that bug is planted. In production none is: a function returns the value that it is given.
 //!
 //! This is the lowest layer of the crate, so it knows none of the others' types. The bugs of the
-//! state machine need them and are in `state_machine/sabotage.rs`.
+//! state machine and of the write gate need them, and are in the `sabotage.rs` of their layers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

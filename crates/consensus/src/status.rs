@@ -71,7 +71,7 @@ pub enum ReadOnlyReason {
     Operator,
     /// An import is in progress.
     Import,
-    /// The site has no permit to accept writes, because another site may have it.
+    /// The site is a standby, or cannot prove that no other site has taken over.
     DisasterRecovery,
 }
 
@@ -111,7 +111,9 @@ impl ReadOnlyReason {
             Self::StorageFailed => "the storage of this node failed",
             Self::Operator => "an operator made the cluster read-only",
             Self::Import => "an import is filling the cluster",
-            Self::DisasterRecovery => "this site has no permit to take writes",
+            Self::DisasterRecovery => {
+                "this site is not the primary, or cannot prove that it still is"
+            }
         }
     }
 
@@ -130,7 +132,7 @@ impl ReadOnlyReason {
             Self::StorageFailed => "restart this node, others may take writes meanwhile",
             Self::Operator => "mainstay read-only off lets writes in again",
             Self::Import => "it ends with the import: repeat mainstay import-etcd to go on with it",
-            Self::DisasterRecovery => "write at the site that has the title",
+            Self::DisasterRecovery => "use the primary site, which mainstay dr status names",
         }
     }
 }

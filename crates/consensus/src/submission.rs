@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_kv::{ENVELOPE_BYTES_MAX, Proposal, outcome::Applied};
+use mainstay_kv::{Command, ENVELOPE_BYTES_MAX, Proposal, Refusal, outcome::Applied};
 use mainstay_world::{self as world, Instant};
 
 use crate::{
@@ -32,6 +32,9 @@ const LAST_MOMENT: Duration = Duration::from_millis(100);
 
 /// Room that the envelope's header and attribution take beside the largest command.
 const PROPOSAL_BYTES_MAX: usize = ENVELOPE_BYTES_MAX - 4096;
+
+/// The part of that room for what a standby wraps around an envelope of its primary.
+const WRAPPING_BYTES_MAX: usize = 1024;
 
 impl Consensus {
     /// Has `proposal` committed and applied, through the leader if that is another node, and
@@ -61,7 +64,14 @@ impl Consensus {
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
         let _pending = Pending::count(&self.counters.pending);
-        let outcome = self.try_propose(proposal, handling, deadline).await;
+        let may_lock = self.gate().rules().guards_locks() && proposal.command.attaches_lease();
+        let epoch = may_lock.then(|| self.primary_epoch()).transpose()?;
+        let mut outcome = self.try_propose(proposal, handling, deadline).await;
+        if let (Some(epoch), Ok(Applied { result: Ok(_), .. })) = (epoch, &outcome)
+            && self.barrier(epoch, deadline).await.is_err()
+        {
+            outcome = Err(ProposeError::UNARCHIVED);
+        }
         match &outcome {
             Ok(_applied) => self.counters.committed.fetch_add(1, Relaxed),
             Err(_error) => self.counters.failed.fetch_add(1, Relaxed),
@@ -83,7 +93,7 @@ impl Consensus {
         running.proposals.delay.take().max(running.forwarding.delay.take())
     }
 
-    async fn try_propose(
+    pub(crate) async fn try_propose(
         &self,
         proposal: &Proposal,
         handling: &Handling,
@@ -91,7 +101,8 @@ impl Consensus {
     ) -> Result<Applied, ProposeError> {
         let running = self.running()?;
         let body = proposal.to_bytes().map_err(|_unencodable| NotTaken::NotReady)?;
-        if body.len() > PROPOSAL_BYTES_MAX {
+        let is_wrapped = matches!(proposal.command, Command::Replicated { .. });
+        if body.len() > PROPOSAL_BYTES_MAX + if is_wrapped { WRAPPING_BYTES_MAX } else { 0 } {
             return Err(NotTaken::TooLarge { len: body.len(), limit: PROPOSAL_BYTES_MAX }.into());
         }
         let mut leadership = self.core.signals.leadership.subscribe();
@@ -128,6 +139,9 @@ impl Consensus {
                 Err(unapplied) => Err(unapplied),
             };
             match outcome {
+                Ok(Applied { result: Err(Refusal::NotPrimary), .. })
+                | Err(Unapplied::SiteClosed) => return Err(NotTaken::SITE_CLOSED.into()),
+                Err(Unapplied::Unarchived) => return Err(ProposeError::UNARCHIVED),
                 Ok(applied) => return Ok(applied),
                 Err(Unapplied::NotLeader) => {
                     if !wait_for_change(&mut leadership, deadline).await {

@@ -19,7 +19,7 @@ use std::{
     },
 };
 
-use mainstay_kv::{Command, SETTINGS_FORMAT, Store};
+use mainstay_kv::{Command, Envelope, SETTINGS_FORMAT, SiteCommand, Store};
 use serde::{Deserialize, Serialize};
 
 /// The peer protocols that this version supports: that of the release before it, and the one that
@@ -77,13 +77,24 @@ impl Versions {
         command: &Command,
         is_empty: impl FnOnce() -> bool,
     ) -> Result<(), UnknownRules> {
-        let unknown = |format| UnknownRules { format, known: self.formats };
-        match command {
-            Command::RaiseFormat { format } if !self.applies(*format) => Err(unknown(*format)),
-            Command::Configure(settings) if !self.applies(settings.format) && is_empty() => {
-                Err(unknown(settings.format))
+        let format = match command {
+            Command::RaiseFormat { format } => *format,
+            Command::Configure(settings) if is_empty() => settings.format,
+            Command::Site(command) if let SiteCommand::Fill { base, .. } = &**command => {
+                base.format
             }
-            _ => Ok(()),
+            Command::Replicated { envelope, .. }
+                if let Ok(source) = Envelope::from_bytes(envelope)
+                    && let Command::RaiseFormat { format } = source.proposal.command =>
+            {
+                format
+            }
+            _ => return Ok(()),
+        };
+        if self.applies(format) {
+            Ok(())
+        } else {
+            Err(UnknownRules { format, known: self.formats })
         }
     }
 

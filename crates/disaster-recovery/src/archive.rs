@@ -81,6 +81,11 @@ impl Archive {
         self
     }
 
+    /// Another chain in the same store.
+    pub(crate) fn sibling(&self, id: u64) -> Self {
+        Self { patience: self.patience, ..Self::new(Arc::clone(&self.store), id) }
+    }
+
     /// The clusters that have a chain in `store`, by id.
     ///
     /// # Errors

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use mainstay_consensus::{ArchiveFloor, Consensus};
+use mainstay_kv::Site;
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, BoxFuture, Buggify, ObjectStore};
 use tokio::sync::watch;
@@ -15,6 +16,7 @@ use crate::{
     base::Base,
     base_writer::{BaseError, BaseWriter},
     keeper::{Keeper, LAST_DEADLINE, State},
+    lineage::chain_of,
     retention::RetentionRule,
     status::ArchiveStatus,
 };
@@ -70,6 +72,19 @@ impl Archiver {
         self.store.place()
     }
 
+    pub(crate) fn store(&self) -> Arc<dyn ObjectStore> {
+        Arc::clone(&self.store)
+    }
+
+    /// The bytes of log that are not archived yet, as far as this node knows; 0 at a standby.
+    #[must_use]
+    pub fn unarchived_bytes(&self) -> u64 {
+        let archived = self.state.borrow().status.newest.map_or(0, |newest| newest.position.index);
+        let storage =
+            self.consensus.storage().filter(|_storage| self.consensus.site().is_primary());
+        storage.map_or(0, |storage| storage.bytes_since(archived))
+    }
+
     /// The bytes of log that are kept while they cannot be archived.
     #[must_use]
     pub fn log_bytes_max(&self) -> u64 {
@@ -82,9 +97,11 @@ impl Archiver {
     /// [`BaseError`]; the archive is as it was.
     pub fn write_base(&self) -> BoxFuture<'_, Result<Base, BaseError>> {
         Box::pin(async move {
-            let identity = identity(&self.consensus).ok_or(BaseError::Behind)?;
+            let identity =
+                writer(&self.consensus, &self.consensus.site()).ok_or(BaseError::Behind)?;
             let archive = Archive::new(Arc::clone(&self.store), identity.cluster_id);
-            let tail = self.state.borrow().tail.clone();
+            let State { status, tail } = self.state.borrow().clone();
+            let tail = tail.filter(|_tail| status.chain == identity.cluster_id);
             self.bases.write(archive, identity, tail).await
         })
     }
@@ -104,7 +121,14 @@ impl Archiver {
     }
 }
 
-/// Who writes; `None` before the node is in a cluster.
+/// What objects say of who wrote them: this node, and the chain of `site` in place of its cluster.
+pub(crate) fn writer(consensus: &Consensus, site: &Site) -> Option<Identity> {
+    let own = identity(consensus)?;
+    let chain = chain_of(site, own);
+    Some(Identity { cluster_id: chain.id, epoch: chain.epoch, ..own })
+}
+
+/// This node; `None` before the node is in a cluster.
 pub(crate) fn identity(consensus: &Consensus) -> Option<Identity> {
     let status = consensus.status();
     let (cluster_id, node_id, epoch) = (status.cluster_id, status.node_id, status.epoch);

@@ -15,6 +15,7 @@ use tracing::info;
 
 use crate::{
     Archive, ArchiveError,
+    archiver::writer,
     base::{Base, BasePart, PartBuffer},
     names::BaseName,
     point::{Point, StoreState},
@@ -48,6 +49,9 @@ pub enum BaseError {
     /// This node is behind the archive.
     #[error("this node has not applied what is archived already; ask the leader")]
     Behind,
+    /// The site does not write this chain.
+    #[error("this site is not the primary; ask the one that is")]
+    NotPrimary,
 }
 
 /// Writes one base at a time.
@@ -77,7 +81,9 @@ impl BaseWriter {
                 own.catch_up(tail.to.position).await?;
             }
             let started = Instant::now();
+            own.check_chain(written_by)?;
             let reader = own.snapshot().await?;
+            own.check_chain(written_by)?;
             let last = reader.info().last.ok_or(BaseError::Behind)?;
             let upload = Upload { archive, reader, last };
             let base = upload.run(written_by, next_segment).await?;
@@ -102,6 +108,14 @@ impl BaseWriter {
             world::sleep(Duration::from_millis(100)).await;
         }
         Ok(())
+    }
+
+    /// Checks that the state of this node is one of the chain that it is to be written to.
+    fn check_chain(&self, written_by: Identity) -> Result<(), BaseError> {
+        let site = self.consensus.site();
+        let is_own = self.consensus.gate().rules().is_primary(&site)
+            && writer(&self.consensus, &site) == Some(written_by);
+        if is_own { Ok(()) } else { Err(BaseError::NotPrimary) }
     }
 
     async fn snapshot(&self) -> Result<SnapshotReader, BaseError> {

@@ -40,9 +40,7 @@ pub(crate) async fn clean_up(
     let Surplus { bases: surplus, oldest_needed } = rule.surplus(&bases, now_ms);
     let mut done = CleanUp::default();
     for base in &surplus {
-        info!(%base, "a base of the archive has reached its age and is deleted");
-        archive.delete(&archive.names().base(base)).await?;
-        delete_parts(archive, base).await?;
+        delete_base(archive, base).await?;
         done.bases += 1;
     }
     if let Some(needed) = oldest_needed {
@@ -51,6 +49,37 @@ pub(crate) async fn clean_up(
     }
     delete_unfinished(archive, &bases, now_ms).await?;
     Ok(done)
+}
+
+/// The same for a chain that has ended. When its end has reached the age of a daily base, only END
+/// and the report of lost writes are left.
+pub(crate) async fn clean_up_ended(
+    archive: &Archive,
+    rule: RetentionRule,
+    now_ms: u64,
+) -> Result<(), ArchiveError> {
+    if archive.segments_after(0).await?.len() <= 1 && archive.bases().await?.is_empty() {
+        return Ok(());
+    }
+    let ended = archive.end().await?.zip(archive.newest_segment(0).await?);
+    let Some(((end, _at), newest)) = ended else { return Ok(()) };
+    let age_days = now_ms.saturating_sub(end.wall_ms) / DAY_MS;
+    clean_up(archive, rule, now_ms, newest).await?;
+    if age_days >= rule.every_point_days {
+        delete_segments(archive, newest).await?;
+    }
+    if age_days >= rule.every_point_days.max(rule.daily_base_days) {
+        for base in archive.bases().await? {
+            delete_base(archive, &base).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn delete_base(archive: &Archive, base: &BaseName) -> Result<(), ArchiveError> {
+    info!(%base, "a base of the archive has reached its age and is deleted");
+    archive.delete(&archive.names().base(base)).await?;
+    delete_parts(archive, base).await
 }
 
 /// Deletes the segments before `end`.
@@ -139,7 +168,12 @@ mod tests {
             let (from, to) = (point(day, day), point(day + 1, day));
             let mut segment = Tail::next(tail.as_ref(), WRITTEN_BY, from, to, vec![entry]);
             if day == days {
-                let end = End { successor: 2, successor_epoch: 2, wall_ms: 0 };
+                let end = End {
+                    successor: 2,
+                    successor_epoch: 2,
+                    wall_ms: 0,
+                    kind: crate::EndKind::Failover,
+                };
                 segment = Segment { from: to, to, content: Content::End(end), ..segment };
             }
             let written = archive.create_segment(&segment, Duration::from_secs(1)).await;

@@ -8,7 +8,7 @@ use crate::{
     Archive, ArchiveError,
     base::Base,
     base_writer::{BaseError, BaseWriter},
-    cleaner::clean_up,
+    cleaner::{clean_up, clean_up_ended},
     names::BaseName,
     point::Point,
     retention::RetentionRule,
@@ -30,6 +30,8 @@ pub(crate) struct Housekeeping {
     /// Whether this node changes the archive.
     pub(crate) may_write: bool,
     pub(crate) tail: Tail,
+    /// The chains before this one.
+    pub(crate) earlier_chains: Vec<u64>,
     pub(crate) bases: BaseWriter,
     pub(crate) rule: RetentionRule,
     pub(crate) buggify: Buggify,
@@ -67,6 +69,9 @@ impl Housekeeping {
         let now_ms = world::wall_clock_ms().min(self.tail.to.wall_ms);
         sabotage::delete_needed_base(&self.buggify, &self.archive, &names).await?;
         clean_up(&self.archive, self.rule, now_ms, self.tail.number).await?;
+        for id in &self.earlier_chains {
+            clean_up_ended(&self.archive.sibling(*id), self.rule, now_ms).await?;
+        }
         Ok(())
     }
 

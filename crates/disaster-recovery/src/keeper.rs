@@ -10,27 +10,32 @@
 //!
 //! Between two segments nothing may be missing. If the log was purged before it was archived, a new
 //! base closes the gap.
+//!
+//! The write gate learns from here what the chain holds, and that it has no END. While an
+//! acknowledgement waits for that, segments follow each other at once. At a standby, all nodes only
+//! look.
+
+mod writing;
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_consensus::{AppliedLogError, ArchiveFloor, Consensus, Role};
+use mainstay_consensus::{AppliedLogError, ArchiveFloor, Consensus, GateFacts, Role};
+use mainstay_kv::{Site, SiteRole};
 use mainstay_resilience::Backoff;
 use mainstay_storage::{Identity, LogPosition};
 use mainstay_world::{self as world, Buggify, Instant, JoinHandle, ObjectStore};
 use tokio::sync::watch;
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
 use crate::{
     Archive, ArchiveError,
-    archiver::{ArchiverTask, identity},
+    archiver::{ArchiverTask, writer},
     base_writer::{BaseError, BaseWriter},
     digest::Digest,
     housekeeping::{Bases, Housekeeping},
     marks::Marks,
-    offered::{are_only_ticks, cut},
     point::Point,
     retention::RetentionRule,
-    sabotage,
     segment::Segment,
     status::ArchiveStatus,
     tail::Tail,
@@ -39,27 +44,23 @@ use crate::{
 /// The time between two segments, and between two looks at what was applied.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Bytes of entries in a segment; the next one follows at once if there are more.
-const SEGMENT_BYTES: usize = 4 * 1024 * 1024;
-
-/// Entries that change nothing but the store's clock wait for others for this long.
-const TICKS_INTERVAL: Duration = Duration::from_secs(60);
-
-/// How often a node that does not lead looks at the end of the chain.
+/// How often a node looks at the end of the chain, unless the write gate depends on it.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The time limit for a put. After it, the segment may still come into being.
-const PUT_DEADLINE: Duration = Duration::from_secs(10);
-
-/// For how long what is known of the end of the chain is true enough to write behind it. Retention
-/// deletes only what is days old, so a number that was the next one is not free again so soon.
-const TRUST: Duration = Duration::from_secs(60 * 60);
 
 /// The time between two rounds of housekeeping.
 const HOUSE_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
+/// The same after a round that failed: a standby may be waiting for the first base.
+const HOUSE_RETRY: Duration = Duration::from_secs(10);
+
+/// The shortest time between two turns, which bounds the number of segments.
+const TURN_MIN: Duration = Duration::from_millis(5);
+
+/// The first pause after a failure.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+
 /// The longest pause between attempts while the archive cannot be used.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// The time to archive the last entries when the node stops.
 pub(crate) const LAST_DEADLINE: Duration = Duration::from_secs(5);
@@ -93,7 +94,7 @@ enum Failure {
 }
 
 /// An error and its causes in one sentence.
-fn with_causes(error: &dyn std::error::Error) -> String {
+pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     causes.fold(error.to_string(), |sentence, cause| format!("{sentence}: {cause}"))
 }
@@ -108,6 +109,8 @@ pub(crate) struct Keeper {
     marks: Marks,
     bases: BaseWriter,
     publish: watch::Sender<State>,
+    /// The site as of the beginning of this turn.
+    site: Arc<Site>,
     /// The end of the chain, as far as it is known.
     tail: Option<Tail>,
     /// When the end was last read, by this node as what it is now.
@@ -119,6 +122,7 @@ pub(crate) struct Keeper {
     /// When this node last wrote a segment.
     written_at: Option<Instant>,
     house: Option<JoinHandle<Result<Bases, BaseError>>>,
+    /// When the next round is due; `None` for now.
     house_at: Option<Instant>,
 }
 
@@ -138,6 +142,7 @@ impl Keeper {
             buggify,
             bases,
             publish,
+            site: Arc::default(),
             tail: None,
             looked_at: None,
             is_checked: false,
@@ -152,6 +157,7 @@ impl Keeper {
     pub(crate) async fn run(mut self, mut stopping: watch::Receiver<bool>) {
         let mut backoff = None;
         while !*stopping.borrow() {
+            let (started, mut leader) = (Instant::now(), self.consensus.status_changes());
             let pause = match self.turn().await {
                 Ok(pause) => {
                     backoff = None;
@@ -160,7 +166,7 @@ impl Keeper {
                 }
                 Err(failure) => {
                     self.note_failure(&failure);
-                    let backoff = backoff.get_or_insert_with(|| Backoff::new(INTERVAL, PAUSE_MAX));
+                    let backoff = backoff.get_or_insert_with(|| Backoff::new(PAUSE_MIN, PAUSE_MAX));
                     backoff.wait(world::random_u64())
                 }
             };
@@ -168,7 +174,12 @@ impl Keeper {
                 tokio::select! {
                     biased;
                     _stopping = stopping.changed() => {}
+                    true = leader.changed() => {}
+                    () = self.wanted(), if backoff.is_none() => {}
                     () = world::sleep(pause) => {}
+                }
+                if started.elapsed() < TURN_MIN {
+                    world::sleep_until(started + TURN_MIN).await;
                 }
             }
         }
@@ -177,15 +188,69 @@ impl Keeper {
         let _complete = world::timeout(LAST_DEADLINE, last).await;
     }
 
+    /// Returns when the role of the site has changed, or an acknowledgement waits for this node.
+    async fn wanted(&self) {
+        let (mut site, mut gate) = (self.consensus.site_changes(), self.consensus.gate().changes());
+        let archives = self.publish.borrow().status.archives;
+        tokio::select! {
+            biased;
+            _changed = site.wait_for(|site| site.changes != self.site.changes) => {}
+            _awaited = gate.wait_for(GateFacts::is_awaited), if archives => {}
+        }
+    }
+
+    /// Whether the chain is this site's, and not that of its primary.
+    fn is_own_chain(&self) -> bool {
+        matches!(self.site.role, SiteRole::Primary | SiteRole::Closed(_))
+    }
+
+    /// Takes in what was applied, and begins anew if the site has another chain. Returns who writes
+    /// which chain; `None` while there is none.
+    fn catch_up(&mut self) -> Option<Identity> {
+        self.marks.collect();
+        // Read after the marks, so that none of them is from behind a change that it does not show.
+        self.site = self.consensus.site();
+        let awaits_chain =
+            self.site.is_primary() && !self.consensus.gate().rules().is_primary(&self.site);
+        let identity = writer(&self.consensus, &self.site).filter(|_own| !awaits_chain)?;
+        let chain = identity.cluster_id;
+        if self.publish.borrow().status.chain != chain {
+            (self.tail, self.looked_at, self.written_at) = (None, None, None);
+            (self.house, self.house_at) = (None, None);
+            self.base = self.site.opened_at.map(Point::from);
+            self.publish.send_modify(|state| {
+                let ArchiveStatus { failures, gaps, .. } = state.status;
+                let status = ArchiveStatus { chain, failures, gaps, ..ArchiveStatus::default() };
+                *state = State { status, tail: None };
+            });
+        }
+        if let Some(newest) = self.marks.newest().filter(|_newest| !self.is_own_chain()) {
+            self.floor.note_archived(newest.position.index);
+        }
+        Some(identity)
+    }
+
+    fn tell_gate(&self, change: impl FnOnce(&mut GateFacts)) {
+        self.consensus.gate().note(self.site.chain.epoch, change);
+    }
+
+    /// Notes that the end of the chain was read by a call that began `at`.
+    fn note_look(&mut self, at: Instant, leads: bool) {
+        self.looked_at = Some((at, leads));
+        self.tell_gate(|facts| facts.contact_at = Some(at));
+    }
+
     /// Does what is due; returns the time until the next turn.
     async fn turn(&mut self) -> Result<Duration, Failure> {
-        self.marks.collect();
-        let Some(identity) = identity(&self.consensus) else { return Ok(INTERVAL) };
+        let started = Instant::now();
+        let Some(identity) = self.catch_up() else { return Ok(INTERVAL) };
         let archive = Archive::new(Arc::clone(&self.store), identity.cluster_id);
         // What fails is tried again in the next turn.
         let archive = archive.without_patience();
-        let leads = self.consensus.standing().role == Role::Leader;
-        let enough = if leads { TRUST } else { FOLLOW_INTERVAL };
+        let leads = self.consensus.standing().role == Role::Leader && self.is_own_chain();
+        let is_needed =
+            self.is_own_chain() && self.consensus.gate().needs_contact(self.site.chain.epoch);
+        let enough = if is_needed { INTERVAL } else { FOLLOW_INTERVAL };
         self.publish.send_modify(|state| state.status.archives = leads);
         if self.looked_at.is_some_and(|(_at, led)| led != leads) {
             // A new leader looks at once, and a deposed one only looks.
@@ -194,17 +259,21 @@ impl Keeper {
         let is_known = self.looked_at.is_some_and(|(at, _led)| at.elapsed() < enough);
         if !is_known {
             self.look(&archive).await?;
-            self.looked_at = Some((Instant::now(), leads));
+            self.note_look(started, leads);
         }
-        self.keep_house(identity, leads && !self.has_ended()).await?;
+        self.keep_house(identity, leads && self.site.is_primary() && !self.has_ended()).await?;
         if !leads || self.has_ended() {
             return Ok(INTERVAL);
+        }
+        if self.marks.newest().is_none_or(|newest| newest.sequence == 0) {
+            // A new cluster has nothing to take a snapshot of before its settings are applied.
+            return Ok(PAUSE_MIN);
         }
         if !self.is_checked {
             archive.check_create_only().await?;
             self.is_checked = true;
         }
-        self.archive_next(&archive, identity).await
+        self.archive_next(&archive, identity, started).await
     }
 
     /// Reads the end of the chain.
@@ -229,7 +298,9 @@ impl Keeper {
             return Err(Failure::BrokenChain { number });
         }
         // Entries that this node has not applied may still be replaced by what is archived.
-        let is_applied = self.consensus.standing().applied >= Some(theirs.index);
+        let is_applied = self.is_own_chain()
+            && segment.end().is_none()
+            && self.consensus.standing().applied >= Some(theirs.index);
         let storage = self.consensus.storage().filter(|_storage| is_applied);
         if let Some(ours) = storage.and_then(|storage| storage.position_at(theirs.index))
             && ours != theirs
@@ -237,13 +308,13 @@ impl Keeper {
             return Err(Failure::OtherHistory { number, theirs, ours });
         }
         let tail = Tail::of(segment, digest);
-        if let Some(end) = &tail.end {
-            let successor = format!("{:016x}", end.successor);
-            error!(%successor, "another cluster has taken over: nothing is archived any more");
-            // So nothing of the log is kept for it.
-            self.floor.note_archived(u64::MAX);
+        if self.is_own_chain() {
+            self.floor.note_archived(theirs.index);
+            self.tell_gate(|facts| {
+                facts.archived = facts.archived.max(tail.to.sequence);
+                facts.has_ended = tail.end.is_some();
+            });
         }
-        self.floor.note_archived(theirs.index);
         self.base = None;
         self.tail = Some(tail.clone());
         self.publish.send_modify(|state| {
@@ -259,105 +330,6 @@ impl Keeper {
         self.tail.as_ref().is_some_and(|tail| tail.end.is_some())
     }
 
-    /// Writes the next segment, if there is anything to archive.
-    async fn archive_next(
-        &mut self,
-        archive: &Archive,
-        identity: Identity,
-    ) -> Result<Duration, Failure> {
-        let from = self.start(archive, identity).await?;
-        self.marks.collect();
-        let applied = self.marks.newest().map_or(0, |newest| newest.position.index);
-        let after = from.position.index;
-        let range = after + 1..applied + 1;
-        let mut entries = match self.consensus.applied_entries(range, SEGMENT_BYTES).await {
-            Ok(entries) => entries,
-            // Purged since; the next turn closes the gap.
-            Err(AppliedLogError::Purged { .. }) => return Ok(Duration::ZERO),
-            Err(error) => return Err(Failure::Log(error)),
-        };
-        let to = sabotage::end_of_segment(&self.buggify, &entries, &from)
-            .or_else(|| cut(&mut entries, &from, &self.marks));
-        let is_recent = self.written_at.is_some_and(|at| at.elapsed() < TICKS_INTERVAL);
-        let Some(to) = to.filter(|_to| !is_recent || !are_only_ticks(&entries)) else {
-            self.publish.send_modify(|state| state.status.waiting_since = None);
-            return Ok(INTERVAL);
-        };
-        let started = Instant::now();
-        self.publish.send_modify(|state| {
-            state.status.waiting_since.get_or_insert(started);
-        });
-        let segment = Tail::next(self.tail.as_ref(), identity, from, to, entries);
-        self.write(archive, &segment).await?;
-        self.written_at = Some(started);
-        // Another node's segment with this number may end earlier.
-        let archived = self.tail.as_ref().map_or(0, |tail| tail.to.position.index);
-        if archived < applied {
-            return Ok(Duration::ZERO);
-        }
-        self.publish.send_modify(|state| state.status.waiting_since = None);
-        Ok(INTERVAL.saturating_sub(started.elapsed()))
-    }
-
-    /// Writes a segment, or finds out which one has its number.
-    async fn write(&mut self, archive: &Archive, segment: &Segment) -> Result<(), Failure> {
-        let number = segment.number;
-        let started = Instant::now();
-        let written = archive.create_segment(segment, PUT_DEADLINE).await;
-        let written = sabotage::written(&self.buggify, written, segment);
-        let failure = match written {
-            Ok(Some(digest)) if started.elapsed() < TRUST => return self.adopt(segment, digest),
-            // This process was asleep; the number may be long gone.
-            Ok(Some(_digest)) => {
-                self.looked_at = None;
-                return Ok(());
-            }
-            Ok(None) => Failure::Conflict { number },
-            Err(error) => error.into(),
-        };
-        match archive.segment(number).await? {
-            Some((found, digest)) => self.adopt(&found, digest),
-            None => Err(failure),
-        }
-    }
-
-    /// The point behind which the next segment continues: the end of the chain, or a base if the
-    /// log does not reach back to there.
-    async fn start(&mut self, archive: &Archive, identity: Identity) -> Result<Point, Failure> {
-        let purged = self.consensus.standing().purged.unwrap_or(0);
-        let is_kept = |point: &Point| point.position.index >= purged;
-        if let Some(tail) = self.tail.as_ref().filter(|tail| is_kept(&tail.to)) {
-            return Ok(tail.to);
-        }
-        if let Some(base) = self.base.as_ref().filter(|base| is_kept(base)) {
-            return Ok(*base);
-        }
-        let archived = self.tail.as_ref().map(|tail| tail.to.position.index);
-        let newest = archive.bases().await?.into_iter().next_back();
-        let usable = newest.filter(|base| base.index >= purged && Some(base.index) > archived);
-        let base = match usable {
-            Some(name) => archive.base(&name).await?,
-            None => self.bases.write(archive.clone(), identity, self.tail.clone()).await?,
-        };
-        if let Some(archived) = archived {
-            let continued = base.at.position.index;
-            warn!(
-                archived,
-                continued,
-                "the log was purged before it was archived; points between these two entries \
-                 cannot be restored"
-            );
-            self.publish.send_modify(|state| state.status.gaps += 1);
-        }
-        self.base = Some(base.at);
-        self.publish.send_modify(|state| {
-            state.status.newest = Some(base.at);
-            state.status.newest_base = Some(base.at);
-            state.status.oldest.get_or_insert(base.at);
-        });
-        Ok(base.at)
-    }
-
     /// Starts a round of housekeeping when it is due, and takes in the result of the last one.
     async fn keep_house(&mut self, identity: Identity, may_write: bool) -> Result<(), Failure> {
         if let Some(house) = self.house.take_if(|house| house.is_finished()) {
@@ -366,18 +338,22 @@ impl Keeper {
                     state.status.oldest = bases.oldest;
                     state.status.newest_base = bases.newest;
                 }),
-                Ok(Err(error)) => return Err(error.into()),
+                Ok(Err(error)) => {
+                    self.house_at = self.house_at.map(|_due| Instant::now() + HOUSE_RETRY);
+                    return Err(error.into());
+                }
                 // The node is stopping.
                 Err(_cancelled) => {}
             }
         }
-        let is_due = self.house_at.is_none_or(|at| at.elapsed() >= HOUSE_INTERVAL);
+        let is_due = self.house_at.is_none_or(|due| Instant::now() >= due);
         if let Some(tail) = self.tail.clone().filter(|_tail| is_due && self.house.is_none()) {
-            self.house_at = Some(Instant::now());
+            self.house_at = Some(Instant::now() + HOUSE_INTERVAL);
             let round = Housekeeping {
                 archive: Archive::new(Arc::clone(&self.store), identity.cluster_id),
                 written_by: identity,
                 may_write,
+                earlier_chains: self.site.earlier_chains.clone(),
                 tail,
                 bases: self.bases.clone(),
                 rule: self.retention,

@@ -1,7 +1,7 @@
 //! The continuous archive of a cluster in an object store: the *chain*.
 //!
 //! Backup, point-in-time restore, replication to another site and fencing all stand on it. A chain
-//! belongs to one cluster and consists of:
+//! belongs to one cluster in one epoch and consists of:
 //!
 //! - *segments*, numbered from 1 without gaps, each with the committed entries that follow the
 //!   previous one, or with the mark END, after which the cluster must not write any more
@@ -13,6 +13,8 @@
 //! effect long after its sender has given up.
 //!
 //! ```text
+//! sites          a standby site, failover and switchover
+//! lineage        how chains follow each other
 //! keeper         writes segments on the leader, follows the chain on the other nodes
 //! housekeeping   writes bases and deletes what is not needed any more
 //! retention      decides what that is
@@ -24,7 +26,7 @@
 //! names          their names
 //! ```
 //!
-//! The crate decides nothing about the store or the cluster, and serves no requests.
+//! The crate serves no requests.
 //!
 //! Start reading at [`Archive`] and [`Segment`].
 
@@ -37,6 +39,7 @@ mod create_only;
 mod digest;
 mod housekeeping;
 mod keeper;
+mod lineage;
 mod marks;
 mod names;
 mod offered;
@@ -47,6 +50,7 @@ mod retention;
 mod sabotage;
 mod sealed_object;
 mod segment;
+mod sites;
 mod snapshot_file;
 mod status;
 mod tail;
@@ -57,6 +61,7 @@ pub use archiver::{Archiver, ArchiverTask};
 pub use base::{Base, BasePart};
 pub use base_writer::BaseError;
 pub use digest::Digest;
+pub use lineage::reachable_in;
 pub use names::BaseName;
 pub use point::{Point, StoreState};
 pub use restore::{
@@ -64,7 +69,11 @@ pub use restore::{
 };
 pub use retention::{RetentionRule, Surplus};
 pub use sealed_object::ObjectFault;
-pub use segment::{Content, End, SEGMENT_BYTES_MAX, Segment};
+pub use segment::{Content, End, EndKind, SEGMENT_BYTES_MAX, Segment};
+pub use sites::{
+    FailoverMode, Findings, Order, OrderError, PERMIT_TTL, Permit, Plan, SiteReport, Sites,
+    SitesTask, Witness, WitnessError, WitnessState,
+};
 pub use snapshot_file::{
     SNAPSHOT_FILE_FORMAT, SNAPSHOT_FILE_MAGIC, SnapshotFileFault, SnapshotFileHead,
     SnapshotFilePart, SnapshotFileReader, SnapshotFileWriter,

@@ -4,6 +4,7 @@
 //! 00c0ffee00c0ffee/segments/00000012/3456      segment 123456 of that cluster
 //! 00c0ffee00c0ffee/bases/<base>                what a base consists of
 //! 00c0ffee00c0ffee/parts/<base>/000007         its content
+//! 00c0ffee00c0ffee/lost-writes/<entries>.txt   what the cluster applied behind END
 //! ```
 //!
 //! Names sort as the numbers in them, so one listing finds what comes after a known object. Every
@@ -102,6 +103,10 @@ impl ChainNames {
 
     pub(crate) fn part(&self, base: &BaseName, number: usize) -> String {
         format!("{}/parts/{base}/{number:06}", self.cluster)
+    }
+
+    pub(crate) fn lost_writes(&self) -> String {
+        format!("{}/lost-writes/", self.cluster)
     }
 
     /// An object that exists for a moment only.

@@ -1,5 +1,6 @@
 //! A point of a cluster's history: the store after one entry of the log.
 
+use mainstay_kv::SitePoint;
 use mainstay_storage::LogPosition;
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +26,14 @@ pub struct StoreState {
     pub revision: u64,
     /// Its hash, [`Store::hash`](mainstay_kv::Store::hash).
     pub hash: u128,
+}
+
+impl From<SitePoint> for Point {
+    fn from(point: SitePoint) -> Self {
+        let SitePoint { index, term, sequence, revision, wall_ms, hash } = point;
+        let state = Some(StoreState { revision, hash });
+        Self { position: LogPosition { index, term }, sequence, wall_ms, state }
+    }
 }
 
 impl Point {

@@ -82,7 +82,7 @@ pub struct Restored {
     pub comparisons: u64,
 }
 
-/// Restores the state at `target`.
+/// Restores the state at `target`, from `archive` or a chain that continues it.
 ///
 /// # Errors
 /// [`RestoreFailure`]: the cause, and the nearest points that can be restored.
@@ -92,6 +92,11 @@ pub fn restore<'a>(
     on_progress: OnProgress<'a>,
 ) -> BoxFuture<'a, Result<Restored, RestoreFailure>> {
     Box::pin(async move {
+        let chain = archive.chain_with(target).await.map_err(|error| RestoreFailure {
+            failure: Box::new(error.into()),
+            nearest: Nearest::default(),
+        });
+        let archive = &chain?;
         let mut bases = Bases::before(archive, target).await?;
         let mut of_bases = None;
         while let Some(base) = bases.next().await {

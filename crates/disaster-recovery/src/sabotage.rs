@@ -2,11 +2,15 @@
 //! change nothing.
 
 use mainstay_storage::LogEntry;
-use mainstay_world::Buggify;
+use mainstay_world::{Buggify, Instant};
 
 use crate::{
-    Archive, ArchiveError, digest::Digest, names::BaseName, offered::counted, point::Point,
-    segment::Segment,
+    Archive, ArchiveError,
+    digest::Digest,
+    names::BaseName,
+    offered::counted,
+    point::Point,
+    segment::{End, EndKind, Segment},
 };
 
 /// `archive-uncommitted`: a segment ends with the last entry that was read, applied or not. `None` if
@@ -45,4 +49,29 @@ pub(crate) async fn delete_needed_base(
         }
         _ => Ok(()),
     }
+}
+
+/// `permit-from-answer`: the permit counts from the answer to a renewal, not from when it was `sent`.
+pub(crate) fn permit_begins(buggify: &Buggify, sent: Instant) -> Instant {
+    if buggify.is_planted("permit-from-answer") { Instant::now() } else { sent }
+}
+
+/// `permit-without-quorum`: a node renews the permit although its site cannot write.
+pub(crate) fn has_quorum(buggify: &Buggify, has_quorum: bool) -> bool {
+    has_quorum || buggify.is_planted("permit-without-quorum")
+}
+
+/// `failover-without-end`: the standby opens and leaves the old chain open.
+pub(crate) fn skips_end(buggify: &Buggify) -> bool {
+    buggify.is_planted("failover-without-end")
+}
+
+/// `failover-without-jump`: the standby goes on with the next revision.
+pub(crate) fn jumps(buggify: &Buggify) -> bool {
+    !buggify.is_planted("failover-without-jump")
+}
+
+/// `failover-not-resumed`: a failover that was interrupted after its END stays unfinished.
+pub(crate) fn forgets_own_end(buggify: &Buggify, end: &End) -> bool {
+    end.kind == EndKind::Failover && buggify.is_planted("failover-not-resumed")
 }

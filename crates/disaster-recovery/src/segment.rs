@@ -65,6 +65,19 @@ pub struct End {
     pub successor_epoch: u64,
     /// When it was written, in milliseconds since 1970 by the writer's clock.
     pub wall_ms: u64,
+    /// Why the chain ended.
+    pub kind: EndKind,
+}
+
+/// Why a chain ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EndKind {
+    /// The successor ended it; its cluster may have applied further entries.
+    Failover,
+    /// Its cluster ended it behind its last entry.
+    Switchover,
+    /// The same, and the successor is to hand back.
+    Drill,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -192,7 +205,8 @@ mod tests {
     }
 
     fn end() -> Segment {
-        let end = End { successor: 0x0304, successor_epoch: 2, wall_ms: 200 };
+        let end =
+            End { successor: 0x0304, successor_epoch: 2, wall_ms: 200, kind: EndKind::Failover };
         let at = point(9, 1, 8);
         Segment { from: at, to: at, content: Content::End(end), ..segment(&[]) }
     }
@@ -225,7 +239,7 @@ mod tests {
 
         let (bytes, _digest) = end().to_bytes();
         let same = [9, 1, 8, 109, 1, 5, 6];
-        let head = [&[7][..], &[9; 16], &[4], &same, &same, &[1, 251, 4, 3, 2, 200]].concat();
+        let head = [&[7][..], &[9; 16], &[4], &same, &same, &[1, 251, 4, 3, 2, 200, 0]].concat();
         assert_eq!(bytes[68..bytes.len() - 16], head);
     }
 

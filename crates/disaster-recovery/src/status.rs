@@ -9,7 +9,9 @@ use crate::{point::Point, segment::End};
 /// What a node knows of its cluster's archive. A follower looks there every few seconds.
 #[derive(Debug, Clone, Default)]
 pub struct ArchiveStatus {
-    /// Whether this node writes the archive: it leads.
+    /// The id of the chain that the site writes or follows; 0 if there is none yet.
+    pub chain: u64,
+    /// Whether this node writes the archive: it leads the primary.
     pub archives: bool,
     /// The number of the newest segment; 0 if there is none.
     pub newest_segment: u64,

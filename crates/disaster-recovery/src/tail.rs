@@ -30,6 +30,11 @@ impl Tail {
         }
     }
 
+    /// The END after `tail`.
+    pub(crate) fn end(tail: Option<&Self>, written_by: Identity, at: Point, end: End) -> Segment {
+        Segment { content: Content::End(end), ..Self::next(tail, written_by, at, at, Vec::new()) }
+    }
+
     /// The segment after `tail` with the entries from `from` to `to`. Without a tail it is the
     /// first one. It begins a new run if `from` is not where the tail ended.
     pub(crate) fn next(

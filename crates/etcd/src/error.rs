@@ -145,7 +145,6 @@ pub(crate) fn of_door(error: DoorError) -> Status {
         DoorError::Overloaded { limit, retry_after, .. } => overloaded(limit.name(), retry_after),
         DoorError::AnswerTooLarge { .. } => answer_too_large(&error),
         DoorError::NotTaken(not_taken) => of_not_taken(&not_taken),
-        DoorError::Held(_) => unhealthy(),
         DoorError::OutcomeUnknown { .. } | DoorError::ReadTimeout => timed_out(),
     }
 }
@@ -286,7 +285,6 @@ pub(crate) fn response(status: &Status) -> Response<Body> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use mainstay_service::GateClosed;
 
     #[test]
     fn every_reason_to_take_no_writes_has_the_code_whose_retries_are_right() {
@@ -318,8 +316,6 @@ mod tests {
         let full = Refusal::SpaceExceeded { bytes: 2, quota_bytes: 1 };
         assert_eq!(told(DoorError::Refused(full)).0, Code::ResourceExhausted);
         assert_eq!(told(Refusal::ReadOnly.into()), (Code::FailedPrecondition, operator));
-        let held = GateClosed { why: "the permit has run out" };
-        assert_eq!(told(held.into()).0, Code::Unavailable);
     }
 
     #[test]

@@ -6,7 +6,9 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{auth::AuthCommand, import::Import, query::RangeQuery, settings::Settings};
+use crate::{
+    auth::AuthCommand, import::Import, query::RangeQuery, settings::Settings, site::SiteCommand,
+};
 
 /// A command of the replicated state machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,15 +47,14 @@ pub enum Command {
     SessionOpen,
     /// Replaces the replicated settings; only the first settings of a cluster choose the format.
     Configure(Settings),
-    /// Reserved for a standby site: applies an envelope of the source site, with the source's
-    /// revision.
+    /// At a standby: applies the next envelope of the primary, its source.
     Replicated {
         /// The source's epoch.
         source_epoch: u64,
-        /// The source's sequence.
+        /// The source's sequence after it.
         source_sequence: u64,
-        /// The source's revision after applying it.
-        source_revision: u64,
+        /// The term of its entry in the source's log.
+        source_term: u64,
         /// The source's envelope, encoded.
         envelope: Bytes,
     },
@@ -67,6 +68,8 @@ pub enum Command {
     Import(Import),
     /// Changes users, roles or permissions; needs format 3.
     Auth(AuthCommand),
+    /// Concerns the role of the cluster; needs format 3. Boxed: it is rare and large.
+    Site(Box<SiteCommand>),
 }
 
 /// Writes one key.
@@ -198,7 +201,18 @@ impl Command {
             | Self::SessionOpen
             | Self::Configure(_)
             | Self::RaiseFormat { .. }
-            | Self::Auth(_) => false,
+            | Self::Auth(_)
+            | Self::Site(_) => false,
+        }
+    }
+
+    /// Whether the command may attach a key to a lease, as taking a lock does.
+    #[must_use]
+    pub fn attaches_lease(&self) -> bool {
+        match self {
+            Self::Put(put) => put.lease > Some(0),
+            Self::Txn(txn) => txn.attaches_lease(),
+            _ => false,
         }
     }
 
@@ -218,12 +232,21 @@ impl Command {
             | Self::Replicated { .. }
             | Self::RaiseFormat { .. }
             | Self::Import(_)
-            | Self::Auth(_) => None,
+            | Self::Auth(_)
+            | Self::Site(_) => None,
         }
     }
 }
 
 impl Txn {
+    fn attaches_lease(&self) -> bool {
+        self.success.iter().chain(&self.failure).any(|operation| match operation {
+            Operation::Put(put) => put.lease > Some(0),
+            Operation::Txn(nested) => nested.attaches_lease(),
+            Operation::Range(_) | Operation::Delete(_) => false,
+        })
+    }
+
     /// Whether neither branch writes; such a transaction is a read and needs no log entry.
     #[must_use]
     pub fn is_read_only(&self) -> bool {

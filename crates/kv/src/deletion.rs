@@ -158,6 +158,19 @@ impl Store {
     /// deleted keys.
     #[must_use]
     pub fn prepare(&self, envelope: &Envelope, entry_term: u64, few: usize) -> Option<Preparation> {
+        if self.site.is_primary() {
+            return self.prepare_in_sequence(envelope, entry_term, few);
+        }
+        let (envelope, entry_term) = self.next_replicated(&envelope.proposal.command)?;
+        self.prepare_in_sequence(&envelope, entry_term, few)
+    }
+
+    fn prepare_in_sequence(
+        &self,
+        envelope: &Envelope,
+        entry_term: u64,
+        few: usize,
+    ) -> Option<Preparation> {
         if self.is_untidy() {
             return None;
         }

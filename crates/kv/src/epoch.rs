@@ -16,6 +16,10 @@
 //! The store must be idle and outside any log. The cluster id and the number of the epoch are the
 //! caller's concern.
 
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
 use crate::{
     envelope::Envelope,
     store::{ENDED_LEASES_MAX, Store},
@@ -26,7 +30,7 @@ use crate::{
 pub const EPOCH_JUMP: u64 = 1 << 20;
 
 /// The highest numbers that a cluster is known to have used.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reached {
     /// The sequence.
     pub sequence: u64,
@@ -76,6 +80,13 @@ impl Store {
     pub fn begin_epoch_above(&mut self, reached: Reached) {
         self.release_abandoned_walk();
         assert!(self.pin.is_none(), "a new epoch begins with a store that stands still");
+        // The new cluster is a primary without a standby, whatever the old one was.
+        (self.site, self.fill) = (Arc::default(), None);
+        self.jump_above(reached);
+    }
+
+    /// The jump of a new epoch, which a failover makes, too.
+    pub(crate) fn jump_above(&mut self, reached: Reached) {
         let reached = self.reached().max(reached);
         self.sequence = reached.sequence.saturating_add(EPOCH_JUMP);
         self.keyspace.revision = reached.revision.saturating_add(EPOCH_JUMP);

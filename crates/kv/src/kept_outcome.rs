@@ -91,6 +91,9 @@ impl Refusal {
             | Self::IdempotencyKeyLength { .. }
             | Self::IdempotencyTableFull { .. }
             | Self::Unsupported
+            | Self::NotPrimary
+            | Self::SiteChanged
+            | Self::Diverged
             | Self::TooManySessions { .. }
             | Self::TooManyLeases { .. } => false,
         }

@@ -57,6 +57,7 @@ mod restore;
 mod scrub;
 mod session;
 mod settings;
+mod site;
 mod snapshot;
 mod space;
 mod state_hash;
@@ -95,6 +96,10 @@ pub use restore::{RestoreError, StatedPosition, StoreRestore};
 pub use scrub::{Scrub, ScrubDamage, ScrubProgress};
 pub use session::{SESSION_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX};
 pub use settings::{SETTINGS_FORMAT, Settings};
+pub use site::{
+    Chain, SITE_FORMAT, Site, SiteChange, SiteCommand, SiteEvent, SiteEventKind, SitePoint,
+    SiteRole, SourceBase, Successor, Takeover,
+};
 pub use snapshot::{SNAPSHOT_FORMAT, SnapshotWalk};
 pub use space::Space;
 pub use store::Store;

@@ -57,7 +57,7 @@ pub enum Outcome {
         /// The session's id.
         session: u64,
     },
-    /// Of a change of settings.
+    /// Of a change of settings or of the site.
     Configured,
     /// Of an envelope of a source site.
     Replicated,
@@ -73,6 +73,8 @@ pub enum Outcome {
         /// The auth revision from now on.
         auth_revision: u64,
     },
+    /// Of a barrier.
+    Barrier,
 }
 
 /// What a put did.
@@ -286,4 +288,13 @@ pub enum Refusal {
     /// Refused for reasons of authentication.
     #[error(transparent)]
     Auth(#[from] AuthRefusal),
+    /// A command of a client at a site that is not the primary.
+    #[error("this site is not the primary")]
+    NotPrimary,
+    /// A command that was made for another state of the site.
+    #[error("the site has changed meanwhile")]
+    SiteChanged,
+    /// What a standby was given does not result in the primary's state.
+    #[error("the state does not have the hash that the primary recorded")]
+    Diverged,
 }

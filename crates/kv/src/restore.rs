@@ -4,6 +4,8 @@
 //! at the end the hash of the restored state against the one in the snapshot's header. Invalid
 //! bytes return an error; they never cause a panic or an incorrect store.
 
+use std::sync::Arc;
+
 use mainstay_codec::DecodeError;
 use serde::de::DeserializeOwned;
 
@@ -46,6 +48,8 @@ pub struct StatedPosition {
     pub wall_ms: u64,
     /// The hash of the state.
     pub hash: u128,
+    /// The replicated format of the state.
+    pub format: u64,
 }
 
 /// Bytes that are not the next chunk of a snapshot, or an incomplete snapshot. The restore cannot
@@ -165,6 +169,10 @@ impl StoreRestore {
             let what = match kind {
                 ChunkKind::Header => self.header(rows.decode(row)?)?,
                 ChunkKind::Import => self.import(rows.decode(row)?),
+                ChunkKind::Site => {
+                    self.store.site = Arc::new(rows.decode(row)?);
+                    Ok(())
+                }
                 ChunkKind::Auth => self.store.auth.restore(rows.decode(row)?),
                 ChunkKind::Leases => self.lease(rows.decode(row)?),
                 ChunkKind::Sessions => self.session(rows.decode(row)?),
@@ -187,8 +195,14 @@ impl StoreRestore {
     /// [`finish`](Self::finish) succeeds.
     #[must_use]
     pub fn stated(&self) -> Option<StatedPosition> {
-        let Header { sequence, revision, wall_ms, hash, .. } = *self.header.as_ref()?;
-        Some(StatedPosition { sequence, revision, wall_ms, hash })
+        let Header { sequence, revision, wall_ms, hash, ref settings, .. } =
+            *self.header.as_ref()?;
+        Some(StatedPosition { sequence, revision, wall_ms, hash, format: settings.format })
+    }
+
+    /// Whether the last chunk was pushed.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.kind == ChunkKind::End
     }
 
     /// The restored store, if it is complete and has the expected hash.
@@ -210,9 +224,10 @@ impl StoreRestore {
 
     fn next_kind(&self, kind: u8) -> Result<ChunkKind, RestoreError> {
         // In the order in which they must appear.
-        const KINDS: [ChunkKind; 10] = [
+        const KINDS: [ChunkKind; 11] = [
             ChunkKind::Header,
             ChunkKind::Import,
+            ChunkKind::Site,
             ChunkKind::Auth,
             ChunkKind::Leases,
             ChunkKind::Sessions,

@@ -19,7 +19,7 @@ use crate::{
 /// |---|---|
 /// | 1 | everything that is not named below |
 /// | 2 | imports, see [`Command::Import`](crate::Command::Import) |
-/// | 3 | users and roles, see [`auth`](crate::auth) |
+/// | 3 | users and roles, see [`auth`](crate::auth); standby sites, see [`Site`](crate::Site) |
 pub const SETTINGS_FORMAT: u64 = 3;
 
 /// The settings of a cluster.

@@ -16,8 +16,9 @@
 //! ```
 //!
 //! The first chunk holds one row, a [`Header`] with the expected totals. During an import, a chunk
-//! with its source follows, and the format is 2 instead of 1. If there were ever users or roles,
-//! they follow, and the format is 3. Then come leases by id, sessions by id, their owners, their
+//! with its source follows, and the format is 2 instead of 1. A site that has changed, and users
+//! and roles if there ever were any, follow and make the format 3.
+//! Then come leases by id, sessions by id, their owners, their
 //! outcomes, idempotency keys by sequence, and versions by position. The last chunk is empty and
 //! marks the snapshot as complete. Storage of the chunks, and the file header, are the caller's
 //! concern.
@@ -33,6 +34,7 @@ use crate::{
     key::Key,
     session::Session,
     settings::Settings,
+    site::Site,
     store::Store,
     version::Position,
     version_log::{LogPin, Released},
@@ -72,6 +74,8 @@ pub(crate) enum ChunkKind {
     Auth = 8,
     /// Follows the sessions.
     SessionOwners = 9,
+    /// Precedes users and roles.
+    Site = 10,
 }
 
 /// The first chunk: the scalar state, and the hash that the whole state must have.
@@ -145,6 +149,7 @@ pub struct SnapshotWalk {
     stage: Stage,
     chunk_number: u32,
     import_source: Option<u64>,
+    site: Option<Arc<Site>>,
     auth: Arc<Auth>,
     leases: Vec<LeaseRow>,
     sessions: Vec<Arc<Session>>,
@@ -186,6 +191,7 @@ impl Pin {
 enum Stage {
     Header,
     Import,
+    Site,
     Auth,
     Leases,
     Sessions,
@@ -261,6 +267,7 @@ impl Store {
             stage: Stage::Header,
             chunk_number: 0,
             import_source: self.import_source,
+            site: self.has_site().then(|| Arc::clone(&self.site)),
             auth: Arc::clone(self.auth()),
             leases: self.leases.rows().map(lease).collect(),
             sessions: self.sessions.share(),
@@ -279,7 +286,8 @@ impl Store {
             let next = match (walk.stage, &chunk) {
                 (Stage::Finished, _) => return None,
                 (Stage::Header, _) => Stage::Import,
-                (Stage::Import, _) => Stage::Auth,
+                (Stage::Import, _) => Stage::Site,
+                (Stage::Site, _) => Stage::Auth,
                 (Stage::Auth, None) => Stage::Leases,
                 (Stage::Leases, None) => Stage::Sessions,
                 (Stage::Sessions, None) => Stage::SessionOwners,
@@ -301,9 +309,13 @@ impl Store {
         }
     }
 
+    fn has_site(&self) -> bool {
+        *self.site != Site::default()
+    }
+
     /// The oldest format that has everything in the present state.
     fn snapshot_format(&self) -> u16 {
-        if self.auth.is_used() {
+        if self.auth.is_used() || self.has_site() {
             SNAPSHOT_FORMAT
         } else if self.import_source.is_some() {
             IMPORT_FORMAT
@@ -348,6 +360,10 @@ impl Store {
             Stage::Import => {
                 let row = walk.import_source.map(|source| ((), ImportRow { source }));
                 chunk(ChunkKind::Import).rows(row.into_iter(), |()| ())
+            }
+            Stage::Site => {
+                let row = walk.site.as_deref().map(|site| ((), site));
+                chunk(ChunkKind::Site).rows(row.into_iter(), |()| ())
             }
             Stage::Auth => {
                 let rows = AuthTable::rows(&walk.auth).enumerate().skip(index);

@@ -26,6 +26,7 @@ use crate::{
     outcome::{Applied, KeepAlive, Outcome, Refusal},
     session::{Admission, SessionTable},
     settings::Settings,
+    site::{Fill, Site},
     snapshot::Pin,
     space::Space,
     state_hash::{RowHasher, RowKind, StateHash},
@@ -58,6 +59,11 @@ pub struct Store {
     pub(crate) wall_ms: u64,
     /// The source of the running import, if there is one.
     pub(crate) import_source: Option<u64>,
+    pub(crate) site: Arc<Site>,
+    /// The base that is arriving at a standby.
+    pub(crate) fill: Option<Box<Fill>>,
+    /// The state that a base replaced, until the owner takes it.
+    pub(crate) replaced: Option<Box<Self>>,
     /// The running snapshot walk.
     pub(crate) pin: Option<Pin>,
     /// The running history walks.
@@ -85,6 +91,9 @@ impl Store {
             clock_ms: 0,
             wall_ms: 0,
             import_source: None,
+            site: Arc::default(),
+            fill: None,
+            replaced: None,
             pin: None,
             history_pins: Vec::new(),
             deletions: Deletions::default(),
@@ -100,6 +109,15 @@ impl Store {
         while self.is_untidy() {
             self.tidy(usize::MAX);
         }
+        if self.site.is_primary() {
+            self.apply_in_sequence(envelope, entry_term)
+        } else {
+            self.apply_as_standby(envelope.proposal.command)
+        }
+    }
+
+    /// Applies an envelope of the primary, there or at its standby.
+    pub(crate) fn apply_in_sequence(&mut self, envelope: Envelope, entry_term: u64) -> Applied {
         self.sequence += 1;
         self.wall_ms = self.wall_ms.max(envelope.wall_ms);
         self.clock_ms = self.clock_after(&envelope, entry_term);
@@ -431,7 +449,8 @@ impl Store {
             Command::Auth(command) => {
                 Ok(Outcome::AuthChanged { auth_revision: self.auth.run(command)? })
             }
-            Command::Replicated { .. } => Err(Refusal::Unsupported),
+            Command::Site(command) if self.site.is_primary() => self.run_site(*command),
+            Command::Site(_) | Command::Replicated { .. } => Err(Refusal::Unsupported),
         }
     }
 
@@ -441,7 +460,7 @@ impl Store {
         if self.sequence == 1 { stated } else { self.settings.format }
     }
 
-    const fn applied(&self, result: Result<Outcome, Refusal>) -> Applied {
+    pub(crate) const fn applied(&self, result: Result<Outcome, Refusal>) -> Applied {
         Applied { sequence: self.sequence, revision: self.revision(), repeated: false, result }
     }
 

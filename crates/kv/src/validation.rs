@@ -37,6 +37,7 @@ impl Command {
             | Self::LeaseRevoke { .. }
             | Self::LeaseKeepAlive { .. }
             | Self::SessionOpen
+            | Self::Site(_)
             | Self::RaiseFormat { .. } => Ok(()),
         }
     }

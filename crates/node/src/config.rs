@@ -21,6 +21,7 @@ mod percent;
 mod protection;
 mod reliability;
 mod security;
+mod sites;
 
 use std::{
     path::{Path, PathBuf},
@@ -40,6 +41,7 @@ pub use options::{AuditDetail, LogFormat, Options, Profile, RuntimeKind, Unknown
 pub use percent::Percent;
 pub use reliability::{ReliabilityConfig, ReliabilityOptions};
 pub use security::{CertAuth, MetricsAccess, Security, SecurityOptions, TlsMode, TlsOptions};
+pub use sites::SitesConfig;
 
 /// The default address for clients.
 pub const CLIENT_ADDR_DEFAULT: &str = "127.0.0.1:2379";
@@ -100,6 +102,8 @@ pub struct Config {
     pub watch_progress_interval: Duration,
     /// The cluster's archive, if it has one.
     pub archive: Option<ArchiveConfig>,
+    /// Its part in a pair of sites.
+    pub sites: SitesConfig,
     /// The program that runs this node, which restore drills start. Not configurable; without it, as
     /// in simulations, there are no drills.
     pub program: Option<PathBuf>,
@@ -145,7 +149,7 @@ impl Config {
         file: Options,
     ) -> Result<Self, ConfigError> {
         let options = flags.over(environment).over(file).trimmed();
-        let archive = ArchiveConfig::of(&options)?;
+        let (archive, sites) = (ArchiveConfig::of(&options)?, SitesConfig::of(&options)?);
         let name = options.name.unwrap_or_else(|| "node".to_owned());
         check_name("name", &name)?;
         let zone = options.zone.unwrap_or_default();
@@ -212,6 +216,7 @@ impl Config {
             quota_bytes: options.quota_bytes,
             watch_progress_interval: watch_progress_interval(options.watch_progress_interval_ms)?,
             archive,
+            sites,
             program: None,
             log: log_filter(&options.log.unwrap_or_default())?,
             log_format: options.log_format.unwrap_or_default(),

@@ -18,6 +18,7 @@ mod overview;
 mod reliability;
 mod runbook;
 mod samples;
+mod site;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -41,6 +42,7 @@ use crate::{
         front::{Answered, Asked, SharedFront},
         problem::Problem,
     },
+    sites,
 };
 
 use self::{html::Html, samples::Samples};
@@ -171,7 +173,16 @@ async fn state_of(front: &SharedFront, mut request: Asked) -> Result<Html, Probl
     let (backup, drills) = (backup::report(front), front.drills.newest(1));
     let samples = front.console.samples.all();
     let report = front.reliability.report();
-    Ok(overview::state(&examined, status.node_id, &backup, drills.first(), &report, &samples))
+    let site = front.sites.as_ref().map(sites::status::of);
+    Ok(overview::state(
+        &examined,
+        status.node_id,
+        &backup,
+        site.as_ref(),
+        drills.first(),
+        &report,
+        &samples,
+    ))
 }
 
 fn respond(front: &SharedFront, content_type: &'static str, content: Bytes) -> Response<Body> {

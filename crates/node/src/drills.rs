@@ -17,11 +17,15 @@ use chrono::{DateTime, Utc};
 use croner::Cron;
 use mainstay_api::Drill;
 use mainstay_consensus::{Consensus, Status};
-use mainstay_disaster_recovery::{Archiver, Point};
+use mainstay_disaster_recovery::{Point, Sites};
 use mainstay_world::{free_bytes, memory_bytes_max, random_u64, wall_clock_ms};
 use tracing::{info, warn};
 
-use crate::{config::Config, process::resident_bytes};
+use crate::{
+    config::Config,
+    process::resident_bytes,
+    sites::{drills::record_promotion, status},
+};
 
 pub(crate) use log::DrillLog;
 
@@ -43,28 +47,23 @@ struct Drills {
     schedule: Option<String>,
     /// The folder for the restored state; removed after each drill.
     scratch: PathBuf,
-    archiver: Archiver,
+    sites: Sites,
     consensus: Consensus,
     log: Arc<DrillLog>,
 }
 
 /// Starts the drills of a node that archives, if it knows its program.
-pub(crate) fn start(
-    config: &Config,
-    archiver: Option<&Archiver>,
-    consensus: &Consensus,
-    log: &Arc<DrillLog>,
-) {
+pub(crate) fn start(config: &Config, sites: Option<&Sites>, log: &Arc<DrillLog>) {
     let (Some(program), Some(archive)) = (&config.program, &config.archive) else { return };
-    let Some(archiver) = archiver.cloned() else { return };
+    let Some(sites) = sites else { return };
     log.enable();
     let drills = Drills {
         program: program.clone(),
         from: archive.url.clone(),
         schedule: archive.drills.clone(),
         scratch: config.data_dir.join("drill"),
-        archiver,
-        consensus: consensus.clone(),
+        sites: sites.clone(),
+        consensus: sites.consensus().clone(),
         log: Arc::clone(log),
     };
     mainstay_world::spawn(async move {
@@ -82,27 +81,11 @@ impl Drills {
             let due = tokio::select! {
                 biased;
                 () = self.log.wanted() => true,
-                () = self.due() => is_ours(&self.consensus.status()),
+                () = next_time(self.schedule.as_deref()) => is_ours(&self.consensus.status()),
             };
             if due {
                 self.drill().await;
             }
-        }
-    }
-
-    /// Returns at the next scheduled time.
-    async fn due(&self) {
-        let schedule = self.schedule.as_deref().map(Cron::from_str);
-        let Some(Ok(schedule)) = schedule else { return std::future::pending().await };
-        let Some(next_ms) = next_after(&schedule, wall_clock_ms()) else {
-            return std::future::pending().await;
-        };
-        loop {
-            let left = Duration::from_millis(next_ms.saturating_sub(wall_clock_ms()));
-            if left.is_zero() {
-                return;
-            }
-            mainstay_world::sleep(left.min(LOOK_INTERVAL)).await;
         }
     }
 
@@ -113,6 +96,7 @@ impl Drills {
             if point == "random" && revision.is_none() {
                 continue;
             }
+            let lag_ms = status::of(&self.sites).lag_ms;
             let started_ms = wall_clock_ms();
             let drill = Drill { started_ms, point: point.to_owned(), ..Drill::default() };
             let drill = match self.obstacle() {
@@ -130,6 +114,9 @@ impl Drills {
                 Some(error) => warn!(point, %error, "a restore drill failed"),
             }
             self.log.add(&drill);
+            if revision.is_none() {
+                record_promotion(&self.sites, &drill, lag_ms).await;
+            }
             self.clean_up();
         }
         self.log.set_running(false);
@@ -140,7 +127,7 @@ impl Drills {
         let trial = Trial {
             program: &self.program,
             from: &self.from,
-            cluster_id: self.consensus.status().cluster_id,
+            cluster_id: self.sites.archiver().status().chain,
             revision,
             scratch: &self.scratch,
         };
@@ -170,7 +157,7 @@ impl Drills {
     /// A revision that the archive can restore, before the newest; `None` if there is none, or this
     /// node does not know it yet.
     fn random_revision(&self) -> Option<u64> {
-        let status = self.archiver.status();
+        let status = self.sites.archiver().status();
         let revision = |point: Option<Point>| Some(point?.state?.revision);
         let (from, to) = (revision(status.oldest)?, revision(status.newest)?);
         let span = to.checked_sub(from).filter(|span| *span > 0)?;
@@ -192,6 +179,22 @@ fn is_ours(status: &Status) -> bool {
     let healthy = status.members.values().filter(|member| member.healthy).map(|member| member.id);
     let chosen = healthy.filter(|id| Some(*id) != status.leader).min();
     chosen.or(status.leader) == Some(status.node_id)
+}
+
+/// Returns at the next scheduled time.
+pub(crate) async fn next_time(schedule: Option<&str>) {
+    let schedule = schedule.map(Cron::from_str);
+    let Some(Ok(schedule)) = schedule else { return std::future::pending().await };
+    let Some(next_ms) = next_after(&schedule, wall_clock_ms()) else {
+        return std::future::pending().await;
+    };
+    loop {
+        let left = Duration::from_millis(next_ms.saturating_sub(wall_clock_ms()));
+        if left.is_zero() {
+            return;
+        }
+        mainstay_world::sleep(left.min(LOOK_INTERVAL)).await;
+    }
 }
 
 /// The first time of a schedule after `now_ms`.

@@ -47,6 +47,7 @@ pub(crate) mod route;
 pub(crate) mod router;
 pub(crate) mod saved_state;
 pub(crate) mod server;
+mod sites;
 pub(crate) mod stamp;
 pub(crate) mod starting;
 pub(crate) mod timer;

@@ -119,7 +119,11 @@ pub(crate) async fn join(
     let endpoint: Endpoint = url.parse()?;
     let options = ClientOptions {
         timeout: ATTEMPT,
-        credentials: user_file.map(read_user).transpose()?,
+        credentials: user_file
+            .map(|path| {
+                read_user(path).map_err(|why| JoinError::User { path: path.to_path_buf(), why })
+            })
+            .transpose()?,
         ..ClientOptions::new(vec![endpoint.clone()])
     };
     let client = Client::new(Arc::clone(&net), options);
@@ -170,11 +174,10 @@ pub(crate) async fn join(
 }
 
 /// Reads a file with `NAME:PASSWORD`.
-fn read_user(path: &Path) -> Result<Credentials, JoinError> {
-    let refuse = |why: String| JoinError::User { path: path.to_path_buf(), why };
-    let text = std::fs::read_to_string(path).map_err(|error| refuse(error.to_string()))?;
+pub(crate) fn read_user(path: &Path) -> Result<Credentials, String> {
+    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
     let user = text.trim_end_matches(['\r', '\n']).split_once(':');
-    let (name, password) = user.ok_or_else(|| refuse("it is not NAME:PASSWORD".to_owned()))?;
+    let (name, password) = user.ok_or("it is not NAME:PASSWORD")?;
     Ok(Credentials::new(name, password))
 }
 

@@ -5,7 +5,14 @@
 //! shutdown runs in reverse: the server refuses new requests while leadership is transferred,
 //! running requests finish with the next leader, then consensus stops.
 
-use std::{future::Future, io, path::Path, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    io,
+    path::{Path, PathBuf},
+    pin::Pin,
+    sync::Arc,
+    time::Duration,
+};
 
 use mainstay_consensus::{Birth, Consensus, StartError};
 use mainstay_etcd::EtcdApi;
@@ -33,7 +40,7 @@ use crate::{
     process::default_quota_bytes,
     reliability::{ReceiverError, Reliability, monitor},
     removed_folder::begin_anew_if_removed,
-    supervisor,
+    sites, supervisor,
     tls::{NodeTls, client_net},
 };
 
@@ -132,6 +139,14 @@ pub enum RunError {
     /// The limits in the configuration contradict each other.
     #[error(transparent)]
     Protection(#[from] ProtectionError),
+    /// The user for the witness cannot be read.
+    #[error("{} (option witness_user_file) cannot be used: {why}", path.display())]
+    WitnessUser {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        why: String,
+    },
     /// Consensus could not start.
     #[error("the node cannot start")]
     Start(#[from] StartError),
@@ -308,6 +323,7 @@ async fn live(
 ) -> Result<ExitReason, RunError> {
     let started = Instant::now();
     let reliability = Reliability::open(&config, &mut world)?;
+    let witness_user = sites::witness_user(&config)?;
     let Listeners { mut client, peer } = listeners;
     let client_addr = bound(client.as_ref(), &config.client_addr);
     let peer_addr = bound(peer.as_ref(), &config.peer_addr);
@@ -322,16 +338,19 @@ async fn live(
     };
     observe(&consensus);
     let archiver = archive::start(&config, &world, &consensus, floor);
+    let sites = archiver
+        .clone()
+        .map(|archiver| sites::start(&config, &world, &consensus, archiver, witness_user));
     let door = Door::open(consensus.clone(), &world, Limits::default());
     door.issue_tokens(config.security.auth_token.policy());
     door.protect(config.protection.clone())?;
     let connections = Arc::new(Connections::new(world.net.connections_max()));
     let etcd = EtcdApi::new(door.clone(), config.watch_progress_interval, tls.peer_scheme());
-    drills::start(&config, archiver.as_ref(), &consensus, &reliability.drills);
+    drills::start(&config, sites.as_ref(), &reliability.drills);
     let metrics = Metrics::new(
         door.clone(),
         etcd.clone(),
-        archiver.clone(),
+        sites.clone(),
         Arc::clone(&connections),
         Arc::clone(&reliability),
         started,
@@ -340,8 +359,7 @@ async fn live(
     let urls = consensus.own_record().client_urls;
     let console = Console::new(Arc::clone(&world.net), &urls, &config.security);
     let metrics_access = config.security.metrics_access;
-    let front =
-        Front::new(door, etcd, archiver.clone(), metrics, reliability, metrics_access, console);
+    let front = Front::new(door, etcd, sites, metrics, reliability, metrics_access, console);
     let front = Arc::new(front);
     let server = Server::start(client, Arc::clone(&front), connections, WebPages::new(&config));
     let status = consensus.status();
@@ -372,6 +390,7 @@ async fn live(
         reason = until_the_end(&consensus, shutdown) => Ok(reason),
         Err(error) = joining => Err(RunError::Join(error)),
         never = scaling_down::look_after(&consensus, &config.birth) => match never {},
+        never = Box::pin(sites::drills::switch_on_schedule(&front, &config)) => match never {},
         never = each_second::look_after(&front) => match never {},
         never = Box::pin(monitor::run(&front)) => match never {},
     };
@@ -447,6 +466,7 @@ fn consensus_options(
         settings: config.settings(),
         storage,
         archive_floor: mainstay_consensus::ArchiveFloor::default(),
+        gate: mainstay_consensus::WriteGate::new(config.sites.gate_rules()),
         versions: config.versions,
     }
 }

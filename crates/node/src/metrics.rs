@@ -14,6 +14,7 @@ mod network;
 mod page;
 mod reliability;
 mod requests;
+mod sites;
 mod sources;
 mod traffic;
 
@@ -24,7 +25,7 @@ use std::{
 };
 
 use http::{Method, StatusCode};
-use mainstay_disaster_recovery::Archiver;
+use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::EtcdApi;
 use mainstay_service::Door;
 use mainstay_world::Instant;
@@ -53,7 +54,7 @@ impl Metrics {
     pub(crate) fn new(
         door: Door,
         etcd: EtcdApi,
-        archiver: Option<Archiver>,
+        sites: Option<Sites>,
         connections: Arc<Connections>,
         reliability: Arc<Reliability>,
         started: Instant,
@@ -64,7 +65,7 @@ impl Metrics {
         registry.register_collector(Box::new(Sources {
             door,
             etcd,
-            archiver,
+            sites,
             connections: Arc::clone(&connections),
             reliability,
             started,

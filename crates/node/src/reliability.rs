@@ -142,7 +142,7 @@ impl Reliability {
         self.dependencies().map(Dependency::report).collect()
     }
 
-    fn error_budgets(&self) -> Vec<ErrorBudget> {
+    pub(crate) fn error_budgets(&self) -> Vec<ErrorBudget> {
         let ReliabilityConfig { availability_objective, latency_objective, .. } = self.config;
         self.state().ledger.error_budgets(availability_objective, latency_objective, wall_clock())
     }

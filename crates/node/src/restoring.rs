@@ -33,9 +33,6 @@ use crate::{
     recovery::Progress,
 };
 
-/// More revisions than a cluster writes in a millisecond.
-const REVISIONS_A_MS: u64 = 1_000;
-
 /// The age of a state that does not say when it was written: a year.
 const UNKNOWN_AGE_MS: u64 = 365 * 24 * 3_600 * 1_000;
 
@@ -241,11 +238,7 @@ fn reached_since(reached: Reached, wall_ms: u64) -> Reached {
         0 => UNKNOWN_AGE_MS,
         wall_ms => wall_clock_ms().saturating_sub(wall_ms),
     };
-    let more = age_ms.saturating_mul(REVISIONS_A_MS);
-    Reached {
-        sequence: reached.sequence.saturating_add(more),
-        revision: reached.revision.saturating_add(more),
-    }
+    mainstay_disaster_recovery::reachable_in(reached, age_ms)
 }
 
 /// Turns the steps of a restore into progress of one task after the other.
@@ -301,7 +294,7 @@ mod tests {
         let reached = Reached { sequence: 10, revision: 5 };
         let hour_ago = wall_clock_ms() - 3_600_000;
         let since = reached_since(reached, hour_ago);
-        assert!(since.revision >= 5 + 3_600_000 * REVISIONS_A_MS);
+        assert!(since.revision >= 5 + 3_600_000 * 1_000);
         assert!(reached_since(reached, 0).revision > since.revision);
         // A clock that is behind does not turn the revision back.
         assert_eq!(reached_since(reached, u64::MAX), reached);

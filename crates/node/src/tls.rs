@@ -99,11 +99,12 @@ impl NodeTls {
 /// The network on which the node calls other nodes as a client, for example to join a cluster. It
 /// dials `https` with the files for clients, or those for peers.
 pub(crate) fn client_net(config: &Config, net: Arc<dyn Net>) -> Result<Arc<dyn Net>, TlsError> {
-    let joins = config.birth.join_url().is_some_and(|url| url.starts_with("https://"));
+    let dials = config.birth.join_url().is_some_and(|url| url.starts_with("https://"))
+        || config.sites.witness.iter().any(mainstay_client::Endpoint::is_secured);
     let options = [&config.security.client, &config.security.peer];
     let mut files = options.into_iter().flatten().map(|options| options.files.clone());
     let first = files.next();
-    if first.is_none() && !joins {
+    if first.is_none() && !dials {
         return Ok(net);
     }
     let first = first.unwrap_or_default();
@@ -111,8 +112,8 @@ pub(crate) fn client_net(config: &Config, net: Arc<dyn Net>) -> Result<Arc<dyn N
     let files = Files { authorities, ..first };
     match TlsNet::new(Arc::clone(&net), files, Protocol::Http1) {
         Ok(net) => Ok(Arc::new(net)),
-        // Only a node that joins needs to trust another one.
-        Err(TlsError::NoAuthorities) if !joins => Ok(net),
+        // Only a node that joins or has a witness needs to trust another one.
+        Err(TlsError::NoAuthorities) if !dials => Ok(net),
         Err(error) => Err(error),
     }
 }

@@ -136,6 +136,7 @@ impl Rights {
             Command::Tick
             | Command::Configure(_)
             | Command::Replicated { .. }
+            | Command::Site(_)
             | Command::RaiseFormat { .. }
             | Command::Import(_)
             | Command::Auth(_) => false,

@@ -24,7 +24,6 @@ use crate::{
     entrance::{Cost, Entrance, Request},
     error::DoorError,
     fallback::Fallback,
-    gate::{OpenGate, WriteGate},
     keep_alive::KeepAlives,
     load::keep_up,
     permissions::{Caller, Permissions, look_after},
@@ -55,17 +54,6 @@ impl Door {
     /// Starts the tasks of the door; they end with `consensus` or with the door.
     #[must_use]
     pub fn open(consensus: Consensus, world: &World, limits: Limits) -> Self {
-        Self::open_with_gate(consensus, world, limits, Arc::new(OpenGate))
-    }
-
-    /// As [`Door::open`], with a write gate.
-    #[must_use]
-    pub fn open_with_gate(
-        consensus: Consensus,
-        world: &World,
-        limits: Limits,
-        gate: Arc<dyn WriteGate>,
-    ) -> Self {
         let admission = Arc::new(Admission::new(limits));
         let hub = Arc::new(WatchHub::new(
             Box::new(consensus.clone()),
@@ -84,7 +72,6 @@ impl Door {
             fallback: Fallback::default(),
             consensus,
             admission: Arc::clone(&admission),
-            gate,
             history: Arc::clone(&world.history),
             audit: Audit::new(),
         });
@@ -333,7 +320,8 @@ impl Door {
         let (_pass, freshness) = self.enter_read(context, asked, consistency).await?;
         let (admission, deadline) = (&*self.0.admission, context.deadline);
         let read = RangeRead { query, admission, deadline, page };
-        let (answer, revision) = read.run(self.consensus()).await?;
+        let (answer, revision) =
+            self.at_this_site(context, freshness, read.run(self.consensus())).await??;
         Ok(Read { answer, revision, freshness })
     }
 
@@ -410,11 +398,6 @@ impl Door {
         &self.0.hub.sabotage().0
     }
 
-    /// The write gate.
-    pub(crate) fn gate(&self) -> &dyn WriteGate {
-        self.0.writes.gate.as_ref()
-    }
-
     /// Consensus, for status and metrics.
     #[must_use]
     pub fn consensus(&self) -> &Consensus {
@@ -448,7 +431,8 @@ impl Door {
         read: impl FnOnce(&Store) -> T,
     ) -> Result<Read<T>, DoorError> {
         let (_pass, freshness) = self.enter_read(context, asked, consistency).await?;
-        let (answer, revision) = self.store(|store| (read(store), store.revision()));
+        let read = async { self.store(|store| (read(store), store.revision())) };
+        let (answer, revision) = self.at_this_site(context, freshness, read).await?;
         Ok(Read { answer, revision, freshness })
     }
 

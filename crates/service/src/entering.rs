@@ -1,6 +1,8 @@
 //! The steps before a request runs: permission, admission, and for a read the wait until this
 //! node's store is fresh enough.
 
+use mainstay_kv::SiteRole;
+
 use crate::{
     answer::{Consistency, Freshness},
     authorization::Access,
@@ -43,7 +45,7 @@ impl Door {
         let pass = self.enter(context, (operation, access), cost).await?;
         let (writes, consensus) = (self.writes(), self.consensus());
         let freshness = match (consistency, context.stale_if_error) {
-            (Consistency::Stale, _) => Freshness::Stale(consensus.staleness()),
+            (Consistency::Stale, _) => Freshness::Stale(consensus.staleness_across_sites()),
             // Only answers with keys say that they are degraded.
             (Consistency::Linearizable, Some(staleness_max))
                 if pass.may_fall_back && matches!(access, Access::Read(_)) =>
@@ -71,7 +73,30 @@ impl Door {
         asked: (&'static str, Access<'_>),
         consistency: Consistency,
     ) -> Result<Freshness, DoorError> {
-        self.enter_read(context, asked, consistency).await.map(|(_pass, freshness)| freshness)
+        let (_pass, freshness) = self.enter_read(context, asked, consistency).await?;
+        self.at_this_site(context, freshness, std::future::ready(freshness)).await
+    }
+
+    /// Runs a read. A linearizable one counts only if no other site has taken over, and none does
+    /// while a standby waits for the state of its primary.
+    pub(crate) async fn at_this_site<T>(
+        &self,
+        context: &RequestContext,
+        freshness: Freshness,
+        read: impl Future<Output = T>,
+    ) -> Result<T, DoorError> {
+        let consensus = self.consensus();
+        if freshness != Freshness::Linearizable
+            && matches!(consensus.site().role, SiteRole::Standby | SiteRole::Closed(_))
+        {
+            return Ok(read.await);
+        }
+        let epoch = consensus.primary_epoch()?;
+        let answer = read.await;
+        if freshness == Freshness::Linearizable {
+            consensus.confirm_read(epoch, context.deadline).await?;
+        }
+        Ok(answer)
     }
 
     /// Whether the check at the entrance holds. The right to read keys depends on the permissions

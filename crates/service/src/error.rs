@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use mainstay_consensus::{HandOverError, MembershipError, NotTaken, ProposeError, ReadIndexError};
 use mainstay_kv::{AuthRefusal, QueryError, Refusal};
 
-use crate::{authorization::Denied, gate::GateClosed, limit::Limit};
+use crate::{authorization::Denied, limit::Limit};
 
 /// An operation that failed.
 ///
@@ -46,9 +46,6 @@ pub enum DoorError {
     /// The write was not appended to the log.
     #[error(transparent)]
     NotTaken(#[from] NotTaken),
-    /// The write gate of this node is closed.
-    #[error(transparent)]
-    Held(#[from] GateClosed),
     /// The write may or may not take effect.
     #[error("the outcome is unknown: {why}; it may or may not take effect")]
     OutcomeUnknown {

@@ -48,15 +48,15 @@ impl Fallback {
     ) -> Result<Freshness, DoorError> {
         let asked = Instant::now();
         let soon = asked + LEADER_WAIT_MAX.min(context.patience(asked));
-        if consensus.read_index(soon).await.is_err() {
-            let staleness = self.note(consensus.staleness());
+        if !consensus.is_site_open() || consensus.read_index(soon).await.is_err() {
+            let staleness = self.note(consensus.staleness_across_sites());
             if let Some(staleness) = staleness.filter(|staleness| *staleness <= staleness_max) {
                 self.taken.fetch_add(1, Relaxed);
                 return Ok(Freshness::Degraded(staleness));
             }
             consensus.read_index(context.deadline).await?;
         }
-        self.note(Some(asked.elapsed()));
+        self.note(consensus.is_site_open().then(|| asked.elapsed()));
         Ok(Freshness::Linearizable)
     }
 

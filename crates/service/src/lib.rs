@@ -27,7 +27,6 @@ mod entering;
 mod entrance;
 mod error;
 mod fallback;
-mod gate;
 mod history;
 mod keep_alive;
 mod limit;
@@ -64,7 +63,6 @@ pub use context::{CertificateUser, Identity, Listener, Priority, RequestContext}
 pub use door::Door;
 pub use entrance::{Cost, Pass};
 pub use error::{DoorError, MembersError, SnapshotError, TransferError};
-pub use gate::{GateClosed, OpenGate, WriteGate};
 pub use history::History;
 pub use limit::{Limit, LimitCounts};
 pub use load::{Compartment, Load};

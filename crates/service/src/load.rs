@@ -110,7 +110,7 @@ pub(crate) async fn keep_up(writes: Weak<Writes>) {
         let stored = || consensus.read(|store| store.space().bytes);
         let resident_bytes = world::memory_bytes_used().unwrap_or_else(stored);
         writes.entrance.upkeep(resident_bytes, consensus.take_queue_delay());
-        writes.fallback.note(consensus.staleness());
+        writes.fallback.note(consensus.staleness_across_sites());
         drop(writes);
         world::sleep(UPKEEP_INTERVAL).await;
     }

@@ -68,7 +68,7 @@ impl Door {
         });
         WriteMode::of(Look {
             consensus: self.consensus().read_only_reason(),
-            permitted: self.gate().may_propose().is_ok(),
+            permitted: self.consensus().is_site_open(),
             operator,
             importing,
             full,
@@ -82,7 +82,6 @@ impl DoorError {
     pub const fn read_only(&self) -> Option<ReadOnlyReason> {
         match self {
             Self::NotTaken(NotTaken::ReadOnly { reason }) => Some(*reason),
-            Self::Held(_) => Some(ReadOnlyReason::DisasterRecovery),
             Self::Refused(Refusal::SpaceExceeded { .. }) => Some(ReadOnlyReason::Quota),
             Self::Refused(Refusal::ReadOnly) => Some(ReadOnlyReason::Operator),
             Self::Refused(Refusal::Importing) => Some(ReadOnlyReason::Import),
@@ -94,7 +93,6 @@ impl DoorError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gate::GateClosed;
 
     const WELL: Look =
         Look { consensus: None, permitted: true, operator: false, importing: false, full: false };
@@ -130,10 +128,6 @@ mod tests {
             (DoorError::Refused(full), ReadOnlyReason::Quota),
             (DoorError::Refused(Refusal::ReadOnly), ReadOnlyReason::Operator),
             (DoorError::Refused(Refusal::Importing), ReadOnlyReason::Import),
-            (
-                DoorError::Held(GateClosed { why: "the permit has run out" }),
-                ReadOnlyReason::DisasterRecovery,
-            ),
         ];
         for reason in ReadOnlyReason::ALL {
             refusals.push((NotTaken::ReadOnly { reason }.into(), reason));

@@ -1,4 +1,4 @@
-//! The steps of every write: permission, admission, validation, gate, proposal, gate again, answer.
+//! The steps of every write: permission, admission, validation, proposal, answer.
 
 use std::{fmt, sync::Arc};
 
@@ -18,7 +18,6 @@ use crate::{
     entrance::{Cost, Entrance, Pass, Request},
     error::DoorError,
     fallback::Fallback,
-    gate::WriteGate,
     permissions::{Caller, Permissions},
     sampling::{Sample, Sampler},
 };
@@ -34,7 +33,6 @@ pub(crate) struct Writes {
     pub(crate) entrance: Entrance,
     pub(crate) sampler: Sampler,
     pub(crate) fallback: Fallback,
-    pub(crate) gate: Arc<dyn WriteGate>,
     pub(crate) history: Arc<dyn History>,
     pub(crate) audit: Audit,
 }
@@ -178,11 +176,7 @@ impl Writes {
         // Saves a log entry for invalid input. `apply` checks again with the settings in force
         // then.
         check(proposal, &self.consensus.settings())?;
-        self.gate.may_propose()?;
         let applied = self.consensus.propose_as(proposal, handling, deadline).await?;
-        if let Err(closed) = self.gate.may_acknowledge() {
-            return Err(DoorError::OutcomeUnknown { why: closed.why });
-        }
         let outcome = match applied.result {
             Err(refusal) if applied.repeated => return Err(DoorError::RefusedBefore(refusal)),
             outcome => outcome?,

@@ -139,6 +139,12 @@ fn every_documented_line_is_understood() {
         "backup status",
         "backup list --from /backup --cluster 7",
         "backup now",
+        "dr status",
+        "dr history",
+        "dr switchover --dry-run",
+        "dr failover --force --yes",
+        "dr failback",
+        "dr drill",
         "backup verify",
         "backup drills --limit 5",
         "backup drills --start",
@@ -255,7 +261,7 @@ fn nonsense_is_a_usage_error() {
 /// would delete too much; those that determine what a recovery does and on which folder; those that
 /// determine the kind of a membership change or of an import; those of a restore. The flags of `serve` are missing too,
 /// because the node reads their variables itself.
-const NOT_IN_ENVIRONMENT: [&str; 43] = [
+const NOT_IN_ENVIRONMENT: [&str; 49] = [
     "del --prefix",
     "del --all",
     "doctor --data-dir",
@@ -269,6 +275,12 @@ const NOT_IN_ENVIRONMENT: [&str; 43] = [
     "recover --dry-run",
     "recover --yes",
     "recover --force",
+    "switchover --dry-run",
+    "failover --dry-run",
+    "failover --force",
+    "failover --yes",
+    "failback --dry-run",
+    "drill --dry-run",
     "add --dry-run",
     "add --no-password",
     "grant-permission --prefix",

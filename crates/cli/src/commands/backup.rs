@@ -12,7 +12,7 @@ use clap::{Args, Subcommand};
 use mainstay_client::{Backup, BackupPoint, Client, Drill};
 use mainstay_node::{
     recovery::Progress,
-    restoring::{Archive, Source, verify_archive},
+    restoring::{Archive, Source, Target, verify_archive},
 };
 use serde_json::json;
 
@@ -136,7 +136,7 @@ impl ArchiveArguments {
             }
         };
         match Source::find(&from, cluster).await? {
-            Source::Archive(archive) => Ok(archive),
+            Source::Archive(archive) => Ok(archive.chain_with(Target::Newest).await?),
             Source::File(path) => {
                 let why = format!("{} is a file; --from is the URL of an archive", path.display());
                 Err(UsageError(why).into())
@@ -152,7 +152,7 @@ pub(crate) async fn archive_of(client: &Client) -> anyhow::Result<(String, u64)>
         backup.context("the cluster cannot say where its archive is; name it with --from")?;
     let none = "this cluster has no archive; name one with --from";
     let place = backup.value.archive.ok_or_else(|| Refusal(none.to_owned()))?;
-    Ok((place, backup.header.cluster_id))
+    Ok((place, backup.value.cluster_id))
 }
 
 /// Shows the state of the archive; a failing archive has an exit code of its own.

@@ -8,8 +8,10 @@
 mod layout;
 mod narrator;
 mod node;
+mod sites;
 
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -41,10 +43,15 @@ const START_POLL: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Args)]
 pub(crate) struct DevArguments {
-    /// How many nodes, 1 to 9 [default: 3, or as many as the folder has]
+    /// How many nodes in a site, 1 to 9 [default: 3, or as many as the folder has]
     #[arg(long, env = "MAINSTAY_NODES", value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: Option<u16>,
+    /// 2 starts a primary site, a standby and a witness, with automatic failover [default: 1, or as
+    /// many as the folder has]
+    #[arg(long, env = "MAINSTAY_SITES", value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=2))]
+    sites: Option<u16>,
     /// Port for clients of the first node; the next nodes are 10 further each, peers one above; 0
     /// picks free ports [default: 2379, or the ports that the folder has]
     #[arg(long, env = "MAINSTAY_BASE_PORT", value_name = "PORT")]
@@ -74,7 +81,8 @@ pub(crate) async fn run(
     }
     let mut signals = Signals::new()?;
     let start = Instant::now();
-    let mut layout = Layout::open(&arguments.data_dir, arguments.nodes, arguments.base_port)?;
+    let mut layout =
+        Layout::open(&arguments.data_dir, arguments.nodes, arguments.base_port, arguments.sites)?;
     layout.archive = arguments.archive;
     layout.check_ports()?;
     layout.keep()?;
@@ -86,9 +94,9 @@ pub(crate) async fn run(
         let node = Node::start(plan, &layout, credentials.clone())?;
         nodes.push(node);
     }
-    let leader = tokio::select! {
+    let narrators = tokio::select! {
         started = start_all(&layout, &mut nodes, start) => match started {
-            Ok(leader) => leader,
+            Ok(narrators) => narrators,
             Err(error) => {
                 end_all(&mut nodes, &mut signals).await;
                 return Err(error);
@@ -99,7 +107,7 @@ pub(crate) async fn run(
             return Ok(Exit::Done);
         }
     };
-    narrate(&layout, &mut nodes, &mut signals, Narrator::new(leader), start).await?;
+    narrate(&layout, &mut nodes, &mut signals, narrators, start).await?;
     note("ending the nodes");
     end_all(&mut nodes, &mut signals).await;
     Ok(Exit::Done)
@@ -116,11 +124,12 @@ fn certificates(folder: &Path) -> anyhow::Result<Certificates> {
 }
 
 /// Waits until every node answers and there is a leader, writes `dev.json`, and prints the result.
+/// Returns a narrator for each cluster.
 async fn start_all(
     layout: &Layout,
     nodes: &mut [Node],
     start: Instant,
-) -> anyhow::Result<Option<Leader>> {
+) -> anyhow::Result<Vec<Narrator>> {
     let mut started = Vec::new();
     for node in nodes.iter_mut() {
         let id = loop {
@@ -141,20 +150,35 @@ async fn start_all(
         };
         started.push(StartedNode { id, pid: node.pid().unwrap_or(0), plan: node.plan().clone() });
     }
-    let leader = timeout(START_MAX.saturating_sub(start.elapsed()), first_leader(nodes)).await;
+    let mut leaders = Vec::new();
+    for cluster in clusters(nodes) {
+        leaders.push(
+            timeout(START_MAX.saturating_sub(start.elapsed()), first_leader(cluster)).await.ok(),
+        );
+    }
+    let mut invitation = None;
+    while leaders.len() > 1 && invitation.is_none() && start.elapsed() < 2 * START_MAX {
+        sleep(narrator::POLL).await;
+        invitation = sites::invitation(nodes).await;
+    }
     // Written only now, so that scripts that wait for this file find a cluster that survives the
     // loss of any node.
     layout.write_dev_json(&started)?;
     let whole =
         format!("{} node{} up", nodes.len(), if nodes.len() == 1 { " is" } else { "s are" });
     let took = start.elapsed().as_millis();
-    let leads = leader.as_ref().map_or_else(
-        |_elapsed| "but no leader was elected yet".to_owned(),
+    let leads = leaders.first().and_then(Option::as_ref).map_or_else(
+        || "but no leader was elected yet".to_owned(),
         |leader| format!("{} leads", leader.name),
     );
     line(&format!("{whole} after {took} ms, {leads}"))?;
     line(&layout.welcome())?;
-    Ok(leader.ok())
+    invitation.as_deref().map_or(Ok(()), line)?;
+    Ok(leaders.into_iter().map(Narrator::new).collect())
+}
+
+fn clusters(nodes: &[Node]) -> impl Iterator<Item = &[Node]> {
+    nodes.chunk_by(|one, other| one.plan().is_peer_of(other.plan()))
 }
 
 /// Waits until all nodes name the same leader and know all members. Only then is the membership
@@ -179,9 +203,10 @@ async fn narrate(
     layout: &Layout,
     nodes: &mut [Node],
     signals: &mut Signals,
-    mut narrator: Narrator,
+    mut narrators: Vec<Narrator>,
     start: Instant,
 ) -> anyhow::Result<()> {
+    let mut told_ms = BTreeMap::new();
     loop {
         tokio::select! {
             () = signals.next() => return Ok(()),
@@ -193,7 +218,12 @@ async fn narrate(
                 line(&format!("[{}] {text}", since(start)))?;
             }
         }
-        if let Some(text) = narrator.look(nodes).await {
+        let mut news = sites::news(nodes, &mut told_ms).await;
+        for (narrator, cluster) in narrators.iter_mut().zip(clusters(nodes)) {
+            let prefix = cluster[0].plan().cluster_prefix();
+            news.extend(narrator.look(cluster).await.map(|text| prefix + &text));
+        }
+        for text in news {
             line(&format!("[{}] {text}", since(start)))?;
         }
     }

@@ -93,6 +93,27 @@ pub(crate) struct ServeArguments {
     /// When to test restores from the archive, in cron's syntax and UTC, or off [default: 0 3 * * *]
     #[arg(long, value_name = "CRON")]
     archive_drills: Option<String>,
+    /// When a write is acknowledged: before, bounded or after it is archived [default: before]
+    #[arg(long, value_name = "WHEN")]
+    archive_ack: Option<String>,
+    /// The archive of the primary whose standby a new cluster becomes
+    #[arg(long, value_name = "URL")]
+    standby_of: Option<String>,
+    /// Whose standby, if several clusters use that archive
+    #[arg(long, value_name = "ID")]
+    standby_cluster: Option<String>,
+    /// The URLs of the witness, which decides which site may write
+    #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+    witness: Option<Vec<String>>,
+    /// A file with NAME:PASSWORD of a user of the witness
+    #[arg(long, value_name = "FILE")]
+    witness_user_file: Option<PathBuf>,
+    /// Whether a standby takes over by itself: off, observe or on [default: observe]
+    #[arg(long, value_name = "MODE")]
+    failover: Option<String>,
+    /// When to switch over and back, in cron's syntax and UTC [default: off]
+    #[arg(long, value_name = "CRON")]
+    switchover_drills: Option<String>,
     /// Which log lines to write, as in info,mainstay_node=debug [default: info]
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
@@ -141,6 +162,13 @@ impl ServeArguments {
             archive_daily_days: self.archive_daily_days,
             archive_log_bytes: self.archive_log_bytes,
             archive_drills: self.archive_drills,
+            archive_ack: self.archive_ack,
+            standby_of: self.standby_of,
+            standby_cluster: self.standby_cluster,
+            witness: self.witness,
+            witness_user_file: self.witness_user_file,
+            failover: self.failover,
+            switchover_drills: self.switchover_drills,
             log: self.log,
             log_format: self.log_format,
             audit_log: self.audit_log,

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use mainstay_codec::decode;
 use mainstay_kv::{
-    ENVELOPE_BYTES_MAX, Proposal,
+    ENVELOPE_BYTES_MAX, Proposal, SiteCommand,
     command::{Command, Operation, Txn},
 };
 use mainstay_storage::{SpaceState, Storage};
@@ -133,6 +133,7 @@ pub fn relieves(command: &Command) -> bool {
         | Command::Tick
         | Command::RaiseFormat { .. }
         | Command::Auth(_) => true,
+        Command::Site(command) => !matches!(**command, SiteCommand::Fill { .. }),
         Command::Txn(txn) => writes_nothing_new(txn),
         Command::Put(_)
         | Command::LeaseGrant { .. }

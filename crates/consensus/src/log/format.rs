@@ -82,7 +82,8 @@ impl FormatTask {
             let leadership = *self.leadership.borrow();
             // The format in force is known for certain once an entry of this term is applied.
             let knows = self.store.applied_term() == leadership.term && self.present() > 0;
-            if !leadership.leads || !knows {
+            // A standby follows the format of its primary.
+            if !leadership.leads || !knows || !self.store.site().is_primary() {
                 self.record.set(0, BTreeSet::new());
                 warned_at = Instant::now();
                 continue;

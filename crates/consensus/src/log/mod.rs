@@ -10,15 +10,18 @@
 //! It does not decide who leads; it follows [`Leadership`](crate::leader::Leadership). It may
 //! import `state_machine` and `peer`.
 
+mod acknowledging;
 pub(crate) mod archive_floor;
 pub(crate) mod auto_compaction;
 pub(crate) mod disk_space;
 pub(crate) mod format;
 pub(crate) mod forwarding;
+pub(crate) mod gate;
 pub(crate) mod lanes;
 pub(crate) mod proposals;
 pub(crate) mod read_index;
 mod replicated_clock;
 pub(crate) mod retention;
+mod sabotage;
 pub(crate) mod store;
 mod ticket;

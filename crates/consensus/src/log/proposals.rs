@@ -29,7 +29,9 @@ use tracing::{debug, warn};
 use crate::{
     leader::Leadership,
     log::{
+        acknowledging::Acknowledging,
         disk_space::{Intake, is_relief},
+        gate::{WriteGate, passes_closed_gate},
         lanes::{Handling, Lanes, QueueDelay},
         replicated_clock::ReplicatedClock,
         ticket::Ticket,
@@ -176,6 +178,7 @@ pub(crate) struct BatchingTask {
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) epoch: u64,
     pub(crate) lease: Duration,
+    pub(crate) gate: WriteGate,
     pub(crate) first_settings: Settings,
     pub(crate) counters: Arc<BatchCounters>,
     pub(crate) buggify: Buggify,
@@ -268,6 +271,12 @@ impl Batching {
             }
             return;
         }
+        let open_epoch = self.open_epoch();
+        if open_epoch.is_none() {
+            for refused in batch.extract_if(.., |waiting| !passes_closed_gate(&waiting.body)) {
+                let _ = refused.reply.send(Err(Unapplied::SiteClosed));
+            }
+        }
         batch.retain(|waiting| waiting.ticket.claim());
         if batch.is_empty() {
             return;
@@ -278,7 +287,15 @@ impl Batching {
         {
             batch.insert(0, settings);
         }
-        self.send(batch, place);
+        self.send(batch, place, open_epoch);
+    }
+
+    /// The epoch of the site, if the write gate is open.
+    fn open_epoch(&self) -> Option<u64> {
+        let BatchingTask { gate, store, buggify, .. } = &self.task;
+        let site = store.site();
+        let is_open = gate.is_open(&site, store.format().now());
+        super::sabotage::is_open(buggify, is_open, &site).then_some(site.chain.epoch)
     }
 
     /// Takes the proposals of one batch from the lanes.
@@ -323,7 +340,7 @@ impl Batching {
         place.expect("the semaphore is never closed")
     }
 
-    fn send(&mut self, batch: Vec<Waiting>, place: OwnedSemaphorePermit) {
+    fn send(&mut self, batch: Vec<Waiting>, place: OwnedSemaphorePermit, open_epoch: Option<u64>) {
         let Some(stamp) = self.stamp() else { return };
         let epoch = self.task.epoch;
         let wall_ms = self.wall_ms;
@@ -336,7 +353,9 @@ impl Batching {
             })
             .unzip();
         self.task.counters.record(envelopes.len());
-        world::spawn(write(self.task.raft.clone(), envelopes, replies, place));
+        let gate = open_epoch.map(|epoch| (self.task.gate.clone(), epoch));
+        let acknowledging = Acknowledging::new(gate, stamp.term, self.task.buggify.clone());
+        world::spawn(write(self.task.raft.clone(), envelopes, replies, place, acknowledging));
     }
 
     /// Reads the clock, and proposes a tick if something is due.
@@ -354,7 +373,7 @@ impl Batching {
         });
         let command = match self.first_settings() {
             Some(settings) => settings,
-            None if due => Command::Tick,
+            None if due && self.open_epoch().is_some() => Command::Tick,
             None => return,
         };
         let Some((waiting, outcome)) = own(command).await else { return };
@@ -394,6 +413,11 @@ impl Batching {
             return false;
         }
         let now = Instant::now();
+        let is_open = self.open_epoch().is_some();
+        if !self.task.store.site().is_primary() {
+            // The primary's entries move the store's clock; this one starts there when the site opens.
+            self.clock = None;
+        }
         let clock = match &mut self.clock {
             Some(clock) if clock.term() == leadership.term => clock,
             clock => {
@@ -408,7 +432,8 @@ impl Batching {
         let acked = self.task.raft.data_metrics().borrow_watched().last_quorum_acked;
         let acked = if leadership.alone { Some(now) } else { acked.map(|at| at.0) };
         // The clock stands still while keep-alives are refused, so that no lease expires meanwhile.
-        let takes_renewals = matches!(*self.intake.borrow(), Intake::All | Intake::Relief);
+        let takes_renewals =
+            is_open && matches!(*self.intake.borrow(), Intake::All | Intake::Relief);
         if let Some(acked) = acked.filter(|_acked| takes_renewals) {
             clock.observe(now, acked, self.task.lease);
         }
@@ -441,6 +466,7 @@ async fn write(
     envelopes: Vec<EncodedEnvelope>,
     replies: Vec<(Reply, Handling, OwnedSemaphorePermit)>,
     place: OwnedSemaphorePermit,
+    mut acknowledging: Acknowledging,
 ) {
     let mut replies = replies.into_iter();
     match raft.client_write_many(envelopes).await {
@@ -455,12 +481,11 @@ async fn write(
                     break;
                 }
             };
-            let Some((reply, handling, _bytes)) = replies.next() else { break };
+            let Some((reply, handling, room)) = replies.next() else { break };
             if let (Some(stopwatch), Ok(written)) = (handling.stopwatch, &outcome) {
                 stopwatch.applied(written.log_id.index);
             }
-            // The caller may have given up.
-            let _ = reply.send(outcome.map(|written| written.response));
+            acknowledging.offer(reply, outcome.map(|written| written.response), room);
         },
         Err(fatal) => warn!(error = %fatal, "consensus has stopped"),
     }
@@ -468,4 +493,5 @@ async fn write(
         let _ = reply.send(Err(Unapplied::Unknown));
     }
     drop(place);
+    acknowledging.finish().await;
 }

@@ -123,7 +123,7 @@ impl Retention {
             })
             .await
             .map_err(io::Error::other)?;
-        let index = work.write().await?;
+        let index = work?.write().await?;
         self.snapshot_state_bytes.store(state_bytes, Ordering::Relaxed);
         self.task.raft.trigger().snapshot().await.map_err(io::Error::other)?;
         let mut metrics = self.task.raft.data_metrics();
@@ -142,6 +142,9 @@ impl Retention {
     }
 
     fn is_snapshot_due(&self) -> bool {
+        if self.task.store.read(|store| store.fill_progress().is_some()) {
+            return false;
+        }
         let since =
             self.task.storage.snapshot().and_then(|info| info.last).map_or(0, |last| last.index);
         let (state_bytes, versions) =

@@ -78,6 +78,8 @@ struct Turn {
     answers: Vec<(Responder, Applied)>,
     /// For the entry before which the turn ended.
     preparation: Option<Preparation>,
+    /// Whether the last entry replaced the store by a base of the primary.
+    has_replaced: bool,
 }
 
 impl Applier {
@@ -86,12 +88,14 @@ impl Applier {
         let mut preparation = None;
         while !commands.is_empty() {
             let turn = self.apply_turn(&mut commands, preparation.take());
-            let published = turn.last.map(|last| self.store.publish(&last, false));
+            let published = turn.last.map(|last| self.store.publish(&last, turn.has_replaced));
             for (responder, applied) in turn.answers {
                 responder.send(applied);
             }
-            if let Some(published) = published {
-                self.tell_followers(published).await;
+            match published {
+                Some(published) if turn.has_replaced => self.store.feed().publish(published),
+                Some(published) => self.tell_followers(published).await,
+                None => {}
             }
             self.tidy().await;
             if let Some(begun) = turn.preparation {
@@ -125,9 +129,9 @@ impl Applier {
         let envelopes = commands.iter().filter_map(|command| command.envelope.as_ref());
         store.read_ahead(envelopes.map(|envelope| &envelope.proposal.command));
         let changes_before = store.changes_made();
-        let changes = |store: &Store| store.changes_made() - changes_before;
+        let changes = |store: &Store| store.changes_made().saturating_sub(changes_before);
         let mut prepared = 0;
-        while changes(&store) < self.limits.changes {
+        while changes(&store) < self.limits.changes && !turn.has_replaced {
             let Some(command) = commands.pop_front() else { break };
             if let Some(envelope) = &command.envelope
                 && preparation.is_none()
@@ -136,7 +140,7 @@ impl Applier {
                 turn.preparation = store.prepare(envelope, command.term(), few_keys);
                 // A compaction may free changes of this turn, so these are collected first.
                 let frees_changes = turn.last.is_some()
-                    && matches!(envelope.proposal.command, Command::Compact { .. })
+                    && compacts(&store, &envelope.proposal.command)
                     && self.store.feed().wants_changes();
                 if turn.preparation.is_some() || frees_changes {
                     commands.push_front(command);
@@ -164,6 +168,12 @@ impl Applier {
                     result: Ok(Outcome::Ticked),
                 },
             };
+            store.note_entry(command.log_id.index, term);
+            if let Some(old) = store.take_replaced() {
+                turn.has_replaced = true;
+                authors.clear();
+                free_in_steps(*old);
+            }
             if let Some([index, term, checksum]) = command.mark {
                 let (sequence, revision, hash) =
                     (store.sequence(), store.revision(), split(store.hash()));
@@ -178,7 +188,7 @@ impl Applier {
             }
         }
         // Prepared changes take a tenth of the time.
-        self.note_work(changes(&store) - prepared + prepared / PREPARED_IS_FASTER);
+        self.note_work(changes(&store).saturating_sub(prepared) + prepared / PREPARED_IS_FASTER);
         drop((authors, store));
         let took = started.elapsed();
         self.store.note_apply(took);
@@ -193,12 +203,7 @@ impl Applier {
         self.store.authors().clear();
         let old = std::mem::replace(&mut *self.store.lock_mut(), next);
         if old.sequence() > 0 {
-            let mut remains = old.dismantle();
-            mainstay_world::spawn(async move {
-                while remains.free_next(STEP_KEYS) {
-                    tokio::task::yield_now().await;
-                }
-            });
+            free_in_steps(old);
         }
     }
 
@@ -225,6 +230,21 @@ impl Applier {
     fn note_work(&self, changes: u64) {
         self.buggify.note("store.worked", || [changes]);
     }
+}
+
+/// Whether `command` is a compaction, of this cluster or of its primary.
+fn compacts(store: &Store, command: &Command) -> bool {
+    let source = store.next_replicated(command).map(|(envelope, _term)| envelope.proposal.command);
+    matches!(source.as_ref().unwrap_or(command), Command::Compact { .. })
+}
+
+fn free_in_steps(store: Store) {
+    let mut remains = store.dismantle();
+    mainstay_world::spawn(async move {
+        while remains.free_next(STEP_KEYS) {
+            tokio::task::yield_now().await;
+        }
+    });
 }
 
 /// A hash as two numbers, the lower half first.

@@ -129,10 +129,20 @@ impl StateMachine {
     }
 
     /// Pins the store for a snapshot of everything applied so far.
-    pub(crate) fn begin_snapshot(&self) -> SnapshotWork {
+    pub(crate) fn begin_snapshot(&self) -> io::Result<SnapshotWork> {
+        if self.store.read(|store| store.fill_progress().is_some()) {
+            return Err(io::Error::other(
+                "this standby is being filled; try again when it is done",
+            ));
+        }
         let mark =
             SnapshotMark::new(self.last_applied, self.membership.clone(), self.store.removed());
-        SnapshotWork::begin(self.store.clone(), self.storage.clone(), self.buggify.clone(), mark)
+        Ok(SnapshotWork::begin(
+            self.store.clone(),
+            self.storage.clone(),
+            self.buggify.clone(),
+            mark,
+        ))
     }
 
     /// Takes in a membership entry. Nodes that were members before it and are not after it are

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_kv::{HistoryWalk, Settings, Store};
+use mainstay_kv::{HistoryWalk, Settings, Site, Store};
 use tokio::sync::watch;
 
 use crate::{
@@ -46,6 +46,8 @@ struct Inner {
     auth: AuthInForce,
     /// A copy of the store's settings, which every request reads.
     settings: watch::Sender<Arc<Settings>>,
+    /// The same for the site.
+    site: watch::Sender<Arc<Site>>,
     /// Up to which index the log may hold entries of an older format, as far as is known.
     old_format_upto: AtomicU64,
     /// Nodes that were members and are not any more.
@@ -72,6 +74,7 @@ impl SharedStore {
                 format: FormatInForce::default(),
                 auth: AuthInForce::default(),
                 settings: watch::Sender::new(Arc::new(Settings::default())),
+                site: watch::Sender::default(),
                 old_format_upto: AtomicU64::new(0),
                 removed: watch::Sender::new(BTreeSet::new()),
                 feed: Feed::default(),
@@ -152,6 +155,15 @@ impl SharedStore {
         Arc::clone(&self.inner.settings.borrow())
     }
 
+    /// The role of the cluster, without waiting for a turn of applying.
+    pub(crate) fn site(&self) -> Arc<Site> {
+        Arc::clone(&self.inner.site.borrow())
+    }
+
+    pub(crate) fn site_changes(&self) -> watch::Receiver<Arc<Site>> {
+        self.inner.site.subscribe()
+    }
+
     /// The format that the store follows.
     pub(crate) fn format(&self) -> FormatInForce {
         self.inner.format.clone()
@@ -207,6 +219,9 @@ impl SharedStore {
             self.inner.auth.note(store);
             if **self.inner.settings.borrow() != *store.settings() {
                 self.inner.settings.send_replace(Arc::new(store.settings().clone()));
+            }
+            if !Arc::ptr_eq(&self.inner.site.borrow(), store.site()) {
+                self.inner.site.send_replace(Arc::clone(store.site()));
             }
             AppliedTurn::new(store, *log_id.leader_id, log_id.index)
         });

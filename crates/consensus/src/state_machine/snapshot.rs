@@ -129,6 +129,9 @@ impl SnapshotWork {
             self.buggify.pause("consensus.snapshot-chunk").await;
             pace.pause().await;
         }
+        if !self.walk.as_ref().is_some_and(mainstay_kv::SnapshotWalk::is_finished) {
+            return Err(io::Error::other("the store was replaced while its snapshot was taken"));
+        }
         writer.finish().await?;
         debug!(bytes, "a snapshot was taken");
         let index = last.map_or(0, |last| last.index);

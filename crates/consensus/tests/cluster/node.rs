@@ -14,6 +14,7 @@ use std::{
 use bytes::Bytes;
 use mainstay_consensus::{
     ArchiveFloor, Birth, BootstrapPeer, Consensus, Options, ProposeError, StartError, Versions,
+    WriteGate,
 };
 use mainstay_kv::{
     Proposal, Settings,
@@ -83,6 +84,7 @@ impl Node {
             settings: Settings::default(),
             storage: small_logs(),
             archive_floor: ArchiveFloor::default(),
+            gate: WriteGate::default(),
             versions,
         };
         let address = own.peer_address.clone();

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use mainstay_consensus::{
     ArchiveFloor, Birth, Consensus, NewCluster, Options, PeerAnswer, Seed, Survivor, Versions,
-    ask_peer,
+    WriteGate, ask_peer,
 };
 use mainstay_kv::{EPOCH_JUMP, Reached, Settings};
 use mainstay_storage::{FolderReading, StorageOptions};
@@ -34,6 +34,7 @@ fn options(name: &str) -> Options {
         settings: Settings::default(),
         storage: StorageOptions::default(),
         archive_floor: ArchiveFloor::default(),
+        gate: WriteGate::default(),
         versions: Versions::default(),
     }
 }

@@ -22,6 +22,8 @@ pub(super) struct Bases<'a> {
     names: Vec<BaseName>,
     /// How many of them were not tried yet; they are tried from the last one on.
     left: usize,
+    /// How many of them are at or before the wanted point.
+    before_target: usize,
 }
 
 impl<'a> Bases<'a> {
@@ -32,16 +34,17 @@ impl<'a> Bases<'a> {
     ) -> Result<Self, RestoreFailure> {
         let alone =
             |failure| RestoreFailure { failure: Box::new(failure), nearest: Nearest::default() };
-        let names = archive.bases().await.map_err(|error| alone(error.into()))?;
+        let names = archive.bases_before_end().await.map_err(|error| alone(error.into()))?;
         if names.is_empty() {
             return Err(alone(Failure::Empty { place: archive.place().to_owned() }));
         }
-        let mut bases = Self { archive, names, left: 0 };
+        let mut bases = Self { archive, names, left: 0, before_target: 0 };
         bases.left = match target {
             Target::Newest => bases.names.len(),
             Target::Time(wanted) => bases.names.partition_point(|base| base.wall_ms <= wanted),
             Target::Revision(wanted) => bases.up_to_revision(wanted).await.map_err(alone)?,
         };
+        bases.before_target = bases.left;
         Ok(bases)
     }
 
@@ -57,7 +60,7 @@ impl<'a> Bases<'a> {
             // Nothing is behind the newest point.
             (Failure::NothingThatFar { .. }, _) => None,
             (_, Some(last)) => self.names.iter().find(|base| base.index > last.position.index),
-            (_, None) => self.names.get(self.left),
+            (_, None) => self.names.get(self.before_target),
         };
         let after = match behind {
             Some(base) => Some(self.point_of(base).await),

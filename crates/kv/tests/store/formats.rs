@@ -72,7 +72,7 @@ fn commands() -> Vec<(Command, &'static str)> {
             Command::Replicated {
                 source_epoch: 1,
                 source_sequence: 2,
-                source_revision: 3,
+                source_term: 3,
                 envelope: Bytes::from_static(b"e"),
             },
             "0a0102030165",

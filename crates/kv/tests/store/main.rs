@@ -15,6 +15,7 @@ mod leases;
 mod model;
 mod ranges;
 mod sessions;
+mod sites;
 mod snapshots;
 mod space;
 mod steps;

@@ -333,7 +333,9 @@ impl Model {
             }
             Command::Import(step) => self.import(step),
             // The histories have no users; `auth.rs` tests them.
-            Command::Replicated { .. } | Command::Auth(_) => Err(Refusal::Unsupported),
+            Command::Replicated { .. } | Command::Auth(_) | Command::Site(_) => {
+                Err(Refusal::Unsupported)
+            }
         }
     }
 

@@ -38,7 +38,7 @@ pub(crate) fn chunks(store: &mut Store, budget: usize) -> Vec<Bytes> {
     chunks
 }
 
-fn restore(chunks: &[impl AsRef<[u8]>]) -> Result<Store, RestoreError> {
+pub(crate) fn restore(chunks: &[impl AsRef<[u8]>]) -> Result<Store, RestoreError> {
     let mut restore = StoreRestore::new();
     for chunk in chunks {
         restore.push(chunk.as_ref())?;

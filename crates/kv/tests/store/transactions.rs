@@ -448,7 +448,7 @@ fn a_command_of_a_later_format_is_refused() {
     let replicated = Command::Replicated {
         source_epoch: 1,
         source_sequence: 1,
-        source_revision: 1,
+        source_term: 1,
         envelope: Bytes::new(),
     };
     assert_eq!(world.run(replicated), Err(Refusal::Unsupported));

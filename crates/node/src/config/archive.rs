@@ -37,7 +37,7 @@ pub struct ArchiveConfig {
 impl ArchiveConfig {
     /// The archive that `options` name, if any.
     pub(super) fn of(options: &Options) -> Result<Option<Self>, ConfigError> {
-        let Some(url) = options.archive.clone().filter(|url| !url.is_empty()) else {
+        let Some(url) = options.archive.clone().or_else(|| options.standby_of.clone()) else {
             return Ok(None);
         };
         Location::parse(&url).map_err(ConfigError::Archive)?;
@@ -58,18 +58,21 @@ impl ArchiveConfig {
                 "it is at least 67108864, or a short outage of the archive leaves a gap in it",
             ));
         }
-        let drills = drills(options.archive_drills.as_deref())?;
+        let drills = schedule(
+            "archive_drills",
+            options.archive_drills.as_deref().unwrap_or(DRILLS_DEFAULT),
+        )?;
         Ok(Some(Self { url, retention, log_bytes, drills }))
     }
 }
 
-fn drills(said: Option<&str>) -> Result<Option<String>, ConfigError> {
+/// A schedule in cron's syntax; `None` for `off`.
+pub(super) fn schedule(option: &'static str, said: &str) -> Result<Option<String>, ConfigError> {
     match said {
-        Some("off") => Ok(None),
-        None | Some("") => Ok(Some(DRILLS_DEFAULT.to_owned())),
-        Some(schedule) if Cron::from_str(schedule).is_ok() => Ok(Some(schedule.to_owned())),
-        Some(other) => Err(ConfigError::invalid(
-            "archive_drills",
+        "off" => Ok(None),
+        schedule if Cron::from_str(schedule).is_ok() => Ok(Some(schedule.to_owned())),
+        other => Err(ConfigError::invalid(
+            option,
             other,
             "it is a schedule like that of cron, such as '0 3 * * *' for every night, or off",
         )),
@@ -87,6 +90,15 @@ fn days(option: &'static str, said: Option<u64>, default: u64) -> Result<u64, Co
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn drills(said: Option<&str>) -> Result<Option<String>, ConfigError> {
+        let options = Options {
+            archive: Some("/archive".to_owned()),
+            archive_drills: said.map(str::to_owned),
+            ..Options::default()
+        };
+        Ok(ArchiveConfig::of(&options.trimmed())?.and_then(|archive| archive.drills))
+    }
 
     #[test]
     fn drills_take_place_every_night_unless_told_otherwise() {

@@ -36,7 +36,11 @@ impl Kind {
             | "archive_days"
             | "archive_daily_days"
             | "archive_log_bytes" => Self::Number,
-            "advertise_client_urls" | "bootstrap" | "allowed_hosts" | "webhook_urls" => Self::List,
+            "advertise_client_urls"
+            | "bootstrap"
+            | "witness"
+            | "allowed_hosts"
+            | "webhook_urls" => Self::List,
             "client_cert_auth" | "peer_client_cert_auth" => Self::Switch,
             "availability_objective" | "latency_objective" | "trace_percent" => Self::Percent,
             "protection" => Self::Settings,

@@ -57,6 +57,20 @@ pub struct Options {
     pub archive_log_bytes: Option<u64>,
     /// When to test restores from the archive, in cron's syntax, or `off`.
     pub archive_drills: Option<String>,
+    /// When a write is acknowledged: before, bounded or after it is archived.
+    pub archive_ack: Option<String>,
+    /// The archive of the primary whose standby a new cluster becomes.
+    pub standby_of: Option<String>,
+    /// Whose standby, if several clusters use that archive.
+    pub standby_cluster: Option<String>,
+    /// The URLs of the witness, which decides which site may write.
+    pub witness: Option<Vec<String>>,
+    /// A file with NAME:PASSWORD of a user of the witness.
+    pub witness_user_file: Option<PathBuf>,
+    /// Whether a standby takes over by itself: off, observe or on.
+    pub failover: Option<String>,
+    /// When to switch over and back, in cron's syntax and UTC.
+    pub switchover_drills: Option<String>,
     /// The log filter.
     pub log: Option<String>,
     /// The format of log lines.
@@ -78,7 +92,7 @@ pub struct Options {
 impl Options {
     /// The names of all options as written in the file. Flags use dashes, and environment variables
     /// capitals.
-    pub const NAMES: [&'static str; 52] = [
+    pub const NAMES: [&'static str; 59] = [
         "name",
         "data_dir",
         "client_addr",
@@ -99,6 +113,13 @@ impl Options {
         "archive_daily_days",
         "archive_log_bytes",
         "archive_drills",
+        "archive_ack",
+        "standby_of",
+        "standby_cluster",
+        "witness",
+        "witness_user_file",
+        "failover",
+        "switchover_drills",
         "log",
         "log_format",
         "audit_log",
@@ -166,6 +187,13 @@ impl Options {
             archive_daily_days: self.archive_daily_days.or(lower.archive_daily_days),
             archive_log_bytes: self.archive_log_bytes.or(lower.archive_log_bytes),
             archive_drills: self.archive_drills.or(lower.archive_drills),
+            archive_ack: self.archive_ack.or(lower.archive_ack),
+            standby_of: self.standby_of.or(lower.standby_of),
+            standby_cluster: self.standby_cluster.or(lower.standby_cluster),
+            witness: self.witness.or(lower.witness),
+            witness_user_file: self.witness_user_file.or(lower.witness_user_file),
+            failover: self.failover.or(lower.failover),
+            switchover_drills: self.switchover_drills.or(lower.switchover_drills),
             log: self.log.or(lower.log),
             log_format: self.log_format.or(lower.log_format),
             audit_log: self.audit_log.or(lower.audit_log),
@@ -186,6 +214,7 @@ impl Options {
     /// with Windows line endings leave behind.
     pub(super) fn trimmed(self) -> Self {
         let text = |text: Option<String>| text.map(|text| text.trim().to_owned());
+        let said = |value| text(value).filter(|text| !text.is_empty());
         let texts = |texts: Option<Vec<String>>| texts.map(|texts| list(&texts.join(",")));
         Self {
             name: text(self.name),
@@ -197,8 +226,14 @@ impl Options {
             join: text(self.join),
             zone: text(self.zone),
             site: text(self.site),
-            archive: text(self.archive),
-            archive_drills: text(self.archive_drills),
+            archive: said(self.archive),
+            archive_drills: said(self.archive_drills),
+            archive_ack: said(self.archive_ack),
+            standby_of: said(self.standby_of),
+            standby_cluster: said(self.standby_cluster),
+            failover: said(self.failover),
+            switchover_drills: said(self.switchover_drills),
+            witness: texts(self.witness),
             log: text(self.log),
             audit_log: text(self.audit_log),
             ..self
@@ -274,6 +309,13 @@ impl Options {
             }
             "archive" => self.archive = owned(),
             "archive_drills" => self.archive_drills = owned(),
+            "archive_ack" => self.archive_ack = owned(),
+            "standby_of" => self.standby_of = owned(),
+            "standby_cluster" => self.standby_cluster = owned(),
+            "witness" => self.witness = Some(list(text)),
+            "witness_user_file" => self.witness_user_file = Some(PathBuf::from(text)),
+            "failover" => self.failover = owned(),
+            "switchover_drills" => self.switchover_drills = owned(),
             "archive_days" => self.archive_days = Some(days(text)?),
             "archive_daily_days" => self.archive_daily_days = Some(days(text)?),
             "archive_log_bytes" => {

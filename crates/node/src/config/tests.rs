@@ -65,6 +65,13 @@ const EVERY_OPTION: &str = r#"
         archive_daily_days = 10
         archive_log_bytes = 100_000_000
         archive_drills = "0 4 * * *"
+        archive_ack = "after"
+        standby_of = "s3://backups/n1"
+        standby_cluster = "7"
+        witness = ["w:1"]
+        witness_user_file = "/etc/witness"
+        failover = "on"
+        switchover_drills = "0 5 * * 2"
         log = "debug"
         log_format = "json"
         audit_log = "/log/audit"
@@ -123,6 +130,13 @@ fn every_option_can_stand_in_the_file_and_in_the_environment() {
         ("ARCHIVE_DAILY_DAYS", "10"),
         ("ARCHIVE_LOG_BYTES", "100000000"),
         ("ARCHIVE_DRILLS", "0 4 * * *"),
+        ("ARCHIVE_ACK", "after"),
+        ("STANDBY_OF", "s3://backups/n1"),
+        ("STANDBY_CLUSTER", "7"),
+        ("WITNESS", "w:1"),
+        ("WITNESS_USER_FILE", "/etc/witness"),
+        ("FAILOVER", "on"),
+        ("SWITCHOVER_DRILLS", "0 5 * * 2"),
         ("LOG", "debug"),
         ("LOG_FORMAT", "json"),
         ("AUDIT_LOG", "/log/audit"),

@@ -55,6 +55,7 @@ mod tests {
     fn the_page_says_what_can_be_restored_and_how_the_last_drill_went() {
         let point = |time_ms| BackupPoint { time_ms, revision: None, sequence: 1, log_index: 1 };
         let backup = Backup {
+            cluster_id: 1,
             archive: Some("file".to_owned()),
             archives: true,
             oldest: Some(point(400_000)),

@@ -3,7 +3,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use mainstay_api::{Backup, Drill, Reliability};
+use mainstay_api::{Backup, Drill, Reliability, SiteStatus};
 use mainstay_client::{Cluster, Election, Member};
 
 use crate::{
@@ -46,6 +46,7 @@ pub(super) fn state(
     examined: &Examined,
     own: u64,
     backup: &Backup,
+    site: Option<&SiteStatus>,
     drill: Option<&Drill>,
     report: &Reliability,
     samples: &[Sample],
@@ -69,6 +70,9 @@ pub(super) fn state(
     members(&mut html, cluster, examined, own);
     findings(&mut html, &examined.findings());
     archive(&mut html, backup, drill, examined.now_ms);
+    if let Some(status) = site {
+        super::site::site(&mut html, status, examined.now_ms);
+    }
     reliability(&mut html, report, examined.now_ms);
     charts(&mut html, cluster, own, samples);
     html
@@ -308,7 +312,7 @@ mod tests {
         let told = Err("connection <refused>".to_owned());
         let asked = vec![Asked { endpoint: "http://a:1".to_owned(), told }];
         let (examined, backup) = (Examined { asked, now_ms: 0 }, Backup::default());
-        let html = state(&examined, 1, &backup, None, &Reliability::default(), &[]).finish();
+        let html = state(&examined, 1, &backup, None, None, &Reliability::default(), &[]).finish();
         let text = String::from_utf8(html.to_vec()).expect("is text");
         assert!(text.contains("http://a:1: connection &lt;refused&gt;"), "{text}");
     }

@@ -3,21 +3,25 @@
 use super::html::Html;
 
 /// The pages by name, as Markdown.
-const PAGES: [(&str, &str); 17] = [
+const PAGES: [(&str, &str); 21] = [
     ("README.md", include_str!("../../../../docs/runbook/README.md")),
     ("archive-unreachable.md", include_str!("../../../../docs/runbook/archive-unreachable.md")),
     ("deleted-keys.md", include_str!("../../../../docs/runbook/deleted-keys.md")),
     ("escalation.md", include_str!("../../../../docs/runbook/escalation.md")),
     ("expired-credentials.md", include_str!("../../../../docs/runbook/expired-credentials.md")),
+    ("failback.md", include_str!("../../../../docs/runbook/failback.md")),
     ("full-disk.md", include_str!("../../../../docs/runbook/full-disk.md")),
     ("leaked-token.md", include_str!("../../../../docs/runbook/leaked-token.md")),
     ("lost-node.md", include_str!("../../../../docs/runbook/lost-node.md")),
     ("lost-quorum.md", include_str!("../../../../docs/runbook/lost-quorum.md")),
     ("lost-root-password.md", include_str!("../../../../docs/runbook/lost-root-password.md")),
+    ("lost-site.md", include_str!("../../../../docs/runbook/lost-site.md")),
+    ("lost-witness.md", include_str!("../../../../docs/runbook/lost-witness.md")),
     ("restored-cluster.md", include_str!("../../../../docs/runbook/restored-cluster.md")),
     ("rolling-upgrade.md", include_str!("../../../../docs/runbook/rolling-upgrade.md")),
     ("rotating-authority.md", include_str!("../../../../docs/runbook/rotating-authority.md")),
     ("securing.md", include_str!("../../../../docs/runbook/securing.md")),
+    ("sites-without-archive.md", include_str!("../../../../docs/runbook/sites-without-archive.md")),
     ("slow-disk.md", include_str!("../../../../docs/runbook/slow-disk.md")),
     ("tuning.md", include_str!("../../../../docs/runbook/tuning.md")),
     ("wiped-node.md", include_str!("../../../../docs/runbook/wiped-node.md")),

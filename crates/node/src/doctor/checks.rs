@@ -285,6 +285,16 @@ fn serving(told: &Told) -> Vec<Finding> {
         findings.push(Finding::fail("serving", &name(told), trouble.clone(), remedy));
     }
     if let Some(reason) = &node.read_only {
+        if reason == "disaster_recovery" {
+            let what = "refuses writes: its site is a standby, or is closed".to_owned();
+            findings.push(Finding::warn(
+                "serving",
+                &name(told),
+                what,
+                "mainstay dr status tells which",
+            ));
+            return findings;
+        }
         if reason == "operator" {
             findings.push(Finding::warn(
                 "serving",

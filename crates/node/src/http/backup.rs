@@ -34,14 +34,7 @@ pub(crate) async fn archive_base(front: SharedFront, mut request: Asked) -> Answ
     let body = front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
     json::parse_nothing(&body)?;
     front.door.may_back_up(&context).await?;
-    let Some(archiver) = &front.archiver else {
-        return Err(Problem::new(
-            StatusCode::CONFLICT,
-            "no_archive",
-            "There is no archive",
-            "this node has no archive; start it with --archive URL",
-        ));
-    };
+    let archiver = front.archiver().ok_or_else(no_archive)?;
     let base = archiver.write_base().await.map_err(|error| {
         let detail = format!("no base was archived: {}", sentence(&error));
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, "archive", "The archive failed", detail)
@@ -49,15 +42,14 @@ pub(crate) async fn archive_base(front: SharedFront, mut request: Asked) -> Answ
     Ok(answer::json(front.stamp.now(), &point(base.at)))
 }
 
+pub(super) fn no_archive() -> Problem {
+    let detail = "this node has no archive; start it with --archive URL";
+    Problem::new(StatusCode::CONFLICT, "no_archive", "There is no archive", detail)
+}
+
 /// What is wrong with the archive, as a sentence for health checks.
 pub(crate) fn trouble(archiver: &Archiver) -> Option<String> {
     let status = archiver.status();
-    if let Some(end) = status.end {
-        let successor = end.successor;
-        return Some(format!(
-            "cluster {successor:016x} has taken over and ended the archive: nothing is archived"
-        ));
-    }
     let lag = status.lag();
     let why = status.trouble.unwrap_or_else(|| "it is slow".to_owned());
     (lag > LAG_MAX).then(|| {
@@ -67,20 +59,20 @@ pub(crate) fn trouble(archiver: &Archiver) -> Option<String> {
 
 /// The archive as this node sees it.
 pub(crate) fn report(front: &Front) -> Backup {
-    let status = front.archiver.as_ref().map(|archiver| archiver.status()).unwrap_or_default();
+    let status = front.archiver().map(|archiver| archiver.status()).unwrap_or_default();
     let ArchiveStatus { newest, oldest, newest_base, .. } = status;
-    let storage = front.door.consensus().storage();
-    let archived = newest.map_or(0, |newest| newest.position.index);
-    let unarchived = storage.map_or(0, |storage| storage.bytes_since(archived));
-    let archiver = front.archiver.as_ref();
+    let consensus = front.door.consensus();
+    let home = consensus.site().chain.home;
+    let archiver = front.archiver();
     Backup {
         archive: archiver.map(|archiver| archiver.place().to_owned()),
+        cluster_id: if home == 0 { consensus.status().cluster_id } else { home },
         archives: status.archives,
         oldest: oldest.map(point),
         newest: newest.map(point),
         newest_base: newest_base.map(point),
         lag_ms: status.lag().as_secs_f64() * 1000.0,
-        log_bytes: archiver.map_or(0, |_archiver| unarchived),
+        log_bytes: archiver.map_or(0, Archiver::unarchived_bytes),
         log_bytes_max: archiver.map_or(0, |archiver| archiver.log_bytes_max()),
         failures: status.failures,
         gaps: status.gaps,
@@ -99,7 +91,7 @@ fn point(point: Point) -> BackupPoint {
 }
 
 /// An error and its causes in one sentence.
-fn sentence(error: &dyn std::error::Error) -> String {
+pub(crate) fn sentence(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     causes.fold(error.to_string(), |sentence, cause| format!("{sentence}: {cause}"))
 }

@@ -20,7 +20,7 @@ use http::{
     header::{CONNECTION, CONTENT_LENGTH, DATE},
 };
 use http_body_util::BodyExt as _;
-use mainstay_disaster_recovery::Archiver;
+use mainstay_disaster_recovery::{Archiver, Sites};
 use mainstay_etcd::EtcdApi;
 use mainstay_service::Door;
 use mainstay_world::Instant;
@@ -55,18 +55,22 @@ pub(crate) struct Front {
     pub(crate) changing_protection: Mutex<()>,
     pub(crate) metrics_access: MetricsAccess,
     pub(crate) etcd: EtcdApi,
-    /// The archive, if this node has one.
-    pub(crate) archiver: Option<Archiver>,
+    /// The site and its archive, if this node has one.
+    pub(crate) sites: Option<Sites>,
     all_done: Notify,
     stopping: AtomicBool,
     arriving_bytes: AtomicUsize,
 }
 
 impl Front {
+    pub(crate) fn archiver(&self) -> Option<&Archiver> {
+        self.sites.as_ref().map(Sites::archiver)
+    }
+
     pub(crate) fn new(
         door: Door,
         etcd: EtcdApi,
-        archiver: Option<Archiver>,
+        sites: Option<Sites>,
         metrics: Metrics,
         reliability: Arc<Reliability>,
         metrics_access: MetricsAccess,
@@ -83,7 +87,7 @@ impl Front {
             changing_protection: Mutex::new(()),
             metrics_access,
             etcd,
-            archiver,
+            sites,
             all_done: Notify::new(),
             stopping: AtomicBool::new(false),
             arriving_bytes: AtomicUsize::new(0),

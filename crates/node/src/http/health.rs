@@ -21,10 +21,11 @@ use crate::{
         query::Query,
     },
     life::VERSION,
+    sites::status,
 };
 
 /// The number of checks.
-const CHECK_COUNT: usize = 8;
+const CHECK_COUNT: usize = 9;
 
 /// etcd's names of our checks. What etcd reports as corruption is a storage failure here.
 const ETCD_NAMES: [(&str, &str); 5] = [
@@ -56,6 +57,9 @@ struct Look {
     stopping: bool,
     /// What is wrong with the archive.
     archive: Option<String>,
+    /// The first alarm of the site.
+    site: Option<String>,
+    site_closed: bool,
 }
 
 /// The health of a node.
@@ -64,7 +68,10 @@ struct Health {
     checks: Vec<Check>,
     /// A check that only probes for etcd request; here, learners serve every call.
     voter: Check,
+    /// A check that only load balancers in front of two sites request.
+    primary: Check,
     serves: bool,
+    site_closed: bool,
 }
 
 impl Health {
@@ -82,13 +89,18 @@ impl Health {
                 operator,
                 failure,
                 stopping: front.is_stopping(),
-                archive: front.archiver.as_ref().and_then(backup::trouble),
+                archive: front.archiver().and_then(backup::trouble),
+                site: front
+                    .sites
+                    .as_ref()
+                    .and_then(|sites| status::of(sites).alarms.into_iter().next()),
+                site_closed: !consensus.is_site_open(),
             },
         )
     }
 
     fn judge(status: &Status, look: &Look) -> Self {
-        let Look { quota_reached, operator, failure, stopping, archive } = look;
+        let Look { quota_reached, operator, failure, stopping, archive, site, site_closed } = look;
         let failed = format!(
             "the node serves what it has in memory and must be restarted: {}",
             failure.as_deref().unwrap_or("its storage failed")
@@ -151,11 +163,20 @@ impl Health {
                 false,
                 false,
             ),
+            check("site", site.is_none(), site.as_deref().unwrap_or_default(), false, false),
             check("running", !stopping, "this node is shutting down", true, true),
         ];
         let voter = status.role != Role::Learner;
         let voter = check("non_learner", voter, "this node has no vote yet", true, false);
-        Self { checks: checks.into(), voter, serves: member && !stopping }
+        let closed = ReadOnlyReason::DisasterRecovery.why();
+        let primary = check("primary", !site_closed && quorum && !stopping, closed, true, true);
+        Self {
+            checks: checks.into(),
+            voter,
+            primary,
+            site_closed: *site_closed,
+            serves: member && !stopping,
+        }
     }
 
     /// Removes checks by name; unknown names are ignored.
@@ -168,7 +189,7 @@ impl Health {
 
     /// Keeps only the check with this name.
     fn only(mut self, name: &str) -> Option<Self> {
-        self.checks.push(self.voter.clone());
+        self.checks.extend([self.voter.clone(), self.primary.clone()]);
         self.checks.retain(|check| check.is_called(name));
         for check in &mut self.checks {
             check.needed_to_be_ready = true;
@@ -182,7 +203,7 @@ impl Health {
     }
 
     fn can_write(&self) -> bool {
-        self.checks.iter().all(|check| check.ok || !check.needed_to_write)
+        !self.site_closed && self.checks.iter().all(|check| check.ok || !check.needed_to_write)
     }
 
     const fn status_code(&self) -> StatusCode {

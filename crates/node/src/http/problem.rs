@@ -108,7 +108,7 @@ impl Problem {
     }
 
     /// An operation of unknown outcome.
-    fn outcome_unknown(detail: impl Into<String>) -> Self {
+    pub(crate) fn outcome_unknown(detail: impl Into<String>) -> Self {
         let title = "The outcome is unknown";
         let mut problem = Self::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", title, detail);
         problem.0.document.took_effect = TookEffect::Unknown;
@@ -325,7 +325,6 @@ impl From<DoorError> for Problem {
             }
             DoorError::AnswerTooLarge { .. } => Self::bad_request("answer_too_large", detail),
             DoorError::NotTaken(not_taken) => not_taken_problem(&not_taken, detail),
-            DoorError::Held(_) => Self::read_only(ReadOnlyReason::DisasterRecovery, detail),
             DoorError::OutcomeUnknown { .. } => Self::outcome_unknown(detail),
             DoorError::ReadTimeout => {
                 let title = "Not answered in time";
@@ -386,6 +385,9 @@ fn refused(refusal: &Refusal, detail: String) -> Problem {
         }
         Refusal::AnswerTooLarge { .. } => Problem::bad_request("answer_too_large", detail),
         Refusal::InvalidSetting { .. } => Problem::bad_request("bad_setting", detail),
+        Refusal::NotPrimary | Refusal::SiteChanged | Refusal::Diverged => {
+            Problem::read_only(ReadOnlyReason::DisasterRecovery, detail)
+        }
         Refusal::Unsupported => Problem::bad_request("bad_request", detail),
         Refusal::Auth(refusal) => match refusal {
             AuthRefusal::RevisionChanged => Problem::unavailable("permissions_changed", detail),

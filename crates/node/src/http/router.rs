@@ -9,6 +9,7 @@ use axum::{
     routing::{MethodRouter, delete, get, post, put},
 };
 use http::{HeaderValue, Method, Response, StatusCode, header::ALLOW};
+use mainstay_disaster_recovery::Order;
 
 use crate::{
     console,
@@ -21,7 +22,7 @@ use crate::{
         problem::Problem,
         protection, reliability,
         route::Route,
-        saved_state, txn, watches,
+        saved_state, sites, txn, watches,
     },
 };
 
@@ -38,6 +39,7 @@ pub(crate) fn router(front: &Arc<Front>) -> Router {
         ("/readyz", || get(via(health::ready))),
         ("/version", || get(via(health::version))),
     ];
+    let order = |order| post(via(move |front, request| sites::order(front, request, order)));
     let mut router = Router::new()
         .route("/", get(via(console::page)))
         .route("/console/{file}", get(via(console::file)).post(via(console::post)))
@@ -73,6 +75,11 @@ pub(crate) fn router(front: &Arc<Front>) -> Router {
         .route("/reliability/circuit-breaker/{name}/reset", post(via(reliability::reset)))
         .route("/v1/snapshot", get(via(saved_state::get)))
         .route("/v1/backup/drills", get(via(drills::get)).post(via(drills::start)))
+        .route("/v1/dr", get(via(sites::get)))
+        .route("/v1/dr/switchover", order(Order::Switchover))
+        .route("/v1/dr/failover", order(Order::Failover))
+        .route("/v1/dr/failback", order(Order::Failback))
+        .route("/v1/dr/drill", order(Order::Drill))
         .route("/v1/backup", get(via(backup::get)))
         .route("/v1/backup/base", post(via(backup::archive_base)))
         .route("/livez/{check}", get(via(health::live_check)))

@@ -8,8 +8,8 @@ use super::{page::Page, sources::Sources};
 
 impl Sources {
     pub(super) fn archive(&self, page: &mut Page<'_>) -> fmt::Result {
-        let Some(archiver) = &self.archiver else { return Ok(()) };
-        let status = archiver.status();
+        let Some(sites) = &self.sites else { return Ok(()) };
+        let status = sites.archiver().status();
         let seconds = |point: Option<Point>| {
             point.map_or(0.0, |point| Duration::from_millis(point.wall_ms).as_secs_f64())
         };
@@ -28,7 +28,7 @@ impl Sources {
             (
                 "mainstay_archive_log_bytes",
                 "Bytes of log that are not archived yet, as far as this node knows",
-                self.unarchived_bytes(status.newest),
+                sites.archiver().unarchived_bytes(),
             ),
         ])?;
         page.counters(&[
@@ -56,11 +56,5 @@ impl Sources {
                 seconds(status.newest),
             ),
         ])
-    }
-
-    fn unarchived_bytes(&self, newest: Option<Point>) -> u64 {
-        let storage = self.door.consensus().storage();
-        let archived = newest.map_or(0, |newest| newest.position.index);
-        storage.map_or(0, |storage| storage.bytes_since(archived))
     }
 }

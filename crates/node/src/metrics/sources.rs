@@ -4,7 +4,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use mainstay_consensus::{ReadOnlyReason, Role};
-use mainstay_disaster_recovery::Archiver;
+use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::{ETCD_VERSION, EtcdApi};
 use mainstay_kv::Store;
 use mainstay_service::Door;
@@ -23,7 +23,7 @@ use crate::{
 pub(super) struct Sources {
     pub(super) door: Door,
     pub(super) etcd: EtcdApi,
-    pub(super) archiver: Option<Archiver>,
+    pub(super) sites: Option<Sites>,
     pub(super) connections: Arc<Connections>,
     pub(super) reliability: Arc<Reliability>,
     pub(super) started: Instant,
@@ -51,6 +51,7 @@ impl Collector for Sources {
         self.disk(&mut page)?;
         self.drills(&mut page)?;
         self.archive(&mut page)?;
+        self.site(&mut page)?;
         self.clients(&mut page)?;
         self.requests(&mut page)?;
         self.calls(&mut page)?;

@@ -2,24 +2,33 @@
 
 use std::time::Duration;
 
-use mainstay_api::{CircuitBreaker, Drill, ErrorBudget};
+use mainstay_api::{CircuitBreaker, Drill, ErrorBudget, SiteHistoryEvent, SiteStatus};
 use mainstay_consensus::{ReadOnlyReason, Role, Status};
+use mainstay_world::wall_clock_ms;
 
 use super::alerts::Condition;
 use crate::{
     http::{backup, front::Front},
     member_names::MemberNames,
+    sites::status,
 };
 
 /// Longer than the restart of a member.
 const MEMBER_HOLD: Duration = Duration::from_secs(120);
 
+/// Longer than a change of roles.
+const SITE_HOLD: Duration = Duration::from_secs(15);
+
+/// For how long a failover is an alert, in milliseconds.
+const FAILOVER_SHOWN_MS: u64 = 10 * 60 * 1_000;
+
 /// All conditions that hold now.
 pub(super) fn present(front: &Front) -> Vec<Condition> {
     let mut conditions = of_members(&front.door.consensus().status());
     conditions.extend(front.door.write_mode().reason().and_then(of_read_only));
-    let archive = front.archiver.as_ref().and_then(backup::trouble);
+    let archive = front.archiver().and_then(backup::trouble);
     conditions.extend(archive.map(|why| Condition::new("archive_behind", "", why)));
+    conditions.extend(front.sites.iter().flat_map(|sites| of_site(&status::of(sites))));
     conditions.extend(of_drills(&front.drills.newest(2)));
     conditions.extend(front.reliability.error_budgets().iter().filter_map(of_budget));
     conditions.extend(front.reliability.breakers().iter().filter_map(of_breaker));
@@ -42,6 +51,18 @@ fn of_members(status: &Status) -> Vec<Condition> {
         Condition::new("leader_lost", "", summary.to_owned())
     });
     lost.chain(leaderless).collect()
+}
+
+fn of_site(site: &SiteStatus) -> impl Iterator<Item = Condition> + use<> {
+    let alarm = site
+        .alarms
+        .first()
+        .map(|alarm| Condition::new("site_alarm", "", alarm.clone()).after(SITE_HOLD));
+    let is_recent = |event: &&SiteHistoryEvent| wall_clock_ms() < event.time_ms + FAILOVER_SHOWN_MS;
+    let failover = site.history.iter().filter(is_recent).rfind(|event| event.event == "failover");
+    alarm
+        .into_iter()
+        .chain(failover.map(|event| Condition::new("failover", "", event.detail.clone())))
 }
 
 fn of_read_only(reason: ReadOnlyReason) -> Option<Condition> {

@@ -151,7 +151,7 @@ impl Ledger {
     }
 
     /// The budgets under these objectives. One with an objective out of range is left out.
-    pub(super) fn error_budgets(
+    pub(crate) fn error_budgets(
         &self,
         availability: Percent,
         latency: Percent,

@@ -67,7 +67,11 @@ async fn failure(front: &Front, deadline: Instant) -> Option<String> {
 fn record(front: &Front, event: Event) {
     let outcomes = Outcomes::of(front);
     let mut state = front.reliability.state();
-    let availability = state.intervals.end(outcomes);
+    let mut availability = state.intervals.end(outcomes);
+    if front.door.consensus().primary_epoch().is_err() {
+        // Refusing requests is what a standby is meant to do.
+        availability.bad = 0;
+    }
     let requests = Requests { availability, latency: state.latency.take_counts() };
     state.ledger.record(event, requests, wall_clock());
 }

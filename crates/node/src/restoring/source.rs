@@ -88,6 +88,11 @@ async fn archive_in(
 ) -> Result<Archive, SourceError> {
     let place = store.place().to_owned();
     let clusters = Archive::clusters(Arc::clone(&store)).await?;
+    let clusters = if cluster.is_none() && clusters.len() > 1 {
+        Archive::first_chains(Arc::clone(&store)).await?
+    } else {
+        clusters
+    };
     let id = match (&clusters[..], cluster) {
         ([], _) => return Err(SourceError::Empty { place }),
         (_, Some(cluster)) if clusters.contains(&cluster) => cluster,

@@ -14,7 +14,7 @@ use anyhow::{Context, bail};
 use mainstay_tls::authority::Issued;
 use serde::{Deserialize, Serialize};
 
-use crate::exit::UsageError;
+use crate::{commands::dev::sites, exit::UsageError};
 
 /// The default port for clients of the first node.
 const BASE_PORT: u16 = 2379;
@@ -54,6 +54,27 @@ pub(super) struct Plan {
     pub(super) client_addr: String,
     /// `host:port` for peers.
     pub(super) peer_addr: String,
+    /// Its place; empty if there is one site.
+    #[serde(default)]
+    pub(super) site: String,
+    #[serde(default)]
+    pub(super) is_witness: bool,
+}
+
+impl Plan {
+    /// Whether both nodes belong to one cluster.
+    pub(super) fn is_peer_of(&self, other: &Self) -> bool {
+        self.cluster_prefix() == other.cluster_prefix()
+    }
+
+    /// What a line about its cluster begins with.
+    pub(super) fn cluster_prefix(&self) -> String {
+        match self.site.as_str() {
+            "" => String::new(),
+            _ if self.is_witness => "witness: ".to_owned(),
+            site => format!("site {site}: "),
+        }
+    }
 }
 
 /// A running node.
@@ -75,6 +96,7 @@ impl Layout {
         folder: &Path,
         nodes: Option<u16>,
         base_port: Option<u16>,
+        sites: Option<u16>,
     ) -> anyhow::Result<Self> {
         if fs::metadata(folder).is_ok_and(|found| !found.is_dir()) {
             bail!(UsageError(format!(
@@ -87,11 +109,30 @@ impl Layout {
             Ok(text) => {
                 let json: LayoutJson = serde_json::from_slice(&text)
                     .with_context(|| format!("read {}", file.display()))?;
-                check_unchanged(folder, &json.nodes, nodes, base_port)?;
+                let clusters: Vec<_> = json.nodes.chunk_by(Plan::is_peer_of).collect();
+                if sites.is_some_and(|sites| (sites > 1) != (clusters.len() > 1)) {
+                    bail!(UsageError(format!(
+                        "{} has another number of sites; leave --sites out to continue, or choose \
+                         another --data-dir",
+                        folder.display()
+                    )));
+                }
+                check_unchanged(
+                    folder,
+                    clusters.first().copied().unwrap_or_default(),
+                    nodes,
+                    base_port,
+                )?;
                 (json.nodes, false)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                (plan(nodes.unwrap_or(NODES), base_port.unwrap_or(BASE_PORT))?, true)
+                let (nodes, has_standby) = (nodes.unwrap_or(NODES), sites == Some(2));
+                let all = if has_standby { 2 * nodes + NODES } else { nodes };
+                let mut plans = plan(all, base_port.unwrap_or(BASE_PORT))?;
+                if has_standby {
+                    sites::distribute(&mut plans, nodes.into());
+                }
+                (plans, true)
             }
             Err(error) => {
                 return Err(error).with_context(|| format!("read {}", file.display()));
@@ -143,24 +184,34 @@ impl Layout {
         self.folder.join(format!("{}.log", plan.name))
     }
 
-    /// `NAME=PEER,...`, the same list for every node.
-    pub(super) fn bootstrap(&self) -> String {
+    /// `NAME=PEER,...`, the same list for every node of a cluster.
+    pub(super) fn bootstrap(&self, own: &Plan) -> String {
         let entry = |plan: &Plan| format!("{}={}", plan.name, plan.peer_addr);
-        self.nodes.iter().map(entry).collect::<Vec<_>>().join(",")
+        self.nodes
+            .iter()
+            .filter(|plan| plan.is_peer_of(own))
+            .map(entry)
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// Replaces `dev.json`.
     pub(super) fn write_dev_json(&self, started: &[StartedNode]) -> anyhow::Result<()> {
         let node = |node: &StartedNode| {
             let data_dir = self.data_dir(&node.plan);
-            serde_json::json!({
+            let mut json = serde_json::json!({
                 "id": node.id.to_string(),
                 "name": node.plan.name,
                 "pid": node.pid,
                 "client_url": self.url(&node.plan),
                 "peer_address": node.plan.peer_addr,
                 "data_dir": fs::canonicalize(&data_dir).unwrap_or(data_dir),
-            })
+            });
+            if !node.plan.site.is_empty() {
+                json["site"] = node.plan.site.clone().into();
+                json["role"] = if node.plan.is_witness { "witness" } else { "node" }.into();
+            }
+            json
         };
         let nodes: Vec<_> = started.iter().map(node).collect();
         write_whole(&self.folder.join("dev.json"), &serde_json::json!({ "nodes": nodes }))
@@ -179,9 +230,20 @@ impl Layout {
             let log = self.log(plan);
             text.push_str(&format!("  {}  {}  log {}\n", plan.name, self.url(plan), log.display()));
         }
-        let urls = self.nodes.iter().map(|plan| self.url(plan)).collect::<Vec<_>>().join(",");
+        let urls = self
+            .nodes
+            .iter()
+            .filter(|plan| !plan.is_witness)
+            .map(|plan| self.url(plan))
+            .collect::<Vec<_>>()
+            .join(",");
         let program = program();
-        let curl_at = self.nodes.last().map(|plan| self.url(plan)).unwrap_or_default();
+        let curl_at = self
+            .nodes
+            .iter()
+            .rfind(|plan| plan.is_peer_of(&self.nodes[0]))
+            .map(|plan| self.url(plan))
+            .unwrap_or_default();
         let (mut trust, mut curl) = (String::new(), "curl".to_owned());
         if let Some(certificates) = &self.certificates {
             let authority = certificates.authority.display();
@@ -207,6 +269,8 @@ fn plan(nodes: u16, base_port: u16) -> anyhow::Result<Vec<Plan>> {
         name: format!("n{}", index + 1),
         client_addr: format!("127.0.0.1:{client}"),
         peer_addr: format!("127.0.0.1:{peer}"),
+        site: String::new(),
+        is_witness: false,
     };
     Ok(ports.into_iter().enumerate().map(node).collect())
 }
@@ -308,29 +372,33 @@ mod tests {
     #[test]
     fn the_documented_ports_are_ten_apart_with_peers_one_above() {
         let folder = folder();
-        let layout = Layout::open(folder.path(), None, None).expect("a layout");
+        let layout = Layout::open(folder.path(), None, None, None).expect("a layout");
         let ports: Vec<_> = layout
             .nodes
             .iter()
             .map(|plan| (plan.name.as_str(), port(&plan.client_addr), port(&plan.peer_addr)))
             .collect();
         assert_eq!(ports, [("n1", "2379", "2380"), ("n2", "2389", "2390"), ("n3", "2399", "2400")]);
-        assert_eq!(layout.bootstrap(), "n1=127.0.0.1:2380,n2=127.0.0.1:2390,n3=127.0.0.1:2400");
+        assert_eq!(
+            layout.bootstrap(&layout.nodes[0]),
+            "n1=127.0.0.1:2380,n2=127.0.0.1:2390,n3=127.0.0.1:2400"
+        );
     }
 
     #[test]
     fn a_folder_keeps_its_nodes_and_ports() {
         let folder = folder();
-        let first = Layout::open(folder.path(), Some(2), Some(0)).expect("a layout");
+        let first = Layout::open(folder.path(), Some(2), Some(0), None).expect("a layout");
         first.keep().expect("written");
         let first = first.nodes;
         for (nodes, base_port) in [(None, None), (Some(2), Some(0))] {
-            let again = Layout::open(folder.path(), nodes, base_port).expect("the same").nodes;
+            let again =
+                Layout::open(folder.path(), nodes, base_port, None).expect("the same").nodes;
             assert_eq!(again, first);
         }
-        let error = error_of(Layout::open(folder.path(), Some(3), None));
+        let error = error_of(Layout::open(folder.path(), Some(3), None, None));
         assert!(error.contains("cluster of 2 nodes, not 3"), "{error}");
-        let error = error_of(Layout::open(folder.path(), None, Some(1)));
+        let error = error_of(Layout::open(folder.path(), None, Some(1), None));
         assert!(error.contains("leave --base-port out"), "{error}");
     }
 
@@ -339,6 +407,8 @@ mod tests {
         let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = taken.local_addr().expect("an address").to_string();
         let plan = Plan {
+            site: String::new(),
+            is_witness: false,
             name: "n1".to_owned(),
             client_addr: "127.0.0.1:0".to_owned(),
             peer_addr: address.clone(),
@@ -358,11 +428,13 @@ mod tests {
     fn a_cluster_that_did_not_start_leaves_the_folder_free_for_other_ports() {
         let outer = folder();
         let folder = outer.path().join("dev");
-        Layout::open(&folder, None, Some(4_000)).expect("a layout");
+        Layout::open(&folder, None, Some(4_000), None).expect("a layout");
         assert!(!folder.exists(), "nothing is written before the ports are known to be free");
-        let other = Layout::open(&folder, None, Some(5_000)).expect("other ports");
+        let other = Layout::open(&folder, None, Some(5_000), None).expect("other ports");
         other.keep().expect("written");
-        assert!(error_of(Layout::open(&folder, None, Some(4_000))).contains("from port 5000"));
+        assert!(
+            error_of(Layout::open(&folder, None, Some(4_000), None)).contains("from port 5000")
+        );
     }
 
     #[test]
@@ -370,13 +442,13 @@ mod tests {
         let outer = folder();
         let file = outer.path().join("file");
         fs::write(&file, "").expect("written");
-        assert!(error_of(Layout::open(&file, None, None)).contains("is not a folder"));
+        assert!(error_of(Layout::open(&file, None, None, None)).contains("is not a folder"));
     }
 
     #[test]
     fn ports_beyond_the_last_are_a_usage_error() {
         let folder = folder();
-        let error = Layout::open(folder.path(), Some(3), Some(65_530)).expect_err("too high");
+        let error = Layout::open(folder.path(), Some(3), Some(65_530), None).expect_err("too high");
         assert!(error.is::<UsageError>());
         assert!(!folder.path().join("layout.json").exists());
     }
@@ -384,7 +456,7 @@ mod tests {
     #[test]
     fn dev_json_holds_what_scripts_need() {
         let folder = folder();
-        let layout = Layout::open(folder.path(), Some(1), Some(0)).expect("a layout");
+        let layout = Layout::open(folder.path(), Some(1), Some(0), None).expect("a layout");
         let plan = layout.nodes[0].clone();
         let started = StartedNode { id: u64::MAX, pid: 7, plan: plan.clone() };
         layout.write_dev_json(&[started]).expect("written");

@@ -16,7 +16,10 @@ use tokio::process::{Child, Command};
 
 use crate::{
     certificates::CertificateArguments,
-    commands::dev::layout::{Layout, Plan, program},
+    commands::dev::{
+        layout::{Layout, Plan, program},
+        sites,
+    },
     process::{self, Signal},
 };
 
@@ -38,6 +41,10 @@ const NOT_FOR_ALL: [&str; 5] = [
     "MAINSTAY_ADVERTISE_PEER_ADDR",
     "MAINSTAY_ZONE",
 ];
+
+/// Environment variables that are meant for the two sites.
+const NOT_FOR_THE_WITNESS: [&str; 4] =
+    ["MAINSTAY_ARCHIVE", "MAINSTAY_ARCHIVE_ACK", "MAINSTAY_FAILOVER", "MAINSTAY_SWITCHOVER_DRILLS"];
 
 /// A node: its child process, which may have ended.
 pub(super) struct Node {
@@ -86,6 +93,11 @@ impl Node {
             .kill_on_drop(true);
         for name in NOT_FOR_ALL {
             command.env_remove(name);
+        }
+        if plan.is_witness {
+            for name in NOT_FOR_THE_WITNESS {
+                command.env_remove(name);
+            }
         }
         process::die_with_parent(&mut command);
         let child = command.spawn().with_context(|| format!("start {}", plan.name))?;
@@ -162,12 +174,14 @@ fn arguments(plan: &Plan, layout: &Layout) -> Vec<String> {
     let data_dir = layout.data_dir(plan).display().to_string();
     let [name, client, peer] = [&plan.name, &plan.client_addr, &plan.peer_addr].map(String::clone);
     let flags = ["--name", "--data-dir", "--client-addr", "--peer-addr", "--bootstrap"];
-    let values = [name, data_dir, client, peer, layout.bootstrap()];
+    let values = [name, data_dir, client, peer, layout.bootstrap(plan)];
     let mut words = vec!["serve".to_owned()];
     for (flag, value) in flags.into_iter().zip(values) {
         words.extend([flag.to_owned(), value]);
     }
-    if let Some(archive) = &layout.archive {
+    if !plan.site.is_empty() {
+        words.extend(sites::arguments(plan, layout));
+    } else if let Some(archive) = &layout.archive {
         words.extend(["--archive".to_owned(), archive.clone()]);
     }
     let Some(certificates) = &layout.certificates else { return words };

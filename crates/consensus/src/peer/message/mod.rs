@@ -192,6 +192,10 @@ pub(crate) enum Unapplied {
     DiskReserve,
     /// It may have been appended.
     Unknown,
+    /// It was certainly not appended: the write gate is closed.
+    SiteClosed,
+    /// It was applied, but the gate did not allow the acknowledgement: a failover may lose it.
+    Unarchived,
 }
 
 impl Unapplied {

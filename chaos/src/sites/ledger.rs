@@ -1,0 +1,176 @@
+//! What the clients of two sites were told, when which site opened, and the rules for both.
+
+use std::collections::BTreeMap;
+
+use mainstay_consensus::{ARCHIVE_LAG_MAX, ArchiveAck};
+
+use crate::{
+    checkers::{Judgement, Rule, durability::Loss},
+    recovery_time::Recovery,
+    timeline::Seconds,
+};
+
+/// An opening is noticed this much later at most, in microseconds.
+pub(crate) const NOTICE_US: u64 = 5_000;
+
+/// The record of a run with two sites.
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    /// In the order of the answers.
+    pub(crate) answers: Vec<Answered>,
+    /// The changes of the primary, in order.
+    pub(crate) openings: Vec<Opening>,
+    /// The newest lock that was taken at each site.
+    pub(crate) locks: [Option<HeldLock>; 2],
+    /// Locks that were granted while another client held them.
+    pub(crate) shared_locks: Vec<String>,
+    /// The site that the operator is to tell to switch over.
+    pub(crate) switchover_at: Option<u32>,
+    pub(crate) recoveries: Vec<Recovery>,
+    pub(crate) loss: Loss,
+}
+
+/// An acknowledged write or a linearizable read.
+#[derive(Debug, Clone)]
+pub(crate) struct Answered {
+    pub(crate) site: u32,
+    /// The key of a write; each is written once.
+    pub(crate) written: Option<String>,
+    pub(crate) sent_us: u64,
+    pub(crate) answered_us: u64,
+    pub(crate) revision: u64,
+}
+
+/// A site became the primary.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Opening {
+    pub(crate) site: u32,
+    pub(crate) epoch: u64,
+    pub(crate) at_us: u64,
+    pub(crate) is_failover: bool,
+    /// The last revision of its predecessor that it says it has.
+    pub(crate) kept_revision: u64,
+}
+
+/// A lock that its holder counts on.
+#[derive(Debug, Clone)]
+pub(crate) struct HeldLock {
+    pub(crate) key: String,
+    pub(crate) until_us: u64,
+}
+
+impl Ledger {
+    /// The first write that `site` acknowledged of those sent after `since_us`.
+    pub(crate) fn first_write(&self, site: u32, since_us: u64) -> Option<&Answered> {
+        let earlier = self.answers.partition_point(|answer| answer.answered_us < since_us);
+        let is_wanted = |answer: &&Answered| {
+            answer.site == site && answer.written.is_some() && answer.sent_us >= since_us
+        };
+        self.answers[earlier..].iter().find(is_wanted)
+    }
+
+    /// How many sites had opened when `answer` was given; `None` if its site was not the newest of them
+    /// at any time of the call.
+    fn tenure(&self, answer: &Answered) -> Option<usize> {
+        let opened = |by_us| self.openings.partition_point(|opening| opening.at_us <= by_us);
+        let site = |tenure: usize| tenure.checked_sub(1).map_or(0, |last| self.openings[last].site);
+        (opened(answer.sent_us)..=opened(answer.answered_us + NOTICE_US))
+            .find(|tenure| site(*tenure) == answer.site)
+    }
+
+    /// The first violation of each rule that needs no store.
+    pub(crate) fn check_answers(&self) -> Vec<(Rule, String)> {
+        let overlap =
+            self.answers.iter().find(|answer| self.tenure(answer).is_none()).map(|answer| {
+                let (site, sent) = (answer.site, Seconds(answer.sent_us));
+                (
+                    Rule::OneSiteAnswers,
+                    format!(
+                        "site {site} answered a call sent at {sent}, when the other one was open"
+                    ),
+                )
+            });
+        let mut highest = vec![0];
+        let went_back = self.answers.iter().find_map(|answer| {
+            let before = self.answers.partition_point(|other| other.answered_us < answer.sent_us);
+            let (seen, revision) = (highest[before], answer.revision);
+            highest.push(revision.max(highest[highest.len() - 1]));
+            let least = seen + u64::from(answer.written.is_some());
+            (revision < least).then(|| {
+                (
+                    Rule::Revisions,
+                    format!("site {} answered with revision {revision} after {seen}", answer.site),
+                )
+            })
+        });
+        let shared = self
+            .shared_locks
+            .first()
+            .map(|key| (Rule::TwoHolders, format!("both sites granted {key}")));
+        [overlap, went_back, shared].into_iter().flatten().collect()
+    }
+
+    /// Compares the acknowledged writes with the keys that the primary `has`, and notes the loss.
+    pub(crate) fn check_loss(
+        &mut self,
+        ack: ArchiveAck,
+        has: impl Fn(&str) -> bool,
+    ) -> Option<(Rule, String)> {
+        let mut loss = Loss::default();
+        let mut first_lost_us = BTreeMap::new();
+        for answer in &self.answers {
+            let (Some(key), Some(tenure)) = (&answer.written, self.tenure(answer)) else {
+                continue;
+            };
+            let failover = self.openings.get(tenure).filter(|next| next.is_failover);
+            let is_behind_end = failover.is_some_and(|next| answer.revision > next.kept_revision);
+            loss.acknowledged += 1;
+            match (has(key), is_behind_end) {
+                (true, false) => {}
+                (true, true) => {
+                    return Some((
+                        Rule::NothingBehindEnd,
+                        format!("{key} was written behind END and is there"),
+                    ));
+                }
+                (false, true) if ack != ArchiveAck::After => {
+                    let first_us = *first_lost_us.entry(tenure).or_insert(answer.answered_us);
+                    loss.lost += 1;
+                    loss.lost_span_us =
+                        loss.lost_span_us.max(answer.sent_us.saturating_sub(first_us));
+                }
+                (false, _) => {
+                    return Some((
+                        Rule::LostWrite,
+                        format!(
+                            "{key} was acknowledged at revision {} and is gone",
+                            answer.revision
+                        ),
+                    ));
+                }
+            }
+        }
+        self.loss = loss;
+        // The primary measures the bound with its own clock, which may be 5 % slow.
+        let is_beyond = loss.lost_span_us > ARCHIVE_LAG_MAX.as_secs() * 1_050_000;
+        is_beyond.then(|| {
+            (
+                Rule::LossBounded,
+                format!("a failover lost the writes of {}", Seconds(loss.lost_span_us)),
+            )
+        })
+    }
+
+    /// What the run measured. Violations were recorded when they were found.
+    pub(crate) fn judgement(self) -> Judgement {
+        let failovers = self.openings.iter().filter(|opening| opening.is_failover).count();
+        let mut judgement =
+            Judgement { recoveries: self.recoveries, loss: self.loss, ..Judgement::default() };
+        judgement.coverage.add("failovers", failovers as u64);
+        judgement.coverage.add("switchovers", (self.openings.len() - failovers) as u64);
+        judgement.coverage.add("writes-at-sites", self.loss.acknowledged);
+        judgement.coverage.add("writes-behind-end", self.loss.lost);
+        judgement.coverage.add("runs-that-lost-2-s", (self.loss.lost_span_us >= 2_000_000).into());
+        judgement
+    }
+}

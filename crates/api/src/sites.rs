@@ -1,0 +1,120 @@
+//! A primary and its standby: their state, their history, and the orders that change their roles.
+
+use serde::{Deserialize, Serialize};
+
+use crate::encoding::{As, Decimal};
+
+/// A site as one of its nodes sees it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct SiteStatus {
+    /// Its name; may be empty.
+    pub site: String,
+    /// Its cluster.
+    #[serde(with = "As::<Decimal>")]
+    pub cluster_id: u64,
+    /// `primary` or `standby`; during a change `closed`, `filling` or `taking_over`.
+    pub role: String,
+    /// Raised by every failover and switchover.
+    #[serde(with = "As::<Decimal>")]
+    pub epoch: u64,
+    /// The revision of this node. A failover to this site keeps every write up to it.
+    #[serde(with = "As::<Decimal>")]
+    pub revision: u64,
+    /// Whether it takes writes.
+    pub open: bool,
+    /// Whether this node leads it, and so knows best.
+    pub leads: bool,
+    /// Automatic failover: `off`, `observe` or `on`.
+    pub failover: String,
+    /// For how long this node may still count on the permit; `None` without a witness, and at a standby.
+    pub permit_ms: Option<u64>,
+    /// At a standby: the age of its state, by the wall clocks of both sites.
+    pub lag_ms: Option<u64>,
+    /// The longest time span of acknowledged writes that a failover would lose now (RPO); `None` if
+    /// no bound is known.
+    pub loss_ms_max: Option<u64>,
+    /// What the other site last told the witness.
+    pub other: Option<OtherSite>,
+    /// What needs attention, as sentences.
+    pub alarms: Vec<String>,
+    /// The newest events, oldest first.
+    pub history: Vec<SiteHistoryEvent>,
+}
+
+/// The last report of the other site.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct OtherSite {
+    /// Its name; may be empty.
+    pub site: String,
+    /// Its cluster.
+    #[serde(with = "As::<Decimal>")]
+    pub cluster_id: u64,
+    /// The URL of its leader.
+    pub endpoint: String,
+    /// Its revision.
+    #[serde(with = "As::<Decimal>")]
+    pub revision: u64,
+    /// The age of the report.
+    pub age_ms: u64,
+}
+
+/// Something that happened to a site.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct SiteHistoryEvent {
+    /// When, in milliseconds since 1970.
+    #[serde(with = "As::<Decimal>")]
+    pub time_ms: u64,
+    /// What, such as `failover`, `switchover` or `deposed`.
+    pub event: String,
+    /// The epoch after it.
+    #[serde(with = "As::<Decimal>")]
+    pub epoch: u64,
+    /// The last revision that both sites have.
+    #[serde(with = "As::<Decimal>")]
+    pub revision: u64,
+    /// For how long no site took writes.
+    pub rto_ms: Option<u64>,
+    /// The time span of the lost writes.
+    pub rpo_ms: Option<u64>,
+    /// Whether what was measured is within the targets; `None` if nothing was.
+    pub within_targets: Option<bool>,
+    /// A sentence.
+    pub detail: String,
+}
+
+/// The options of a switchover, failover, failback or drill.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct SiteRequest {
+    /// Only checks it, and says what it would do.
+    pub dry_run: bool,
+    /// Fails over whatever the witness says.
+    pub force: bool,
+}
+
+/// What a change of roles did, or would do.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct SitePlan {
+    /// Whether nothing was changed.
+    pub dry_run: bool,
+    /// Its steps.
+    pub steps: Vec<String>,
+    /// Every write up to this revision is kept.
+    #[serde(with = "As::<Decimal>")]
+    pub kept_revision: u64,
+    /// The longest time span of acknowledged writes that is lost; `None` if there is no bound.
+    pub loss_ms_max: Option<u64>,
+    /// The safeguard that `force` overrides.
+    pub overrides: Option<String>,
+    /// How long it took; an estimate in a dry run.
+    pub duration_ms: u64,
+    /// The epoch after it.
+    #[serde(with = "As::<Decimal>")]
+    pub epoch: u64,
+}

@@ -1,0 +1,72 @@
+//! The state of a site, and changes of the roles of a primary and its standby.
+
+use std::time::Duration;
+
+use http::Method;
+use mainstay_api::{Cluster, SitePlan, SiteRequest, SiteStatus};
+use mainstay_world::Instant;
+
+use crate::{answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes};
+
+/// Longer than a node checks an order and waits for its end.
+const ORDER_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// A change of roles.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SiteOrder {
+    /// To the primary: hand over to the standby.
+    Switchover,
+    /// To the standby: take over from a lost primary.
+    Failover,
+    /// To the primary: hand back to the site that was the first one.
+    Failback,
+    /// To the primary: hand over, and get it back.
+    Drill,
+}
+
+impl Client {
+    /// The site of the answering node.
+    ///
+    /// # Errors
+    /// [`CallError`]; the code is `no_archive` if the node has none.
+    pub async fn site(&self) -> Result<Answer<SiteStatus>, CallError> {
+        self.call_json(&Call::read("/v1/dr".to_owned())).await
+    }
+
+    /// The site of each voter; empty for one without the option `site`.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn sites_of_voters(&self) -> Result<Answer<Vec<String>>, CallError> {
+        let cluster = self
+            .call_json::<Cluster<serde::de::IgnoredAny>>(&Call::read("/v1/cluster".to_owned()))
+            .await?;
+        Ok(cluster.map(|cluster| {
+            cluster
+                .members
+                .into_iter()
+                .filter(|member| member.voter)
+                .map(|voter| voter.site)
+                .collect()
+        }))
+    }
+
+    /// Changes the roles, and waits until the new primary takes writes.
+    ///
+    /// # Errors
+    /// [`CallError`]; the code is `site_order_refused` if nothing was changed.
+    pub async fn order_site(
+        &self,
+        order: SiteOrder,
+        request: SiteRequest,
+    ) -> Result<Answer<SitePlan>, CallError> {
+        let path = match order {
+            SiteOrder::Switchover => "/v1/dr/switchover",
+            SiteOrder::Failover => "/v1/dr/failover",
+            SiteOrder::Failback => "/v1/dr/failback",
+            SiteOrder::Drill => "/v1/dr/drill",
+        };
+        let call = Call::write(Method::POST, path.to_owned()).json(to_bytes(&request));
+        self.call_json_until(&call, Instant::now() + ORDER_TIME_MAX).await
+    }
+}

@@ -1,0 +1,287 @@
+//! The write gate: whether this site may append entries, and when it may acknowledge them.
+//!
+//! A site that another one can replace has two ways to know that it is still the primary. While it
+//! holds the *permit*, no other site opens, so it acknowledges an entry as soon as that is applied.
+//! Without the permit it acknowledges an entry when the *chain* holds it: a successor applies
+//! everything in the chain, so that is safe without any clock. With neither, the gate is closed.
+//!
+//! The leader asks the gate for every batch, whoever proposed it, and again for every outcome.
+//! Disaster recovery supplies the facts; this module only draws the conclusions.
+
+use std::{sync::Arc, time::Duration};
+
+use mainstay_kv::{Command, ENVELOPE_BYTES_MAX, Proposal, SITE_FORMAT, Site, SiteCommand};
+use mainstay_world::Instant;
+use tokio::sync::watch;
+
+/// The longest time span of acknowledged writes that the chain may lack.
+pub const ARCHIVE_LAG_MAX: Duration = Duration::from_secs(5);
+
+/// For how long a look at the chain that found no END keeps the gate open.
+const CONTACT_VALID: Duration = Duration::from_secs(5);
+
+/// When a write is acknowledged, relative to archiving it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ArchiveAck {
+    /// Before. If the archive lags by more than [`ARCHIVE_LAG_MAX`], writes go on once the witness
+    /// knows that the standby must not take over.
+    #[default]
+    Before,
+    /// Before, but never while the archive lags by more than [`ARCHIVE_LAG_MAX`].
+    Bounded,
+    /// After, so that a failover loses nothing.
+    After,
+}
+
+/// How a node is configured. With the default, the gate is open while the site is the primary.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct GateRules {
+    /// When a write is acknowledged.
+    pub ack: ArchiveAck,
+    /// Whether there is a witness, and so a permit.
+    pub has_witness: bool,
+    /// Whether a new cluster is to become a standby, and takes no writes until then.
+    pub begins_as_standby: bool,
+}
+
+/// What this node knows of one epoch.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct GateFacts {
+    epoch: u64,
+    /// The chain has an END.
+    pub has_ended: bool,
+    /// Until when the site holds the permit.
+    pub permit_until: Option<Instant>,
+    /// Until when another site is taken to hold it.
+    pub denied_until: Option<Instant>,
+    /// When the last call began that showed a chain without END.
+    pub contact_at: Option<Instant>,
+    /// The chain holds everything up to this sequence.
+    pub archived: u64,
+    /// The highest sequence whose acknowledgement has waited for the chain.
+    pub awaited: u64,
+    /// A term in which this node led, and a time before which all writes are in the chain.
+    pub archived_until: Option<(u64, Instant)>,
+    /// The term in which this node, as the leader, told the witness that the lag is unbounded.
+    pub unbounded_in: Option<u64>,
+    /// At a standby: the primary's wall clock when it had no more than this node has.
+    pub current_as_of_ms: u64,
+}
+
+/// An applied entry that is to be acknowledged.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Acknowledgement {
+    pub(crate) term: u64,
+    pub(crate) sequence: u64,
+    /// Whether it must survive any automatic failover.
+    pub(crate) is_barrier: bool,
+}
+
+/// The gate of a node; clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct WriteGate {
+    rules: GateRules,
+    facts: Arc<watch::Sender<GateFacts>>,
+}
+
+impl WriteGate {
+    /// A gate that knows nothing yet.
+    #[must_use]
+    pub fn new(rules: GateRules) -> Self {
+        Self { rules, facts: Arc::default() }
+    }
+
+    /// How the node is configured.
+    #[must_use]
+    pub const fn rules(&self) -> GateRules {
+        self.rules
+    }
+
+    /// What is known of `epoch`, which is that of [`Site::chain`]. An earlier epoch has ended.
+    #[must_use]
+    pub fn facts(&self, epoch: u64) -> GateFacts {
+        match *self.facts.borrow() {
+            facts if facts.epoch == epoch => facts,
+            other => GateFacts { epoch, has_ended: epoch < other.epoch, ..GateFacts::default() },
+        }
+    }
+
+    /// Changes what is known of `epoch`, unless a later one has begun.
+    pub fn note(&self, epoch: u64, change: impl FnOnce(&mut GateFacts)) {
+        self.facts.send_if_modified(|facts| {
+            let before = *facts;
+            if epoch > facts.epoch {
+                *facts = GateFacts { epoch, ..GateFacts::default() };
+            }
+            if epoch == facts.epoch {
+                change(facts);
+            }
+            *facts != before
+        });
+    }
+
+    /// The facts of the newest epoch, to wait for changes.
+    #[must_use]
+    pub fn changes(&self) -> watch::Receiver<GateFacts> {
+        self.facts.subscribe()
+    }
+
+    /// Whether the gate depends on looks at the chain now, or soon will.
+    #[must_use]
+    pub fn needs_contact(&self, epoch: u64) -> bool {
+        let facts = self.facts(epoch);
+        facts.is_awaited() || !self.rules.needs_no_chain(&facts, Instant::now() + CONTACT_VALID)
+    }
+
+    /// Whether the commands of clients, lease expiry and compaction may be appended.
+    pub(crate) fn is_open(&self, site: &Site, format: u64) -> bool {
+        // Members that follow an older format cannot read barriers.
+        let is_supported = format >= SITE_FORMAT || self.rules == GateRules::default();
+        is_supported
+            && self.rules.is_primary(site)
+            && self.rules.is_open(&self.facts(site.chain.epoch), Instant::now())
+    }
+}
+
+impl GateFacts {
+    /// Whether an acknowledgement waits for the chain.
+    #[must_use]
+    pub const fn is_awaited(&self) -> bool {
+        self.awaited > self.archived && !self.has_ended
+    }
+
+    /// For how long writes may have been waiting for the chain; `None` unless this node has caught up
+    /// with archiving as the leader of `term`.
+    #[must_use]
+    pub fn lag(&self, term: u64, now: Instant) -> Option<Duration> {
+        self.archived_until.filter(|(led, _at)| *led == term).map(|(_led, at)| now.since(at))
+    }
+}
+
+impl GateRules {
+    /// Whether `site` is the primary, and not a new cluster that is about to become a standby.
+    #[must_use]
+    pub const fn is_primary(self, site: &Site) -> bool {
+        site.is_primary() && !(self.begins_as_standby && site.changes == 0)
+    }
+
+    /// Whether the site may assume that no other one is open. Without a witness, only an operator
+    /// opens one.
+    fn has_permit(self, facts: &GateFacts, now: Instant) -> bool {
+        let is_held = facts.permit_until.is_some_and(|until| now < until);
+        !facts.has_ended && if self.has_witness { is_held } else { self.ack != ArchiveAck::After }
+    }
+
+    fn needs_no_chain(self, facts: &GateFacts, now: Instant) -> bool {
+        self.ack == ArchiveAck::Before && self.has_permit(facts, now)
+    }
+
+    fn is_open(self, facts: &GateFacts, now: Instant) -> bool {
+        let is_replaced = facts.has_ended || facts.denied_until.is_some_and(|until| now < until);
+        let has_contact = facts.contact_at.is_some_and(|at| now.since(at) < CONTACT_VALID);
+        !is_replaced && (has_contact || self.needs_no_chain(facts, now))
+    }
+
+    pub(crate) fn may_acknowledge(
+        self,
+        facts: &GateFacts,
+        entry: Acknowledgement,
+        now: Instant,
+    ) -> bool {
+        let is_within_bound = !entry.is_barrier
+            && facts.lag(entry.term, now).is_some_and(|lag| lag < ARCHIVE_LAG_MAX);
+        let is_unbounded = !self.has_witness || facts.unbounded_in == Some(entry.term);
+        let may_be_lost = match self.ack {
+            ArchiveAck::Before => is_within_bound || is_unbounded,
+            ArchiveAck::Bounded => is_within_bound,
+            ArchiveAck::After => false,
+        };
+        facts.archived >= entry.sequence || may_be_lost && self.has_permit(facts, now)
+    }
+
+    /// Whether a linearizable read of the state at `sequence` may be answered without a barrier.
+    pub(crate) fn may_read(self, facts: &GateFacts, sequence: u64, now: Instant) -> bool {
+        self.has_permit(facts, now) && (self.ack != ArchiveAck::After || facts.archived >= sequence)
+    }
+
+    /// Whether a write that may take a lock is followed by a barrier. Otherwise a failover could
+    /// forget the lock while its holder still counts on the lease.
+    pub(crate) const fn guards_locks(self) -> bool {
+        match self.ack {
+            ArchiveAck::Before => self.has_witness,
+            ArchiveAck::Bounded => true,
+            ArchiveAck::After => false,
+        }
+    }
+}
+
+/// Whether an encoded proposal is one by which a closed site sets itself up, follows or reopens.
+pub(crate) fn passes_closed_gate(body: &[u8]) -> bool {
+    let decoded = mainstay_codec::decode::<Proposal>(body, ENVELOPE_BYTES_MAX);
+    decoded.is_ok_and(|proposal| match proposal.command {
+        Command::Site(command) => !matches!(*command, SiteCommand::Barrier { .. }),
+        Command::Replicated { .. } | Command::RaiseFormat { .. } => true,
+        Command::Configure(_) => proposal.principal == Proposal::SYSTEM,
+        _ => false,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+    const WRITE: Acknowledgement = Acknowledgement { term: 2, sequence: 10, is_barrier: false };
+
+    fn rules(ack: ArchiveAck) -> GateRules {
+        GateRules { ack, has_witness: true, begins_as_standby: false }
+    }
+
+    fn healthy(now: Instant) -> GateFacts {
+        GateFacts {
+            permit_until: Some(now + 9 * SECOND),
+            archived: 9,
+            archived_until: Some((WRITE.term, now)),
+            ..GateFacts::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn the_permit_acknowledges_writes_within_the_bound_and_no_barriers() {
+        let (now, rules) = (Instant::now(), rules(ArchiveAck::Before));
+        let facts = healthy(now);
+        assert!(rules.may_acknowledge(&facts, WRITE, now));
+        assert!(!rules.may_acknowledge(&facts, WRITE, now + ARCHIVE_LAG_MAX));
+        assert!(!rules.may_acknowledge(&facts, Acknowledgement { term: 3, ..WRITE }, now));
+        assert!(!rules.may_acknowledge(&facts, Acknowledgement { is_barrier: true, ..WRITE }, now));
+    }
+
+    #[tokio::test]
+    async fn only_the_default_goes_beyond_the_bound_and_never_beyond_the_permit() {
+        let now = Instant::now();
+        let facts = GateFacts { unbounded_in: Some(WRITE.term), ..healthy(now) };
+        let may = |ack, seconds| rules(ack).may_acknowledge(&facts, WRITE, now + SECOND * seconds);
+        assert!(may(ArchiveAck::Before, 8) && !may(ArchiveAck::Before, 9));
+        assert!(may(ArchiveAck::Bounded, 4) && !may(ArchiveAck::Bounded, 8));
+        assert!(!may(ArchiveAck::After, 0));
+    }
+
+    #[tokio::test]
+    async fn without_the_permit_the_chain_keeps_the_site_open_until_it_ends() {
+        let (now, rules) = (Instant::now(), rules(ArchiveAck::Before));
+        let facts = GateFacts { permit_until: None, contact_at: Some(now), ..healthy(now) };
+        assert!(rules.is_open(&facts, now) && !rules.is_open(&facts, now + CONTACT_VALID));
+        assert!(!rules.may_acknowledge(&facts, WRITE, now) && !rules.may_read(&facts, 1, now));
+        let ended = GateFacts { archived: WRITE.sequence, has_ended: true, ..facts };
+        assert!(rules.may_acknowledge(&ended, WRITE, now) && !rules.is_open(&ended, now));
+    }
+
+    #[test]
+    fn facts_of_one_epoch_do_not_count_in_another() {
+        let gate = WriteGate::default();
+        gate.note(2, |facts| facts.archived = 7);
+        gate.note(1, |facts| facts.archived = 9);
+        assert_eq!([1, 2, 3].map(|epoch| gate.facts(epoch).archived), [0, 7, 0]);
+        assert!(gate.facts(1).has_ended);
+    }
+}

@@ -1,0 +1,106 @@
+//! The site as requests see it: whether it is open, and whether what they read or wrote still holds
+//! if another site has taken over. The rules are in `log::gate`.
+
+use std::{sync::Arc, time::Duration};
+
+use mainstay_kv::{Command, Proposal, Site, SiteCommand, SiteRole, Store};
+use mainstay_world::{self as world, BoxFuture, Instant};
+use tokio::sync::watch;
+
+use crate::{
+    Consensus,
+    error::{NotTaken, ProposeError},
+    log::{
+        gate::{ArchiveAck, WriteGate},
+        lanes::Handling,
+    },
+};
+
+impl Consensus {
+    /// The role of this cluster, as far as this node has applied.
+    #[must_use]
+    pub fn site(&self) -> Arc<Site> {
+        self.core.store.site()
+    }
+
+    /// The same, to wait for changes.
+    #[must_use]
+    pub fn site_changes(&self) -> watch::Receiver<Arc<Site>> {
+        self.core.store.site_changes()
+    }
+
+    /// The write gate of this node.
+    #[must_use]
+    pub fn gate(&self) -> &WriteGate {
+        &self.core.options().gate
+    }
+
+    /// Whether the site takes writes, as far as this node knows.
+    #[must_use]
+    pub fn is_site_open(&self) -> bool {
+        self.gate().is_open(&self.site(), self.core.store.format().now())
+    }
+
+    /// The epoch for [`Self::confirm_read`]; call it between the read index and the read.
+    ///
+    /// # Errors
+    /// If this site is not the primary.
+    pub fn primary_epoch(&self) -> Result<u64, NotTaken> {
+        let site = self.site();
+        let is_primary = self.gate().rules().is_primary(&site);
+        is_primary.then_some(site.chain.epoch).ok_or(NotTaken::SITE_CLOSED)
+    }
+
+    /// Returns when it is certain that no other site had taken over when a read was made, which a read
+    /// index alone does not prove. With the permit, that is at once.
+    ///
+    /// # Errors
+    /// [`NotTaken`]; the result of the read must not be used.
+    pub async fn confirm_read(&self, epoch: u64, deadline: Instant) -> Result<(), NotTaken> {
+        let (rules, facts) = (self.gate().rules(), self.gate().facts(epoch));
+        let sequence = if rules.ack == ArchiveAck::After { self.read(Store::sequence) } else { 0 };
+        if rules.may_read(&facts, sequence, Instant::now()) {
+            return Ok(());
+        }
+        self.barrier(epoch, deadline).await.map_err(|error| match error {
+            ProposeError::NotTaken(not_taken) => not_taken,
+            ProposeError::OutcomeUnknown { .. } => NotTaken::SITE_CLOSED,
+        })
+    }
+
+    /// Returns when an automatic failover would keep everything that was applied in `epoch` so far.
+    ///
+    /// # Errors
+    /// [`ProposeError`]; nothing is known then.
+    pub fn barrier(
+        &self,
+        epoch: u64,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(async move {
+            let command = Command::Site(Box::new(SiteCommand::Barrier { epoch }));
+            let applied = self
+                .try_propose(&Proposal::by_system(command), &Handling::default(), deadline)
+                .await?;
+            if self.gate().rules().ack == ArchiveAck::After {
+                // Spares further reads of this state their barriers.
+                let sequence = applied.sequence;
+                self.gate().note(epoch, |facts| facts.archived = facts.archived.max(sequence));
+            }
+            Ok(())
+        })
+    }
+
+    /// As [`Self::staleness`], but measured against the primary if that is another site, by the wall
+    /// clocks of both.
+    #[must_use]
+    pub fn staleness_across_sites(&self) -> Option<Duration> {
+        let site = self.site();
+        if site.role == SiteRole::Standby {
+            let reported_ms = self.gate().facts(site.chain.epoch).current_as_of_ms;
+            let as_of_ms = reported_ms.max(self.read(Store::wall_ms));
+            return Some(Duration::from_millis(world::wall_clock_ms().saturating_sub(as_of_ms)));
+        }
+        self.staleness().filter(|_staleness| self.is_site_open())
+    }
+}

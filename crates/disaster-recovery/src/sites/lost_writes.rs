@@ -1,0 +1,156 @@
+//! The report of a former primary on the writes behind END, before a base replaces them.
+//!
+//! It is text in the archive, one write a line: time, user and command. The log has requests and no
+//! outcomes, so the report includes writes that were refused or never acknowledged.
+
+use std::{fmt, fmt::Write as _, time::Duration};
+
+use chrono::{DateTime, SecondsFormat};
+use mainstay_kv::{Command, Envelope, KeyRange, Operation, Proposal, Put, RangeEnd, Txn};
+use mainstay_world::ObjectErrorKind;
+
+use crate::{
+    point::Point,
+    sites::{Moment, Sites, StepError},
+};
+
+/// Bytes of entries for one object of the report.
+const PART_BYTES: usize = 4 * 1024 * 1024;
+
+/// The time limit for a put.
+const PUT_DEADLINE: Duration = Duration::from_secs(30);
+
+/// The summary of a report.
+#[derive(Debug, Default)]
+pub(super) struct LostWrites {
+    count: u64,
+    /// The times of the first and the last one.
+    times_ms: Option<(u64, u64)>,
+    /// Entries behind END that were purged from the log.
+    purged: u64,
+    place: String,
+}
+
+impl LostWrites {
+    /// From the first lost write to the last; `None` if the first ones are not known.
+    pub(super) fn span_ms(&self) -> Option<u64> {
+        let span_ms = self.times_ms.map_or(0, |(first, last)| last.saturating_sub(first));
+        (self.purged == 0).then_some(span_ms)
+    }
+}
+
+impl fmt::Display for LostWrites {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self { count: 0, purged: 0, .. } => formatter.write_str("no write was lost"),
+            Self { count, place, purged: 0, .. } => {
+                write!(formatter, "lost writes: {count}, listed in {place}")
+            }
+            Self { count, place, purged, .. } => write!(
+                formatter,
+                "lost writes: {count}, listed in {place}, and up to {purged} before them that were \
+                 purged from the log"
+            ),
+        }
+    }
+}
+
+/// Writes the report of a closed site whose chain ends at `end`. It can be repeated.
+pub(super) async fn report(
+    sites: &Sites,
+    now: &Moment,
+    end: &Point,
+) -> Result<LostWrites, StepError> {
+    let (consensus, archive) = (sites.consensus(), sites.archive(now.chain.id));
+    let folder = archive.names().lost_writes();
+    let kept = end.position.index.max(now.site.opened_at.map_or(0, |at| at.index));
+    let closed = now.site.closed_at.map_or(0, |at| at.index);
+    let mut after = kept.max(consensus.standing().purged.unwrap_or(0).min(closed));
+    let place = format!("{}/{folder}", archive.place().trim_end_matches('/'));
+    let mut lost = LostWrites { purged: after - kept, place, ..LostWrites::default() };
+    loop {
+        let entries = consensus.applied_entries(after + 1..closed, PART_BYTES).await?;
+        let Some(last) = entries.last() else { return Ok(lost) };
+        let name = format!("{folder}{:020}-{:020}.txt", after + 1, last.index);
+        after = last.index;
+        let mut text = String::new();
+        for envelope in entries.iter().filter_map(|entry| Envelope::from_bytes(&entry.payload).ok())
+        {
+            if let Some(line) = line(&envelope) {
+                let _infallible = writeln!(text, "{line}");
+                lost.count += 1;
+                lost.times_ms.get_or_insert((envelope.wall_ms, 0)).1 = envelope.wall_ms;
+            }
+        }
+        if !text.is_empty()
+            && let Err(error) = archive.create(&name, text.into(), PUT_DEADLINE).await
+            && error.kind != ObjectErrorKind::AlreadyExists
+        {
+            return Err(archive.failed(error).into());
+        }
+    }
+}
+
+/// `None` for commands that nobody would repeat.
+fn line(envelope: &Envelope) -> Option<String> {
+    let Proposal { principal, command, .. } = &envelope.proposal;
+    let what = match command {
+        Command::Put(written) => put(written),
+        Command::Delete(delete) => format!("delete {}", range(&delete.range)),
+        Command::Txn(transaction) => txn(transaction),
+        Command::LeaseGrant { ttl_ms, .. } => format!("grant a lease of {ttl_ms} ms"),
+        Command::LeaseRevoke { id } => format!("revoke lease {id}"),
+        Command::Configure(settings) => format!("configure {settings:?}"),
+        // Its `Debug` hides passwords.
+        Command::Auth(change) => format!("auth {change:?}"),
+        Command::Import(_) => "import".to_owned(),
+        Command::Tick
+        | Command::Compact { .. }
+        | Command::LeaseKeepAlive { .. }
+        | Command::SessionOpen
+        | Command::Replicated { .. }
+        | Command::RaiseFormat { .. }
+        | Command::Site(_) => return None,
+    };
+    let time = DateTime::from_timestamp_millis(envelope.wall_ms.cast_signed()).unwrap_or_default();
+    Some(format!("{} user={principal:?} {what}", time.to_rfc3339_opts(SecondsFormat::Millis, true)))
+}
+
+fn put(put: &Put) -> String {
+    let value = put.value.as_deref().map_or("unchanged".to_owned(), quoted);
+    let lease = put.lease.filter(|id| *id != 0).map(|id| format!(" with lease {id}"));
+    format!("put {} {value}{}", quoted(&put.key), lease.unwrap_or_default())
+}
+
+fn txn(transaction: &Txn) -> String {
+    let branch = |operations: &[Operation]| {
+        let texts = operations.iter().map(|operation| match operation {
+            Operation::Range(query) => format!("get {}", range(&query.range)),
+            Operation::Put(written) => put(written),
+            Operation::Delete(delete) => format!("delete {}", range(&delete.range)),
+            Operation::Txn(nested) => txn(nested),
+        });
+        texts.collect::<Vec<_>>().join("; ")
+    };
+    let compares = transaction.compares.iter().map(|compare| {
+        format!("{} {:?} {:?}", range(&compare.range), compare.relation, compare.operand)
+    });
+    let compares = compares.collect::<Vec<_>>().join("; ");
+    format!(
+        "if ({compares}) then ({}) else ({})",
+        branch(&transaction.success),
+        branch(&transaction.failure)
+    )
+}
+
+fn range(range: &KeyRange) -> String {
+    match &range.end {
+        RangeEnd::Single => quoted(&range.start),
+        RangeEnd::Before(end) => format!("{}..{}", quoted(&range.start), quoted(end)),
+        RangeEnd::Unbounded => format!("{}..", quoted(&range.start)),
+    }
+}
+
+fn quoted(bytes: &[u8]) -> String {
+    format!("\"{}\"", bytes.escape_ascii())
+}

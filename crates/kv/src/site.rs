@@ -1,0 +1,127 @@
+//! The part of a cluster in a pair of sites: primary or standby, and in which epoch.
+//!
+//! A standby applies the envelopes of the primary, wrapped in [`Command::Replicated`], and nothing
+//! else, so both have the same sequence, clock and hash. The [`Site`] is the one thing in which they
+//! differ. It is replicated within its cluster and stored in snapshots, but is no part of the hash.
+//!
+//! The store only enforces the role. When to change it is decided above it.
+//!
+//! [`Command::Replicated`]: crate::Command::Replicated
+
+mod command;
+mod event;
+mod fill;
+mod rules;
+
+use serde::{Deserialize, Serialize};
+
+pub use command::{SiteChange, SiteCommand, SourceBase};
+pub use event::{SiteEvent, SiteEventKind};
+pub(crate) use fill::Fill;
+
+/// The first format in which [`SiteCommand`]s may be proposed.
+pub const SITE_FORMAT: u64 = 3;
+
+/// The role of a cluster and how it came to it. The default is a primary that never changed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Site {
+    /// The number of changes so far. A change names it, so that of two concurrent ones only the first
+    /// takes effect.
+    pub changes: u64,
+    /// What the cluster does.
+    pub role: SiteRole,
+    /// The chain that it writes or follows; all zeros while that is its own first one.
+    pub chain: Chain,
+    /// Set while a standby is taking over.
+    pub takeover: Option<Takeover>,
+    /// The entry that made it the primary; its chain begins behind it.
+    pub opened_at: Option<SitePoint>,
+    /// The entry that closed it; its chain ends there at the latest.
+    pub closed_at: Option<SitePoint>,
+    /// The first segment that a standby has not applied completely.
+    pub next_segment: u64,
+    /// The base of this chain from which a standby was filled, if any.
+    pub base: Option<SourceBase>,
+    /// The ids of the newest chains before this one, oldest first.
+    pub earlier_chains: Vec<u64>,
+    /// The newest events, oldest first.
+    pub history: Vec<SiteEvent>,
+}
+
+/// What a cluster does.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SiteRole {
+    /// It takes writes.
+    #[default]
+    Primary,
+    /// It was the primary and applies nothing: it is switching over, or has found that another site
+    /// took over.
+    Closed(Option<Successor>),
+    /// It applies the entries of the chain.
+    Standby,
+    /// Its state is not one of the chain, and has to be replaced by a base.
+    Filling,
+}
+
+/// The standby that a switchover makes the primary.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Successor {
+    /// Its cluster.
+    pub cluster_id: u64,
+    /// Whether it switches back as soon as it can.
+    pub is_drill: bool,
+}
+
+/// Identifies a chain. Every epoch has its own.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Chain {
+    /// Its id, which names its folder in the archive.
+    pub id: u64,
+    /// Its epoch.
+    pub epoch: u64,
+    /// The cluster that was the first primary; it identifies the pair of sites.
+    pub home: u64,
+}
+
+/// Who ordered a failover.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Takeover {
+    /// The standby itself, when the permit expired.
+    Automatic,
+    /// An operator.
+    Requested,
+    /// An operator, whoever holds the permit.
+    Forced,
+}
+
+/// An entry of this cluster's log, and the state after it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SitePoint {
+    /// The log index.
+    pub index: u64,
+    /// The term.
+    pub term: u64,
+    /// The store's sequence.
+    pub sequence: u64,
+    /// The store's revision.
+    pub revision: u64,
+    /// The store's wall time, in milliseconds since 1970.
+    pub wall_ms: u64,
+    /// The store's hash.
+    pub hash: u128,
+}
+
+impl Site {
+    /// Whether the cluster applies its clients' commands.
+    #[must_use]
+    pub const fn is_primary(&self) -> bool {
+        matches!(self.role, SiteRole::Primary)
+    }
+
+    /// A change of this site that alters nothing yet.
+    #[must_use]
+    pub const fn change(&self) -> SiteChange {
+        let Self { changes, role, chain, takeover, .. } = *self;
+        SiteChange { changes, role, chain, takeover, jump_above: None, event: None }
+    }
+}

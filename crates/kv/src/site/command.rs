@@ -1,0 +1,79 @@
+//! The commands that concern the site. Each names the state that it was made for and is refused in
+//! any other, so all of them can be repeated, also by another leader.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    epoch::Reached,
+    site::{Chain, SiteEvent, SiteRole, Takeover},
+};
+
+/// A command that concerns the site.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SiteCommand {
+    /// Changes the role or the chain.
+    Change(SiteChange),
+    /// Adds an event to the history.
+    Note(SiteEvent),
+    /// Changes nothing. The leader acknowledges it when a failover would keep it, and with it every
+    /// entry before.
+    Barrier {
+        /// The epoch of [`Site::chain`](crate::Site::chain) in which those entries were applied.
+        epoch: u64,
+    },
+    /// Marks a segment as applied. A standby with another hash has to be filled again.
+    Checkpoint {
+        /// The epoch of the chain.
+        epoch: u64,
+        /// The number of the segment.
+        segment: u64,
+        /// The sequence at its end.
+        sequence: u64,
+        /// The primary's hash there, if it was recorded.
+        hash: Option<u128>,
+    },
+    /// The next bytes of a base. The last ones replace the state and make the site a standby.
+    Fill {
+        /// The epoch of the chain.
+        epoch: u64,
+        /// The base.
+        base: SourceBase,
+        /// The number of bytes before these; 0 begins anew.
+        offset: u64,
+        /// A part of the chunks of its snapshot, each preceded by its length (u32, little endian).
+        bytes: Bytes,
+    },
+}
+
+/// A change of role or chain; made by [`Site::change`](crate::Site::change).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteChange {
+    /// The number of changes before this one.
+    pub changes: u64,
+    /// The role from now on.
+    pub role: SiteRole,
+    /// The chain from now on.
+    pub chain: Chain,
+    /// The takeover from now on.
+    pub takeover: Option<Takeover>,
+    /// For a failover: revision and sequence jump above these, as in a restore.
+    pub jump_above: Option<Reached>,
+    /// Is added to the history.
+    pub event: Option<SiteEvent>,
+}
+
+/// A base of the primary's chain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceBase {
+    /// The index of its last entry in the primary's log.
+    pub index: u64,
+    /// The term of that entry.
+    pub term: u64,
+    /// Tells bases of the same entry apart.
+    pub upload: u32,
+    /// The first segment that can have entries from behind it.
+    pub next_segment: u64,
+    /// The replicated format of its state.
+    pub format: u64,
+}

@@ -1,0 +1,141 @@
+//! What a store applies in each role.
+//!
+//! At the primary every envelope counts in the sequence, site commands included, so they reach the
+//! standby, where they do nothing. In the other roles only the primary's envelopes count.
+
+use std::sync::Arc;
+
+use crate::{
+    command::Command,
+    envelope::Envelope,
+    outcome::{Applied, Outcome, Refusal},
+    site::{Site, SiteChange, SiteCommand, SiteEvent, SitePoint, SiteRole},
+    store::Store,
+};
+
+/// Events that are kept.
+const HISTORY_MAX: usize = 100;
+
+/// Earlier chains that are remembered, so that retention finds them.
+const EARLIER_CHAINS_MAX: usize = 256;
+
+impl Store {
+    /// The role of this cluster. The clone of the `Arc` stays as it is now.
+    #[must_use]
+    pub const fn site(&self) -> &Arc<Site> {
+        &self.site
+    }
+
+    /// Tells the store the log position of the entry that it has just applied; it remembers those
+    /// that opened and closed the site.
+    pub fn note_entry(&mut self, index: u64, term: u64) {
+        let Site { role, chain, opened_at, closed_at, .. } = &*self.site;
+        let opens = self.site.is_primary() && chain.id != 0 && opened_at.is_none();
+        let closes = matches!(role, SiteRole::Closed(_)) && closed_at.is_none();
+        if opens || closes {
+            let (sequence, revision, wall_ms) = (self.sequence, self.revision(), self.wall_ms);
+            let point = SitePoint { index, term, sequence, revision, wall_ms, hash: self.hash() };
+            let site = Arc::make_mut(&mut self.site);
+            *(if opens { &mut site.opened_at } else { &mut site.closed_at }) = Some(point);
+        }
+    }
+
+    /// The primary's envelope in `command` and the term of its entry, if this is a standby and it is
+    /// the next one.
+    #[must_use]
+    pub fn next_replicated(&self, command: &Command) -> Option<(Envelope, u64)> {
+        let Command::Replicated { source_epoch, source_sequence, source_term, envelope } = command
+        else {
+            return None;
+        };
+        if !self.is(SiteRole::Standby, *source_epoch) || *source_sequence != self.sequence + 1 {
+            return None;
+        }
+        Some((Envelope::from_bytes(envelope).ok()?, *source_term))
+    }
+
+    /// Applies an entry of a cluster that is not the primary.
+    pub(crate) fn apply_as_standby(&mut self, command: Command) -> Applied {
+        let result = match command {
+            Command::Site(command) => self.run_site(*command),
+            Command::Replicated { .. } => match self.next_replicated(&command) {
+                Some((envelope, term)) => {
+                    self.apply_in_sequence(envelope, term);
+                    Ok(Outcome::Replicated)
+                }
+                None => Err(Refusal::SiteChanged),
+            },
+            _ => Err(Refusal::NotPrimary),
+        };
+        self.applied(result)
+    }
+
+    pub(crate) fn run_site(&mut self, command: SiteCommand) -> Result<Outcome, Refusal> {
+        match command {
+            SiteCommand::Change(change) if change.changes == self.site.changes => {
+                self.change_site(change);
+            }
+            SiteCommand::Note(event) => self.note_event(event),
+            SiteCommand::Barrier { epoch } if self.is(SiteRole::Primary, epoch) => {
+                return Ok(Outcome::Barrier);
+            }
+            SiteCommand::Barrier { .. } => return Err(Refusal::NotPrimary),
+            SiteCommand::Checkpoint { epoch, segment, sequence, hash }
+                if self.is(SiteRole::Standby, epoch)
+                    && segment == self.site.next_segment
+                    && sequence <= self.sequence =>
+            {
+                // A segment may end before the base from which the standby was filled.
+                if sequence == self.sequence && hash.is_some_and(|hash| hash != self.hash()) {
+                    self.change_site(SiteChange { role: SiteRole::Filling, ..self.site.change() });
+                    return Err(Refusal::Diverged);
+                }
+                Arc::make_mut(&mut self.site).next_segment = segment.saturating_add(1);
+            }
+            SiteCommand::Fill { epoch, base, offset, bytes }
+                if self.is(SiteRole::Filling, epoch) =>
+            {
+                self.fill_with(base, offset, &bytes)?;
+            }
+            SiteCommand::Change(_) | SiteCommand::Checkpoint { .. } | SiteCommand::Fill { .. } => {
+                return Err(Refusal::SiteChanged);
+            }
+        }
+        Ok(Outcome::Configured)
+    }
+
+    fn is(&self, role: SiteRole, epoch: u64) -> bool {
+        self.site.role == role && self.site.chain.epoch == epoch
+    }
+
+    fn change_site(&mut self, change: SiteChange) {
+        let SiteChange { role, chain, takeover, jump_above, event, .. } = change;
+        // At a primary, a jump would be part of the chain, and its standby would not make it.
+        if let Some(reached) = jump_above.filter(|_reached| !self.site.is_primary()) {
+            self.jump_above(reached);
+        }
+        self.fill = None;
+        let site = Arc::make_mut(&mut self.site);
+        if chain.id != site.chain.id {
+            let ended = if site.chain.id == 0 { chain.home } else { site.chain.id };
+            push_bounded(&mut site.earlier_chains, ended, EARLIER_CHAINS_MAX);
+            (site.opened_at, site.closed_at, site.base, site.next_segment) = (None, None, None, 1);
+        }
+        (site.role, site.chain, site.takeover) = (role, chain, takeover);
+        site.changes += 1;
+        if let Some(event) = event {
+            self.note_event(event);
+        }
+    }
+
+    fn note_event(&mut self, event: SiteEvent) {
+        push_bounded(&mut Arc::make_mut(&mut self.site).history, event, HISTORY_MAX);
+    }
+}
+
+fn push_bounded<T>(list: &mut Vec<T>, item: T, len_max: usize) {
+    if list.len() >= len_max {
+        list.remove(0);
+    }
+    list.push(item);
+}

@@ -1,0 +1,148 @@
+//! Tests a standby: it is filled, follows and opens with exactly the state of its primary.
+
+use bytes::Bytes;
+use mainstay_kv::{
+    Chain, Command, EPOCH_JUMP, Origin, Outcome, Reached, Refusal, SiteChange, SiteCommand,
+    SiteRole, SourceBase,
+};
+use proptest::{collection::vec, prelude::*};
+
+use crate::{
+    snapshots::{chunks, full_world, restore},
+    world::{TERM, World, put},
+};
+
+const CHAIN: Chain = Chain { id: 9, epoch: 1, home: 9 };
+const BASE: SourceBase = SourceBase { index: 5, term: 1, upload: 2, next_segment: 4, format: 3 };
+
+fn site(command: SiteCommand) -> Command {
+    Command::Site(Box::new(command))
+}
+
+fn to_role(world: &World, role: SiteRole) -> SiteChange {
+    SiteChange { role, chain: CHAIN, ..world.store.site().change() }
+}
+
+fn piece(offset: usize, bytes: &[u8]) -> Command {
+    let (offset, bytes) = (offset as u64, Bytes::copy_from_slice(bytes));
+    site(SiteCommand::Fill { epoch: CHAIN.epoch, base: BASE, offset, bytes })
+}
+
+/// A former primary that waits for a base.
+fn unfilled() -> World {
+    let mut world = World::new();
+    world.put("old", "state");
+    world.done(site(SiteCommand::Change(to_role(&world, SiteRole::Filling))));
+    world
+}
+
+fn standby_of(primary: &mut World) -> World {
+    let mut standby = unfilled();
+    let framed = |chunk: Bytes| {
+        [&u32::try_from(chunk.len()).expect("is small").to_le_bytes()[..], &chunk].concat()
+    };
+    let base: Vec<u8> = chunks(&mut primary.store, 300).into_iter().flat_map(framed).collect();
+    for (number, bytes) in base.chunks(97).enumerate() {
+        assert_eq!(standby.value("old").as_deref(), Some("state"), "until the base is whole");
+        assert_eq!(standby.run(piece(number * 97 + 1, bytes)), Err(Refusal::SiteChanged));
+        standby.done(piece(number * 97, bytes));
+    }
+    assert!(standby.store.take_replaced().is_some());
+    standby
+}
+
+/// Applies `command` at the primary, and returns it as the standby gets it.
+fn replicated(primary: &mut World, command: Command) -> Command {
+    let envelope = primary.envelope(Origin::Unnumbered, command);
+    let bytes = envelope.to_bytes().expect("can be encoded");
+    let source_sequence = primary.store.apply(envelope, TERM).sequence;
+    Command::Replicated {
+        source_epoch: CHAIN.epoch,
+        source_sequence,
+        source_term: TERM,
+        envelope: bytes,
+    }
+}
+
+#[test]
+fn a_standby_applies_each_envelope_of_its_primary_once_and_nothing_else() {
+    let mut primary = full_world();
+    let mut standby = standby_of(&mut primary);
+    // Its own clock would end every lease.
+    standby.time_ms = 1 << 40;
+    let close = site(SiteCommand::Change(to_role(&primary, SiteRole::Closed(None))));
+    for command in [put("a", "1"), Command::Tick, Command::SessionOpen, close] {
+        primary.time_ms += 25_000;
+        let entry = replicated(&mut primary, command);
+        assert_eq!(standby.run(entry.clone()), Ok(Outcome::Replicated));
+        assert_eq!(standby.run(entry), Err(Refusal::SiteChanged));
+        assert_eq!(standby.run(put("own", "write")), Err(Refusal::NotPrimary));
+        assert_eq!(standby.store.hash(), primary.store.hash());
+    }
+    assert_eq!(standby.store.site().role, SiteRole::Standby);
+    assert_eq!(primary.run(Command::Tick), Err(Refusal::NotPrimary));
+}
+
+#[test]
+fn a_standby_with_another_hash_has_to_be_filled_again() {
+    let mut standby = standby_of(&mut full_world());
+    let (sequence, hash) = (standby.store.sequence(), standby.store.hash());
+    let checkpoint = |segment, hash| {
+        site(SiteCommand::Checkpoint { epoch: 1, segment, sequence, hash: Some(hash) })
+    };
+    standby.done(checkpoint(BASE.next_segment, hash));
+    assert_eq!(standby.run(checkpoint(BASE.next_segment + 1, !hash)), Err(Refusal::Diverged));
+    assert_eq!(standby.store.site().role, SiteRole::Filling);
+}
+
+#[test]
+fn a_failover_jumps_once_however_often_it_is_proposed() {
+    let mut standby = standby_of(&mut full_world());
+    let jumped = standby.store.revision() + EPOCH_JUMP;
+    let open =
+        SiteChange { jump_above: Some(Reached::default()), ..to_role(&standby, SiteRole::Primary) };
+    assert_eq!(standby.done(site(SiteCommand::Change(open.clone()))), jumped);
+    assert_eq!(standby.run(site(SiteCommand::Change(open))), Err(Refusal::SiteChanged));
+    assert_eq!((standby.store.compact_revision(), standby.put("a", "1")), (jumped, jumped + 1));
+}
+
+#[test]
+fn a_snapshot_keeps_the_role_and_a_restored_cluster_does_not() {
+    let mut standby = standby_of(&mut full_world());
+    let chunks = chunks(&mut standby.store, 4_096);
+    // Kind and length; changes, role, chain, takeover, two points, next segment, base, two lists.
+    assert_eq!(
+        chunks[1][8..],
+        [10, 17, 0, 0, 0, 2, 2, 9, 1, 9, 0, 0, 0, 4, 1, 5, 1, 2, 4, 3, 0, 0]
+    );
+    let mut restored = restore(&chunks).expect("is whole");
+    assert_eq!(restored.site(), standby.store.site());
+    restored.begin_epoch();
+    assert!(restored.site().is_primary());
+}
+
+#[test]
+fn site_commands_have_these_bytes() {
+    let checkpoint = SiteCommand::Checkpoint { epoch: 1, segment: 2, sequence: 3, hash: Some(4) };
+    for (command, bytes) in [
+        (
+            site(SiteCommand::Change(to_role(&World::new(), SiteRole::Filling))),
+            &[14, 0, 0, 3, 9, 1, 9, 0, 0, 0][..],
+        ),
+        (site(SiteCommand::Barrier { epoch: 7 }), &[14, 2, 7]),
+        (site(checkpoint), &[14, 3, 1, 2, 3, 1, 4]),
+        (piece(6, b"x"), &[14, 4, 1, 5, 1, 2, 4, 3, 6, 1, b'x']),
+    ] {
+        assert_eq!(mainstay_codec::encode(&command).expect("can be encoded"), bytes);
+    }
+}
+
+proptest! {
+    #[test]
+    fn bytes_that_are_no_base_leave_the_state_as_it_is(len in 0_u32..40, bytes in vec(any::<u8>(), 0..60)) {
+        let mut standby = unfilled();
+        let hash = standby.store.hash();
+        let _refused_or_pending = standby.run(piece(0, &[&len.to_le_bytes()[..], &bytes].concat()));
+        prop_assert_eq!((standby.store.hash(), standby.store.site().role), (hash, SiteRole::Filling));
+    }
+}

@@ -1,0 +1,152 @@
+//! The options of a primary and its standby.
+
+use std::path::PathBuf;
+
+use mainstay_client::Endpoint;
+use mainstay_consensus::{ArchiveAck, GateRules};
+use mainstay_disaster_recovery::FailoverMode;
+
+use super::{ConfigError, Options, archive::schedule, options::word};
+
+/// How a cluster with an archive takes part in a pair of sites.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SitesConfig {
+    /// Whether a new cluster becomes the standby.
+    pub begins_as_standby: bool,
+    /// Whose standby, if several clusters use the archive.
+    pub standby_cluster: Option<u64>,
+    /// The nodes of the witness; empty without one.
+    pub witness: Vec<Endpoint>,
+    /// A file with the user and password for the witness.
+    pub witness_user_file: Option<PathBuf>,
+    /// Whether the standby takes over by itself.
+    pub failover: FailoverMode,
+    /// When a write is acknowledged.
+    pub ack: ArchiveAck,
+    /// When to switch over and back as a test, in cron's syntax.
+    pub drills: Option<String>,
+}
+
+impl SitesConfig {
+    pub(super) fn of(options: &Options) -> Result<Self, ConfigError> {
+        let endpoint = |url: &String| {
+            url.parse().map_err(|_error| {
+                ConfigError::invalid(
+                    "witness",
+                    url,
+                    "it is a list of the witness's URLs for clients, such as http://10.0.3.1:2379",
+                )
+            })
+        };
+        let failover = match options.failover.as_deref().map(word).as_deref() {
+            Some("off") => FailoverMode::Off,
+            None | Some("observe") => FailoverMode::Observe,
+            Some("on") => FailoverMode::On,
+            Some(other) => {
+                return Err(ConfigError::invalid(
+                    "failover",
+                    other,
+                    "it is one of off, observe, on",
+                ));
+            }
+        };
+        let ack = match options.archive_ack.as_deref().map(word).as_deref() {
+            None | Some("before") => ArchiveAck::Before,
+            Some("bounded") => ArchiveAck::Bounded,
+            Some("after") => ArchiveAck::After,
+            Some(other) => {
+                return Err(ConfigError::invalid(
+                    "archive_ack",
+                    other,
+                    "it is one of before, bounded, after",
+                ));
+            }
+        };
+        let config = Self {
+            begins_as_standby: options.standby_of.is_some(),
+            standby_cluster: options.standby_cluster.as_deref().map(cluster_id).transpose()?,
+            witness: options.witness.iter().flatten().map(endpoint).collect::<Result<_, _>>()?,
+            witness_user_file: options.witness_user_file.clone(),
+            failover,
+            ack,
+            drills: schedule(
+                "switchover_drills",
+                options.switchover_drills.as_deref().unwrap_or("off"),
+            )?,
+        };
+        config.check(options)?;
+        Ok(config)
+    }
+
+    /// Refuses options that need another one, or contradict it.
+    fn check(&self, options: &Options) -> Result<(), ConfigError> {
+        const NO_ARCHIVE: &str = "it needs archive, or standby_of at the standby";
+        let has_archive = options.archive.is_some() || self.begins_as_standby;
+        let (option, value, why) = match (self.witness.first(), &self.drills) {
+            _ if self.begins_as_standby
+                && options.archive.is_some()
+                && options.archive != options.standby_of =>
+            {
+                (
+                    "standby_of",
+                    "another URL".to_owned(),
+                    "both sites use one archive, so leave archive out",
+                )
+            }
+            (Some(witness), _) if !has_archive => ("witness", witness.to_string(), NO_ARCHIVE),
+            _ if !has_archive && self.ack != ArchiveAck::Before => {
+                ("archive_ack", options.archive_ack.clone().unwrap_or_default(), NO_ARCHIVE)
+            }
+            (None, _) if self.failover == FailoverMode::On => {
+                ("failover", "on".to_owned(), "it needs witness")
+            }
+            (None, Some(drills)) => ("switchover_drills", drills.clone(), "it needs witness"),
+            _ => return Ok(()),
+        };
+        Err(ConfigError::invalid(option, &value, why))
+    }
+
+    pub(crate) const fn gate_rules(&self) -> GateRules {
+        GateRules {
+            ack: self.ack,
+            has_witness: !self.witness.is_empty(),
+            begins_as_standby: self.begins_as_standby,
+        }
+    }
+}
+
+fn cluster_id(text: &str) -> Result<u64, ConfigError> {
+    text.parse().map_err(|_error| {
+        ConfigError::invalid(
+            "standby_cluster",
+            text,
+            "it is the id of a cluster, as mainstay status shows it",
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_that_need_or_contradict_each_other_are_refused_with_both_names() {
+        let some = |text: &str| Some(text.to_owned());
+        let none = Options::default;
+        for (options, names) in [
+            (Options { witness: Some(vec!["w:1".to_owned()]), ..none() }, ["witness", "archive"]),
+            (Options { archive_ack: some("After"), ..none() }, ["archive_ack", "standby_of"]),
+            (
+                Options { failover: some("on"), archive: some("/a"), ..none() },
+                ["failover", "witness"],
+            ),
+            (
+                Options { standby_of: some("/b"), archive: some("/a"), ..none() },
+                ["standby_of", "archive"],
+            ),
+        ] {
+            let said = SitesConfig::of(&options).expect_err("is refused").to_string();
+            assert!(names.iter().all(|name| said.contains(name)), "{said}");
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! Wires a node into its pair of sites: the client of the witness, drills, and the status for people.
+
+pub(crate) mod drills;
+pub(crate) mod status;
+mod witness;
+
+use std::sync::Arc;
+
+use mainstay_client::Credentials;
+use mainstay_consensus::Consensus;
+use mainstay_disaster_recovery::{Archiver, Sites, SitesTask};
+use mainstay_world::World;
+
+use crate::{config::Config, joining::read_user, life::RunError};
+
+use witness::WitnessClient;
+
+/// The user for the witness, if one is configured.
+pub(crate) fn witness_user(config: &Config) -> Result<Option<Credentials>, RunError> {
+    let Some(path) = &config.sites.witness_user_file else { return Ok(None) };
+    read_user(path).map(Some).map_err(|why| RunError::WitnessUser { path: path.clone(), why })
+}
+
+/// Starts the tasks of the site. Every cluster with an archive has them, since it may have a standby
+/// without knowing it.
+pub(crate) fn start(
+    config: &Config,
+    world: &World,
+    consensus: &Consensus,
+    archiver: Archiver,
+    witness_user: Option<Credentials>,
+) -> Sites {
+    let endpoints = config.sites.witness.clone();
+    let witness = (!endpoints.is_empty()).then(|| {
+        let net = Arc::clone(&world.net);
+        Arc::new(WitnessClient::new(net, endpoints, witness_user, consensus.clone())) as _
+    });
+    Sites::start(SitesTask {
+        consensus: consensus.clone(),
+        archiver,
+        witness,
+        failover: config.sites.failover,
+        first_chain: config.sites.standby_cluster,
+        buggify: world.buggify.clone(),
+    })
+}

@@ -1,0 +1,80 @@
+//! Drills of a pair of sites, whose results are in the history of the site.
+//!
+//! A switchover drill hands over and back, on its own schedule. It interrupts writes twice, so it is
+//! left out while the error budget is nearly spent. A promotion drill is the restore drill of the
+//! standby: it makes a cluster of the newest point in isolation, which no client notices.
+
+use std::convert::Infallible;
+
+use mainstay_api::Drill;
+use mainstay_consensus::Role;
+use mainstay_disaster_recovery::{Order, Sites};
+use mainstay_kv::{SiteEvent, SiteEventKind, SiteRole};
+use mainstay_world::wall_clock_ms;
+use tracing::warn;
+
+use crate::{config::Config, drills::next_time, http::front::Front};
+
+/// The share of the error budget that must be left for a switchover drill, in per cent.
+const BUDGET_LEFT_MIN: f64 = 25.0;
+
+/// A site that has just become the primary starts no drill: by its clock, the one that made it the
+/// primary may only now be due.
+const SETTLING_MS: u64 = 30_000;
+
+/// Switches over and back on schedule, whenever this node leads the primary.
+pub(crate) async fn switch_on_schedule(front: &Front, config: &Config) -> Infallible {
+    let Some(sites) = &front.sites else { return std::future::pending().await };
+    let budget_left = || {
+        let budgets = front.reliability.error_budgets();
+        budgets
+            .iter()
+            .find(|budget| budget.name == "availability")
+            .map_or(100.0, |budget| budget.remaining_percent)
+    };
+    loop {
+        next_time(config.sites.drills.as_deref()).await;
+        let site = sites.consensus().site();
+        let is_settled = site.opened_at.is_none_or(|at| wall_clock_ms() > at.wall_ms + SETTLING_MS);
+        if site.is_primary()
+            && is_settled
+            && sites.consensus().standing().role == Role::Leader
+            && let Err(why) = switch(sites, budget_left()).await
+        {
+            warn!(why, "a switchover drill was missed");
+            sites.record(sites.event(SiteEventKind::DrillMissed, why)).await;
+        }
+    }
+}
+
+async fn switch(sites: &Sites, budget_left: f64) -> Result<(), String> {
+    if budget_left < BUDGET_LEFT_MIN {
+        let percent = budget_left.max(0.0);
+        return Err(format!(
+            "postponed to its next time: {percent:.0} % of the error budget are left"
+        ));
+    }
+    let plan = sites.plan(Order::Drill).await.map_err(|why| why.to_string())?;
+    sites.carry_out(&plan).await.map_err(|why| why.to_string())
+}
+
+/// Records a restore of the newest point as a promotion drill, if this is a standby. `lag_ms` is its
+/// lag when the drill began.
+pub(crate) async fn record_promotion(sites: &Sites, drill: &Drill, lag_ms: Option<u64>) {
+    if sites.consensus().site().role != SiteRole::Standby {
+        return;
+    }
+    let event = match &drill.error {
+        Some(error) => sites.event(SiteEventKind::DrillMissed, error.clone()),
+        None => SiteEvent {
+            revision: drill.revision,
+            rto_ms: Some(drill.restore_ms),
+            rpo_ms: lag_ms,
+            ..sites.event(
+                SiteEventKind::PromotionDrill,
+                "made a cluster of an isolated copy".to_owned(),
+            )
+        },
+    };
+    sites.record(event).await;
+}

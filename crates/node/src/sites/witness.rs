@@ -1,0 +1,190 @@
+//! The witness behind the native API: three keys with JSON below `mainstay/sites/HOME/`.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use mainstay_client::{
+    CallError, Client, ClientOptions, Credentials, Endpoint, PageRequest, PutRequest, TxnRequest,
+};
+use mainstay_consensus::Consensus;
+use mainstay_disaster_recovery::{
+    PERMIT_TTL, Permit, SiteReport, Witness, WitnessError, WitnessState,
+};
+use mainstay_kv::{Compare, KeyRange, KeyValue, Operand, Operation, Put, Relation, Txn};
+use mainstay_world::{BoxFuture, Net};
+use serde::de::DeserializeOwned;
+
+use crate::http::{backup::sentence, json::to_bytes};
+
+/// The time limit of a call, and of one attempt at one node.
+const CALL_MAX: Duration = Duration::from_secs(2);
+const ATTEMPT_MAX: Duration = Duration::from_secs(1);
+
+/// Revisions of the witness that stay readable: the reports of about an hour.
+const REVISIONS_KEPT: u64 = 10_000;
+
+type Called<'a, T> = BoxFuture<'a, Result<T, WitnessError>>;
+
+pub(super) struct WitnessClient {
+    client: Client,
+    consensus: Consensus,
+    /// Whether the witness is known to be independent of this site.
+    is_checked: AtomicBool,
+    compacted: AtomicU64,
+}
+
+impl WitnessClient {
+    pub(super) fn new(
+        net: Arc<dyn Net>,
+        endpoints: Vec<Endpoint>,
+        credentials: Option<Credentials>,
+        consensus: Consensus,
+    ) -> Self {
+        let options = ClientOptions {
+            credentials,
+            // Every call is repeated in the next turn, with what is true then.
+            sessions: false,
+            timeout: CALL_MAX,
+            attempt_timeout: ATTEMPT_MAX,
+            ..ClientOptions::new(endpoints)
+        };
+        let client = Client::new(net, options);
+        Self { client, consensus, is_checked: AtomicBool::new(false), compacted: AtomicU64::new(0) }
+    }
+
+    /// Refuses a witness that would be lost together with a site.
+    async fn check(&self) -> Result<(), WitnessError> {
+        let witness = self.client.sites_of_voters().await.map_err(failed)?;
+        let (own, voters) = (self.consensus.own_record().site, witness.value.len());
+        let inside = witness.value.iter().filter(|site| !own.is_empty() && **site == own).count();
+        let sites = [self.consensus.status().cluster_id, self.consensus.site().chain.home];
+        let why = if voters == 0 {
+            return Err(WitnessError("it has no members yet".to_owned()));
+        } else if sites.contains(&witness.header.cluster_id) {
+            "it is the cluster of one of the sites".to_owned()
+        } else if 2 * inside >= voters {
+            format!("{inside} of its {voters} voters are in the site {own}")
+        } else {
+            self.is_checked.store(true, Relaxed);
+            return Ok(());
+        };
+        Err(WitnessError(format!(
+            "{why}, and would be lost with it; give --witness a cluster of its own, with one node \
+             in each site and one in a third place"
+        )))
+    }
+
+    /// Keeps the reports from filling the witness, unless it holds keys of others.
+    async fn compact(&self, revision: u64) -> Result<(), CallError> {
+        if revision < self.compacted.load(Relaxed) + 2 * REVISIONS_KEPT {
+            return Ok(());
+        }
+        self.compacted.store(revision - REVISIONS_KEPT, Relaxed);
+        let count = async |prefix: &'static str| {
+            let page =
+                PageRequest { prefix: prefix.into(), limit: Some(1), ..PageRequest::default() };
+            self.client.page(&page).await.map(|page| page.value.count)
+        };
+        if count("").await? == count(PREFIX).await? {
+            self.client.compact(revision - REVISIONS_KEPT).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Witness for WitnessClient {
+    fn read(&self, home: u64) -> Called<'_, WitnessState> {
+        Box::pin(async move {
+            if !self.is_checked.load(Relaxed) {
+                self.check().await?;
+            }
+            let page = PageRequest { prefix: key(home, "").into(), ..PageRequest::default() };
+            let pairs = self.client.page(&page).await.map_err(failed)?.value.pairs;
+            let find = |name| pairs.iter().find(|pair| pair.key == key(home, name));
+            Ok(WitnessState {
+                permit: find("permit").map(parse).transpose()?,
+                primary: find("primary").map(parse).transpose()?,
+                version: find("primary").map_or(0, |pair| pair.mod_revision),
+                standby: find("standby").map(parse).transpose()?,
+            })
+        })
+    }
+
+    fn report_primary(
+        &self,
+        home: u64,
+        version: u64,
+        report: SiteReport,
+        takes_permit: bool,
+    ) -> Called<'_, bool> {
+        Box::pin(async move {
+            let put = |name, value, lease| {
+                let key = key(home, name).into();
+                Operation::Put(Put {
+                    key,
+                    value: Some(value),
+                    lease: Some(lease),
+                    want_previous: false,
+                })
+            };
+            let mut success = vec![put("primary", to_bytes(&report), 0)];
+            if takes_permit {
+                let granted = self.client.lease_grant(PERMIT_TTL.as_secs() * 1_000, 0).await;
+                let lease = granted.map_err(failed)?.value.id;
+                let permit = Permit { cluster_id: report.cluster_id, epoch: report.epoch, lease };
+                success.push(put("permit", to_bytes(&permit), lease));
+            }
+            let unchanged = Compare {
+                range: KeyRange::key(key(home, "primary").into()),
+                relation: Relation::Equal,
+                operand: Operand::ModRevision(version.cast_signed()),
+            };
+            let txn = Txn { compares: vec![unchanged], success, failure: Vec::new() };
+            let answer = self.client.txn(TxnRequest::new(txn)).await.map_err(failed)?.value;
+            // Another leader may have done it, or the user may not.
+            let _optional = self.compact(answer.revision).await;
+            Ok(answer.outcome.succeeded)
+        })
+    }
+
+    fn report_standby(&self, home: u64, report: SiteReport) -> Called<'_, ()> {
+        Box::pin(async move {
+            let put = PutRequest::new(key(home, "standby"), to_bytes(&report));
+            self.client.put(put).await.map(drop).map_err(failed)
+        })
+    }
+
+    fn renew(&self, lease: u64) -> Called<'_, bool> {
+        Box::pin(async move {
+            match self.client.lease_keep_alive(lease).await {
+                Ok(_renewed) => Ok(true),
+                Err(error) if error.code() == Some("lease_not_found") => Ok(false),
+                Err(error) => Err(failed(error)),
+            }
+        })
+    }
+}
+
+const PREFIX: &str = "mainstay/sites/";
+
+fn key(home: u64, name: &str) -> String {
+    format!("{PREFIX}{home}/{name}")
+}
+
+fn parse<T: DeserializeOwned>(pair: &KeyValue) -> Result<T, WitnessError> {
+    serde_json::from_slice(&pair.value).map_err(|_error| {
+        WitnessError(format!(
+            "somebody else has written its key {}; delete it",
+            pair.key.escape_ascii()
+        ))
+    })
+}
+
+fn failed(error: CallError) -> WitnessError {
+    WitnessError(sentence(&error.failure))
+}
