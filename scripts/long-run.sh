@@ -9,6 +9,7 @@
 #   scripts/long-run.sh jitter      24 simulated hours of 30 % jitter, without an election
 #   scripts/long-run.sh maintenance 24 simulated hours of restarts, transfers, compactions and
 #                                   changes of members
+#   scripts/long-run.sh sites       1,000 lost sites with their recovery times, and 10,000 failovers
 #   scripts/long-run.sh load        an hour of real processes under full load without an election
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -45,11 +46,15 @@ case "${1:-}" in
         "$chaos" run --scenario maintenance-for-an-hour --seeds 1..20 --jobs "$jobs" \
             --json "$out/maintenance.json"
         ;;
+    sites)
+        "$chaos" run --scenario lost-site --seeds 1..1000 --report "$out/sites"
+        "$chaos" run --scenario failovers --seeds 1..1000 --jobs "$jobs" --json "$out/failovers.json"
+        ;;
     load)
         scripts/full-load.sh --seconds 3600 --keep-logs "$out/load"
         ;;
     *)
-        echo "which long run? there are swarm, scenarios, fresh, plants, recovery, jitter, maintenance, load" >&2
+        echo "which long run? there are swarm, scenarios, fresh, plants, recovery, jitter, maintenance, sites, load" >&2
         exit 2
         ;;
 esac

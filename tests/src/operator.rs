@@ -32,6 +32,8 @@ pub struct Operator {
     ports: BTreeMap<String, u16>,
     /// The `export` commands of the present page so far.
     exports: String,
+    /// How many of the nodes commands are sent to.
+    endpoints: usize,
     _place: Place,
 }
 
@@ -42,6 +44,28 @@ impl Operator {
     /// # Panics
     /// If the nodes do not serve requests.
     pub async fn three(program: &str, options: &str) -> Self {
+        let operator = Self::set_up(program, [options; 3], false).await;
+        for name in NODES {
+            let client = operator.client(name);
+            until(&format!("a write through {name}"), async || {
+                let written = client.put("operator/serves", "yes").send().await;
+                written.map_err(|error| error.to_string()).and_then(|answer| match answer.status {
+                    200 => Ok(()),
+                    _ => Err(answer.text()),
+                })
+            })
+            .await;
+        }
+        operator
+    }
+
+    /// Starts three clusters of one node, each with its options: two sites, which commands are sent to,
+    /// and a witness.
+    pub async fn sites(program: &str, options: [&str; 3]) -> Self {
+        Self::set_up(program, options, true).await
+    }
+
+    async fn set_up(program: &str, options: [&str; 3], are_sites: bool) -> Self {
         let place = place().await;
         let folder = tempfile::tempdir().expect("the system has a temporary folder");
         let (etc, data) = (folder.path().join("etc"), folder.path().join("data"));
@@ -54,7 +78,6 @@ impl Operator {
             ("/etc/mainstay".to_owned(), etc.display().to_string()),
             ("/var/lib/mainstay".to_owned(), data.display().to_string()),
         ];
-        let options = options.replace("/var/lib/mainstay", &data.display().to_string());
         let mut ports = BTreeMap::new();
         let mut bootstrap = Vec::new();
         for (at, name) in NODES.iter().enumerate() {
@@ -66,15 +89,19 @@ impl Operator {
             bootstrap.push(format!("\"{name}=127.0.0.1:{peer}\""));
             let file = format!(
                 "name = \"{name}\"\ndata_dir = \"{}\"\nclient_addr = \"127.0.0.1:{client}\"\n\
-                 peer_addr = \"127.0.0.1:{peer}\"\nlog = \"info,openraft=warn\"\n{options}",
+                 peer_addr = \"127.0.0.1:{peer}\"\nlog = \"info,openraft=warn\"\n",
                 data.join(name).display(),
             );
             fs::write(etc.join(format!("{name}.toml")), file).expect("the folder is ours");
         }
-        for name in NODES {
+        for (at, name) in NODES.iter().enumerate() {
+            let options = places
+                .iter()
+                .fold(options[at].to_owned(), |text, (there, here)| text.replace(there, here));
+            let founders = if are_sites { &bootstrap[at..=at] } else { &bootstrap };
             let file = etc.join(format!("{name}.toml"));
             let text = fs::read_to_string(&file).expect("it was written");
-            let list = format!("bootstrap = [{}]\n{text}", bootstrap.join(", "));
+            let list = format!("bootstrap = [{}]\n{text}{options}", founders.join(", "));
             fs::write(&file, list).expect("the folder is ours");
         }
         let mut operator = Self {
@@ -84,22 +111,12 @@ impl Operator {
             places,
             ports,
             exports: String::new(),
+            endpoints: NODES.len() - usize::from(are_sites),
             folder,
             _place: place,
         };
         for name in NODES {
             operator.start(name);
-        }
-        for name in NODES {
-            let client = operator.client(name);
-            until(&format!("a write through {name}"), async || {
-                let written = client.put("operator/serves", "yes").send().await;
-                written.map_err(|error| error.to_string()).and_then(|answer| match answer.status {
-                    200 => Ok(()),
-                    _ => Err(answer.text()),
-                })
-            })
-            .await;
         }
         operator
     }
@@ -180,13 +197,17 @@ impl Operator {
     }
 
     /// Runs a command in a shell after the replacements.
-    async fn run(&self, command: &str) -> Finished {
+    pub async fn run(&self, command: &str) -> Finished {
         let mut command = format!("{}{command}", self.exports);
         for (there, here) in &self.places {
             command = command.replace(there, here);
         }
-        let endpoints: Vec<_> =
-            self.ports.values().map(|port| format!("127.0.0.1:{port}")).collect();
+        let endpoints: Vec<_> = self
+            .ports
+            .values()
+            .take(self.endpoints)
+            .map(|port| format!("127.0.0.1:{port}"))
+            .collect();
         let script = format!(
             "cd '{}'\nexport PATH='{}':\"$PATH\" MAINSTAY_ENDPOINTS={}\n{command}",
             self.folder.path().display(),
@@ -212,7 +233,11 @@ impl Operator {
         }
     }
 
-    fn start(&mut self, name: &str) {
+    /// Starts a node.
+    ///
+    /// # Panics
+    /// If it is running.
+    pub fn start(&mut self, name: &str) {
         let file = self.folder.path().join("etc").join(format!("{name}.toml"));
         let log = self.log(name);
         let words = ["serve".as_ref(), "--config".as_ref(), file.as_os_str()];

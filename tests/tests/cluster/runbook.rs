@@ -12,19 +12,23 @@ use crate::PROGRAM;
 /// The options of nodes that archive.
 const ARCHIVED: &str = "archive = \"/var/lib/mainstay/archive\"\n";
 
-/// The pages that are tested below.
-const TESTED: [&str; 14] = [
+/// The pages that are tested below, or with the sites.
+const TESTED: [&str; 18] = [
     "archive-unreachable.md",
     "deleted-keys.md",
+    "failback.md",
     "full-disk.md",
     "leaked-token.md",
     "lost-node.md",
     "lost-quorum.md",
     "lost-root-password.md",
+    "lost-site.md",
+    "lost-witness.md",
     "restored-cluster.md",
     "rolling-upgrade.md",
     "rotating-authority.md",
     "securing.md",
+    "sites-without-archive.md",
     "slow-disk.md",
     "tuning.md",
     "wiped-node.md",
@@ -33,7 +37,7 @@ const TESTED: [&str; 14] = [
 const SOME: usize = 100;
 
 /// Reads a page and checks that it has all required sections.
-fn page(name: &str) -> Page {
+pub(crate) fn page(name: &str) -> Page {
     let page = Page::read(name);
     assert_eq!(page.sections, ["Symptom", "Check", "Act", "Verify"], "{name}");
     for section in ["Check", "Act"] {

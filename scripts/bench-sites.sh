@@ -1,0 +1,82 @@
+#!/usr/bin/env bash
+# Measures failover and switchover between two sites of real processes, with the default settings.
+#
+#   scripts/bench-sites.sh [--binary PATH] [--rounds N] [--base-port PORT]
+#
+# In each round one client writes numbered keys as fast as it can. The sites switch over and back;
+# then all processes in the primary's place are killed at once.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+source scripts/measuring.sh
+trap clean_up EXIT
+
+mainstay="" rounds=10 port=24379
+while (($#)); do
+  case "$1" in
+    --binary) mainstay="$(realpath "$2")" ;;
+    --rounds) rounds="$2" ;;
+    --base-port) port="$2" ;;
+    *) echo "unknown option $1; there are --binary, --rounds and --base-port" >&2; exit 2 ;;
+  esac
+  shift 2
+done
+build_mainstay
+MAINSTAY_ENDPOINTS="$(seq -s, -f '127.0.0.1:%g' "$port" 10 $((port + 50)))"
+export MAINSTAY_ENDPOINTS
+
+now_ms() { echo $((${EPOCHREALTIME/[.,]/} / 1000)); }
+
+write_keys() { # prints the time and key of each acknowledged write
+  for n in $(seq 100000); do
+    if "$mainstay" put "k$n" v --timeout 300ms >/dev/null 2>&1; then echo "$(now_ms) k$n"; fi
+  done
+}
+
+wait_for() { # COMMAND...: for up to a minute
+  for _ in $(seq 600); do
+    if "$@" >/dev/null 2>&1; then return 0; fi
+    sleep 0.1
+  done
+  echo "gave up waiting for: $*" >&2
+  return 1
+}
+
+first_write_after() { awk -v at="$1" '$1 > at { print $1; found = 1; exit } END { exit !found }' "$work/acks"; }
+
+round() {
+  local dev writer killed predicted kept
+  "$mainstay" dev --sites 2 --base-port "$port" --data-dir "$work/data" >"$work/dev.log" 2>&1 &
+  dev=$! running[$!]=1
+  wait_for grep 'kill -9' "$work/dev.log"
+  write_keys >"$work/acks" &
+  writer=$! running[$!]=1
+  "$mainstay" dr drill >/dev/null
+  sleep "2.$((RANDOM % 10))"
+  awk 'NR > 1 { print $1 - last } { last = $1 }' "$work/acks" | worst >>"$work/switchover"
+
+  # shellcheck disable=SC2046 # a list of process ids
+  kill -9 $(sed -n 's/^ *kill -9 //p' "$work/dev.log")
+  killed="$(now_ms)"
+  sleep 2
+  predicted="$("$mainstay" dr status | sed -n 's/.* up to revision \([0-9]*\).*/\1/p')"
+  wait_for first_write_after $((killed + 1000))
+  echo $(($(first_write_after $((killed + 1000))) - killed)) >>"$work/rto"
+  end_process "$writer"
+
+  "$mainstay" get k --prefix --keys-only >"$work/keys"
+  awk -v killed="$killed" 'NR == FNR { has[$1]; next } !($2 in has) { age = killed - $1; exit }
+    END { print age + 0 }' "$work/keys" "$work/acks" >>"$work/rpo"
+  kept="$("$mainstay" dr history | sed -n 's/.* up to revision \([0-9]*\).*/\1/p')"
+  [[ -n "$kept" && "$kept" == "$predicted" ]] ||
+    { echo "dr status predicted revision $predicted, and $kept was kept" >&2; exit 1; }
+  end_process "$dev"
+  rm -r "$work/data" "$work/dev.log"
+}
+
+for _ in $(seq "$rounds"); do round; done
+row() { echo "| $1 | $(median <"$work/$2") | $(worst <"$work/$2") | $3 |"; }
+echo "| ms, $rounds rounds | median | worst | target |"
+echo "|---|---:|---:|---:|"
+row "site killed to the first write at the other (RTO)" rto "< 15,000"
+row "age of the oldest lost write (RPO)" rpo "< 2,000"
+row "longest pause in a switchover and back" switchover "< 2,000"

@@ -1,0 +1,166 @@
+//! Tests a primary and a standby site as real processes, and their pages of the runbook.
+
+use std::fs;
+
+use mainstay_tests::{CommandLine, Operator, Signal, Writer, free_stretch, place, send, until};
+use serde_json::Value;
+
+use crate::{PROGRAM, runbook::page};
+
+const PRIMARY: &str = "archive = \"/var/lib/mainstay/archive\"\n";
+const STANDBY: &str = "standby_of = \"/var/lib/mainstay/archive\"\n";
+const WITNESS: &str = "witness = [\"10.0.0.3:2379\"]\n";
+
+/// A primary (n1), its standby (n2) and their witness (n3), ready for a switchover.
+async fn sites(options: &str) -> Operator {
+    let of_site = |role| format!("{role}{WITNESS}{options}");
+    let operator = Operator::sites(PROGRAM, [&of_site(PRIMARY), &of_site(STANDBY), ""]).await;
+    succeeds(&operator, "mainstay dr switchover --dry-run").await;
+    operator
+}
+
+/// Repeats a command until it succeeds, and returns its output.
+async fn succeeds(operator: &Operator, command: &str) -> String {
+    until(command, async || {
+        let done = operator.run(command).await;
+        if done.exit == 0 { Ok(done.stdout) } else { Err(done.stdout + &done.stderr) }
+    })
+    .await
+}
+
+async fn is_refused(operator: &Operator, command: &str, words: &str) {
+    let done = operator.run(command).await;
+    assert!(done.exit != 0 && done.stderr.contains(words), "{command}: {done:?}");
+}
+
+#[tokio::test]
+async fn a_lost_site_is_replaced_and_comes_back_and_archived_writes_are_all_there() {
+    let mut operator = sites("archive_ack = \"after\"\n").await;
+    is_refused(&operator, "mainstay dr failover", "mainstay dr switchover").await;
+    is_refused(&operator, "mainstay dr failback", "is the primary already").await;
+    is_refused(&operator, "echo no | mainstay dr failover --force", "they are lost").await;
+    for command in ["put a b", "get a", "compact 1"] {
+        let at_standby = format!("mainstay {command} --endpoints 10.0.0.2:2379");
+        is_refused(&operator, &at_standby, "disaster_recovery").await;
+    }
+    let writer = Writer::start(&[operator.client("n1")], "load", 8);
+    writer.acknowledges(100).await;
+    operator.kill("n1").await;
+    let ledger = writer.stop().await;
+    succeeds(&operator, "mainstay dr history | grep would_fail_over").await;
+    operator.follow(&page("lost-site.md")).await;
+    ledger.assert_newest_kept_by(&operator.client("n2")).await;
+    is_refused(&operator, "mainstay watch load --prefix --from-revision 2", "compacted").await;
+    operator.follow(&page("failback.md")).await;
+    ledger.assert_newest_kept_by(&operator.client("n1")).await;
+    succeeds(
+        &operator,
+        "mainstay restore --from /var/lib/mainstay/archive --revision 50 --dry-run",
+    )
+    .await;
+    succeeds(&operator, "mainstay backup verify").await;
+}
+
+#[tokio::test]
+async fn the_primary_takes_writes_without_its_witness_or_its_archive() {
+    let mut operator = sites("").await;
+    operator.kill("n3").await;
+    operator.follow(&page("lost-witness.md")).await;
+    take_the_archive_away(&operator).await;
+    operator.follow(&page("sites-without-archive.md")).await;
+    succeeds(&operator, "mainstay get late --consistency stale --endpoints 10.0.0.2:2379").await;
+}
+
+/// Returns when the primary has acknowledged the key `late`, which it cannot archive.
+async fn take_the_archive_away(operator: &Operator) {
+    let archive = operator.data_dir("archive");
+    fs::rename(&archive, archive.with_extension("moved")).expect("the folder is ours");
+    // A node may create the folder again in between.
+    succeeds(operator, "rm -rf /var/lib/mainstay/archive && : > /var/lib/mainstay/archive").await;
+    succeeds(operator, "mainstay put late write").await;
+}
+
+#[tokio::test]
+async fn writes_that_a_forced_failover_gives_up_are_listed_when_the_primary_is_back() {
+    let mut operator = sites("").await;
+    take_the_archive_away(&operator).await;
+    operator.kill("n1").await;
+    succeeds(&operator, "cd /var/lib/mainstay && rm archive && mv archive.moved archive").await;
+    succeeds(&operator, "mainstay dr failover --force --yes").await;
+    operator.start("n1");
+    succeeds(&operator, "mainstay dr history | grep 'lost writes: '").await;
+    let report = succeeds(&operator, "cat /var/lib/mainstay/archive/*/lost-writes/*").await;
+    assert!(report.contains(r#"put "late" "write""#), "{report}");
+    succeeds(&operator, "mainstay dr failback").await;
+    assert_eq!(succeeds(&operator, "mainstay get late --prefix --count-only").await.trim(), "0");
+}
+
+#[tokio::test]
+async fn drills_lose_nothing_and_watches_go_on_through_them() {
+    let operator = sites("").await;
+    let commands = CommandLine::new(PROGRAM);
+    let endpoints = succeeds(&operator, "echo $MAINSTAY_ENDPOINTS").await;
+    let watch =
+        commands.start(&["watch", "k", "--from-revision", "1", "--endpoints", endpoints.trim()]);
+    for command in ["put k first", "dr drill", "put k second", "dr switchover", "put k third"] {
+        succeeds(&operator, &format!("mainstay {command}")).await;
+    }
+    until("all three events", async || {
+        let seen = watch.stdout();
+        ["first", "second", "third"]
+            .iter()
+            .all(|value| seen.contains(value))
+            .then_some(())
+            .ok_or(seen)
+    })
+    .await;
+    succeeds(&operator, "mainstay dr history | grep 'switchover_drill.*RTO.*RPO 0 ms'").await;
+    succeeds(&operator, "mainstay backup drills --start --endpoints 10.0.0.1:2379; mainstay dr history | grep promotion_drill").await;
+}
+
+#[tokio::test]
+async fn a_witness_inside_a_site_and_a_standby_with_data_are_refused() {
+    let primary = format!("{PRIMARY}{WITNESS}site = \"a\"\n");
+    let mut operator = Operator::sites(PROGRAM, [&primary, "", "site = \"a\"\n"]).await;
+    succeeds(&operator, "mainstay dr status | grep 'voters are in the site a'").await;
+    succeeds(&operator, "mainstay put own data --endpoints 10.0.0.2:2379").await;
+    operator.kill("n2").await;
+    succeeds(&operator, &format!("echo '{STANDBY}' >> /etc/mainstay/n2.toml")).await;
+    operator.start("n2");
+    succeeds(&operator, "mainstay dr status | grep 'has data of its own'").await;
+}
+
+#[tokio::test]
+async fn the_second_site_of_dev_takes_over_by_itself() {
+    let _place = place().await;
+    let commands = CommandLine::new(PROGRAM);
+    let (folder, port) = (commands.folder().join("data"), free_stretch(9, 10).to_string());
+    let data = folder.to_str().expect("is text");
+    let dev = commands.start(&["dev", "--sites", "2", "--base-port", &port, "--data-dir", data]);
+    let says = async |words: &str| {
+        until(words, async || {
+            dev.stdout().contains(words).then_some(()).ok_or(dev.stdout() + &dev.stderr())
+        })
+        .await;
+    };
+    says("Site a is the primary").await;
+    let json: Value = serde_json::from_slice(&fs::read(folder.join("dev.json")).expect("is there"))
+        .expect("is JSON");
+    let nodes = json["nodes"].as_array().expect("a list");
+    let urls = nodes
+        .iter()
+        .filter(|node| node["role"] == "node")
+        .filter_map(|node| node["client_url"].as_str());
+    let endpoints = urls.collect::<Vec<_>>().join(",");
+    for node in nodes.iter().filter(|node| node["site"] == "a") {
+        send(
+            node["pid"].as_u64().and_then(|pid| pid.try_into().ok()).expect("a number"),
+            Signal::Kill,
+        );
+    }
+    says("site b: took over").await;
+    commands
+        .run(&["put", "a", "b", "--endpoints", &endpoints, "--timeout", "30s"])
+        .await
+        .expect_exit(0);
+}
