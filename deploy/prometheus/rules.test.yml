@@ -30,6 +30,7 @@ tests:
       - {series: 'mainstay_local_pauses_total{job="m", instance="n1"}', values: "0x30 1x30"}
       - {series: 'mainstay_archive_lag_seconds{job="m", instance="n1"}', values: "1x60"}
       - {series: 'mainstay_archive_log_bytes{job="m", instance="n1"}', values: "1e8x60"}
+      - {series: 'mainstay_site_alarms{job="m", instance="n1"}', values: "0 1 0x60"}
       - {series: 'mainstay_certificate_expiry_timestamp_seconds{job="m", instance="n1"}', values: "1e7x60"}
       - {series: 'mainstay_format_newest{job="m", instance="n1"}', values: "2x60"}
       - {series: 'mainstay_format_in_force{job="m", instance="n1"}', values: "2x60"}
@@ -102,6 +103,7 @@ tests:
     input_series:
       - {series: 'mainstay_archive_lag_seconds{job="m", instance="n1"}', values: "0+60x90"}
       - {series: 'mainstay_archive_log_bytes{job="m", instance="n1"}', values: "3e9x90"}
+      - {series: 'mainstay_site_alarms{job="m", instance="n1"}', values: "1x90"}
       - {series: 'mainstay_certificate_expiry_timestamp_seconds{job="m", instance="n1"}', values: "604800x90"}
     promql_expr_test:
       - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
@@ -109,6 +111,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="MainstayArchiveLags"}', value: 1}
           - {labels: '{alertname="MainstayArchiveGapAhead"}', value: 1}
+          - {labels: '{alertname="MainstaySiteAlarm"}', value: 1}
           - {labels: '{alertname="MainstayCertificateExpires", instance="n1"}', value: 1}
 
   - name: a node is overloaded, misses its objectives and cannot reach a dependency

@@ -39,7 +39,7 @@ groups:
           runbook: docs/runbook/lost-node.md
 
       - alert: MainstayWritesRefused
-        expr: max by (job, reason) (mainstay_read_only_reason) == 1
+        expr: max by (job, reason) (mainstay_read_only_reason{reason!="disaster_recovery"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -144,6 +144,14 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: what was written in the last {{ $value | humanizeDuration }} is not archived"
           runbook: docs/backup.md
+
+      - alert: MainstaySiteAlarm
+        expr: max by (job) (mainstay_site_alarms) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: a failover is needed or would not work; see mainstay dr status"
+          runbook: docs/sites.md
 
       - alert: MainstayArchiveGapAhead
         # Half of the default of archive_log_bytes, at which the log is purged although it is needed.
