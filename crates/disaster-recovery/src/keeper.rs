@@ -8,8 +8,9 @@
 //! own put whose answer was lost, that segment is read and the next one continues behind it. So the
 //! chain is right even if a deposed leader still writes; whatever it writes is committed.
 //!
-//! Between two segments nothing may be missing. If the log was purged before it was archived, a new
-//! base closes the gap.
+//! Between two segments nothing may be missing. The leader may lack the next entries, because it was
+//! sent a snapshot instead, so a follower writes them when the chain stands still. If no node has
+//! them, a new base closes the gap.
 //!
 //! The write gate learns from here what the chain holds, and that it has no END. While an
 //! acknowledgement waits for that, segments follow each other at once. At a standby, all nodes only
@@ -119,6 +120,10 @@ pub(crate) struct Keeper {
     is_checked: bool,
     /// The base from which the next segment continues, if it cannot continue from the tail.
     base: Option<Point>,
+    /// The newest segment, and since when it has been seen to be that while writes were waiting.
+    stalled: Option<(u64, Instant)>,
+    /// Whether this node archives in place of the leader, until the chain has caught up.
+    stands_in: bool,
     /// When this node last wrote a segment.
     written_at: Option<Instant>,
     house: Option<JoinHandle<Result<Bases, BaseError>>>,
@@ -147,6 +152,8 @@ impl Keeper {
             looked_at: None,
             is_checked: false,
             base: None,
+            stalled: None,
+            stands_in: false,
             written_at: None,
             house: None,
             house_at: None,
@@ -165,6 +172,7 @@ impl Keeper {
                     pause
                 }
                 Err(failure) => {
+                    (self.stalled, self.stands_in) = (None, false);
                     self.note_failure(&failure);
                     let backoff = backoff.get_or_insert_with(|| Backoff::new(PAUSE_MIN, PAUSE_MAX));
                     backoff.wait(world::random_u64())
@@ -216,7 +224,7 @@ impl Keeper {
         let chain = identity.cluster_id;
         if self.publish.borrow().status.chain != chain {
             (self.tail, self.looked_at, self.written_at) = (None, None, None);
-            (self.house, self.house_at) = (None, None);
+            (self.house, self.house_at, self.stalled) = (None, None, None);
             self.base = self.site.opened_at.map(Point::from);
             self.publish.send_modify(|state| {
                 let ArchiveStatus { failures, gaps, .. } = state.status;
@@ -235,8 +243,8 @@ impl Keeper {
     }
 
     /// Notes that the end of the chain was read by a call that began `at`.
-    fn note_look(&mut self, at: Instant, leads: bool) {
-        self.looked_at = Some((at, leads));
+    fn note_look(&mut self, at: Instant) {
+        self.looked_at = Some((at, self.publish.borrow().status.archives));
         self.tell_gate(|facts| facts.contact_at = Some(at));
     }
 
@@ -251,7 +259,10 @@ impl Keeper {
         let is_needed =
             self.is_own_chain() && self.consensus.gate().needs_contact(self.site.chain.epoch);
         let enough = if is_needed { INTERVAL } else { FOLLOW_INTERVAL };
-        self.publish.send_modify(|state| state.status.archives = leads);
+        self.publish.send_modify(|state| {
+            state.status.archives = leads;
+            state.status.waiting_since.take_if(|_since| !leads);
+        });
         if self.looked_at.is_some_and(|(_at, led)| led != leads) {
             // A new leader looks at once, and a deposed one only looks.
             (self.looked_at, self.house_at) = (None, None);
@@ -259,10 +270,10 @@ impl Keeper {
         let is_known = self.looked_at.is_some_and(|(at, _led)| at.elapsed() < enough);
         if !is_known {
             self.look(&archive).await?;
-            self.note_look(started, leads);
+            self.note_look(started);
         }
         self.keep_house(identity, leads && self.site.is_primary() && !self.has_ended()).await?;
-        if !leads || self.has_ended() {
+        if self.has_ended() || !self.is_own_chain() || !self.has_turn_to_write(leads) {
             return Ok(INTERVAL);
         }
         if self.marks.newest().is_none_or(|newest| newest.sequence == 0) {

@@ -1,4 +1,4 @@
-//! The part of the keeper that only the leader of the primary runs: the next segment, or END.
+//! The part of the keeper that writes: which node does, and the next segment or END.
 
 use std::time::Duration;
 
@@ -31,7 +31,34 @@ const PUT_DEADLINE: Duration = Duration::from_secs(10);
 /// deletes only what is days old, so a number that was the next one is not free again so soon.
 const TRUST: Duration = Duration::from_secs(60 * 60);
 
+/// For how long a chain that can be reached may stand still before a follower writes it.
+const STAND_IN_AFTER: Duration = Duration::from_secs(8);
+
+/// The same before a leader that lacks the next entries leaves a gap: several looks of the followers.
+const GAP_AFTER: Duration = Duration::from_secs(35);
+
 impl Keeper {
+    /// Whether this node is to write the next segment.
+    pub(super) fn has_turn_to_write(&mut self, leads: bool) -> bool {
+        let (Some(tail), Some((looked_at, _led))) = (&self.tail, self.looked_at) else {
+            return leads;
+        };
+        let has_entries = self.consensus.standing().purged <= Some(tail.to.position.index);
+        let revision = |point: &Point| point.state.map(|state| state.revision);
+        let is_behind = !has_entries || self.marks.newest().and_then(revision) > revision(&tail.to);
+        self.stalled.take_if(|(number, _since)| *number != tail.number || !is_behind);
+        let stalled_for =
+            looked_at.since(self.stalled.get_or_insert((tail.number, Instant::now())).1);
+        self.stands_in = !leads && has_entries && (self.stands_in || stalled_for > STAND_IN_AFTER);
+        if leads && !has_entries {
+            self.publish.send_modify(|state| {
+                state.status.waiting_since.get_or_insert(looked_at);
+            });
+            return stalled_for > GAP_AFTER || self.consensus.status().members.len() == 1;
+        }
+        leads || self.stands_in
+    }
+
     /// Writes the next segment, if there is anything to archive. The marks were collected at `started`.
     pub(super) async fn archive_next(
         &mut self,
@@ -88,8 +115,9 @@ impl Keeper {
     }
 
     /// Notes that the archive has every write up to `newest`, which was the last applied entry `at`.
-    fn note_complete(&self, newest: &Point, at: Instant) {
+    fn note_complete(&mut self, newest: &Point, at: Instant) {
         self.publish.send_modify(|state| state.status.waiting_since = None);
+        self.stands_in = false;
         self.tell_gate(|facts| facts.archived_until = Some((newest.position.term, at)));
     }
 
@@ -101,7 +129,7 @@ impl Keeper {
         let written = sabotage::written(&self.buggify, written, segment);
         let failure = match written {
             Ok(Some(digest)) if started.elapsed() < TRUST => {
-                self.note_look(started, true);
+                self.note_look(started);
                 return self.adopt(segment, digest);
             }
             // This process was asleep; the number may be long gone.
