@@ -171,7 +171,7 @@ mod tests {
                 let end = End {
                     successor: 2,
                     successor_epoch: 2,
-                    wall_ms: 0,
+                    wall_ms: day * DAY_MS,
                     kind: crate::EndKind::Failover,
                 };
                 segment = Segment { from: to, to, content: Content::End(end), ..segment };
@@ -207,6 +207,26 @@ mod tests {
         clean_up(&archive, rule, now * 100, 50).await.expect("it cleans up");
         let (last, _digest) = archive.segment(50).await.expect("reads").expect("it is kept");
         assert!(last.end().is_some());
+    }
+
+    #[tokio::test]
+    async fn a_chain_that_has_ended_ages_until_only_its_end_is_left() {
+        let (store, archive) = chain(3).await;
+        // Three segments, and three bases of two objects each.
+        for (day, objects) in [(7, 9), (10, 7), (33, 1)] {
+            clean_up_ended(&archive, RetentionRule::default(), day * DAY_MS)
+                .await
+                .expect("it cleans up");
+            assert_eq!(store.names().len(), objects, "on day {day}");
+        }
+        assert!(archive.end().await.expect("reads").is_some());
+    }
+
+    #[tokio::test]
+    async fn a_base_from_behind_the_end_does_not_count() {
+        let (_store, archive) = chain(3).await;
+        add_base(&archive, 4, 9).await;
+        assert_eq!(archive.bases_before_end().await.expect("lists").len(), 3);
     }
 
     #[tokio::test]

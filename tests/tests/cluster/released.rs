@@ -13,13 +13,16 @@ use std::{
 };
 
 use flate2::read::GzDecoder;
-use mainstay_tests::{Client, Cluster, Signal, until};
+use mainstay_tests::{Client, Cluster, CommandLine, Signal, free_port, place, until};
 use serde_json::{Value, json};
 
 use crate::PROGRAM;
 
 /// The data of commit 79d0e00.
 const ARCHIVE: &[u8] = include_bytes!("released/79d0e00.tar.gz");
+
+/// An example of format 3: two sites of one node after a failover from a1 to b1, and their archive.
+const FORMAT_3: &[u8] = include_bytes!("released/format-3.tar.gz");
 
 /// The peer ports of its nodes. They are stored in the data, so they must be the same, and
 /// `free_port` does not hand them out.
@@ -155,4 +158,35 @@ async fn data_of_a_released_version_opens_whole_and_is_written_on() {
     cluster.serves().await;
     let kept = cluster[0].client().pairs("first/").await;
     assert_eq!(kept.len(), 3, "{kept:?}");
+}
+
+#[tokio::test]
+async fn the_stored_example_of_format_3_opens_with_its_users_sites_and_archive() {
+    let _place = place().await;
+    let commands = CommandLine::new(PROGRAM);
+    unpack(FORMAT_3, commands.folder());
+    let path = |name: &str| commands.folder().join(name).display().to_string();
+    let archive = path("archive");
+    for point in [&["--revision", "2"][..], &[]] {
+        commands
+            .run(&[&["restore", "--from", &archive, "--dry-run"], point].concat())
+            .await
+            .expect_exit(0);
+    }
+    for (name, request, wanted) in
+        [("a1", "/v1/kv/colour?consistency=stale", "red"), ("b1", "/v1/auth/users/ann", "app")]
+    {
+        let [address, peer] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
+        let own = ["serve", "--name", name, "--data-dir", &path(name), "--archive", &archive];
+        let node = commands
+            .start(&[&own[..], &["--client-addr", &address, "--peer-addr", &peer]].concat());
+        let client = Client::new(&format!("http://{address}"));
+        for (request, wanted) in [(request, wanted), ("/v1/dr", "took over")] {
+            until(request, async || match client.request("GET", request).send().await {
+                Ok(answer) if answer.status == 200 && answer.text().contains(wanted) => Ok(()),
+                _other => Err(node.stderr()),
+            })
+            .await;
+        }
+    }
 }
