@@ -156,6 +156,8 @@ impl<'a> Pair<'a> {
         for (rule, what) in &broken {
             self.demand(false, *rule, || what.clone());
         }
+        // So that the end of the run is reported after its cause.
+        self.run_ms(1);
         let is_well = broken.is_empty() && has_settled;
         is_well.then_some(()).ok_or(Stuck { what: "healthy pair of sites", ms: SETTLING_MS })
     }

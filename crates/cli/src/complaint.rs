@@ -153,6 +153,9 @@ fn advice(error: &CallError) -> Option<String> {
                 Some(ReadOnly::Quota) => {
                     "`mainstay compact REVISION` takes the revision that `mainstay del` printed last"
                 }
+                Some(ReadOnly::DisasterRecovery) => {
+                    "name both sites as endpoints, or read with --consistency stale"
+                }
                 Some(ReadOnly::Import) => return None,
                 _ => "`mainstay health` shows what holds writes back; reads go on",
             },

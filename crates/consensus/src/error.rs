@@ -43,8 +43,10 @@ pub enum NotTaken {
     },
     /// Writes are refused for now.
     #[error(
-        "writes are refused: {} ({}); the data is safe, reads go on; {}",
-        reason.why(), reason.as_str(), reason.remedy()
+        "writes are refused: {} ({}); the data is safe, {}reads go on; {}",
+        reason.why(), reason.as_str(),
+        if *reason == ReadOnlyReason::DisasterRecovery { "only stale " } else { "" },
+        reason.remedy()
     )]
     ReadOnly {
         /// Why.

@@ -32,9 +32,9 @@ pub(super) struct LostWrites {
 }
 
 impl LostWrites {
-    /// From the first lost write to the last; `None` if the first ones are not known.
+    /// From the first lost write to the last, both included; `None` if the first ones are not known.
     pub(super) fn span_ms(&self) -> Option<u64> {
-        let span_ms = self.times_ms.map_or(0, |(first, last)| last.saturating_sub(first));
+        let span_ms = self.times_ms.map_or(0, |(first, last)| last.saturating_sub(first) + 1);
         (self.purged == 0).then_some(span_ms)
     }
 }
