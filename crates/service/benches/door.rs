@@ -6,7 +6,9 @@
 use std::{error::Error, hint::black_box, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_consensus::{ArchiveFloor, Birth, BootstrapPeer, Consensus, Options, Versions};
+use mainstay_consensus::{
+    ArchiveFloor, Birth, BootstrapPeer, Consensus, Options, Versions, WriteGate,
+};
 use mainstay_kv::{
     AUTH_FORMAT, AuthCommand, KeyRange, Settings,
     auth::{KeyAccess, Permission, Secret},
@@ -117,6 +119,7 @@ async fn open(folder: &Path) -> Outcome<Door> {
         settings: Settings::default(),
         storage: Default::default(),
         archive_floor: ArchiveFloor::default(),
+        gate: WriteGate::default(),
         versions: Versions::default(),
     };
     let disk = Arc::new(RealDisk::start(folder, "log")?);
