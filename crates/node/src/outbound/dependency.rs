@@ -58,6 +58,15 @@ pub(crate) enum Switch {
     ForceClosed,
 }
 
+/// What became of a call.
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    Succeeded,
+    /// It is reported as failed, but shows the breaker that the dependency answers.
+    Refused(String),
+    Failed(String),
+}
+
 /// A call that may be made. It holds a place in the bulkhead.
 #[must_use = "the breaker needs the result of the call"]
 pub(crate) struct Call<'a> {
@@ -175,21 +184,24 @@ impl Dependency {
 }
 
 impl Call<'_> {
-    /// Reports the result: why the call failed, or `None`.
-    pub(crate) fn finish(mut self, failure: Option<String>) {
-        self.report(failure);
+    /// Reports the outcome, and frees the place.
+    pub(crate) fn finish(mut self, outcome: Outcome) {
+        self.report(outcome);
     }
 
-    fn report(&mut self, failure: Option<String>) {
+    fn report(&mut self, outcome: Outcome) {
         let Some(permit) = self.permit.take() else { return };
         let Dependency { breaker, origin, .. } = self.dependency;
         let mut record = self.dependency.record();
-        if failure.is_some() {
+        if let Outcome::Refused(why) | Outcome::Failed(why) = &outcome {
             record.report.failed += 1;
-            record.report.last_error = failure;
-            breaker.failed(permit, origin.elapsed());
+            record.report.last_error = Some(why.clone());
         } else {
             record.report.succeeded += 1;
+        }
+        if matches!(outcome, Outcome::Failed(_)) {
+            breaker.failed(permit, origin.elapsed());
+        } else {
             breaker.succeeded(permit, origin.elapsed());
             // The breaker ignores a probe once it has let the next one through. If every call takes
             // longer than the open time, it would never close.
@@ -205,7 +217,10 @@ impl Drop for Call<'_> {
     fn drop(&mut self) {
         let waited = self.started.elapsed();
         if self.permit.is_some() && waited >= ABANDONED_AFTER {
-            self.report(Some(format!("there was no answer within {} s", waited.as_secs())));
+            self.report(Outcome::Failed(format!(
+                "there was no answer within {} s",
+                waited.as_secs()
+            )));
         }
     }
 }
@@ -224,7 +239,7 @@ mod tests {
     }
 
     fn fail(dependency: &Dependency) {
-        dependency.enter().expect("is let through").finish(Some("it broke".to_owned()));
+        dependency.enter().expect("is let through").finish(Outcome::Failed("it broke".to_owned()));
     }
 
     #[tokio::test(start_paused = true)]
@@ -237,7 +252,7 @@ mod tests {
         let report = dependency.report();
         assert_eq!((report.opened, report.failed, report.rejected), (1, 2, 1));
         assert_eq!(report.open_for_ms, Some(1_000));
-        dependency.wait_to_enter().await.finish(None);
+        dependency.wait_to_enter().await.finish(Outcome::Succeeded);
         assert_eq!(dependency.report().open_for_ms, None);
     }
 
@@ -247,7 +262,7 @@ mod tests {
         fail(&dependency);
         let slow = dependency.wait_to_enter().await;
         let _next = dependency.wait_to_enter().await;
-        slow.finish(None);
+        slow.finish(Outcome::Succeeded);
         assert_eq!(dependency.report().state, "closed");
     }
 

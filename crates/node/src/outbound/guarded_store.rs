@@ -1,6 +1,6 @@
 //! An object store behind a circuit breaker and a bulkhead.
 //!
-//! Only a store that is unreachable, overloaded or silent counts as failing. "Already exists" and
+//! Only a store that is unreachable, overloaded or silent opens the breaker. "Already exists" and
 //! "not found" are answers, and so is a refusal: a missing permission to delete must not stop the
 //! archiving. Deadlines and retries stay with the callers.
 
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use mainstay_resilience::breaker::BreakerSettings;
 use mainstay_world::{BoxFuture, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore};
 
-use super::Dependency;
+use super::{Dependency, dependency::Outcome};
 
 /// Much shorter than for other dependencies, because the time until the next probe adds to the
 /// writes that are lost with a site, and to the duration of a failover.
@@ -45,8 +45,13 @@ impl GuardedStore {
                 ObjectError::new(ObjectErrorKind::Temporary, not_called.to_string())
             })?;
             let result = begin().await;
-            let failure = result.as_ref().err().filter(|error| error.may_pass());
-            call.finish(failure.map(ToString::to_string));
+            call.finish(match &result {
+                Err(error) if error.may_pass() => Outcome::Failed(error.to_string()),
+                Err(error) if error.kind == ObjectErrorKind::Refused => {
+                    Outcome::Refused(error.to_string())
+                }
+                _ => Outcome::Succeeded,
+            });
             result
         })
     }
@@ -94,7 +99,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn answers_of_the_store_are_no_failures() {
+    async fn answers_of_the_store_leave_the_breaker_closed() {
         let mut store: Arc<dyn ObjectStore> = Arc::new(MemoryObjects::default());
         let dependency = guard(&mut store, 1);
         assert_eq!(kind(store.get("a", 9).await), Some(ObjectErrorKind::NotFound));
@@ -105,7 +110,7 @@ mod tests {
         );
         assert_eq!(kind(store.get("a", 1).await), Some(ObjectErrorKind::Refused));
         let report = dependency.report();
-        assert_eq!((report.state.as_str(), report.succeeded), ("closed", 4));
+        assert_eq!((report.state.as_str(), report.succeeded, report.failed), ("closed", 3, 1));
     }
 
     #[tokio::test(start_paused = true)]

@@ -17,7 +17,7 @@ use mainstay_resilience::{Backoff, breaker::BreakerSettings};
 use mainstay_tls::{Files, Protocol, TlsError, TlsNet};
 use mainstay_world::{Instant, Net, random_u64, sleep, timeout};
 
-use super::{Dependency, HttpUrl};
+use super::{Dependency, HttpUrl, dependency::Outcome};
 
 /// The time limit of one attempt, from connecting to the head of the answer.
 const ATTEMPT_MAX: Duration = Duration::from_secs(15);
@@ -75,10 +75,10 @@ impl Receiver {
             loop {
                 let call = self.dependency.wait_to_enter().await;
                 let Err(failure) = self.attempt(body.clone(), headers()).await else {
-                    call.finish(None);
+                    call.finish(Outcome::Succeeded);
                     return true;
                 };
-                call.finish(Some(failure.why));
+                call.finish(Outcome::Failed(failure.why));
                 let Some(pause) = failure.retry_after else { return false };
                 sleep(backoff.wait(random_u64()).max(pause)).await;
             }
