@@ -68,7 +68,9 @@ async fn an_outage_is_announced_without_a_quorum_and_remembered_after_a_restart(
     reported(&client, "a check that passed", |it| it.monitor.uptime[0].percent > Some(0.0)).await;
     cluster[1].kill().await;
     for _write in 0..12 {
-        assert!(client.put("key", "lost").timeout_ms(20).status().await >= 500);
+        let status = client.put("key", "lost").timeout_ms(20).status().await;
+        // The leader sheds writes that wait behind those that it cannot commit.
+        assert!(matches!(status, 429 | 503 | 504), "{status}");
     }
     notified(&webhook, "alert.firing", "leader_lost").await;
     notified(&webhook, "alert.firing", "budget_burning").await;
