@@ -11,7 +11,7 @@ set -euo pipefail
 
 percent=1
 rounds=7
-seconds=4
+seconds=5
 clients=256
 mainstay=""
 
@@ -81,7 +81,7 @@ measure() { # off|on
   start_cluster "$1"
   before="$(ticks)"
   json="$("$mainstay" bench --mode put --keys 10000 --clients "$clients" --seconds "$seconds" \
-    --endpoints "$(mainstay_endpoints)" --output json 2>"$work/bench.log")" ||
+    --warm-up 0s --endpoints "$(mainstay_endpoints)" --output json 2>"$work/bench.log")" ||
     { cat "$work/bench.log" >&2; exit 1; }
   field throughput <<<"$json" >>"$work/$1.rate"
   awk -v ticks="$(($(ticks) - before))" -v count="$(field operations <<<"$json")" \
