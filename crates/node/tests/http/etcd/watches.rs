@@ -287,6 +287,9 @@ fn a_stream_that_is_not_read_misses_nothing_and_keeps_nobody_waiting() {
 #[test]
 fn what_is_compacted_in_the_moment_it_is_written_is_told_all_the_same() {
     with_node(async |node| {
+        // In the urgent lane a compaction always overtakes the writes that arrive with it.
+        let one_lane = node.put("/v1/protection", r#"{"settings":{"rollout.lanes":"off"}}"#).await;
+        assert_eq!(one_lane.status.as_u16(), 200, "{:?}", one_lane.body);
         let mut api = Api::of(&node);
         let mut stream = Stream::open(&mut api).await;
         stream.create(prefix("a", "b")).await;
