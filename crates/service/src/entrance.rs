@@ -12,6 +12,7 @@
 //! Reads and writes have separate queues, so writes that wait for a disk do not hold up reads. All
 //! decisions are made under one lock, which is never held across a wait.
 
+mod memory;
 mod rates;
 mod request;
 
@@ -27,9 +28,12 @@ use mainstay_resilience::{
 use mainstay_world::{self as world, Instant};
 use tokio::sync::oneshot;
 
-use self::rates::{Rates, Throttled};
 pub use self::request::Cost;
-pub(crate) use self::request::Request;
+use self::{
+    memory::MemoryGauge,
+    rates::{Rates, Throttled},
+};
+pub(crate) use self::{memory::Sizes, request::Request};
 use crate::{
     admission::{Admission, Permits},
     error::DoorError,
@@ -81,8 +85,7 @@ struct State {
     has_company: bool,
     shared_until: Duration,
     memory_bytes_max: Option<u64>,
-    /// The memory of the process at the last upkeep.
-    resident_bytes: u64,
+    memory: MemoryGauge,
     admitted: u64,
     urgent: u64,
 }
@@ -126,7 +129,7 @@ impl Entrance {
             has_company: false,
             shared_until: Duration::ZERO,
             memory_bytes_max: None,
-            resident_bytes: 0,
+            memory: MemoryGauge::default(),
             admitted: 0,
             urgent: 0,
         };
@@ -207,7 +210,10 @@ impl Entrance {
     /// Running requests count on top of the last measurement, because a burst is faster than the
     /// next one.
     fn memory_bytes(&self, state: &State) -> u64 {
-        state.resident_bytes.saturating_add(self.admission.bytes_in_use() as u64)
+        state
+            .memory
+            .used(state.memory_bytes_max)
+            .saturating_add(self.admission.bytes_in_use() as u64)
     }
 
     fn charge(&self, state: &mut State, request: &Request<'_>) -> Option<Throttled> {
@@ -326,9 +332,10 @@ impl Entrance {
     }
 
     /// Takes in the periodic measurements: the memory of the process, and the delay of proposals.
-    pub(crate) fn upkeep(&self, resident_bytes: u64, queue_delay: Option<Duration>) {
+    pub(crate) fn upkeep(&self, sizes: Sizes, queue_delay: Option<Duration>) {
         let (mut state, now) = (self.state(), self.opened.elapsed());
-        state.resident_bytes = resident_bytes;
+        let limit = state.memory_bytes_max;
+        state.memory.measure(sizes, limit, now);
         let idle = (state.writes.used() == 0).then_some(Duration::ZERO);
         if let Some(delay) = queue_delay.or(idle) {
             state.write_places.record(delay, now);

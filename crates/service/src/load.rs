@@ -8,6 +8,7 @@ use mainstay_world as world;
 
 use crate::{
     door::Door,
+    entrance::Sizes,
     limit::LimitCounts,
     protection::{Protection, ProtectionError},
     writes::Writes,
@@ -107,9 +108,9 @@ impl Door {
 pub(crate) async fn keep_up(writes: Weak<Writes>) {
     while let Some(writes) = writes.upgrade() {
         let consensus = &writes.consensus;
-        let stored = || consensus.read(|store| store.space().bytes);
-        let resident_bytes = world::memory_bytes_used().unwrap_or_else(stored);
-        writes.entrance.upkeep(resident_bytes, consensus.take_queue_delay());
+        let stored = consensus.read(|store| store.space().bytes);
+        let resident = world::memory_bytes_used().unwrap_or(stored);
+        writes.entrance.upkeep(Sizes { resident, stored }, consensus.take_queue_delay());
         writes.fallback.note(consensus.staleness_across_sites());
         drop(writes);
         world::sleep(UPKEEP_INTERVAL).await;

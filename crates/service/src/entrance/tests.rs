@@ -101,13 +101,13 @@ async fn a_client_is_held_to_its_share_only_while_others_are_active() {
     let entrance = entrance("");
     let _running = entrance.ask(LARGE).await.expect("has room");
     assert_eq!((entrance.refusal(WRITE).await, entrance.refusal(OTHER).await), (None, None));
-    entrance.upkeep(0, None);
+    entrance.upkeep(Sizes::default(), None);
     assert_eq!(entrance.refusal(OTHER).await, None);
     assert_eq!(entrance.refusal(WRITE).await, Some(Limit::ClientConcurrency));
-    entrance.upkeep(0, None);
+    entrance.upkeep(Sizes::default(), None);
     let (alone, ()) = tokio::join!(entrance.refusal(WRITE), async {
         world::sleep(SHARED_FOR).await;
-        entrance.upkeep(0, None);
+        entrance.upkeep(Sizes::default(), None);
     });
     assert_eq!(alone, None);
     entrance.protect(protection("client_concurrency=256").expect("is valid"));
@@ -123,11 +123,11 @@ async fn a_client_that_works_off_a_backlog_stays_held_to_its_share() {
     let entrance = entrance("");
     let (ending, _running) = (entrance.ask(WRITE).await, entrance.ask(LARGE).await);
     assert_eq!(entrance.refusal(OTHER).await, None);
-    entrance.upkeep(0, None);
+    entrance.upkeep(Sizes::default(), None);
     world::sleep(SHARED_FOR).await;
     drop(ending);
     assert_eq!(entrance.refusal(OTHER).await, None);
-    entrance.upkeep(0, None);
+    entrance.upkeep(Sizes::default(), None);
     assert_eq!(entrance.refusal(WRITE).await, Some(Limit::ClientConcurrency));
 }
 
@@ -187,7 +187,7 @@ async fn scans_are_shed_first_and_what_frees_memory_never() {
     let delete = Asked { cost: Cost::Write { bytes: 0, grows: false }, ..WRITE };
     let large = Asked { cost: Cost::Write { bytes: 8 << 20, grows: true }, ..WRITE };
     for (used_mib, shed) in [(84, 0), (86, 1), (90, 2), (96, 4), (200, 4), (50, 0)] {
-        entrance.upkeep(used_mib * MIB, None);
+        entrance.upkeep(Sizes { resident: used_mib * MIB, stored: 0 }, None);
         for (at, asked) in [SCAN, large, READ, WRITE, delete, URGENT].into_iter().enumerate() {
             let expected = (at < shed).then_some(Limit::Memory);
             assert_eq!(entrance.refusal(asked).await, expected, "{used_mib} MiB, request {at}");
@@ -198,7 +198,7 @@ async fn scans_are_shed_first_and_what_frees_memory_never() {
 #[tokio::test(start_paused = true)]
 async fn a_rollout_enforces_for_some_clients_and_listeners_and_counts_the_others() {
     let entrance = entrance("memory_bytes=1MiB rollout.memory=25% rollout.memory.etcd=off");
-    entrance.upkeep(MIB, None);
+    entrance.upkeep(Sizes { resident: MIB, stored: 0 }, None);
     for host in 0..200 {
         let etcd = Asked { host, listener: Listener::Etcd, ..WRITE };
         assert_eq!(entrance.refusal(etcd).await, None);
@@ -215,7 +215,7 @@ async fn a_standing_queue_of_proposals_lowers_the_places_for_writes_until_it_is_
     for (delay, places) in [(Some(2 * QUEUE_DELAY_TARGET), 256), (None, 4_096)] {
         for _upkeep in 0..70 {
             world::sleep(Duration::from_millis(100)).await;
-            entrance.upkeep(0, delay);
+            entrance.upkeep(Sizes::default(), delay);
         }
         assert_eq!(entrance.load().writes.places, places);
     }
