@@ -291,7 +291,6 @@ pub(super) fn client(
     // Automatic sessions are disabled, because the checkers must know the origin of each write.
     let options = ClientOptions {
         discover,
-        credentials,
         sessions: false,
         timeout: TIMEOUT,
         attempt_timeout,
@@ -300,7 +299,7 @@ pub(super) fn client(
         watch_patience: Duration::from_secs(3600),
         ..ClientOptions::new(endpoints)
     };
-    Client::new(net, options)
+    Client::new(net, options).with_credentials(credentials)
 }
 
 /// The simulated time in microseconds.

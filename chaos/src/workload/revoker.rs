@@ -55,7 +55,6 @@ impl Revoker {
                 .map(|node| client_url(*node).parse().expect("a simulated address is well formed"))
                 .collect();
             let options = ClientOptions {
-                credentials: Some(Credentials::new(name, name)),
                 discover: false,
                 sessions: false,
                 timeout: ATTEMPT_TIMEOUT * 3,
@@ -63,6 +62,7 @@ impl Revoker {
                 ..ClientOptions::new(endpoints)
             };
             Client::new(Arc::clone(net), options)
+                .with_credentials(Some(Credentials::new(name, name)))
         };
         let all: Vec<u32> = (0..places).collect();
         Self {

@@ -379,12 +379,9 @@ impl ClusterArguments {
 
     /// A client of the cluster.
     pub(crate) fn client(&self) -> anyhow::Result<Client> {
-        let options = ClientOptions {
-            timeout: self.timeout,
-            credentials: self.credentials()?,
-            ..ClientOptions::new(self.endpoints())
-        };
-        Ok(Client::new(self.net()?, options))
+        let options =
+            ClientOptions { timeout: self.timeout, ..ClientOptions::new(self.endpoints()) };
+        Ok(Client::new(self.net()?, options).with_credentials(self.credentials()?))
     }
 }
 

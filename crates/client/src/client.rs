@@ -32,9 +32,6 @@ pub struct ClientOptions {
     /// automatically, so that they can be retried and take effect exactly once. Otherwise, such a
     /// write is never retried if it may have reached a node.
     pub sessions: bool,
-    /// The user to log in as; `None` for a cluster without authentication or a client with a
-    /// certificate.
-    pub credentials: Option<Credentials>,
     /// The timeout of a call, including all retries.
     pub timeout: Duration,
     /// The timeout of a single attempt, for requests that can be retried.
@@ -69,7 +66,6 @@ impl ClientOptions {
             discover: true,
             refresh_interval: Duration::from_secs(30),
             sessions: true,
-            credentials: None,
             timeout: Duration::from_secs(5),
             attempt_timeout: Duration::from_secs(2),
             connect_timeout: Duration::from_millis(500),
@@ -87,6 +83,7 @@ impl ClientOptions {
 /// The state shared by the clones of a client.
 pub(crate) struct Shared {
     pub(crate) options: ClientOptions,
+    credentials: Option<Credentials>,
     pub(crate) net: Arc<dyn Net>,
     pub(crate) endpoints: Endpoints,
     pub(crate) retries: RetryBudget,
@@ -102,7 +99,7 @@ pub(crate) struct Shared {
 impl Shared {
     /// Adds the credentials, if there are any.
     pub(crate) fn sign<B>(&self, mut request: Request<B>) -> Request<B> {
-        if let Some(credentials) = &self.options.credentials {
+        if let Some(credentials) = &self.credentials {
             credentials.sign(&mut request);
         }
         request
@@ -123,13 +120,22 @@ impl Client {
     #[doc(hidden)]
     #[must_use]
     pub fn simulated(net: Arc<dyn Net>, options: ClientOptions, buggify: Buggify) -> Self {
-        let sabotage = Sabotage(buggify);
+        Self::of(net, options, None, Sabotage(buggify))
+    }
+
+    fn of(
+        net: Arc<dyn Net>,
+        options: ClientOptions,
+        credentials: Option<Credentials>,
+        sabotage: Sabotage,
+    ) -> Self {
         assert!(options.connections_max > 0, "a client needs a connection");
         let now = Instant::now();
         Self {
             shared: Arc::new(Shared {
                 endpoints: Endpoints::new(Arc::clone(&net), &options, sabotage.clone(), now),
                 net,
+                credentials,
                 retries: RetryBudget::new(),
                 urgent_retries: RetryBudget::new(),
                 sabotage,
@@ -169,17 +175,30 @@ impl Client {
         })
     }
 
-    /// Another client on the same network, with the same certificates, and as the same user unless
-    /// the options name one.
+    /// Another client on the same network, with the same certificates, and as the same user.
     ///
     /// # Panics
     /// As [`Client::new`].
     #[must_use]
     pub fn with_options(&self, options: ClientOptions) -> Self {
-        let credentials =
-            options.credentials.clone().or_else(|| self.shared.options.credentials.clone());
-        let options = ClientOptions { credentials, ..options };
-        Self::new(Arc::clone(&self.shared.net), options)
+        Self::of(
+            Arc::clone(&self.shared.net),
+            options,
+            self.shared.credentials.clone(),
+            self.shared.sabotage.clone(),
+        )
+    }
+
+    /// Another client with the same options that logs in with `credentials`; `None` is for a cluster
+    /// without authentication, or a client with a certificate.
+    #[must_use]
+    pub fn with_credentials(&self, credentials: Option<Credentials>) -> Self {
+        Self::of(
+            Arc::clone(&self.shared.net),
+            self.options().clone(),
+            credentials,
+            self.shared.sabotage.clone(),
+        )
     }
 }
 

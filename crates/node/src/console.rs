@@ -116,8 +116,7 @@ impl Console {
         endpoints.extend(members);
         endpoints.sort_by_key(ToString::to_string);
         endpoints.dedup();
-        let options = ClientOptions { credentials, ..self.client.options().clone() };
-        let client = self.client.with_options(options);
+        let client = self.client.with_credentials(credentials);
         let new = Arc::new(examine(&client, endpoints).await);
         *examined = Some((Instant::now(), Arc::clone(&new)));
         new

@@ -117,16 +117,11 @@ pub(crate) async fn join(
     user_file: Option<&Path>,
 ) -> Result<(), JoinError> {
     let endpoint: Endpoint = url.parse()?;
-    let options = ClientOptions {
-        timeout: ATTEMPT,
-        credentials: user_file
-            .map(|path| {
-                read_user(path).map_err(|why| JoinError::User { path: path.to_path_buf(), why })
-            })
-            .transpose()?,
-        ..ClientOptions::new(vec![endpoint.clone()])
-    };
-    let client = Client::new(Arc::clone(&net), options);
+    let read =
+        |path: &Path| read_user(path).map_err(|why| JoinError::User { path: path.into(), why });
+    let credentials = user_file.map(read).transpose()?;
+    let options = ClientOptions { timeout: ATTEMPT, ..ClientOptions::new(vec![endpoint.clone()]) };
+    let client = Client::new(Arc::clone(&net), options).with_credentials(credentials);
     let folder = consensus.status().cluster_id;
     if folder != 0 {
         return compare(folder, &client, url).await;

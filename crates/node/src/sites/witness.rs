@@ -46,14 +46,13 @@ impl WitnessClient {
         consensus: Consensus,
     ) -> Self {
         let options = ClientOptions {
-            credentials,
             // Every call is repeated in the next turn, with what is true then.
             sessions: false,
             timeout: CALL_MAX,
             attempt_timeout: ATTEMPT_MAX,
             ..ClientOptions::new(endpoints)
         };
-        let client = Client::new(net, options);
+        let client = Client::new(net, options).with_credentials(credentials);
         Self { client, consensus, is_checked: AtomicBool::new(false), compacted: AtomicU64::new(0) }
     }
 

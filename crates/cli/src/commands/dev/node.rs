@@ -106,13 +106,12 @@ impl Node {
         let certificates = CertificateArguments { cacert, ..CertificateArguments::default() };
         let net = certificates.net(std::slice::from_ref(&endpoint), Protocol::Http1)?;
         let options = ClientOptions {
-            credentials,
             timeout: ANSWER_MAX,
             attempt_timeout: ANSWER_MAX,
             unreachable_patience: Duration::ZERO,
             ..ClientOptions::new(vec![endpoint])
         };
-        let client = Client::new(net, options);
+        let client = Client::new(net, options).with_credentials(credentials);
         Ok(Self { plan: plan.clone(), log, child, client, death_was_told: false })
     }
 
