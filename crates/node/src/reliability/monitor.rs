@@ -68,8 +68,12 @@ fn record(front: &Front, event: Event) {
     let outcomes = Outcomes::of(front);
     let mut state = front.reliability.state();
     let mut availability = state.intervals.end(outcomes);
-    if front.door.consensus().primary_epoch().is_err() {
-        // Refusing requests is what a standby is meant to do.
+    let consensus = front.door.consensus();
+    let began = wall_clock().saturating_sub(front.reliability.config.check_interval + CHECK_MAX);
+    let has_opened =
+        consensus.site().opened_at.is_some_and(|at| Duration::from_millis(at.wall_ms) > began);
+    if has_opened || consensus.primary_epoch().is_err() {
+        // The site was a standby in this interval, and so was meant to refuse requests.
         availability.bad = 0;
     }
     let requests = Requests { availability, latency: state.latency.take_counts() };
