@@ -40,10 +40,14 @@ fn story(story: &mut Story) -> Result<(), Stuck> {
     };
     story.bucket().set(hard);
     story.run_ms(4_000);
-    // A leader without followers still reaches the store.
+    // A leader without followers still reaches the store, and for a while only it does.
     let leader = story.wait_for_leader()?;
     let cut = story.partition(&[leader]);
-    story.run_ms(4_000);
+    let others: Vec<u32> = story.nodes().filter(|node| *node != leader).collect();
+    story.bucket().cut_off(&others);
+    story.run_ms(1_500);
+    story.bucket().cut_off(&[]);
+    story.run_ms(2_500);
     story.end(cut);
     story.wait_for_writes(10)?;
     story.bucket().set(BucketHardship { is_away: true, ..hard });

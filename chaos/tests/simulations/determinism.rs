@@ -5,7 +5,7 @@ use crate::{PROCESSES, clean_run, on_all_cores, plan};
 
 /// Scenarios that cover all possible sources of differences: crashes, clocks, snapshots, crash
 /// points, nodes that join and leave, and gRPC clients.
-const SCENARIOS: [&str; 10] = [
+const SCENARIOS: [&str; 11] = [
     "swarm",
     "restart-storm",
     "crash-points",
@@ -14,6 +14,7 @@ const SCENARIOS: [&str; 10] = [
     "replace-a-lost-disk",
     "change-interrupted",
     "join-under-load",
+    "lost-site",
     "etcd-swarm",
     "etcd-snapshots",
 ];

@@ -13,14 +13,20 @@ use crate::{
     segment::{End, EndKind, Segment},
 };
 
-/// `archive-uncommitted`: a segment ends with the last entry that was read, applied or not. `None` if
-/// it is not planted.
+/// `archive-uncommitted`: a segment ends with the last entry that was read, even behind `applied`.
+/// Otherwise `None`.
 pub(crate) fn end_of_segment(
     buggify: &Buggify,
     entries: &[LogEntry],
     from: &Point,
+    applied: u64,
 ) -> Option<Point> {
-    if buggify.is_planted("archive-uncommitted") { counted(entries, from) } else { None }
+    let is_ahead = entries.last().is_some_and(|last| last.index > applied);
+    if is_ahead && buggify.is_planted("archive-uncommitted") {
+        counted(entries, from)
+    } else {
+        None
+    }
 }
 
 /// `archive-exists-is-success`: a segment whose number is taken counts as written.

@@ -88,7 +88,7 @@ impl Keeper {
             Err(AppliedLogError::Purged { .. }) => return Ok(Duration::ZERO),
             Err(error) => return Err(Failure::Log(error)),
         };
-        let to = sabotage::end_of_segment(&self.buggify, &entries, &from)
+        let to = sabotage::end_of_segment(&self.buggify, &entries, &from, applied)
             .or(closed_at
                 .filter(|at| entries.last().is_some_and(|last| last.position() == at.position)))
             .or_else(|| cut(&mut entries, &from, &self.marks));
