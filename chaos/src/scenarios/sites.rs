@@ -42,6 +42,7 @@ pub(super) const MANY_FAILOVERS: Scenario = Scenario {
     shape: |dice| shape(1, any_ack(dice)),
     workload: usual,
     story: |story| {
+        episodes::lose_a_young_site(&mut Pair::of(story));
         play(story, FAILOVERS, 5)?;
         play(story, OTHERS, 2)?;
         play(story, FAILOVERS, 5)

@@ -37,6 +37,17 @@ pub(crate) fn lose_the_site(pair: &mut Pair<'_>, primary: u32) {
     );
 }
 
+/// A new primary is lost as soon as it has the permit, before its archive has the newest format.
+pub(crate) fn lose_a_young_site(pair: &mut Pair<'_>) {
+    pair.until(RTO_MS, |pair| {
+        pair.running(0).any(|node| {
+            node.gate().facts(0).permit_until.is_some()
+                && node.gate().facts(0).archived_until.is_some()
+        })
+    });
+    lose_the_site(pair, 0);
+}
+
 /// The primary reaches nothing but its clients, with clocks that are as slow as allowed.
 pub(crate) fn isolate_the_site(pair: &mut Pair<'_>, primary: u32) {
     let (place, since_us) = (pair.sites.place(primary), pair.now_us());

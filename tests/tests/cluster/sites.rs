@@ -73,10 +73,11 @@ async fn the_primary_takes_writes_without_its_witness_or_its_archive() {
 
 /// Returns when the primary has acknowledged the key `late`, which it cannot archive.
 async fn take_the_archive_away(operator: &Operator) {
+    succeeds(operator, "mainstay put early write").await;
+    succeeds(operator, "mainstay get early --consistency stale --endpoints 10.0.0.2:2379").await;
     let archive = operator.data_dir("archive");
     fs::rename(&archive, archive.with_extension("moved")).expect("the folder is ours");
-    // A node may create the folder again in between.
-    succeeds(operator, "rm -rf /var/lib/mainstay/archive && : > /var/lib/mainstay/archive").await;
+    fs::write(&archive, "").expect("nothing was left to archive");
     succeeds(operator, "mainstay put late write").await;
 }
 

@@ -74,16 +74,17 @@ pub(crate) struct FormatTask {
 }
 
 impl FormatTask {
-    /// Ends when the newest format of this program is in force.
+    /// Runs for as long as the node does: a standby gets the format of its primary, which may be an
+    /// older one, and has to raise it if it takes over.
     pub(crate) async fn run(self) {
         let mut warned_at = Instant::now();
-        while self.present() < self.own.formats.1 {
+        loop {
             world::sleep(INTERVAL).await;
             let leadership = *self.leadership.borrow();
             // The format in force is known for certain once an entry of this term is applied.
             let knows = self.store.applied_term() == leadership.term && self.present() > 0;
-            // A standby follows the format of its primary.
-            if !leadership.leads || !knows || !self.store.site().is_primary() {
+            let may_raise = self.present() < self.own.formats.1 && self.store.site().is_primary();
+            if !leadership.leads || !knows || !may_raise {
                 self.record.set(0, BTreeSet::new());
                 warned_at = Instant::now();
                 continue;
@@ -98,7 +99,6 @@ impl FormatTask {
                 self.raise(newest).await;
             }
         }
-        self.record.set(0, BTreeSet::new());
     }
 
     /// The format in force; 0 while the store is empty.
