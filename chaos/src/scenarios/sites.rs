@@ -161,6 +161,6 @@ fn stretch(story: &mut Story) -> Result<(), Stuck> {
 fn latency(times_us: impl Iterator<Item = u64>) -> String {
     let mut times_ms: Vec<u64> = times_us.map(|us| us / 1_000).collect();
     times_ms.sort_unstable();
-    let at = |index| times_ms.get(index).copied().unwrap_or(0);
-    format!("{} ms (longest {})", at(times_ms.len() / 2), at(times_ms.len().saturating_sub(1)))
+    let Some(longest) = times_ms.last() else { return "none".to_owned() };
+    format!("{} ms (longest {longest})", times_ms[times_ms.len() / 2])
 }
