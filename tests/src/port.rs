@@ -6,7 +6,10 @@
 
 use std::{
     net::TcpListener,
-    sync::atomic::{AtomicU32, Ordering},
+    sync::{
+        LazyLock,
+        atomic::{AtomicU32, Ordering},
+    },
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -24,19 +27,21 @@ pub fn free_port() -> u16 {
     free_stretch(1, 0)
 }
 
-/// The first of `count` free ports with a distance of `step` between them.
+/// The first of `count` free ports with a distance of `step` between them; those in between are
+/// free, too.
 ///
 /// # Panics
 /// If there are none.
 #[must_use]
 pub fn free_stretch(count: u16, step: u16) -> u16 {
-    let len = u32::from(count) * u32::from(step.max(1));
+    let len = count * step.max(1);
     for _try in 0..1_000 {
-        let at = NEXT.fetch_add(len, Ordering::Relaxed).wrapping_add(start());
-        let first = FIRST + at % (COUNT - len);
+        let at = NEXT.fetch_add(len.into(), Ordering::Relaxed).wrapping_add(*START);
+        // The same modulus for every length, or stretches would overlap after the first round.
+        let first = FIRST + at % COUNT;
         let first = u16::try_from(first).expect("the range ends below 32768");
         let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        if (0..count).all(|index| is_free(first + index * step)) {
+        if (first..first + len).all(is_free) {
             return first;
         }
     }
@@ -44,15 +49,8 @@ pub fn free_stretch(count: u16, step: u16) -> u16 {
 }
 
 /// A random offset for each test process, so that two processes rarely try the same ports.
-fn start() -> u32 {
-    static START: AtomicU32 = AtomicU32::new(u32::MAX);
-    let started = START.load(Ordering::Relaxed);
-    if started != u32::MAX {
-        return started;
-    }
+static START: LazyLock<u32> = LazyLock::new(|| {
     let nanoseconds =
         SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.subsec_nanos());
-    let picked = (nanoseconds ^ std::process::id().wrapping_mul(2_654_435_761)) % COUNT;
-    START.store(picked, Ordering::Relaxed);
-    picked
-}
+    (nanoseconds ^ std::process::id().wrapping_mul(2_654_435_761)) % COUNT
+});
