@@ -1,27 +1,30 @@
 #!/usr/bin/env bash
 # Checks the dashboard and the alerts in deploy/ against real nodes.
 #
-#   scripts/check-monitoring.sh [--binary PROGRAM] [--port FIRST]
+#   scripts/check-monitoring.sh [--binary PROGRAM] [--port FIRST] [--dashboard JSON]
 #
 # A real Prometheus scrapes three nodes under load. Every query of the dashboard must return data and
 # no alert may fire. Then nodes are killed and frozen, the cluster is made read-only, store and memory
 # are filled, and each time exactly the alerts for that state must fire, and none once it is over.
 #
+# --dashboard checks the queries of another dashboard as well, such as that of etcd's mixin.
 # It takes four minutes and 33 ports from FIRST on (default: 26900). It needs Prometheus, promtool and
 # jq (Debian: prometheus, jq), and ends every process that it starts, by process id.
 
 set -euo pipefail
 
 usage() {
-  sed -n '2,14s/^# \{0,1\}//p' "$0" >&2
+  sed -n '2,/^$/s/^# \{0,1\}//p' "$0" >&2
   exit 2
 }
 
 mainstay=""
+dashboards=(deploy/grafana/mainstay.json)
 MAINSTAY_PORT=26900
 while (($#)); do
   case "$1" in
     --binary) mainstay="$(realpath "${2:?--binary needs a program}")"; shift 2 ;;
+    --dashboard) dashboards+=("$(realpath "${2:?--dashboard needs a file}")"); shift 2 ;;
     --port) MAINSTAY_PORT="${2:?--port needs a number}"; shift 2 ;;
     *) usage ;;
   esac
@@ -117,7 +120,7 @@ start_load() { # both APIs are used, and a watch stays open
   local url
   url="http://127.0.0.1:$(mainstay_port 0)"
   load=()
-  start "$mainstay" bench --seconds 600 --clients 8 --mode mixed
+  start "$mainstay" bench --seconds 600 --clients 8 --rate 500 --mode mixed
   start curl -sN -d '{"create_request": {"key": "Zm9v"}}' "$url/v3/watch"
   start call_etcd_api "$url"
 }
@@ -135,13 +138,14 @@ sleep 20
 empty=0
 while IFS=$'\t' read -r title expression; do
   expression="${expression//\$job/etcd-mainstay}"
+  expression="${expression//\$cluster/etcd-mainstay}"
   expression="${expression//\$instance/.+}"
   expression="${expression//\$__rate_interval/15s}"
   if ! query "$expression" | grep -qv 'NaN'; then
     echo "FAIL  the panel '$title' has no data: $expression" >&2
     empty=$((empty + 1))
   fi
-done < <(jq -r '.panels[] | .title as $title | .targets[]? | [$title, .expr] | @tsv' deploy/grafana/mainstay.json)
+done < <(jq -r '.panels[] | .title as $title | .targets[]? | [$title, .expr] | @tsv' "${dashboards[@]}")
 end_load
 ((empty == 0)) || exit 1
 echo "ok    every query of the dashboard has data"
@@ -184,7 +188,8 @@ expect "the store is nearly full" 20 NearQuota
 "$mainstay" compact "$(mainstay_revision)" >/dev/null
 expect "there is room again" 60
 
-for _ in 1 2 3 4 5; do freeze "$(mainstay_leader)" 2; sleep 2; done
+# Ten times, so that one of three nodes stands still four times.
+for _ in $(seq 10); do freeze "$(mainstay_leader)" 2; sleep 2; done
 expect "leaders stand still again and again" 30 NodeStandsStill RestlessLeader
 
 "$mainstay" protection memory_bytes=1MiB >/dev/null 2>&1
