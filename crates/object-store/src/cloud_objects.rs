@@ -3,11 +3,11 @@
 use std::{future::ready, sync::Arc};
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use mainstay_world::{
     BoxFuture, OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore,
 };
-use object_store::{GetOptions, ObjectStoreExt as _, PutMode, PutOptions, path::Path};
+use object_store::{GetOptions, ObjectMeta, ObjectStoreExt as _, PutMode, PutOptions, path::Path};
 
 use crate::{location::CloudLocation, refusal::translate};
 
@@ -85,16 +85,7 @@ impl ObjectStore for CloudObjects {
             } else {
                 self.store.list_with_offset(below, &self.path(after)?)
             };
-            let entry = |object: object_store::ObjectMeta| {
-                let name = object.location.as_ref().strip_prefix(&self.folder)?.to_owned();
-                Some(ObjectEntry { name, bytes: object.size })
-            };
-            found
-                .try_filter_map(|object| ready(Ok(entry(object))))
-                .take(OBJECT_PAGE_MAX)
-                .try_collect()
-                .await
-                .map_err(failed(false))
+            page(found, &self.folder, after).await
         })
     }
 
@@ -106,5 +97,37 @@ impl ObjectStore for CloudObjects {
                 outcome => outcome,
             }
         })
+    }
+}
+
+/// The first page of a listing of `folder`. Some servers ignore the offset of a listing, so it is
+/// applied here again; otherwise callers would read the same page for ever.
+async fn page(
+    found: BoxStream<'static, object_store::Result<ObjectMeta>>,
+    folder: &str,
+    after: &str,
+) -> Result<Vec<ObjectEntry>, ObjectError> {
+    let entry = |object: ObjectMeta| {
+        let name = object.location.as_ref().strip_prefix(folder)?;
+        (name > after).then(|| ObjectEntry { name: name.to_owned(), bytes: object.size })
+    };
+    let entries = found.try_filter_map(|object| ready(Ok(entry(object))));
+    entries.take(OBJECT_PAGE_MAX).try_collect().await.map_err(failed(false))
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::{ObjectStore as _, memory::InMemory};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_listing_advances_even_if_the_server_ignores_its_offset() {
+        let store = InMemory::new();
+        for name in ["x/a", "x/b", "x/c"] {
+            store.put(&name.into(), "1".into()).await.expect("is stored");
+        }
+        let entries = page(store.list(None), "x/", "b").await.expect("is listed");
+        assert_eq!(entries.iter().map(|entry| &entry.name).collect::<Vec<_>>(), ["c"]);
     }
 }
