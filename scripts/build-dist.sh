@@ -40,9 +40,9 @@ MAINSTAY_PORT=26990
 endpoints="$(mainstay_endpoints)"
 
 host="$(rustc -vV | sed -n 's/^host: //p')"
-profdata="$(rustc --print target-libdir)/../bin/llvm-profdata"
+profdata="${LLVM_PROFDATA:-$(rustc --print target-libdir)/../bin/llvm-profdata}"
 if [[ ! -x "$profdata" ]]; then
-  echo "llvm-profdata is missing: rustup component add llvm-tools" >&2
+  echo "llvm-profdata is missing: rustup component add llvm-tools, or set LLVM_PROFDATA" >&2
   exit 2
 fi
 target="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
