@@ -46,7 +46,7 @@ MAINSTAY_PORT="${MAINSTAY_PORT:-25790}"
 endpoints="$(mainstay_endpoints)"
 clusters=0
 
-bench() { "$mainstay" bench --endpoints "$endpoints" --output json "$@"; }
+bench() { "$mainstay" bench --endpoints "$endpoints" --output json "$@" 2> >(grep -v '^{"note"' >&2); }
 
 start_cluster() { # [ARCHIVE]
   local n folder
@@ -64,15 +64,17 @@ start_cluster() { # [ARCHIVE]
 
 end_cluster() {
   local n
-  for n in 0 1 2; do end_process "${mainstay_pids[$n]}"; done
+  for n in 0 1 2; do end_process "${mainstay_pids[$n]}" KILL; done
+  rm -r "$work/cluster$clusters"
 }
 
 # ---- sections -----------------------------------------------------------------------------------
 
 cost() {
-  local round kind json
+  local round kind json order
   for round in $(seq "$rounds"); do
-    for kind in without with; do
+    ((round % 2)) && order="without with" || order="with without"
+    for kind in $order; do
       if [[ $kind == with ]]; then start_cluster "$work/archive$round"; else start_cluster; fi
       json="$(bench --seconds "$seconds")"
       field throughput <<<"$json" >>"$work/$kind.rate"
@@ -84,6 +86,8 @@ cost() {
     printf '%s an archive: %.0f puts a second, p99 %.1f ms (medians of %d rounds)\n' "$kind" \
       "$(median <"$work/$kind.rate")" "$(median <"$work/$kind.p99")" "$rounds"
   done
+  printf 'with against without: rate %.2f, p99 %.2f (medians of the ratios of each round)\n' \
+    "$(median_ratio "$work"/{with,without}.rate)" "$(median_ratio "$work"/{with,without}.p99)"
 }
 
 backup() { # the state of the archive as the leader sees it, on one line

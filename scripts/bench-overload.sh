@@ -6,7 +6,8 @@
 #
 #   overload   puts are due at three times the capacity (that of 256 clients) for --seconds (60), over
 #              --connections (3000), while a lease of 3 s is renewed through each node
-#   greedy     a client sends all it can over 1,000 connections, another one 200 puts a second
+#   greedy     a client sends all it can over 1,000 connections, another one 70 puts a second to
+#              each node; medians of three rounds for each setting
 #   kills      the Rust client writes 1,000 keys a second, first without faults, then with leaders killed
 #
 # The nodes run on loopback with default settings and a memory account of 1 GiB. It needs curl 7.84.
@@ -14,14 +15,14 @@
 
 set -euo pipefail
 
-sections="overload greedy kills"
+sections="greedy overload kills"
 seconds=60
 connections=3000
 mainstay=""
 keep_logs=""
 
 usage() {
-  sed -n '2,13s/^# \{0,1\}//p' "$0" >&2
+  sed -n '2,14s/^# \{0,1\}//p' "$0" >&2
   exit 2
 }
 
@@ -108,27 +109,31 @@ overload() {
   row "  peak memory of a node, MiB" $((peak / 1024)) "<= 1024"
 }
 
-modest_p99() { # NODE: in ms, of a client with an address of its own; a failed put counts as 5 s
-  { timeout "$short" stdbuf -oL curl -s --interface 127.0.0.2 --rate 200/s -X PUT -d value -o /dev/null \
-    -w '%{http_code} %{time_total}\n' "$(url "$1" "/v1/kv/modest/[1-$((200 * short))]")" || true; } |
-    awk '{ print $1 == 200 ? 1000 * $2 : 5000 }' | sort -g |
-    awk '{ v[NR] = $1 } END { printf "%.2f", NR ? v[int(NR * 0.99) + 1] : 5000 }'
+modest_p99() { # SECONDS: in ms, of a client with an address of its own; a failed put counts as 5 s
+  local n
+  for n in 0 1 2; do
+    timeout "$1" stdbuf -oL curl -s --interface 127.0.0.2 --rate 70/s -X PUT -d value -o /dev/null \
+      -w '%{http_code} %{time_total}\n' "$(url "$n" "/v1/kv/modest/[1-$((70 * $1))]")" &
+  done | awk '{ print $1 == 200 ? 1000 * $2 : 5000 }' | sort -g |
+    awk '{ v[NR] = $1 } END { printf "%.2f\n", NR ? v[int(NR * 0.99) + 1] : 5000 }'
 }
 
 greedy() {
-  local leader alone setting p99
-  leader="$(mainstay_leader)"
-  alone="$(modest_p99 "$leader")"
-  row "p99 of a modest client alone, ms" "$alone"
-  for setting in rollout.fairness=off client_concurrency=default client_concurrency=2 client_rate=1000; do
+  local setting
+  for setting in client_rate=500 client_concurrency={1,16,default} rollout.fairness=off; do
     protect "$setting"
-    start_load --clients 1000 --warm-up 2s --seconds "$short"
-    sleep 1
-    short=1 modest_p99 "$leader" >/dev/null # its warm-up
-    p99="$(modest_p99 "$leader")"
-    await_load
-    row "  times that beside a greedy one, $setting" "$(calculate "$p99 / $alone" 1)" \
-      "<= 2; the greedy one got $(calculate "$(result throughput)")/s"
+    rm -f "$work"/{alone,beside,greedy}
+    for _ in 1 2 3; do
+      modest_p99 3 >>"$work/alone"
+      start_load --clients 1000 --warm-up 2s --seconds 3
+      modest_p99 2 >/dev/null # its warm-up
+      modest_p99 3 >>"$work/beside"
+      await_load
+      result throughput >>"$work/greedy"
+    done
+    row "p99 beside a greedy client / alone, $setting" \
+      "$(calculate "$(median_ratio "$work"/{beside,alone})" 1)" \
+      "<= 2; $(median <"$work/beside") ms; the greedy one got $(calculate "$(median <"$work/greedy")")/s"
     protect "${setting%=*}=default"
     compact
   done

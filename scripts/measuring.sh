@@ -95,3 +95,4 @@ field() { # NAME of a number in one line of JSON on standard input
 
 median() { sort -g | awk '{ v[NR] = $1 } END { print (v[int((NR + 1) / 2)] + v[int(NR / 2) + 1]) / 2 }'; }
 worst() { sort -g | tail -1; }
+median_ratio() { paste "$1" "$2" | awk '{ print $1 / $2 }' | median; } # of two files, line by line
