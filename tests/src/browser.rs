@@ -89,6 +89,29 @@ impl Browser {
         self.command("execute/sync", &json!({ "script": script, "args": [] })).await
     }
 
+    /// Presses Tab until the element of a CSS selector has the focus, and then Enter.
+    ///
+    /// # Panics
+    /// If the keyboard does not reach it.
+    pub async fn activate_by_keyboard(&self, selector: &str) {
+        const TAB: &str = "\u{e004}";
+        const ENTER: &str = "\u{e007}";
+        let has_focus = format!("document.activeElement.matches({})", json!(selector));
+        for _ in 0..50 {
+            self.press(TAB).await;
+            if self.value(&has_focus).await == true {
+                return self.press(ENTER).await;
+            }
+        }
+        panic!("the keyboard does not reach {selector}");
+    }
+
+    async fn press(&self, key: &str) {
+        let strokes = ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key }));
+        let keyboard = json!({ "type": "key", "id": "keyboard", "actions": strokes });
+        self.command("actions", &json!({ "actions": [keyboard] })).await;
+    }
+
     /// The visible text of the first element that a CSS selector finds; empty without one.
     ///
     /// # Panics

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use mainstay_tests::{Browser, Cluster, until};
+use mainstay_tests::{Browser, Cluster, Signal, until};
 
 use crate::PROGRAM;
 
@@ -57,7 +57,7 @@ async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
         if keys.contains(HOSTILE) { Ok(()) } else { Err(keys) }
     })
     .await;
-    browser.value("[...document.querySelectorAll('#list button')][0].click()").await;
+    browser.activate_by_keyboard("#list button").await;
     until("the value", async || {
         let value = browser.text("#detail pre").await;
         if value == "<script>alert(1)</script>" { Ok(()) } else { Err(value) }
@@ -68,12 +68,16 @@ async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
     assert_eq!(browser.value("document.title").await, "Keys – Mainstay");
 
     browser.go(&format!("{url}/console/admin")).await;
-    browser.value("document.querySelector('#read_only + button').click()").await;
+    browser.activate_by_keyboard("#read_only + button").await;
     shows(&browser, "#verdict", "Writes would be refused").await;
     photograph(&browser, "admin.png").await;
-    browser.value("document.querySelector('#confirm').click()").await;
+    browser.activate_by_keyboard("#confirm").await;
     shows(&browser, "#verdict", "Read-only mode is on").await;
     assert_eq!(browser.complaints().await, Vec::<String>::new());
+
+    browser.go(&format!("{url}/")).await;
+    cluster[other].signal(Signal::Stop);
+    shows(&browser, "#connection", "This node has not answered").await;
 }
 
 #[tokio::test]

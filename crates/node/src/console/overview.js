@@ -4,9 +4,12 @@
 // With the second that the node waits for a member, a silent one is shown within two.
 const PAUSE_MS = 900;
 const ANSWER_MS = 4000;
+// Likewise for this node, which is probed separately because its state may wait for a member.
+const PROBE_MS = 1000;
 const state = document.getElementById("state");
 const connection = document.getElementById("connection");
-let lost = null;
+// Since when each URL has not been answered.
+const lost = new Map();
 
 function take(text) {
   const next = new DOMParser().parseFromString(text, "text/html").body;
@@ -34,22 +37,22 @@ function find(steps) {
   return steps.reduce((element, step) => element?.children[step], state);
 }
 
-async function look() {
+async function poll(url, timeout, use) {
   const selects = !document.getSelection().isCollapsed;
   if (!document.hidden && !selects) {
     try {
-      const answer = await fetch("/console/state", { signal: AbortSignal.timeout(ANSWER_MS) });
+      const answer = await fetch(url, { signal: AbortSignal.timeout(timeout) });
       if (!answer.ok) throw new Error(answer.statusText);
-      take(await answer.text());
-      lost = null;
-      connection.textContent = "";
+      use(await answer.text());
+      lost.delete(url);
     } catch {
-      lost ??= new Date();
-      const since = lost.toLocaleTimeString();
-      connection.textContent = `This node has not answered since ${since}; the page is as old.`;
+      if (!lost.has(url)) lost.set(url, new Date().toLocaleTimeString());
     }
+    const [since] = lost.values();
+    connection.textContent = since ? `This node has not answered since ${since}; the page is as old.` : "";
   }
-  setTimeout(look, PAUSE_MS);
+  setTimeout(poll, PAUSE_MS, url, timeout, use);
 }
 
-setTimeout(look, PAUSE_MS);
+setTimeout(poll, PAUSE_MS, "/console/state", ANSWER_MS, take);
+setTimeout(poll, PAUSE_MS, "/livez", PROBE_MS, () => {});
