@@ -248,6 +248,25 @@ mod tests {
     }
 
     #[test]
+    fn a_standby_refuses_the_entry_with_which_its_primary_gets_a_newer_format() {
+        let check = |format| {
+            let proposal = Proposal::unattributed(Command::RaiseFormat { format });
+            let stamp = Stamp { term: 1, time_ms: 0 };
+            let source = Envelope { format: 3, epoch: 1, stamp, wall_ms: 0, proposal };
+            let envelope = source.to_bytes().expect("is encoded");
+            let entry = Command::Replicated {
+                source_epoch: 1,
+                source_sequence: 1,
+                source_term: 1,
+                envelope,
+            };
+            Versions { protocols: (3, 3), formats: (2, 3) }.check_command(&entry, || false)
+        };
+        assert_eq!(check(3), Ok(()));
+        assert_eq!(check(4), Err(UnknownRules { format: 4, known: (2, 3) }));
+    }
+
+    #[test]
     fn the_error_for_an_unknown_format_names_the_known_ones() {
         let present = Versions { protocols: (1, 1), formats: (1, 2) };
         let raise = |format| Command::RaiseFormat { format };

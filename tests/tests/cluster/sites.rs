@@ -115,6 +115,15 @@ async fn drills_lose_nothing_and_watches_go_on_through_them() {
             .ok_or(seen)
     })
     .await;
+    let authors = async |site: &str| {
+        let client = operator.client(site);
+        client.request("GET", "/v1/key-use?key=k").answer().await.json()["authors"].take()
+    };
+    until("the same three authors at both sites", async || {
+        let (first, second) = (authors("n1").await, authors("n2").await);
+        (first == second && first[2].is_object()).then_some(()).ok_or(format!("{first} {second}"))
+    })
+    .await;
     succeeds(&operator, "mainstay dr history | grep 'switchover_drill.*RTO.*RPO 0 ms'").await;
     succeeds(&operator, "mainstay backup drills --start --endpoints 10.0.0.1:2379; mainstay dr history | grep promotion_drill").await;
 }

@@ -133,22 +133,23 @@ impl Applier {
         let mut prepared = 0;
         while changes(&store) < self.limits.changes && !turn.has_replaced {
             let Some(command) = commands.pop_front() else { break };
-            if let Some(envelope) = &command.envelope
-                && preparation.is_none()
-            {
-                let few_keys = self.limits.unprepared_keys;
-                turn.preparation = store.prepare(envelope, command.term(), few_keys);
-                // A compaction may free changes of this turn, so these are collected first.
-                let frees_changes = turn.last.is_some()
-                    && compacts(&store, &envelope.proposal.command)
-                    && self.store.feed().wants_changes();
-                if turn.preparation.is_some() || frees_changes {
-                    commands.push_front(command);
-                    break;
-                }
-            }
             if let Some(envelope) = &command.envelope {
-                authors.note(store.revision(), &envelope.proposal.principal, envelope.wall_ms);
+                // At a standby, the primary's envelope says what happens and who asked for it.
+                let replicated = store.next_replicated(&envelope.proposal.command);
+                let source = replicated.as_ref().map_or(envelope, |(source, _term)| source);
+                if preparation.is_none() {
+                    let few_keys = self.limits.unprepared_keys;
+                    turn.preparation = store.prepare(envelope, command.term(), few_keys);
+                    // A compaction may free changes of this turn, so these are collected first.
+                    let frees_changes = turn.last.is_some()
+                        && matches!(source.proposal.command, Command::Compact { .. })
+                        && self.store.feed().wants_changes();
+                    if turn.preparation.is_some() || frees_changes {
+                        commands.push_front(command);
+                        break;
+                    }
+                }
+                authors.note(store.revision(), &source.proposal.principal, source.wall_ms);
             }
             let term = command.term();
             let applied = match command.envelope {
@@ -230,12 +231,6 @@ impl Applier {
     fn note_work(&self, changes: u64) {
         self.buggify.note("store.worked", || [changes]);
     }
-}
-
-/// Whether `command` is a compaction, of this cluster or of its primary.
-fn compacts(store: &Store, command: &Command) -> bool {
-    let source = store.next_replicated(command).map(|(envelope, _term)| envelope.proposal.command);
-    matches!(source.as_ref().unwrap_or(command), Command::Compact { .. })
 }
 
 fn free_in_steps(store: Store) {
