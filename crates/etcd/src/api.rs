@@ -37,7 +37,7 @@ use crate::{
     error,
     gateway::{Gateway, refusal},
     health::HealthService,
-    hot_calls::{AnswerBody, HotCalls},
+    hot_calls::{AnswerBody, HotCalls, put_back},
     kv::KvService,
     lease::LeaseService,
     lock::LockService,
@@ -142,11 +142,15 @@ impl EtcdApi {
             *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
             return response.map(AnswerBody::general);
         }
-        match self.hot_calls.answer(client, request).await {
-            Ok(response) => response,
+        let (head, mut body) = request.into_parts();
+        let generally = match self.hot_calls.answer(client, &head, &mut body).await {
+            Ok(response) => return response,
             // Boxed: rarely needed, and it would make the future of every call as large as its own.
-            Err(request) => Box::pin(self.answer_generally(client, request.map(Body::new))).await,
-        }
+            Err(read) => {
+                Box::pin(self.answer_generally(client, put_back(head, read, body).map(Body::new)))
+            }
+        };
+        generally.await
     }
 
     /// The answer of a node that is still starting. Clients then use another node or retry.

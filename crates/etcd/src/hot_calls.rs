@@ -65,28 +65,24 @@ impl HotCalls {
         Self { api, services }
     }
 
-    /// Answers a call of `client`, or returns the request for tonic.
+    /// Answers a call of `client`, or leaves it to tonic and returns what was read of its body.
     pub(crate) async fn answer<B>(
         &self,
         client: SocketAddr,
-        request: Request<B>,
-    ) -> Result<Response<AnswerBody>, Request<PutBack<B>>>
+        head: &request::Parts,
+        body: &mut B,
+    ) -> Result<Response<AnswerBody>, FirstFrames<B>>
     where
         B: HttpBody<Data = Bytes> + Unpin,
     {
-        let method = HotMethod::of(request.uri().path());
-        let method = method.filter(|_hot| !request.headers().contains_key(GRPC_ENCODING));
-        let (head, mut body) = request.into_parts();
-        let Some(method) = method else { return Err(put_back(head, [None, None], body)) };
-        let message = match read_message(&mut body).await {
-            Ok(message) => message,
-            Err(read) => return Err(put_back(head, read, body)),
-        };
+        let method = HotMethod::of(head.uri.path());
+        let method = method.filter(|_hot| !head.headers.contains_key(GRPC_ENCODING));
+        let Some(method) = method else { return Err([None, None]) };
+        let message = read_message(body).await?;
         let Some(call) = Call::new(method, message.clone()) else {
-            let read = [Some(Ok(Frame::data(frame(&message)))), None];
-            return Err(put_back(head, read, body));
+            return Err([Some(Ok(Frame::data(frame(&message)))), None]);
         };
-        Ok(self.run(client, &head, call).await)
+        Ok(self.run(client, head, call).await)
     }
 
     async fn run(
@@ -185,7 +181,8 @@ where
     Ok(message)
 }
 
-fn put_back<B: HttpBody>(
+/// The request as it arrived.
+pub(crate) fn put_back<B: HttpBody>(
     head: request::Parts,
     read: FirstFrames<B>,
     rest: B,

@@ -66,14 +66,15 @@ impl RangeRead<'_> {
         let mut restarts = 0;
         loop {
             let mut room = self.admission.answer();
+            // Scans are boxed to keep the future for a single key small.
             let answered = if self.query.range.end == RangeEnd::Single {
                 at_once(replica, &mut room, self.query)
             } else if self.query.count_only {
-                self.count_only(replica).await
+                Box::pin(self.count_only(replica)).await
             } else if self.query.is_plain() {
-                self.in_slices(replica, &mut room).await
+                Box::pin(self.in_slices(replica, &mut room)).await
             } else {
-                self.in_another_order(replica, &mut room).await
+                Box::pin(self.in_another_order(replica, &mut room)).await
             };
             match answered {
                 Err(DoorError::Query(QueryError::Compacted { .. }))

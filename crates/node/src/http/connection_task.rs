@@ -131,6 +131,16 @@ impl<S: AsyncWrite + Unpin> ConnectionTask<S> {
         mut connection: Pin<&mut C>,
         context: &mut Context<'_>,
     ) -> Poll<C::Output> {
+        // Without concurrent requests, as in HTTP/1.1, there is nothing to schedule.
+        if self.places.is_empty() {
+            let polled = connection.as_mut().poll(context);
+            self.stream.send(context);
+            if polled.is_ready() || lock(&self.arrived.0).is_empty() {
+                return polled;
+            }
+            // `run` has woken the connection, so it is polled again and gets its own waker.
+            self.start_arrived();
+        }
         // Turns since the last sending; 0 if nothing was written after it.
         let mut unsent = 1;
         loop {
@@ -274,7 +284,8 @@ mod tests {
             }
         };
         let ends = || answered.load(Ordering::Relaxed);
-        assert_eq!(polls_of_connection(requests.collect(), ends, answering).await, 2);
+        // Two polls start the first requests of a connection.
+        assert_eq!(polls_of_connection(requests.collect(), ends, answering).await, 2 + 1);
     }
 
     #[tokio::test]

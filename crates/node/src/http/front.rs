@@ -119,7 +119,10 @@ impl Front {
             let extensions = request.extensions();
             let context = context::read(client, started, priority, &method, headers, extensions);
             let answered = match context {
-                Ok(context) if route == Route::KEY => keys::answer(self, context, request).await,
+                Ok(context) if route == Route::KEY => {
+                    let (head, body) = request.into_parts();
+                    keys::answer(self, context, &head, body).await
+                }
                 Ok(context) => {
                     request.extensions_mut().insert(context);
                     Ok(routed(router, request).await)

@@ -7,8 +7,9 @@ use std::fmt::Write as _;
 
 use bytes::{Bytes, BytesMut};
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode,
+    HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode,
     header::{ALLOW, ETAG},
+    request::Parts,
 };
 use mainstay_api::{Deleted, Written};
 use mainstay_kv::{
@@ -42,20 +43,21 @@ const CONSISTENCIES: [&str; 2] = ["linearizable", "stale"];
 pub(crate) async fn answer<B>(
     front: &Front,
     context: RequestContext,
-    request: Request<B>,
+    head: &Parts,
+    body: B,
 ) -> Answered
 where
     B: http_body::Body<Data = Bytes> + Unpin,
 {
-    let (head, body) = request.into_parts();
     let raw_key = head.uri.path().strip_prefix(KEY_PREFIX).unwrap_or_default();
     let raw_query = head.uri.query();
     let headers = &head.headers;
+    // Writes are boxed, or every request would copy their large futures.
     match head.method {
         Method::PUT => {
             let query = Query::parse(raw_query, &["key_base64", "lease"])?;
             let key = key(raw_key, &query)?;
-            put(front, context, key, &query, headers, body).await
+            Box::pin(put(front, context, key, &query, headers, body)).await
         }
         Method::GET | Method::HEAD => {
             let known = ["key_base64", "revision", "consistency"];
@@ -64,7 +66,7 @@ where
         }
         Method::DELETE => {
             let query = Query::parse(raw_query, &["key_base64"])?;
-            delete(front, context, key(raw_key, &query)?, headers).await
+            Box::pin(delete(front, context, key(raw_key, &query)?, headers)).await
         }
         Method::OPTIONS => {
             let mut response = Response::new(Body::empty());
@@ -74,7 +76,7 @@ where
             response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
             Ok(response)
         }
-        other => Err(Problem::method_not_allowed(other.as_str(), Route::KEY.methods())),
+        ref other => Err(Problem::method_not_allowed(other.as_str(), Route::KEY.methods())),
     }
 }
 

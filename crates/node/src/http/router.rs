@@ -1,15 +1,15 @@
 //! The axum router for all routes except those of single keys.
 
-use std::{future::Future, pin::Pin, sync::Arc};
+use std::sync::Arc;
 
 use axum::{
     Router,
-    extract::State,
     response::Response as Routed,
     routing::{MethodRouter, delete, get, post, put},
 };
 use http::{HeaderValue, Method, Response, StatusCode, header::ALLOW};
 use mainstay_disaster_recovery::Order;
+use mainstay_world::BoxFuture;
 
 use crate::{
     console,
@@ -95,18 +95,25 @@ pub(crate) fn router(front: &Arc<Front>) -> Router {
         .with_state(Arc::clone(front))
 }
 
-type Running = Pin<Box<dyn Future<Output = Routed> + Send>>;
+type Handler = dyn Fn(SharedFront, Asked) -> BoxFuture<'static, Answered> + Send + Sync;
 
-/// Adapts a handler to axum.
-fn via<H, F>(handler: H) -> impl Fn(State<SharedFront>, Asked) -> Running + Clone + Send + Sync
+/// A handler for axum. All routes have this one type, so axum's generic code is compiled once.
+#[derive(Clone)]
+struct Via(Arc<Handler>);
+
+fn via<F>(handler: impl Fn(SharedFront, Asked) -> F + Send + Sync + 'static) -> Via
 where
-    H: Fn(SharedFront, Asked) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Answered> + Send + 'static,
 {
-    move |State(front), request| {
-        let answered = handler(Arc::clone(&front), request);
+    Via(Arc::new(move |front, request| Box::pin(handler(front, request))))
+}
+
+impl axum::handler::Handler<(), SharedFront> for Via {
+    type Future = BoxFuture<'static, Routed>;
+
+    fn call(self, request: Asked, front: SharedFront) -> Self::Future {
         Box::pin(async move {
-            let response = match answered.await {
+            let response = match (self.0)(Arc::clone(&front), request).await {
                 Ok(response) => response,
                 Err(problem) => problem.respond(front.stamp.now()),
             };

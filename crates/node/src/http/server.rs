@@ -204,15 +204,14 @@ async fn serve(
     let stream = WatchedStream::new(stream, Arc::clone(&open.state), traffic);
     let stream = GatheredStream::new(AuthorityStream::new(stream));
     let service = service_fn(|request: Request<Incoming>| {
-        let (shared, state) = (Arc::clone(&shared), Arc::clone(&open.state));
-        let user = certified.as_ref().and_then(|client| client.name().cloned());
-        async move {
-            let answering = state.answer();
-            let mut request = RequestBody::of(request);
-            let is_grpc = is_grpc(&request);
-            if let Some(name) = user {
-                request.extensions_mut().insert(CertificateUser(name));
-            }
+        let (shared, answering) = (Arc::clone(&shared), Arc::clone(&open.state).answer());
+        let mut request = RequestBody::of(request);
+        let is_grpc = is_grpc(&request);
+        if let Some(name) = certified.as_ref().and_then(|client| client.name().cloned()) {
+            request.extensions_mut().insert(CertificateUser(name));
+        }
+        // Boxed: it has kilobytes, and hyper moves it several times.
+        Box::pin(async move {
             let mut response = match shared.web_pages.check(&request) {
                 Ok(()) => shared.front.answer(&shared.router, client, request).await,
                 Err(problem) => shared.refuse(&request, problem),
@@ -222,7 +221,7 @@ async fn serve(
                 response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
             }
             Ok::<_, Infallible>(response.map(|body| AnsweringBody::new(body, answering)))
-        }
+        })
     });
     let executor = ConnectionExecutor::default();
     let builder = builder(executor.clone());
