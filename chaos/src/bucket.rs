@@ -12,6 +12,7 @@ use std::{
 use bytes::Bytes;
 use mainstay_world::{
     BoxFuture, MemoryObjects, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore, sleep,
+    whole_ms,
 };
 
 use crate::dice::Dice;
@@ -139,7 +140,7 @@ impl SimulatedBucket {
 
 fn now_ms() -> u64 {
     let elapsed = turmoil::sim_elapsed().unwrap_or_default();
-    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
+    whole_ms(elapsed)
 }
 
 fn lost() -> ObjectError {

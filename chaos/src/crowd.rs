@@ -10,7 +10,7 @@ use std::{
 };
 
 use mainstay_client::{CallError, Client, ClientOptions, PageRequest, PutRequest};
-use mainstay_world::{self as world, Buggify, Instant, Listener, Net, NetFuture, Stream};
+use mainstay_world::{self as world, Buggify, Instant, Listener, Net, NetFuture, Stream, whole_ms};
 
 use crate::cluster::{client_address, client_url};
 
@@ -139,7 +139,7 @@ impl Deed {
     async fn count(self, client: Client, tally: Tally) {
         let outcome = self.carry_out(&client).await;
         let now = turmoil::sim_elapsed().unwrap_or_default();
-        let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+        let now_ms = whole_ms(now);
         match outcome {
             Ok(()) => tally.lock().served_ms.push(now_ms),
             Err(error) => tally.lock().failed.push((now_ms, error)),

@@ -10,7 +10,7 @@ use std::sync::{
 
 use mainstay_consensus::{Birth, Consensus, Versions};
 use mainstay_node::{Config, Listeners, RunError, StorageOptions, run_observed};
-use mainstay_world::{MemoryHistory, NodeClock, Scope, World};
+use mainstay_world::{MemoryHistory, NodeClock, Scope, World, whole_ms};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
@@ -116,8 +116,7 @@ impl Seat {
         let (orders, mut waiting) = mpsc::unbounded_channel();
         let clock = {
             let mut process = self.process();
-            let now_ms = turmoil::sim_elapsed()
-                .map_or(0, |elapsed| u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX));
+            let now_ms = turmoil::sim_elapsed().map_or(0, whole_ms);
             let wall_ms = (EPOCH_MS + now_ms).saturating_add_signed(process.wall_offset_ms);
             let rate = per_mille_to_rate(process.rate_per_mille);
             let clock = Arc::new(NodeClock::simulated(wall_ms, rate));

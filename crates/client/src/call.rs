@@ -30,7 +30,7 @@ use http_body_util::Full;
 use mainstay_api::{Problem, ReadOnly, TookEffect};
 use mainstay_kv::Origin;
 use mainstay_resilience::{Backoff, RetryBudget};
-use mainstay_world::{Instant, random_u64, sleep};
+use mainstay_world::{Instant, random_u64, sleep, whole_ms};
 use serde::de::DeserializeOwned;
 
 use crate::{
@@ -470,6 +470,6 @@ pub(crate) const fn unsendable(what: &'static str) -> CallError {
 /// The timeout for the node: a little shorter than the client's, so that its error still arrives.
 fn node_timeout_ms(wait: Duration) -> u64 {
     let margin = (wait / 10).min(Duration::from_millis(100));
-    let wait_ms = u64::try_from((wait - margin).as_millis()).unwrap_or(u64::MAX);
+    let wait_ms = whole_ms(wait - margin);
     wait_ms.clamp(1, NODE_TIMEOUT_MS_MAX)
 }

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use mainstay_world::{Instant, sleep, sleep_until, spawn};
+use mainstay_world::{Instant, sleep, sleep_until, spawn, whole_ms};
 use tokio::sync::watch;
 
 use crate::{client::Client, error::CallError};
@@ -49,7 +49,7 @@ impl Client {
     /// [`CallError`].
     pub async fn keep_lease(&self, ttl: Duration) -> Result<KeptLease, CallError> {
         let asked = Instant::now();
-        let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1);
+        let ttl_ms = whole_ms(ttl).max(1);
         let granted = self.lease_grant(ttl_ms, 0).await?.value;
         let ttl = Duration::from_millis(granted.ttl_ms);
         let (told, life) = watch::channel(Life::Until(sure_until(asked, ttl)));

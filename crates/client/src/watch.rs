@@ -15,7 +15,7 @@ use hyper::body::Incoming;
 use mainstay_api::{Cancelled, Change, StartCompacted, TookEffect};
 use mainstay_kv::RevisionChanges;
 use mainstay_resilience::Backoff;
-use mainstay_world::{Instant, random_u64, sleep, timeout};
+use mainstay_world::{Instant, random_u64, sleep, timeout, whole_ms};
 
 use crate::{
     call::{Call, refusal},
@@ -242,7 +242,7 @@ impl Watch {
         query.base64(key_name, &self.request.key);
         query.flag("previous", self.request.previous);
         let progress = self.client.options().watch_silence_max / SILENT_INTERVALS;
-        query.number("progress_ms", u64::try_from(progress.as_millis()).unwrap_or(u64::MAX));
+        query.number("progress_ms", whole_ms(progress));
         if !self.resumes {
             query.number("from_revision", self.next_revision);
         }

@@ -4,16 +4,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mainstay_kv::outcome::Applied;
-use mainstay_world::Instant;
+use mainstay_world::{Instant, whole_ms, with_causes};
 use openraft::{async_runtime::WatchReceiver as _, metrics::RaftDataMetrics};
 
 use crate::{
-    error::chain,
     log::lanes::Handling,
     peer::message::{
         Answer, AutopilotState, Beat, Call, ElectionCause, Following, HandOver, HandOverError,
         Marks, MemberChange, MemberRequest, MembershipError, Pong, SilenceReport, Troubles,
-        Unapplied, milliseconds,
+        Unapplied,
     },
     running::Running,
     type_config::{LogId, TypeConfig, Vote},
@@ -33,22 +32,22 @@ impl Running {
                         self.note_append(peer, &from);
                         Answer::Append(response)
                     }
-                    Err(error) => Answer::Refused(chain(&error)),
+                    Err(error) => Answer::Refused(with_causes(&error)),
                 }
             }
             Call::Vote(request) => match self.raft.vote(request).await {
                 Ok(response) => Answer::Vote(response),
-                Err(error) => Answer::Refused(chain(&error)),
+                Err(error) => Answer::Refused(with_causes(&error)),
             },
             Call::PreVote(request) => match self.raft.pre_vote(request).await {
                 Ok(response) => Answer::Vote(response),
-                Err(error) => Answer::Refused(chain(&error)),
+                Err(error) => Answer::Refused(with_causes(&error)),
             },
             Call::TransferLeader(request, cause) => {
                 self.elections.announce(request.from_leader().leader_id.term, cause);
                 match self.raft.handle_transfer_leader(request).await {
                     Ok(response) => Answer::TransferLeader(response),
-                    Err(error) => Answer::Refused(chain(&error)),
+                    Err(error) => Answer::Refused(with_causes(&error)),
                 }
             }
             Call::Heartbeat(beat) => {
@@ -149,9 +148,9 @@ impl Running {
             quorum_age_ms: if leadership.alone {
                 Some(0)
             } else {
-                metrics.last_quorum_acked.map(|acked| milliseconds(now.since(acked.0)))
+                metrics.last_quorum_acked.map(|acked| whole_ms(now.since(acked.0)))
             },
-            oldest_sync_ms: self.storage.progress().oldest_unfinished.map(milliseconds),
+            oldest_sync_ms: self.storage.progress().oldest_unfinished.map(whole_ms),
         }
     }
 

@@ -10,11 +10,11 @@ use std::{
 };
 
 use mainstay_storage::{Folder, Identity, Storage};
-use mainstay_world::{self as world, World};
+use mainstay_world::{self as world, World, with_causes};
 use tracing::{error, info, warn};
 
 use crate::{
-    error::{StartError, chain},
+    error::StartError,
     options::{Birth, Options},
     peer::{
         handshake::Introduction,
@@ -203,7 +203,7 @@ impl Core {
         }
         if folder.cluster_id == 0 {
             let folder = Folder { cluster_id: notice.cluster_id, epoch: notice.epoch, ..folder };
-            folder.save(&self.world.log_disk).await.map_err(|error| chain(&error))?;
+            folder.save(&self.world.log_disk).await.map_err(|error| with_causes(&error))?;
             *self.introduction.write().unwrap_or_else(PoisonError::into_inner) =
                 Arc::new(introduction(&self.options, &folder, self.store.format()));
             *self.folder() = folder;
@@ -211,7 +211,7 @@ impl Core {
         if self.running.get().is_some() {
             return Ok(());
         }
-        self.take_part().await.map_err(|error| chain(&error))
+        self.take_part().await.map_err(|error| with_causes(&error))
     }
 
     /// Opens the storage and starts openraft and all tasks; the folder is in a cluster.
@@ -270,7 +270,7 @@ impl Core {
         let core = Arc::clone(self);
         world::spawn(async move {
             if let Ok(failed) = failure.wait_for(Option::is_some).await {
-                let text = failed.as_ref().map(|failure| chain(failure)).unwrap_or_default();
+                let text = failed.as_ref().map(|failure| with_causes(failure)).unwrap_or_default();
                 error!(failure = %text, "the storage failed: this node answers no vote and no append until it is restarted");
                 core.signals.storage_failure.send_replace(Some(text));
             }

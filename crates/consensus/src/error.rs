@@ -144,15 +144,3 @@ pub enum StartError {
     #[error("consensus cannot start on this data folder")]
     Consensus(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
-
-/// An error and its causes in one line.
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
-}

@@ -8,14 +8,13 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Buf;
 use futures_util::{StreamExt, stream};
-use mainstay_world::{self as world, Listener, Stream};
+use mainstay_world::{self as world, Listener, Stream, with_causes};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::{Semaphore, mpsc};
 use tracing::{debug, warn};
 
 use crate::{
     core::Core,
-    error::chain,
     peer::{
         frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter, split},
         handshake::{self, ConnectionKind, HandshakeError, HandshakeRefusal, Hello},
@@ -65,7 +64,7 @@ pub(crate) async fn accept(core: Arc<Core>, mut listener: Box<dyn Listener>) {
         let core = Arc::clone(&core);
         world::spawn(async move {
             if let Err(error) = serve(&core, stream, from).await {
-                debug!(%from, error = %chain(&error), "a peer connection ended");
+                debug!(%from, error = %with_causes(&error), "a peer connection ended");
             }
             drop(place);
         });
@@ -303,12 +302,12 @@ async fn serve_snapshot(
             let installing = running.raft.install_full_snapshot(arrived.vote, snapshot);
             match snapshot_stream::working(&mut writer, installing).await? {
                 Ok(response) => SnapshotAnswer::Done(response),
-                Err(error) => SnapshotAnswer::Failed(chain(&error)),
+                Err(error) => SnapshotAnswer::Failed(with_causes(&error)),
             }
         }
         Err(error) => {
-            warn!(error = %chain(&error), "a snapshot could not be received");
-            SnapshotAnswer::Failed(chain(&error))
+            warn!(error = %with_causes(&error), "a snapshot could not be received");
+            SnapshotAnswer::Failed(with_causes(&error))
         }
     };
     Ok(snapshot_stream::reply(&mut writer, &answer).await?)

@@ -24,7 +24,7 @@ use mainstay_consensus::{AppliedLogError, ArchiveFloor, Consensus, GateFacts, Ro
 use mainstay_kv::{Site, SiteRole};
 use mainstay_resilience::Backoff;
 use mainstay_storage::{Identity, LogPosition};
-use mainstay_world::{self as world, Buggify, Instant, JoinHandle, ObjectStore};
+use mainstay_world::{self as world, Buggify, Instant, JoinHandle, ObjectStore, with_causes};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -92,12 +92,6 @@ enum Failure {
     BrokenChain { number: u64 },
     #[error("another node is writing segment {number} at this moment")]
     Conflict { number: u64 },
-}
-
-/// An error and its causes in one sentence.
-pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| cause.source());
-    causes.fold(error.to_string(), |sentence, cause| format!("{sentence}: {cause}"))
 }
 
 /// The state of the task.

@@ -10,6 +10,7 @@ use http::Response;
 use mainstay_consensus::{NotTaken, ReadOnlyReason};
 use mainstay_kv::{AuthRefusal, QueryError, Refusal};
 use mainstay_service::{Denied, DoorError};
+use mainstay_world::whole_ms;
 use tonic::{Code, Status, metadata::MetadataValue};
 
 macro_rules! errors {
@@ -151,7 +152,7 @@ pub(crate) fn of_door(error: DoorError) -> Status {
 
 /// A limit is reached. The text has to be etcd's, so the limit and the time to retry are metadata.
 fn overloaded(limit: &'static str, retry_after: Duration) -> Status {
-    let after_ms = u64::try_from(retry_after.as_millis()).unwrap_or(u64::MAX);
+    let after_ms = whole_ms(retry_after);
     let mut status = too_many_requests();
     let metadata = status.metadata_mut();
     metadata.insert("mainstay-limit", MetadataValue::from_static(limit));

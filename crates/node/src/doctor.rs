@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, time::Duration};
 use mainstay_client::{
     Backup, CallError, Client, Cluster, Endpoint, Failure, FailureDetector, Member, NodeReport,
 };
-use mainstay_world::{BoxFuture, Instant, spawn, wall_clock_ms};
+use mainstay_world::{BoxFuture, Instant, spawn, wall_clock_ms, whole_ms};
 
 /// How often the clock of a node is read. The answer with the shortest round trip is the most
 /// accurate.
@@ -127,7 +127,7 @@ impl Clock {
     /// Computed from an answer that arrived `took` after the request, which was sent at
     /// `before_ms`.
     fn of(report: &NodeReport, before_ms: u64, took: Duration) -> Self {
-        let half_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX) / 2;
+        let half_ms = whole_ms(took) / 2;
         let middle_ms = before_ms.saturating_add(half_ms);
         let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
         let offset_ms = signed(report.wall_clock_ms) - signed(middle_ms);

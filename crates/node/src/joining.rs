@@ -16,7 +16,7 @@ use std::{
 };
 
 use mainstay_client::{
-    CallError, Client, ClientOptions, Credentials, Endpoint, EndpointError, MemberChange, NewMember,
+    Client, ClientOptions, Credentials, Endpoint, EndpointError, MemberChange, NewMember,
 };
 use mainstay_consensus::Consensus;
 use mainstay_world::{self as world, Instant, Net};
@@ -230,14 +230,4 @@ async fn compare(folder: u64, client: &Client, url: &str) -> Result<(), JoinErro
         }
     }
     Ok(())
-}
-
-fn sentence(error: &CallError) -> String {
-    let mut text = error.failure.to_string();
-    let mut cause = std::error::Error::source(&error.failure);
-    while let Some(error) = cause {
-        text = format!("{text}: {error}");
-        cause = error.source();
-    }
-    text
 }

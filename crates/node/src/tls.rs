@@ -9,7 +9,7 @@ use mainstay_api::CertificateReport;
 use mainstay_tls::{
     Acceptor, Certificate, Files, Protocol, ServerOptions, TlsError, TlsNet, peer_net,
 };
-use mainstay_world::{Net, World};
+use mainstay_world::{Net, World, whole_ms};
 
 use crate::{config::Config, life::Listeners};
 
@@ -90,7 +90,7 @@ impl NodeTls {
         let report = |(listener, certificate): (&str, Certificate)| CertificateReport {
             listener: listener.to_owned(),
             name: certificate.name.map(|name| name.to_string()),
-            expires_at_ms: u64::try_from(certificate.not_after.as_millis()).unwrap_or(u64::MAX),
+            expires_at_ms: whole_ms(certificate.not_after),
         };
         self.certificates().into_iter().map(report).collect()
     }

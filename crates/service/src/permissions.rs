@@ -21,7 +21,7 @@ use std::{
 use bytes::Bytes;
 use mainstay_consensus::Consensus;
 use mainstay_kv::Auth;
-use mainstay_world::{Buggify, Instant, Worker, timeout, wall_clock_ms};
+use mainstay_world::{Buggify, Instant, Worker, timeout, wall_clock_ms, whole_ms};
 use tokio::sync::watch;
 
 use crate::{
@@ -284,7 +284,7 @@ impl Permissions {
 
 /// The wall clock `ttl` from now.
 fn end_after(ttl: Duration) -> u64 {
-    wall_clock_ms().saturating_add(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX))
+    wall_clock_ms().saturating_add(whole_ms(ttl))
 }
 
 /// Notes when a node may not know the present permissions for too long. Ends with the door or with

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use mainstay_world::with_causes;
 use tracing::{info, warn};
 
 use crate::{
@@ -80,7 +81,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
                 info!(file = %self.name().display(), "changed certificates are in use");
             }
             Err(error) => {
-                let why = chain(&error);
+                let why = with_causes(&error);
                 // Certificate and key are replaced one after the other, so only an error that lasts
                 // is worth a message.
                 let told = match seen.error.take() {
@@ -109,16 +110,4 @@ fn watch<T: Send + Sync + 'static>(watched: &Weak<Reloaded<T>>) {
         let Some(reloaded) = watched.upgrade() else { return };
         reloaded.refresh();
     }
-}
-
-/// An error with its causes in one line.
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text.push_str(": ");
-        text.push_str(&error.to_string());
-        cause = error.source();
-    }
-    text
 }

@@ -150,7 +150,13 @@ pub(crate) fn is_simulated() -> bool {
 
 fn machine_wall_ms() -> u64 {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX)
+    whole_ms(since_1970)
+}
+
+/// A duration in whole milliseconds, saturating.
+#[must_use]
+pub fn whole_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The clock of one node.

@@ -16,6 +16,7 @@
 //! Start reading at [`World`].
 
 mod buggify;
+mod causes;
 mod clock;
 mod disk;
 mod error_class;
@@ -39,9 +40,10 @@ mod worker;
 use std::sync::Arc;
 
 pub use buggify::{Buggify, Saboteur};
+pub use causes::with_causes;
 pub use clock::{
     Elapsed, Instant, NodeClock, sleep, sleep_until, timeout, true_duration, wall_clock_ms,
-    wall_clock_ns,
+    wall_clock_ns, whole_ms,
 };
 pub use disk::{Disk, DiskFuture, FileId};
 pub use error_class::{ErrorClass, is_out_of_descriptors};

@@ -4,7 +4,7 @@ use std::{io::Write, time::Duration};
 
 use clap::Args;
 use mainstay_client::{Client, Endpoint, Failure, Health};
-use mainstay_world::{Instant, spawn};
+use mainstay_world::{Instant, spawn, whole_ms};
 
 use crate::{
     arguments::Output, complaint::note, encoding::legible_line, exit::Exit, screen::Screen,
@@ -85,7 +85,7 @@ pub(crate) async fn run(
             let json = |finding: &Finding| {
                 serde_json::json!({
                     "endpoint": finding.endpoint.to_string(),
-                    "took_ms": u64::try_from(finding.took.as_millis()).unwrap_or(u64::MAX),
+                    "took_ms": whole_ms(finding.took),
                     "status": finding.status(),
                     "health": if finding.is_well() { "true" } else { "false" },
                     "reason": finding.reason(),

@@ -4,7 +4,7 @@ use std::{io::Write, time::Duration};
 
 use clap::{Args, Subcommand};
 use mainstay_client::{Client, Lease, LeaseGranted};
-use mainstay_world::sleep;
+use mainstay_world::{sleep, whole_ms};
 
 use crate::{
     arguments::Output,
@@ -76,7 +76,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Exit> {
     match arguments.command {
         LeaseCommand::Grant { ttl, id } => {
-            let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+            let ttl_ms = whole_ms(ttl);
             let lease = client.lease_grant(ttl_ms, id).await?.value;
             print_granted(lease, output, "lease {id} granted for {ttl}")?;
         }

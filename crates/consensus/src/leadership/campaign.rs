@@ -22,7 +22,7 @@ use std::{
 
 use mainstay_failure_detector::Level;
 use mainstay_storage::Storage;
-use mainstay_world::{self as world, Buggify, Instant};
+use mainstay_world::{self as world, Buggify, Instant, whole_ms};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -30,7 +30,7 @@ use crate::{
     leader::Leadership,
     leadership::{detection::Detector, election::Elections, fitness::Fitness, handover::HandOvers},
     peer::{
-        message::{Election, ElectionCause, ElectionPhases, HandOverError, milliseconds},
+        message::{Election, ElectionCause, ElectionPhases, HandOverError},
         peers::Peers,
     },
     sabotage,
@@ -204,7 +204,7 @@ impl Campaigns {
         if next.role == Role::Candidate && before.role != Role::Candidate {
             let campaign = self.campaign.get_or_insert_with(|| Campaign::began(before, now));
             campaign.candidate = Some((next.term, now));
-            campaign.phases.pre_vote_ms = Some(milliseconds(now.since(campaign.began)));
+            campaign.phases.pre_vote_ms = Some(whole_ms(now.since(campaign.began)));
         }
         if next.leads && (!before.leads || next.term != before.term) {
             self.elected(before, next, now);
@@ -227,7 +227,7 @@ impl Campaigns {
             }
         }
         let since = campaign.candidate.filter(|(term, _at)| *term == next.term);
-        campaign.phases.vote_ms = since.map(|(_term, at)| milliseconds(now.since(at)));
+        campaign.phases.vote_ms = since.map(|(_term, at)| whole_ms(now.since(at)));
         campaign.elected = Some((next.term, now));
         self.task.elections.won(self.election(&campaign, next.term));
         self.unsettled_since = Some(now);
@@ -246,7 +246,7 @@ impl Campaigns {
         if self.task.store.applied_term() != term {
             return;
         }
-        campaign.phases.ready_ms = Some(milliseconds(at.elapsed()));
+        campaign.phases.ready_ms = Some(whole_ms(at.elapsed()));
         let campaign = campaign.clone();
         self.campaign = None;
         let election = self.election(&campaign, term);
@@ -340,7 +340,7 @@ impl Campaigns {
                 candidate: None,
                 elected: None,
                 phases: ElectionPhases {
-                    silence_ms: Some(milliseconds(silence)),
+                    silence_ms: Some(whole_ms(silence)),
                     ..ElectionPhases::default()
                 },
             });

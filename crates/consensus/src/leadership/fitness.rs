@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_failure_detector::OwnHealth;
 use mainstay_storage::Storage;
-use mainstay_world::Instant;
+use mainstay_world::{Instant, whole_ms};
 use openraft::async_runtime::WatchReceiver as _;
 
 use crate::{
@@ -16,10 +16,7 @@ use crate::{
         reach::Reach,
     },
     log::disk_space::DiskSpace,
-    peer::{
-        message::{ElectionCause, milliseconds},
-        peers::Peers,
-    },
+    peer::{message::ElectionCause, peers::Peers},
     state_machine::RaftHandle,
     versions::TROUBLES_SINCE,
 };
@@ -89,13 +86,13 @@ impl Fitness {
             let budget = stall_budget(&self.storage);
             if oldest >= budget {
                 return Some(ElectionCause::Stall {
-                    oldest_sync_ms: milliseconds(oldest),
-                    budget_ms: milliseconds(budget),
+                    oldest_sync_ms: whole_ms(oldest),
+                    budget_ms: whole_ms(budget),
                 });
             }
         }
         if self.lag.mean >= LAG_MEAN_MAX {
-            return Some(ElectionCause::Lag { lag_ms: milliseconds(self.lag.mean) });
+            return Some(ElectionCause::Lag { lag_ms: whole_ms(self.lag.mean) });
         }
         // Followers may still hear it and not replace it, while their answers arrive too late for
         // it to commit anything.
@@ -103,7 +100,7 @@ impl Fitness {
         let acked = metrics.borrow_watched().last_quorum_acked.map(|acked| acked.0);
         let quorum_age = acked.map_or(Duration::ZERO, |acked| acked.elapsed());
         if !alone && quorum_age >= 2 * self.lease {
-            return Some(ElectionCause::NoQuorum { quorum_age_ms: milliseconds(quorum_age) });
+            return Some(ElectionCause::NoQuorum { quorum_age_ms: whole_ms(quorum_age) });
         }
         if self.disk_space.is_short() {
             return Some(ElectionCause::DiskFull);

@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_failure_detector::Level;
 use mainstay_storage::Storage;
-use mainstay_world::{self as world, Instant};
+use mainstay_world::{self as world, Instant, whole_ms};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 
@@ -18,7 +18,7 @@ use crate::{
     leadership::{detection::Detector, election::Elections},
     log::disk_space::DiskSpace,
     peer::{
-        message::{Answer, Beat, Call, Election, Shortage, Troubles, milliseconds},
+        message::{Answer, Beat, Call, Election, Shortage, Troubles},
         peers::Peers,
     },
     quorum::has_quorum,
@@ -86,9 +86,9 @@ impl Heartbeats {
         Beat {
             incarnation: self.detector.incarnation(),
             sequence,
-            period_ms: milliseconds(self.period),
-            oldest_sync_ms: self.storage.progress().oldest_unfinished.map_or(0, milliseconds),
-            lag_ms: milliseconds(self.detector.own_health().scheduling_lag),
+            period_ms: whole_ms(self.period),
+            oldest_sync_ms: self.storage.progress().oldest_unfinished.map_or(0, whole_ms),
+            lag_ms: whole_ms(self.detector.own_health().scheduling_lag),
             term: leadership.term,
             leads: leadership.leads,
             last,

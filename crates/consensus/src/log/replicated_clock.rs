@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use mainstay_world::Instant;
+use mainstay_world::{Instant, whole_ms};
 
 /// The clock of one leadership.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl ReplicatedClock {
 
     /// Milliseconds of the replicated clock.
     pub(crate) fn time_ms(&self) -> u64 {
-        let covered = u64::try_from(self.covered.as_millis()).unwrap_or(u64::MAX);
+        let covered = whole_ms(self.covered);
         self.base_ms.saturating_add(covered)
     }
 }

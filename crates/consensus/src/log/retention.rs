@@ -24,13 +24,12 @@ use std::{
 };
 
 use mainstay_storage::Storage;
-use mainstay_world::{self as world, Buggify};
+use mainstay_world::{self as world, Buggify, with_causes};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::Mutex;
 use tracing::{info, warn};
 
 use crate::{
-    error::chain,
     log::{archive_floor::ArchiveFloor, disk_space::DiskSpace},
     peer::link::Links,
     sabotage,
@@ -100,7 +99,7 @@ impl Retention {
             if self.is_snapshot_due()
                 && let Err(error) = self.take_snapshot().await
             {
-                warn!(error = %chain(&error), "no snapshot could be taken; the log is kept");
+                warn!(error = %with_causes(&error), "no snapshot could be taken; the log is kept");
                 world::sleep(PAUSE_AFTER_FAILURE).await;
             }
             self.purge().await;
@@ -128,7 +127,8 @@ impl Retention {
         self.task.raft.trigger().snapshot().await.map_err(io::Error::other)?;
         let mut metrics = self.task.raft.data_metrics();
         let noticed = world::timeout(NOTICE_DEADLINE, async {
-            while metrics.borrow_watched().snapshot.is_none_or(|last| last.index < index) {
+            // openraft does not report a snapshot that covers no entry.
+            while metrics.borrow_watched().snapshot.map_or(0, |last| last.index) < index {
                 if metrics.changed().await.is_err() {
                     return;
                 }

@@ -16,7 +16,9 @@ use std::{
     time::Duration,
 };
 
-use crate::peer::message::{SilenceReport, milliseconds};
+use mainstay_world::whole_ms;
+
+use crate::peer::message::SilenceReport;
 
 /// The maximum time that counts between two checks. They are a second apart, or as long as a change
 /// of members takes; after a longer gap this node was not listening.
@@ -92,7 +94,7 @@ impl Silences {
         let (known_in, at) = self.known.filter(|(known_in, _at)| *known_in < term)?;
         let age = now.saturating_sub(at);
         let mut report = self.report(known_in);
-        report.age_ms = milliseconds(age);
+        report.age_ms = whole_ms(age);
         report.members.retain(|(id, _lasted_ms)| is_unheard_since(at, heard(*id)));
         (age <= KNOWN_FOR && !report.members.is_empty()).then_some(report)
     }
@@ -156,7 +158,7 @@ impl Silences {
 
     /// The report of the leader of `term`.
     pub(crate) fn report(&self, term: u64) -> SilenceReport {
-        let members = self.lasted.iter().map(|(id, lasted)| (*id, milliseconds(*lasted)));
+        let members = self.lasted.iter().map(|(id, lasted)| (*id, whole_ms(*lasted)));
         SilenceReport { term, age_ms: 0, members: members.collect() }
     }
 }

@@ -14,12 +14,11 @@ use std::{
 };
 
 use bytes::Buf;
-use mainstay_world::{self as world, Instant, Net};
+use mainstay_world::{self as world, Instant, Net, with_causes};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{debug, warn};
 
 use crate::{
-    error::chain,
     peer::{
         frame::{Frame, FrameError, FrameReader, FrameWriter, split},
         handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, Introduction, greet},
@@ -114,7 +113,7 @@ impl Route {
                 Ok((reader, writer))
             }
             Ok(Err(error)) if error.is_of_versions() => {
-                let why: Arc<str> = chain(&error).into();
+                let why: Arc<str> = with_causes(&error).into();
                 if self.announced.note_obstacle(&self.address, &why) {
                     warn!(peer = %self.address, %why, "nothing can be said to a peer");
                 }
@@ -124,7 +123,7 @@ impl Route {
                 if let HandshakeError::Refused { refusal: HandshakeRefusal::Removed, .. } = &error {
                     self.removal.send_replace(true);
                 }
-                Err(chain(&error).into())
+                Err(with_causes(&error).into())
             }
             Err(_elapsed) => Err(format!("{} did not answer in time", self.address).into()),
         }
@@ -244,7 +243,7 @@ impl ChannelTask {
                 Ok((reader, writer)) => {
                     self.timeouts.store(0, Ordering::Relaxed);
                     let ended = self.serve(first, reader, writer).await;
-                    debug!(peer = %self.route.address, kind = ?self.route.kind, reason = %chain(&ended), "a peer connection ended");
+                    debug!(peer = %self.route.address, kind = ?self.route.kind, reason = %with_causes(&ended), "a peer connection ended");
                     self.fail_pending();
                 }
                 Err(why) => self.fail_waiting(first, &why),

@@ -23,7 +23,7 @@ use std::{collections::VecDeque, io};
 use futures_util::{Stream, StreamExt};
 use mainstay_kv::{Command, Envelope, EnvelopeError};
 use mainstay_storage::Storage;
-use mainstay_world::Buggify;
+use mainstay_world::{Buggify, with_causes};
 use openraft::{
     OptionalSend, Raft, StoredMembership as OpenraftMembership, storage::RaftStateMachine,
 };
@@ -32,7 +32,6 @@ use tracing::{error, info};
 
 use crate::{
     entry::{entry_note, stored_entry},
-    error::chain,
     state_machine::{
         applying::{Applier, Committed, Responder, TurnLimits, split},
         sabotage::Sabotage,
@@ -209,7 +208,7 @@ impl StateMachine {
 
     /// Reports an error as the node's failure, and returns it.
     fn tell(&self, what: &str, error: io::Error) -> io::Error {
-        let why = format!("{what}: {}", sentence(&error));
+        let why = format!("{what}: {}", with_causes(&error));
         error!(failure = %why, "this node cannot go on applying the log");
         self.failure.send_replace(Some(why));
         error
@@ -308,13 +307,5 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> Result<Option<openraft::alias::SmSnapshotOf<TypeConfig, Self>>, io::Error> {
         let reader = self.storage.snapshot_reader().await.map_err(io::Error::other)?;
         reader.map(snapshot::stored_snapshot).transpose()
-    }
-}
-
-/// An error with its causes.
-fn sentence(error: &io::Error) -> String {
-    match error.get_ref() {
-        Some(cause) => chain(cause),
-        None => error.to_string(),
     }
 }

@@ -15,11 +15,10 @@ use std::time::Duration;
 use mainstay_kv::{
     Chain, Refusal, SITE_FORMAT, SiteChange, SiteCommand, SiteEvent, SiteEventKind, SiteRole, Store,
 };
-use mainstay_world::Instant;
+use mainstay_world::{Instant, with_causes};
 use tracing::{info, warn};
 
 use crate::{
-    keeper::with_causes,
     lineage::{chain_after, open_chains},
     segment::EndKind,
     sites::{

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mainstay_consensus::ProposeError;
 use mainstay_kv::{Refusal, SiteChange, SiteRole, Store, Successor, Takeover};
-use mainstay_world::{self as world, BoxFuture, Instant};
+use mainstay_world::{self as world, BoxFuture, Instant, with_causes};
 
 use crate::sites::{
     Moment, PERMIT_TTL, PROPOSAL_DEADLINE, SiteReport, Sites, StepError, Witness, WitnessError,
@@ -294,7 +294,7 @@ impl Sites {
         let (archive, started) = (self.archive(now.chain.id), Instant::now());
         match world::timeout(PROPOSAL_DEADLINE, archive.bases()).await {
             Ok(Ok(_bases)) => Ok(10 * started.elapsed() + 3 * POLL_INTERVAL),
-            Ok(Err(error)) => Err(OrderError::Archive(crate::keeper::with_causes(&error))),
+            Ok(Err(error)) => Err(OrderError::Archive(with_causes(&error))),
             Err(_elapsed) => Err(OrderError::Archive("the archive does not answer".to_owned())),
         }
     }

@@ -9,13 +9,13 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_consensus::{ARCHIVE_LAG_MAX, ArchiveAck};
 use mainstay_kv::{SiteRole, Store};
-use mainstay_world::Instant;
+use mainstay_world::{Instant, whole_ms};
 use tracing::{info, warn};
 
 use crate::{
     sabotage,
     sites::{
-        Moment, Sites, milliseconds,
+        Moment, Sites,
         witness::{PERMIT_TTL, SiteReport, Witness, WitnessError, WitnessState},
     },
 };
@@ -146,7 +146,7 @@ impl PermitTask {
             lag.is_some() && facts.archived_until.map(|(_term, at)| at) >= self.unbounded_until;
         let is_marked = lags || was_marked && !has_caught_up;
         let bound = if ack == ArchiveAck::After { Duration::ZERO } else { ARCHIVE_LAG_MAX };
-        let loss_ms_max = (!is_marked).then_some(milliseconds(bound));
+        let loss_ms_max = (!is_marked).then_some(whole_ms(bound));
         let report = SiteReport { loss_ms_max, ..self.sites.report(now) };
         let home = now.chain.home;
         let is_taken =

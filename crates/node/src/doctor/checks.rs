@@ -8,6 +8,7 @@ mod certificates;
 use std::{collections::BTreeSet, time::Duration};
 
 use mainstay_client::{Cluster, FormatReport, Member};
+use mainstay_world::whole_ms;
 
 use super::{Examined, Finding, Told};
 use archive::archive;
@@ -257,7 +258,7 @@ fn clocks(told: &[&Told]) -> Finding {
 
 /// Elections in the last 15 minutes that neither an operator nor a shutdown caused.
 fn elections(told: &[&Told], now_ms: u64) -> Finding {
-    let span_ms = u64::try_from(ELECTIONS_SPAN.as_millis()).unwrap_or(u64::MAX);
+    let span_ms = whole_ms(ELECTIONS_SPAN);
     let recent = told.iter().filter_map(|told| told.detector.as_ref()).map(|detector| {
         let counts = |election: &&mainstay_client::Election| {
             now_ms.saturating_sub(election.at_ms) < span_ms

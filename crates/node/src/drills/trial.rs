@@ -3,7 +3,7 @@
 use std::{path::Path, process::Stdio, time::Duration};
 
 use mainstay_api::Drill;
-use mainstay_world::{Instant, wall_clock_ms};
+use mainstay_world::{Instant, wall_clock_ms, whole_ms};
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -33,7 +33,7 @@ impl Trial<'_> {
         let restored = restored.unwrap_or_else(|_elapsed| {
             Err(format!("the restore did not end within {} s", RESTORE_MAX.as_secs()))
         });
-        let restore_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let restore_ms = whole_ms(began.elapsed());
         match restored {
             Ok(document) => Drill { restore_ms, ..completed(drill, &document, written) },
             Err(error) => Drill { restore_ms, error: Some(error), ..drill },

@@ -6,6 +6,7 @@ use http::StatusCode;
 use mainstay_api::{Backup, BackupPoint};
 use mainstay_disaster_recovery::{ArchiveStatus, Archiver, Point};
 use mainstay_service::Access;
+use mainstay_world::with_causes;
 
 use crate::http::{
     answer, context,
@@ -36,7 +37,7 @@ pub(crate) async fn archive_base(front: SharedFront, mut request: Asked) -> Answ
     front.door.may_back_up(&context).await?;
     let archiver = front.archiver().ok_or_else(no_archive)?;
     let base = archiver.write_base().await.map_err(|error| {
-        let detail = format!("no base was archived: {}", sentence(&error));
+        let detail = format!("no base was archived: {}", with_causes(&error));
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, "archive", "The archive failed", detail)
     })?;
     Ok(answer::json(front.stamp.now(), &point(base.at)))
@@ -88,10 +89,4 @@ fn point(point: Point) -> BackupPoint {
         sequence: point.sequence,
         log_index: point.position.index,
     }
-}
-
-/// An error and its causes in one sentence.
-pub(crate) fn sentence(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| cause.source());
-    causes.fold(error.to_string(), |sentence, cause| format!("{sentence}: {cause}"))
 }

@@ -19,6 +19,7 @@ use mainstay_api::{LeaderChange, LeaderRequest};
 use mainstay_consensus::{HandOver, HandOverError};
 use mainstay_kv::Origin;
 use mainstay_service::TransferError;
+use mainstay_world::whole_ms;
 
 /// `POST /v1/cluster/leader`.
 pub(crate) async fn transfer(front: SharedFront, mut request: Asked) -> Answered {
@@ -69,7 +70,7 @@ fn answer(done: &HandOver, changed: bool, names: &MemberNames) -> LeaderChange {
         leader: done.leader,
         leader_name: names.owned(done.leader),
         term: done.term,
-        took_ms: u64::try_from(done.took.as_millis()).unwrap_or(u64::MAX),
+        took_ms: whole_ms(done.took),
         wanted: done.wanted,
         wanted_name: names.owned(done.wanted),
     }

@@ -8,6 +8,7 @@ use mainstay_api::NewMember;
 use mainstay_consensus::{MemberChange, MemberRequest, MemberWish, MembershipError};
 use mainstay_kv::Origin;
 use mainstay_service::MembersError;
+use mainstay_world::whole_ms;
 use percent_encoding::percent_decode_str;
 
 use crate::{
@@ -120,7 +121,7 @@ fn answer(change: MemberChange) -> mainstay_api::MemberChange {
         failures_tolerated_after: change.failures_tolerated_after,
         cluster_id: change.cluster_id,
         epoch: change.epoch,
-        took_ms: u64::try_from(change.took.as_millis()).unwrap_or(u64::MAX),
+        took_ms: whole_ms(change.took),
     }
 }
 

@@ -13,6 +13,7 @@ use mainstay_api::TookEffect;
 use mainstay_consensus::{HandOverError, MembershipError, NotTaken, ReadOnlyReason};
 use mainstay_kv::{AuthRefusal, ImportRefusal, QueryError, Refusal};
 use mainstay_service::{Denied, DoorError, Limit};
+use mainstay_world::whole_ms;
 
 use crate::{
     http::{answer, body::Body, json, route::Route},
@@ -235,7 +236,7 @@ impl Problem {
 
     /// Sets the time after which a retry can succeed.
     pub(crate) fn retry_after(mut self, after: Duration) -> Self {
-        self.0.document.retry_after_ms = Some(u64::try_from(after.as_millis()).unwrap_or(u64::MAX));
+        self.0.document.retry_after_ms = Some(whole_ms(after));
         self
     }
 

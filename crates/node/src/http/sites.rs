@@ -4,7 +4,7 @@ use http::StatusCode;
 use mainstay_api::{SitePlan, SiteRequest};
 use mainstay_disaster_recovery::{Order, OrderError, Plan};
 use mainstay_service::Access;
-use mainstay_world::Instant;
+use mainstay_world::{Instant, whole_ms};
 
 use crate::{
     http::{
@@ -16,7 +16,7 @@ use crate::{
         problem::Problem,
         query::Query,
     },
-    sites::status::{self, milliseconds},
+    sites::status,
 };
 
 /// `GET /v1/dr`.
@@ -52,7 +52,7 @@ pub(crate) async fn order(front: SharedFront, mut request: Asked, order: Order) 
         plan.duration = started.elapsed();
     }
     let Plan { steps, kept_revision, loss_ms_max, overrides, duration, epoch, .. } = plan;
-    let duration_ms = milliseconds(duration);
+    let duration_ms = whole_ms(duration);
     let plan =
         SitePlan { dry_run, steps, kept_revision, loss_ms_max, overrides, duration_ms, epoch };
     Ok(answer::json(front.stamp.now(), &plan))

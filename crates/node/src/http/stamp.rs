@@ -11,6 +11,7 @@ use std::{
 use http::{HeaderMap, HeaderName, HeaderValue, header::DATE};
 use mainstay_consensus::{AppliedPosition, Consensus};
 use mainstay_service::Freshness;
+use mainstay_world::whole_ms;
 use tokio::sync::watch;
 
 const CLUSTER_ID: HeaderName = HeaderName::from_static("mainstay-cluster-id");
@@ -21,8 +22,8 @@ const TERM: HeaderName = HeaderName::from_static("mainstay-term");
 const STALENESS_MS: HeaderName = HeaderName::from_static("mainstay-staleness-ms");
 const DEGRADED: HeaderName = HeaderName::from_static("mainstay-degraded");
 
-/// The initial capacity for the headers of an answer.
-const ROOM: usize = 12;
+/// The initial capacity for the headers of an answer: the value of a key comes with this many.
+const ROOM: usize = 13;
 
 /// Creates the common headers.
 pub(crate) struct Stamp {
@@ -80,7 +81,7 @@ impl Stamp {
             }
         };
         let value = behind.map_or(HeaderValue::from_static("unknown"), |behind| {
-            HeaderValue::from(u64::try_from(behind.as_millis()).unwrap_or(u64::MAX))
+            HeaderValue::from(whole_ms(behind))
         });
         headers.insert(STALENESS_MS, value);
         headers

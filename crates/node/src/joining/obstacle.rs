@@ -10,10 +10,9 @@ use std::{io, sync::Arc, time::Duration};
 
 use mainstay_client::{CallError, Endpoint, Failure};
 use mainstay_consensus::{PeerAnswer, ask_peer};
-use mainstay_world::{self as world, Net};
+use mainstay_world::{self as world, Net, with_causes};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::sentence;
 use crate::life::VERSION;
 
 /// The timeouts for connecting to an unidentified server and for its answer, each.
@@ -40,21 +39,21 @@ impl Obstacle {
             Failure::Refused(problem) => {
                 let passes = problem.retry_after_ms.is_some() || problem.code == "unreachable";
                 if (400..500).contains(&problem.status) && !passes {
-                    Self::Refusal(sentence(error))
+                    Self::Refusal(with_causes(&error.failure))
                 } else {
-                    Self::Passing(sentence(error))
+                    Self::Passing(with_causes(&error.failure))
                 }
             }
             Failure::Malformed { .. } | Failure::Unsendable { .. } => Self::Refusal(format!(
                 "{}; it is of version {version}, this node of version {VERSION}",
-                sentence(error)
+                with_causes(&error.failure)
             )),
             Failure::Unreachable { .. }
             | Failure::NotSent { .. }
             | Failure::Lost { .. }
             | Failure::TimedOut { .. }
             | Failure::Busy { .. }
-            | Failure::Cancelled { .. } => Self::Passing(sentence(error)),
+            | Failure::Cancelled { .. } => Self::Passing(with_causes(&error.failure)),
         }
     }
 
@@ -83,12 +82,12 @@ impl Obstacle {
                     ));
                 }
                 words.map_or_else(
-                    |_gone| Self::Passing(sentence(error)),
+                    |_gone| Self::Passing(with_causes(&error.failure)),
                     |words| Self::of_words(endpoint, &words, error),
                 )
             }
             Failure::Busy { .. } | Failure::Cancelled { .. } | Failure::Unsendable { .. } => {
-                Self::Passing(sentence(error))
+                Self::Passing(with_causes(&error.failure))
             }
         }
     }
@@ -120,7 +119,7 @@ impl Obstacle {
                 Self::NoMember(format!("what answers at {endpoint} is no Mainstay node ({what})"))
             }
             // The earlier connection broke, but this one worked.
-            (Some(_status), _) => Self::Passing(sentence(error)),
+            (Some(_status), _) => Self::Passing(with_causes(&error.failure)),
         }
     }
 }

@@ -6,7 +6,7 @@ use mainstay_api::{OtherSite, SiteHistoryEvent, SiteStatus};
 use mainstay_consensus::ARCHIVE_LAG_MAX;
 use mainstay_disaster_recovery::{FailoverMode, Findings, Sites};
 use mainstay_kv::{SiteEvent, SiteEventKind, SiteRole, Store};
-use mainstay_world::{Instant, wall_clock_ms};
+use mainstay_world::{Instant, wall_clock_ms, whole_ms};
 
 /// The targets for the time without a primary, in milliseconds.
 const SWITCHOVER_MS_MAX: u64 = 2_000;
@@ -45,8 +45,8 @@ pub(crate) fn of(sites: &Sites) -> SiteStatus {
         open: consensus.is_site_open(),
         leads: own.leader == Some(own.node_id),
         failover: failover.to_owned(),
-        permit_ms: (is_primary && gate.rules().has_witness).then(|| milliseconds(permit)),
-        lag_ms: consensus.staleness_across_sites().filter(|_lag| !is_primary).map(milliseconds),
+        permit_ms: (is_primary && gate.rules().has_witness).then(|| whole_ms(permit)),
+        lag_ms: consensus.staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms),
         loss_ms_max: findings.witness.primary.as_ref().and_then(|primary| primary.loss_ms_max),
         other: other.map(|other| OtherSite {
             site: other.site.clone(),
@@ -101,7 +101,7 @@ fn event(event: &SiteEvent) -> SiteHistoryEvent {
     let &SiteEvent { wall_ms, kind, epoch, revision, rto_ms, rpo_ms, ref detail } = event;
     let is_planned = matches!(kind, SiteEventKind::Switchover | SiteEventKind::SwitchoverDrill);
     let rto_ms_max = if is_planned { SWITCHOVER_MS_MAX } else { FAILOVER_MS_MAX };
-    let is_within = rto_ms <= Some(rto_ms_max) && rpo_ms <= Some(milliseconds(ARCHIVE_LAG_MAX));
+    let is_within = rto_ms <= Some(rto_ms_max) && rpo_ms <= Some(whole_ms(ARCHIVE_LAG_MAX));
     SiteHistoryEvent {
         time_ms: wall_ms,
         event: kind.as_str().to_owned(),
@@ -112,8 +112,4 @@ fn event(event: &SiteEvent) -> SiteHistoryEvent {
         within_targets: rto_ms.or(rpo_ms).map(|_measured| is_within),
         detail: detail.clone(),
     }
-}
-
-pub(crate) fn milliseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -16,10 +16,10 @@ use mainstay_disaster_recovery::{
     PERMIT_TTL, Permit, SiteReport, Witness, WitnessError, WitnessState,
 };
 use mainstay_kv::{Compare, KeyRange, KeyValue, Operand, Operation, Put, Relation, Txn};
-use mainstay_world::{BoxFuture, Net};
+use mainstay_world::{BoxFuture, Net, with_causes};
 use serde::de::DeserializeOwned;
 
-use crate::http::{backup::sentence, json::to_bytes};
+use crate::http::json::to_bytes;
 
 /// The time limit of a call, and of one attempt at one node.
 const CALL_MAX: Duration = Duration::from_secs(2);
@@ -185,5 +185,5 @@ fn parse<T: DeserializeOwned>(pair: &KeyValue) -> Result<T, WitnessError> {
 }
 
 fn failed(error: CallError) -> WitnessError {
-    WitnessError(sentence(&error.failure))
+    WitnessError(with_causes(&error.failure))
 }

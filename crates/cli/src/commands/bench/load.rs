@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_world::{Instant, sleep, sleep_until, spawn, timeout};
+use mainstay_world::{Instant, sleep, sleep_until, spawn, timeout, whole_ms};
 use tokio::{
     signal::ctrl_c,
     task::{JoinHandle, spawn_blocking},
@@ -81,7 +81,7 @@ impl Shared {
     /// Shows the progress until the load ends or is interrupted (SIGINT). Returns the CPU time that
     /// this process used within the measured time.
     pub(super) async fn attend(&self) -> Duration {
-        let total_ms = u64::try_from(self.plan.duration.as_millis()).unwrap_or(u64::MAX);
+        let total_ms = whole_ms(self.plan.duration);
         let bar = progress_bar(total_ms, "{elapsed:>4} [{bar:50}] {msg}");
         sleep_until(self.measure_from).await;
         let cpu_before = cpu_time();
@@ -93,7 +93,7 @@ impl Shared {
                 }
             }
             let passed = self.measure_from.elapsed();
-            bar.set_position(u64::try_from(passed.as_millis()).unwrap_or(u64::MAX));
+            bar.set_position(whole_ms(passed));
             bar.set_message(format!("{} done", self.tally().operations()));
         }
         let cpu = cpu_time() - cpu_before;

@@ -15,8 +15,6 @@ mod members;
 mod refusal;
 mod secret;
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use mainstay_kv::outcome::Applied;
 use openraft::raft::{
@@ -209,11 +207,6 @@ impl Unapplied {
 pub(crate) struct Following {
     pub(crate) term: u64,
     pub(crate) leader: u64,
-}
-
-/// A duration in whole milliseconds.
-pub(crate) fn milliseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
