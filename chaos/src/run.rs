@@ -197,7 +197,7 @@ pub fn run(plan: Plan) -> RunReport {
     watchdog::run_ended();
     let record = std::mem::take(&mut *record.lock());
     let mut judgement = match sites {
-        Some(_) => record.sites.judgement(),
+        Some(_) => record.sites.judgement(&record.timeline),
         None => checkers::judge(&record.history, &record.timeline, &replicas, &bounds),
     };
     let mut violations = record.violations;

@@ -86,7 +86,7 @@ fn tiles(runs: &[Run]) -> Vec<(&'static str, String, String)> {
         (
             "elections",
             grouped(total("elections")),
-            format!("{} without a reason", grouped(total("false-elections"))),
+            format!("{} found needless", grouped(total("false-elections"))),
         ),
     ]
 }

@@ -101,6 +101,7 @@ fn play(story: &mut Story, episodes: &[Episode], count: usize) -> Result<(), Stu
         let ms = pair.dice().below(1_000);
         pair.pass(ms);
         let primary = pair.primary();
+        pair.ledger(|ledger| ledger.episodes += 1);
         episode(&mut pair, primary);
     }
     Ok(())

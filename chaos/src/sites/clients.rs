@@ -3,7 +3,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_client::{Client, ClientOptions, Condition, PutRequest, SiteOrder, SiteRequest};
+use mainstay_client::{
+    Client, ClientOptions, Condition, PutRequest, SiteOrder, SiteRequest, TookEffect,
+};
 use mainstay_world::{self as world, Net, NodeClock, Scope};
 
 use crate::{
@@ -15,6 +17,7 @@ use crate::{
         SitesShape,
         ledger::{Answered, HeldLock},
     },
+    timeline::EventKind,
     trace::Trace,
     workload::{CLIENTS_IN_TRACE, Orders},
 };
@@ -28,7 +31,7 @@ const CALL_MAX: Duration = Duration::from_millis(800);
 #[derive(Clone)]
 struct Caller {
     site: u32,
-    nodes: Vec<Client>,
+    nodes: Vec<(u32, Client)>,
     record: SharedRecord,
     orders: Orders,
 }
@@ -53,7 +56,7 @@ pub(crate) async fn run(
             backoff_max: 4 * CALL_MAX,
             ..ClientOptions::new(vec![endpoint])
         };
-        Client::new(Arc::clone(&net), options)
+        (node, Client::new(Arc::clone(&net), options))
     };
     let life = async {
         for site in [0, 1] {
@@ -71,7 +74,7 @@ pub(crate) async fn run(
 
 impl Caller {
     /// Pauses for about `ms`, and picks a node; `None` at the end of the run.
-    async fn next(&self, ms: u64) -> Option<&Client> {
+    async fn next(&self, ms: u64) -> Option<&(u32, Client)> {
         let mut dice = Dice::new(world::random_u64());
         world::sleep(Duration::from_millis(dice.between(ms / 2..=ms + ms / 2))).await;
         (!self.orders.is_stopped()).then(|| dice.pick(&self.nodes))
@@ -84,17 +87,24 @@ impl Caller {
     }
 
     async fn write(self) {
-        while let Some(client) = self.next(150).await {
+        while let Some((node, client)) = self.next(150).await {
             let sent_us = now_us();
             let key = format!("key/{}/{sent_us}", self.site);
-            if let Ok(answer) = client.put(PutRequest::new(key.clone(), "")).await {
-                self.note(Some(key), sent_us, answer.header.revision);
-            }
+            let event = match client.put(PutRequest::new(key.clone(), "")).await {
+                Ok(answer) => {
+                    let revision = answer.header.revision;
+                    self.note(Some(key), sent_us, revision);
+                    EventKind::Acknowledged { client: self.site, invoked_us: sent_us, revision }
+                }
+                Err(error) if error.took_effect == TookEffect::No => continue,
+                Err(_unknown) => EventKind::OutcomeUnknown { client: self.site },
+            };
+            self.record.lock().happened(now_us(), Some(*node), event);
         }
     }
 
     async fn read(self) {
-        while let Some(client) = self.next(400).await {
+        while let Some((_node, client)) = self.next(400).await {
             let sent_us = now_us();
             if let Ok(answer) = client.get("any").await {
                 self.note(None, sent_us, answer.header.revision);
@@ -104,7 +114,7 @@ impl Caller {
 
     /// Takes a new lock again and again, and tries to take the newest one of the other site.
     async fn lock(self) {
-        while let Some(client) = self.next(1_500).await {
+        while let Some((_node, client)) = self.next(1_500).await {
             let sent_us = now_us();
             let Ok(lease) = client.lease_grant(LOCK_TTL_MS, 0).await else { continue };
             let take = |key: &String| {
@@ -133,7 +143,7 @@ impl Caller {
     }
 
     async fn operate(self) {
-        while let Some(client) = self.next(200).await.cloned() {
+        while let Some((_node, client)) = self.next(200).await.cloned() {
             if self.record.lock().sites.switchover_at.take_if(|site| *site == self.site).is_some() {
                 // The scenario looks at what comes of it.
                 world::spawn(async move {

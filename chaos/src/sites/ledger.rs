@@ -7,7 +7,7 @@ use mainstay_consensus::{ARCHIVE_LAG_MAX, ArchiveAck};
 use crate::{
     checkers::{Judgement, Rule, durability::Loss},
     recovery_time::Recovery,
-    timeline::Seconds,
+    timeline::{EventKind, Role, Seconds, Timeline},
 };
 
 /// An opening is noticed this much later at most, in microseconds.
@@ -26,6 +26,8 @@ pub(crate) struct Ledger {
     pub(crate) shared_locks: Vec<String>,
     /// The site that the operator is to tell to switch over.
     pub(crate) switchover_at: Option<u32>,
+    /// The number of episodes; each counts as one fault.
+    pub(crate) episodes: u64,
     pub(crate) recoveries: Vec<Recovery>,
     pub(crate) loss: Loss,
 }
@@ -162,13 +164,22 @@ impl Ledger {
     }
 
     /// What the run measured. Violations were recorded when they were found.
-    pub(crate) fn judgement(self) -> Judgement {
+    pub(crate) fn judgement(self, timeline: &Timeline) -> Judgement {
         let failovers = self.openings.iter().filter(|opening| opening.is_failover).count();
         let mut judgement =
             Judgement { recoveries: self.recoveries, loss: self.loss, ..Judgement::default() };
         judgement.coverage.add("failovers", failovers as u64);
         judgement.coverage.add("switchovers", (self.openings.len() - failovers) as u64);
-        judgement.coverage.add("writes-at-sites", self.loss.acknowledged);
+        judgement.coverage.add("faults", self.episodes);
+        for event in timeline.events() {
+            let name = match event.kind {
+                EventKind::Acknowledged { .. } => "acknowledged-writes",
+                EventKind::OutcomeUnknown { .. } => "unknown-outcomes",
+                EventKind::Role { role: Role::Leader, .. } => "elections",
+                _ => continue,
+            };
+            judgement.coverage.add(name, 1);
+        }
         judgement.coverage.add("writes-behind-end", self.loss.lost);
         judgement.coverage.add("runs-that-lost-2-s", (self.loss.lost_span_us >= 2_000_000).into());
         judgement

@@ -3,7 +3,7 @@
 
 use mainstay_chaos::scenarios::SCENARIOS;
 
-use crate::{complaint, on_all_cores};
+use crate::{clean_run, complaint, on_all_cores};
 
 #[test]
 fn no_scenario_has_a_violation() {
@@ -13,4 +13,11 @@ fn no_scenario_has_a_violation() {
     let complaints = on_all_cores(names, |name| complaint(name, 1));
     let complaints: Vec<_> = complaints.into_iter().flatten().collect();
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+}
+
+#[test]
+fn a_run_with_two_sites_counts_what_its_report_shows() {
+    let coverage = &clean_run("lost-site", 1).coverage;
+    assert_eq!((coverage["faults"], coverage["failovers"]), (1, 1));
+    assert!(coverage["acknowledged-writes"] > 0 && coverage["elections"] >= 3, "{coverage:?}");
 }
