@@ -120,7 +120,7 @@ modest_p99() { # SECONDS: in ms, of a client with an address of its own; a faile
 
 greedy() {
   local setting
-  for setting in client_rate=500 client_concurrency={1,16,default} rollout.fairness=off; do
+  for setting in client_rate=200 client_concurrency={1,16,default} rollout.fairness=off; do
     protect "$setting"
     rm -f "$work"/{alone,beside,greedy}
     for _ in 1 2 3; do

@@ -3,7 +3,7 @@
 #
 #   scripts/build-dist.sh [--seconds N] [--packages DIR]
 #
-# First an instrumented program is built. Three nodes of it run under load for about two minutes (N
+# First an instrumented program is built. Three nodes of it run under load for about three minutes (N
 # seconds for each load, default: 12), through the native API and through etcd's. Then the program
 # is compiled again with the collected profile. At the end the folder with the programs is printed,
 # which contains mainstay and examples/etcd-load. With --packages, scripts/package.sh also makes a
@@ -60,7 +60,8 @@ mainstay="$target/counting/$host/dist/mainstay"
 generator="$target/counting/$host/dist/examples/etcd-load"
 
 echo "counting" >&2
-for n in 0 1 2; do start_mainstay_node "$n" "$work"; done
+# Code that does not run here is optimised for size, so the loads include the archive and TLS.
+for n in 0 1 2; do MAINSTAY_ARCHIVE="$work/archive" start_mainstay_node "$n" "$work"; done
 "$mainstay" bench --endpoints "$endpoints" --output json --clients 1 --mode first-write >/dev/null
 for load in "put --clients 256 --preload" "get --clients 256" "mixed --clients 256" \
   "put --clients 1" "watch --clients 32"; do
@@ -68,11 +69,23 @@ for load in "put --clients 256 --preload" "get --clients 256" "mixed --clients 2
   "$mainstay" bench --endpoints "$endpoints" --output json --seconds "$seconds" --mode $load \
     >/dev/null
 done
-for mode in put get watch; do
-  "$generator" --endpoints "$endpoints" --mode "$mode" --seconds "$seconds" >/dev/null
+for load in put get watch {put,get}" --clients 256 --connections 256" "watch --clients 1"; do
+  # shellcheck disable=SC2086
+  "$generator" --endpoints "$endpoints" --seconds "$seconds" --mode $load >/dev/null
 done
 # The profile is written when a process exits normally.
 for n in 0 1 2; do end_process "${mainstay_pids[$n]}"; done
+"$mainstay" dev --tls --base-port "$MAINSTAY_PORT" --data-dir "$work/tls" >"$work/tls.log" 2>&1 &
+dev=$!
+running[$dev]=1
+over_tls=(--endpoints "https://${endpoints//,/,https://}" --cacert "$work/tls/tls/ca.crt")
+wait_for "$mainstay" health "${over_tls[@]}"
+for load in "put --preload" get; do
+  # shellcheck disable=SC2086
+  "$mainstay" bench "${over_tls[@]}" --output json --clients 256 --seconds "$seconds" --mode $load \
+    >/dev/null
+done
+end_process "$dev"
 "$profdata" merge -o "$counts/merged.profdata" "$counts"/*.profraw
 
 echo "building the program" >&2
