@@ -98,8 +98,11 @@ impl Segment {
             Content::Entries(entries) => {
                 let rows: Vec<(u64, &Bytes)> =
                     entries.iter().map(|entry| (entry.term, &entry.payload)).collect();
-                let rows = mainstay_codec::encode(&rows).expect("the length of a list is known");
-                (pack(&rows), None)
+                // Sized first: the page faults of a growing buffer cost more than the compression.
+                let len = mainstay_codec::encoded_len(&rows).expect("a list has a length");
+                let mut content = Vec::with_capacity(len);
+                mainstay_codec::encode_into(&rows, &mut content).expect("a list has a length");
+                (pack(&content), None)
             }
             Content::End(end) => (Vec::new(), Some(end.clone())),
         };
