@@ -103,4 +103,4 @@ for kind in off on; do
     "$(worst <"$work/$kind.rate")" "$(median <"$work/$kind.cpu")"
 done
 printf 'at %s %%: %.1f %% of the rate without tracing (median of the rounds), %s spans exported\n' \
-  "$percent" "$(paste "$work/on.rate" "$work/off.rate" | awk '{ print $1 / $2 * 100 }' | median)" "$spans"
+  "$percent" "$(median_ratio "$work"/{on,off}.rate | awk '{ print $1 * 100 }')" "$spans"
