@@ -188,6 +188,7 @@ impl Writer {
         // For the simulation: the last index that is really on disk.
         let last = self.written.last().map_or(0, |last| last.index);
         self.shared.buggify.note("storage.durable", || [last]);
+        state.active_bytes = self.active.offset;
         state.synced_frame = self.end.sequence;
         state.has_no_room = false;
         state.unfinished_since = None;
@@ -210,12 +211,14 @@ impl Writer {
                 let mut state = self.shared.state();
                 if let Some(spare) = state.spare.take_if(|spare| spare.len >= needed) {
                     state.spare_bytes = self.shared.options.next_segment_bytes(spare.len);
+                    state.active_bytes = 0;
                     break spare;
                 }
                 if !state.is_running() && is_full {
                     return Err(StorageFailure::Stopped);
                 }
                 state.spare_bytes = state.spare_bytes.max(needed);
+                state.active_bytes = u64::MAX;
                 // Waiting for free space must not count as a stalled disk.
                 state.unfinished_since = (!is_full).then_some(waiting_since);
             }

@@ -153,6 +153,7 @@ impl Opening {
             segments: segments.into(),
             spare: None,
             has_no_room: false,
+            active_bytes: active.offset,
             spare_bytes: self.options.next_segment_bytes(active.len),
             snapshot,
             next_snapshot_number,

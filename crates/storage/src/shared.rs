@@ -71,6 +71,8 @@ pub(crate) struct State {
     pub(crate) has_no_room: bool,
     /// The minimum size of the next spare segment, in bytes.
     pub(crate) spare_bytes: u64,
+    /// The used bytes of the active segment; `u64::MAX` while the writer waits for the spare one.
+    pub(crate) active_bytes: u64,
     pub(crate) snapshot: Option<Arc<SnapshotFile>>,
     pub(crate) next_snapshot_number: u64,
     /// The bytes of unfinished snapshots.

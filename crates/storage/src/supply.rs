@@ -2,15 +2,15 @@
 //!
 //! It is a task beside the writer that keeps one spare segment ready: filled with zeros, synced,
 //! renamed, and its name durable. So the writer can switch to it without delay. The task uses the
-//! second lane of the disk, in small steps with a sync each, so that it never delays writes to the
-//! log.
+//! second lane of the disk. A sync of the log still waits for what the device is writing, which takes
+//! milliseconds for a MiB, so the zeros go out in small pieces, paced by the growth of the log.
 //!
 //! It also monitors the free space. The reserve is the spare segment and space for one snapshot;
 //! the task publishes when the reserve is being used up, and when it is restored.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
-use mainstay_world::{FileId, random_u64, timeout};
+use mainstay_world::{FileId, random_u64, sleep, timeout};
 
 use crate::{
     failure::{SpaceState, StorageFailure, is_full},
@@ -19,6 +19,12 @@ use crate::{
     shared::{Phase, Shared},
     shortage::Shortage,
 };
+
+/// Zeros are written in pieces of this size, with this pause, as long as that is fast enough.
+const PIECE_BYTES: u64 = 64 * 1024;
+const PIECE_PAUSE: Duration = Duration::from_millis(2);
+/// The spare segment is filled at least this many times as fast as the active one.
+const LEAD: u64 = 3;
 
 /// An empty segment that is ready for use.
 #[derive(Debug)]
@@ -123,8 +129,11 @@ impl Supply {
         let filled = async {
             let mut filled = 0;
             while filled < len {
-                filled = len.min(filled + self.shared.options.preallocate_step_bytes);
-                disk.allocate(file, filled).await.map_err(trouble("fill"))?;
+                let step_end = len.min(filled + self.shared.options.preallocate_step_bytes);
+                while filled < step_end {
+                    filled = self.next_piece(filled, step_end).await;
+                    disk.allocate(file, filled).await.map_err(trouble("fill"))?;
+                }
                 disk.sync_data(file).await.map_err(trouble("sync"))?;
             }
             disk.write_at(file, 0, sector).await.map_err(trouble("write"))?;
@@ -139,6 +148,20 @@ impl Supply {
         entered.map_err(trouble("enter in its folder"))?;
         let file = self.shared.log_disk.open(name).await.map_err(trouble("open"))?;
         Ok(Spare { id, file, len, seed })
+    }
+
+    /// The end of the next write of zeros, at most `end`: a piece after a pause while the spare
+    /// segment is ahead of the log, or else what it is behind.
+    async fn next_piece(&self, filled: u64, end: u64) -> u64 {
+        let due = {
+            let state = self.shared.state();
+            if state.is_running() { state.active_bytes.saturating_mul(LEAD) } else { end }
+        };
+        let next = (due - due % PIECE_BYTES).max(filled + PIECE_BYTES).min(end);
+        if due < filled && next < end {
+            sleep(PIECE_PAUSE).await;
+        }
+        next
     }
 
     /// Removes the segments that contain no more entries of the log.

@@ -13,4 +13,5 @@ mod real_disk;
 mod refusals;
 mod shortages;
 mod snapshots;
+mod supply;
 mod world;
