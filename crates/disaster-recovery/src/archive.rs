@@ -128,18 +128,30 @@ impl Archive {
         number: u64,
     ) -> BoxFuture<'_, Result<Option<(Segment, Digest)>, ArchiveError>> {
         Box::pin(async move {
-            let name = self.names.segment(number);
-            let bytes_max = SEGMENT_BYTES_MAX + FRAME_BYTES_MAX;
-            let Some(bytes) = self.get(&name, bytes_max).await? else { return Ok(None) };
-            let found = Segment::from_bytes(&bytes).and_then(|(segment, digest)| {
-                if segment.number != number {
-                    return Err(ObjectFault::Content("is that of another segment"));
-                }
-                self.check_cluster(segment.written_by.cluster_id)?;
-                Ok((segment, digest))
-            });
-            found.map(Some).map_err(|source| ArchiveError::Object { name, source })
+            let bytes = self.fetch_segment(number).await?;
+            bytes.map(|bytes| self.open_segment(number, &bytes)).transpose()
         })
+    }
+
+    /// The stored bytes of a segment, for [`Self::open_segment`].
+    pub(crate) async fn fetch_segment(&self, number: u64) -> Result<Option<Bytes>, ArchiveError> {
+        self.get(&self.names.segment(number), SEGMENT_BYTES_MAX + FRAME_BYTES_MAX).await
+    }
+
+    /// Decodes a segment, and verifies that it belongs at this place of the chain.
+    pub(crate) fn open_segment(
+        &self,
+        number: u64,
+        bytes: &[u8],
+    ) -> Result<(Segment, Digest), ArchiveError> {
+        let found = Segment::from_bytes(bytes).and_then(|(segment, digest)| {
+            if segment.number != number {
+                return Err(ObjectFault::Content("is that of another segment"));
+            }
+            self.check_cluster(segment.written_by.cluster_id)?;
+            Ok((segment, digest))
+        });
+        found.map_err(|source| ArchiveError::Object { name: self.names.segment(number), source })
     }
 
     /// Writes a segment, and returns its digest, or `None` if its number is taken: read that
@@ -148,15 +160,14 @@ impl Archive {
     /// # Errors
     /// [`ArchiveError`]. Unless the store has refused it, the segment may be there, or come into
     /// being at any later time.
-    pub fn create_segment<'a>(
-        &'a self,
-        segment: &'a Segment,
+    pub fn create_segment(
+        &self,
+        segment: Arc<Segment>,
         deadline: Duration,
-    ) -> BoxFuture<'a, Result<Option<Digest>, ArchiveError>> {
+    ) -> BoxFuture<'_, Result<Option<Digest>, ArchiveError>> {
         Box::pin(async move {
             let name = self.names.segment(segment.number);
-            let packed = segment.clone();
-            let (bytes, digest) = world::offload(move || packed.to_bytes()).await;
+            let (bytes, digest) = world::offload(move || segment.to_bytes()).await;
             match self.create(&name, bytes, deadline).await {
                 Ok(()) => Ok(Some(digest)),
                 Err(error) if error.kind == ObjectErrorKind::AlreadyExists => Ok(None),

@@ -176,7 +176,8 @@ mod tests {
                 };
                 segment = Segment { from: to, to, content: Content::End(end), ..segment };
             }
-            let written = archive.create_segment(&segment, Duration::from_secs(1)).await;
+            let written =
+                archive.create_segment(segment.clone().into(), Duration::from_secs(1)).await;
             let digest = written.expect("it is written").expect("its number is free");
             tail = Some(Tail::of(&segment, digest));
         }

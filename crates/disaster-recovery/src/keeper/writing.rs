@@ -1,6 +1,6 @@
 //! The part of the keeper that writes: which node does, and the next segment or END.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use mainstay_consensus::AppliedLogError;
 use mainstay_kv::{SiteRole, Successor};
@@ -73,7 +73,7 @@ impl Keeper {
         {
             self.write(
                 archive,
-                &Tail::end(self.tail.as_ref(), identity, at, end(identity, successor)),
+                Tail::end(self.tail.as_ref(), identity, at, end(identity, successor)),
             )
             .await?;
             return Ok(Duration::ZERO);
@@ -103,7 +103,7 @@ impl Keeper {
             state.status.waiting_since.get_or_insert(started);
         });
         let segment = Tail::next(self.tail.as_ref(), identity, from, to, entries);
-        self.write(archive, &segment).await?;
+        self.write(archive, segment).await?;
         self.written_at = Some(started);
         // Another node's segment with this number may end earlier.
         let archived = self.tail.as_ref().map_or(0, |tail| tail.to.position.index);
@@ -122,10 +122,10 @@ impl Keeper {
     }
 
     /// Writes a segment, or finds out which one has its number.
-    async fn write(&mut self, archive: &Archive, segment: &Segment) -> Result<(), Failure> {
-        let number = segment.number;
+    async fn write(&mut self, archive: &Archive, segment: Segment) -> Result<(), Failure> {
+        let (number, segment) = (segment.number, &Arc::new(segment));
         let started = Instant::now();
-        let written = archive.create_segment(segment, PUT_DEADLINE).await;
+        let written = archive.create_segment(Arc::clone(segment), PUT_DEADLINE).await;
         let written = sabotage::written(&self.buggify, written, segment);
         let failure = match written {
             Ok(Some(digest)) if started.elapsed() < TRUST => {

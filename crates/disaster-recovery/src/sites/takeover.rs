@@ -132,7 +132,7 @@ async fn create_end(sites: &Sites, now: &Moment, end: &End) -> Result<bool, Step
     });
     let written_by = Identity { cluster_id: now.chain.id, epoch: now.chain.epoch, ..now.identity };
     let segment = Tail::end(tail.as_ref(), written_by, at, end.clone());
-    Ok(archive.create_segment(&segment, END_DEADLINE).await?.is_some())
+    Ok(archive.create_segment(segment.into(), END_DEADLINE).await?.is_some())
 }
 
 async fn open(sites: &Sites, now: &Moment, end: &End) -> Result<(), StepError> {

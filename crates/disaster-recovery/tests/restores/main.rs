@@ -99,7 +99,8 @@ impl Recorded {
             to,
             content: Content::Entries(std::mem::take(&mut self.entries)),
         };
-        let written = self.archive.create_segment(&segment, WAIT).await.expect("is written");
+        let written =
+            self.archive.create_segment(segment.clone().into(), WAIT).await.expect("is written");
         self.previous = written.expect("the number is free");
         self.cut = to;
     }
