@@ -245,6 +245,8 @@ clients() {
       "${side}_load" load --clients 8 --connections 3 --keys 100000 --value-size 256 >/dev/null
       generator="$clients_generator" measure "$side" clients-put put --clients 256
       generator="$clients_generator" measure "$side" clients-get get --clients 256
+      generator="$clients_generator" measure "$side" clones-put put --clients 256 --connections 3
+      generator="$clients_generator" measure "$side" clones-get get --clients 256 --connections 3
       generator="$clients_generator" measure "$side" clients-watch watch --clients 1 --watchers 100
       stop "$side"
     done
@@ -320,6 +322,8 @@ table() {
     echo "through the crate etcd-client, as ordinary programs use it"
     rows clients-put "puts, 256 clients" "" "<= 0.22"
     rows clients-get "linearizable gets, 256 clients" "" "<= 0.24"
+    rows clones-put "puts, the same on 3 connections" "" "<= 0.22"
+    rows clones-get "gets, the same on 3 connections" "" "<= 0.24"
     rows clients-watch "events, 100 watchers, 1 writer" "" "<= 0.35"
   fi
   if [[ -e "$work/mainstay.watchers-0.cpu" ]]; then

@@ -25,6 +25,7 @@ use mainstay_etcd_protocol::{
     v3lockpb::lock_server::LockServer,
 };
 use mainstay_service::{Access, Door, RequestContext};
+use mainstay_world::BoxFuture;
 use tokio::sync::watch;
 use tonic::{Status, codec::CompressionEncoding};
 
@@ -37,7 +38,7 @@ use crate::{
     error,
     gateway::{Gateway, refusal},
     health::HealthService,
-    hot_calls::{AnswerBody, HotCalls, put_back},
+    hot_calls::{AnswerBody, HotCalls, HotMethod, put_back, read_message},
     kv::KvService,
     lease::LeaseService,
     lock::LockService,
@@ -120,37 +121,33 @@ impl EtcdApi {
     }
 
     /// Answers one request of `client`.
-    pub async fn answer<B>(
+    pub fn answer<B>(
         &self,
         client: SocketAddr,
         request: http::Request<B>,
-    ) -> Response<AnswerBody>
+    ) -> BoxFuture<'_, Response<AnswerBody>>
     where
         B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<BoxError> + Send + Unpin,
     {
-        let stopping = *self.shared.stopping.borrow();
-        if stopping && (Gateway::is_meant(request.uri().path()) || is_grpc(&request)) {
-            return refused(&request, &error::server_stopped());
-        }
-        if Gateway::is_meant(request.uri().path()) {
-            let answering = Box::pin(self.gateway.answer(client, request.map(Body::new)));
-            return answering.await.map(AnswerBody::general);
-        }
-        if !is_grpc(&request) {
-            let mut response = Response::new(Body::from("this is called with gRPC\n"));
-            *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-            return response.map(AnswerBody::general);
-        }
-        let (head, mut body) = request.into_parts();
-        let generally = match self.hot_calls.answer(client, &head, &mut body).await {
-            Ok(response) => return response,
-            // Boxed: rarely needed, and it would make the future of every call as large as its own.
-            Err(read) => {
-                Box::pin(self.answer_generally(client, put_back(head, read, body).map(Body::new)))
-            }
+        let is_served = is_grpc(&request) && !*self.shared.stopping.borrow();
+        let Some(method) = HotMethod::of(&request).filter(|_hot| is_served) else {
+            return self.answer_generally(client, request.map(Body::new));
         };
-        generally.await
+        let (head, mut body) = request.into_parts();
+        Box::pin(async move {
+            let answering = {
+                let message = read_message(&mut body).await;
+                // Moved into this block: the next request reuses their memory while it is cached.
+                let (head, body) = (head, body);
+                message
+                    .and_then(|message| self.hot_calls.start::<B>(method, client, &head, &message))
+                    .unwrap_or_else(|read| {
+                        self.answer_generally(client, put_back(head, read, body).map(Body::new))
+                    })
+            };
+            answering.await
+        })
     }
 
     /// The answer of a node that is still starting. Clients then use another node or retry.
@@ -159,11 +156,28 @@ impl EtcdApi {
         refused(request, &error::unhealthy())
     }
 
-    async fn answer_generally(
+    fn answer_generally(
         &self,
         client: SocketAddr,
-        mut request: Request,
-    ) -> Response<AnswerBody> {
+        request: Request,
+    ) -> BoxFuture<'_, Response<AnswerBody>> {
+        Box::pin(async move {
+            let is_json = Gateway::is_meant(request.uri().path());
+            if !is_json && !is_grpc(&request) {
+                let mut response = Response::new(Body::from("this is called with gRPC\n"));
+                *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+                response.map(AnswerBody::general)
+            } else if *self.shared.stopping.borrow() {
+                refused(&request, &error::server_stopped())
+            } else if is_json {
+                self.gateway.answer(client, request).await.map(AnswerBody::general)
+            } else {
+                self.call_service(client, request).await
+            }
+        })
+    }
+
+    async fn call_service(&self, client: SocketAddr, mut request: Request) -> Response<AnswerBody> {
         // As in etcd, answers are compressed only for clients that compress their requests; others
         // merely announce that they could.
         if request.headers().get(GRPC_ENCODING).is_none_or(|encoding| encoding != "gzip") {

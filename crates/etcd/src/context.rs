@@ -7,7 +7,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
-use http::{Extensions, HeaderMap, header::AUTHORIZATION};
+use http::{Extensions, HeaderMap, HeaderName, header::AUTHORIZATION};
 use mainstay_consensus::ReadOnlyReason;
 use mainstay_service::{Identity, Listener, Priority, RequestContext};
 use mainstay_world::Instant;
@@ -27,7 +27,9 @@ const ADMINISTRATION: [&str; 4] = [
 ];
 
 /// The W3C header that names the trace of a call.
-pub(crate) const TRACEPARENT: &str = "traceparent";
+const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+const TOKEN: HeaderName = HeaderName::from_static("token");
+const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
 impl Shared {
     /// Creates the context of a call to the method at `path`.
@@ -63,7 +65,7 @@ impl Shared {
 
 /// The token of an earlier login. Some clients mark it as a bearer token, as in HTTP.
 fn token(headers: &HeaderMap) -> Option<Bytes> {
-    let value = headers.get("token").or_else(|| headers.get(AUTHORIZATION))?.as_bytes();
+    let value = headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION))?.as_bytes();
     let token = value.strip_prefix(b"Bearer ").unwrap_or(value);
     (!token.is_empty()).then(|| Bytes::copy_from_slice(token))
 }
@@ -88,7 +90,7 @@ pub(crate) fn leader(status: &mainstay_consensus::Status) -> Option<u64> {
 
 /// Whether the client only wants an answer from a node that knows a leader.
 pub(crate) fn requires_leader(headers: &HeaderMap) -> bool {
-    headers.get("hasleader").is_some_and(|value| value.as_bytes() == b"true")
+    headers.get(HAS_LEADER).is_some_and(|value| value.as_bytes() == b"true")
 }
 
 /// The priority of calls to the method at `path`.

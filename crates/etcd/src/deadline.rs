@@ -13,19 +13,21 @@ use std::{
 
 use axum::body::Body;
 use bytes::Bytes;
-use http::{HeaderMap, Response};
+use http::{HeaderMap, HeaderName, Response};
 use http_body::{Body as HttpBody, Frame};
 use mainstay_world::Instant;
 use tonic::{Code, Status};
 
 use crate::error;
 
+const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+
 /// Longer timeouts are ignored.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// The timeout that the client set for a call; a malformed one is ignored.
 pub(crate) fn timeout(headers: &HeaderMap) -> Option<Duration> {
-    parse_timeout(headers.get("grpc-timeout")?.as_bytes()).filter(|time| *time <= TIMEOUT_MAX)
+    parse_timeout(headers.get(GRPC_TIMEOUT)?.as_bytes()).filter(|time| *time <= TIMEOUT_MAX)
 }
 
 /// Answers a call, and ends it at `deadline`.

@@ -33,7 +33,6 @@ use self::{
 };
 use crate::{
     arriving::{Arriving, MESSAGE_MAX},
-    context::TRACEPARENT,
     frames::{Frames, frame},
     services::Services,
 };
@@ -157,7 +156,7 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
     metadata.insert(TE, HeaderValue::from_static("trailers"));
     for (name, value) in headers {
         let name = match name.as_str() {
-            "grpc-timeout" | TRACEPARENT => name.clone(),
+            "grpc-timeout" | "traceparent" => name.clone(),
             _ if name == AUTHORIZATION => HeaderName::from_static("token"),
             text => match text.strip_prefix(METADATA_PREFIX).map(str::parse) {
                 // `grpc-` headers describe the framing, which the gateway decides.

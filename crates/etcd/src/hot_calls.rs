@@ -19,7 +19,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header::CONTEN
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use mainstay_service::RequestContext;
-use mainstay_world::Instant;
+use mainstay_world::{BoxFuture, Instant};
 use prost::Message;
 use tonic::{Code, Status};
 
@@ -34,7 +34,7 @@ const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
 /// The methods with a fast path.
 #[derive(Debug, Clone, Copy)]
-enum HotMethod {
+pub(crate) enum HotMethod {
     Range,
     Put,
     DeleteRange,
@@ -42,14 +42,20 @@ enum HotMethod {
 }
 
 impl HotMethod {
-    fn of(path: &str) -> Option<Self> {
-        Some(match path.strip_prefix("/etcdserverpb.KV/")? {
-            "Range" => Self::Range,
-            "Put" => Self::Put,
-            "DeleteRange" => Self::DeleteRange,
-            "Txn" => Self::Txn,
-            _ => return None,
-        })
+    /// The method of a call, if it has a fast path and is not compressed.
+    pub(crate) fn of<B>(request: &Request<B>) -> Option<Self> {
+        let mut methods = [Self::Range, Self::Put, Self::DeleteRange, Self::Txn].into_iter();
+        let method = methods.find(|method| method.path() == request.uri().path());
+        method.filter(|_hot| !request.headers().contains_key(GRPC_ENCODING))
+    }
+
+    const fn path(self) -> &'static str {
+        match self {
+            Self::Range => "/etcdserverpb.KV/Range",
+            Self::Put => "/etcdserverpb.KV/Put",
+            Self::DeleteRange => "/etcdserverpb.KV/DeleteRange",
+            Self::Txn => "/etcdserverpb.KV/Txn",
+        }
     }
 }
 
@@ -65,81 +71,69 @@ impl HotCalls {
         Self { api, services }
     }
 
-    /// Answers a call of `client`, or leaves it to tonic and returns what was read of its body.
-    pub(crate) async fn answer<B>(
+    /// Starts a call of `client`. One that is malformed or refused is left to tonic; the error is
+    /// what was read of its body.
+    pub(crate) fn start<B: HttpBody>(
         &self,
+        method: HotMethod,
         client: SocketAddr,
         head: &request::Parts,
-        body: &mut B,
-    ) -> Result<Response<AnswerBody>, FirstFrames<B>>
-    where
-        B: HttpBody<Data = Bytes> + Unpin,
-    {
-        let method = HotMethod::of(head.uri.path());
-        let method = method.filter(|_hot| !head.headers.contains_key(GRPC_ENCODING));
-        let Some(method) = method else { return Err([None, None]) };
-        let message = read_message(body).await?;
-        let Some(call) = Call::new(method, message.clone()) else {
-            return Err([Some(Ok(Frame::data(frame(&message)))), None]);
-        };
-        Ok(self.run(client, head, call).await)
+        message: &Bytes,
+    ) -> Result<Answering<'_>, FirstFrames<B>> {
+        let context = self.api.context(client, method.path(), &head.headers, &head.extensions);
+        let call = context.ok().and_then(|context| self.call(method, context, message.clone()));
+        call.ok_or_else(|| [Some(Ok(Frame::data(frame(message)))), None])
     }
 
-    async fn run(
-        &self,
-        client: SocketAddr,
-        head: &request::Parts,
-        call: Call,
-    ) -> Response<AnswerBody> {
-        let (path, started) = (head.uri.path(), Instant::now());
-        let answered = match self.api.context(client, path, &head.headers, &head.extensions) {
-            Ok(context) => self.frame(context, call).await,
-            Err(status) => Err(status),
-        };
-        let code = answered.as_ref().err().map_or(Code::Ok, Status::code);
-        self.services.count(path, code, started);
-        match answered {
-            Ok(frame) => {
-                let mut response = Response::new(AnswerBody::message(frame));
-                let grpc = HeaderValue::from_static("application/grpc");
-                response.headers_mut().insert(CONTENT_TYPE, grpc);
-                response
-            }
-            Err(status) => error::response(&status).map(AnswerBody::general),
-        }
-    }
-
-    /// Runs a call. Each kind is boxed, so that a range does not need the memory of a transaction.
-    async fn frame(&self, context: RequestContext, call: Call) -> Result<Bytes, Status> {
-        let api = &self.api;
-        match call {
-            Call::Range(message) => framed(&Box::pin(api.range(context, message)).await?),
-            Call::Put(message) => framed(&Box::pin(api.put(context, message)).await?),
-            Call::DeleteRange(message) => {
-                framed(&Box::pin(api.delete_range(context, message)).await?)
-            }
-            Call::Txn(message) => framed(&Box::pin(api.txn(context, message)).await?),
-        }
-    }
-}
-
-/// A decoded call.
-enum Call {
-    Range(mainstay_etcd_protocol::etcdserverpb::RangeRequest),
-    Put(mainstay_etcd_protocol::etcdserverpb::PutRequest),
-    DeleteRange(mainstay_etcd_protocol::etcdserverpb::DeleteRangeRequest),
-    Txn(mainstay_etcd_protocol::etcdserverpb::TxnRequest),
-}
-
-impl Call {
     /// `None` if the message cannot be decoded.
-    fn new(method: HotMethod, message: Bytes) -> Option<Self> {
-        Some(match method {
-            HotMethod::Range => Self::Range(Message::decode(message).ok()?),
-            HotMethod::Put => Self::Put(Message::decode(message).ok()?),
-            HotMethod::DeleteRange => Self::DeleteRange(Message::decode(message).ok()?),
-            HotMethod::Txn => Self::Txn(Message::decode(message).ok()?),
-        })
+    fn call(
+        &self,
+        method: HotMethod,
+        context: RequestContext,
+        message: Bytes,
+    ) -> Option<Answering<'_>> {
+        match method {
+            HotMethod::Range => self.run(method, message, |range| self.api.range(context, range)),
+            HotMethod::Put => self.run(method, message, |put| self.api.put(context, put)),
+            HotMethod::DeleteRange => {
+                self.run(method, message, |delete| self.api.delete_range(context, delete))
+            }
+            HotMethod::Txn => self.run(method, message, |txn| self.api.txn(context, txn)),
+        }
+    }
+
+    fn run<'a, M, A, F>(
+        &'a self,
+        method: HotMethod,
+        message: Bytes,
+        handler: impl FnOnce(M) -> F + Send + 'a,
+    ) -> Option<Answering<'a>>
+    where
+        M: Message + Default + 'a,
+        A: Message,
+        F: Future<Output = Result<A, Status>> + Send,
+    {
+        let (request, started) = (M::decode(message).ok()?, Instant::now());
+        Some(Box::pin(async move {
+            let answered = handler(request).await.and_then(|answer| framed(&answer));
+            let code = answered.as_ref().err().map_or(Code::Ok, Status::code);
+            self.services.count(method.path(), code, started);
+            response(answered)
+        }))
+    }
+}
+
+type Answering<'a> = BoxFuture<'a, Response<AnswerBody>>;
+
+fn response(answered: Result<Bytes, Status>) -> Response<AnswerBody> {
+    match answered {
+        Ok(frame) => {
+            let mut response = Response::new(AnswerBody::message(frame));
+            let grpc = const { HeaderValue::from_static("application/grpc") };
+            response.headers_mut().insert(CONTENT_TYPE, grpc);
+            response
+        }
+        Err(status) => error::response(&status).map(AnswerBody::general),
     }
 }
 
@@ -159,7 +153,7 @@ fn framed(message: &impl Message) -> Result<Bytes, Status> {
 type FirstFrames<B> = [Option<Result<Frame<Bytes>, <B as HttpBody>::Error>>; 2];
 
 /// Reads a body that is a single message. From any other body, returns the frames that were read.
-async fn read_message<B>(body: &mut B) -> Result<Bytes, FirstFrames<B>>
+pub(crate) async fn read_message<B>(body: &mut B) -> Result<Bytes, FirstFrames<B>>
 where
     B: HttpBody<Data = Bytes> + Unpin,
 {
@@ -279,9 +273,8 @@ impl HttpBody for AnswerBody {
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
             Kind::General(body) => body.size_hint(),
-            Kind::Message { frame, .. } => {
-                SizeHint::with_exact(frame.as_ref().map_or(0, |frame| frame.len() as u64))
-            }
+            // An exact size would add `content-length`, which gRPC does not use.
+            Kind::Message { .. } => SizeHint::default(),
         }
     }
 }
@@ -341,7 +334,7 @@ mod tests {
     #[tokio::test]
     async fn an_answer_is_its_message_and_the_status() {
         let body = AnswerBody::message(Bytes::from_static(b"frame"));
-        assert_eq!(body.size_hint().exact(), Some(5));
+        assert_eq!(body.size_hint().exact(), None);
         let whole = body.collect().await.expect("can be read");
         assert_eq!(
             whole.trailers().and_then(|t| t.get("grpc-status")).map(|s| s.as_bytes()),

@@ -10,6 +10,7 @@ use std::{
 };
 
 use futures_util::Stream;
+use mainstay_world::WhenWoken;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -27,12 +28,16 @@ pub(crate) fn until_stopped<T: 'static>(
         // The API also stops when its sender is dropped.
         let _either = stopping.wait_for(|stopping| *stopping).await;
     };
-    Box::pin(UntilStopped { stream: Box::pin(stream), stopped: Box::pin(stopped), ended: false })
+    Box::pin(UntilStopped {
+        stream: Box::pin(stream),
+        stopped: WhenWoken::new(stopped),
+        ended: false,
+    })
 }
 
 struct UntilStopped<T> {
     stream: Answers<T>,
-    stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
+    stopped: WhenWoken<'static, ()>,
     ended: bool,
 }
 
@@ -46,7 +51,7 @@ impl<T> Stream for UntilStopped<T> {
         if self.ended {
             return Poll::Ready(None);
         }
-        if self.stopped.as_mut().poll(context).is_ready() {
+        if Pin::new(&mut self.stopped).poll(context).is_ready() {
             self.ended = true;
             return Poll::Ready(Some(Err(error::server_stopped())));
         }

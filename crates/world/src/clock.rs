@@ -20,6 +20,8 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use futures_util::FutureExt as _;
+
 use crate::scope::with_clock;
 
 /// A point in time on the clock of the calling node.
@@ -118,12 +120,16 @@ pub fn sleep_until(deadline: Instant) -> tokio::time::Sleep {
     sleep(deadline.since(Instant::now()))
 }
 
-/// Runs `future` for at most `duration` on the caller's clock.
+/// Runs `future` for at most `duration` from now, on the caller's clock.
 ///
 /// # Errors
 /// [`Elapsed`] if the time is up first; the future is then dropped.
-pub async fn timeout<F: Future>(duration: Duration, future: F) -> Result<F::Output, Elapsed> {
-    tokio::time::timeout(true_duration(duration), future).await.map_err(|_elapsed| Elapsed)
+pub fn timeout<F: Future>(
+    duration: Duration,
+    future: F,
+) -> impl Future<Output = Result<F::Output, Elapsed>> {
+    // Not an `async fn`, whose future would have room for `future` twice.
+    tokio::time::timeout(true_duration(duration), future).map(|done| done.or(Err(Elapsed)))
 }
 
 /// The node's wall clock in milliseconds since 1970. It may jump in both directions, so it is only

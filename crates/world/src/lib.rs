@@ -35,6 +35,7 @@ mod real_disk;
 mod real_net;
 mod scope;
 mod secret;
+mod when_woken;
 mod worker;
 
 use std::sync::Arc;
@@ -64,6 +65,7 @@ pub use real_disk::{RealDisk, capacity_bytes, free_bytes};
 pub use real_net::RealNet;
 pub use scope::{BoxFuture, JoinHandle, Scope, random_bytes, random_u64, spawn};
 pub use secret::secret_bytes;
+pub use when_woken::WhenWoken;
 pub use worker::{Worker, WorkerBusy};
 
 /// All interfaces to the outside that a node needs.

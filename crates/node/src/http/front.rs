@@ -1,10 +1,11 @@
 //! The entry point of all requests, and the state that all routes share.
 //!
 //! Requests for single keys are nearly all of the traffic, so they go directly to their handlers,
-//! without allocations or layers. The etcd API has its own router; all other requests go through
+//! without layers. The etcd API has its own router; all other requests go through
 //! axum's. Requests get their context before they are dispatched.
 
 use std::{
+    future::ready,
     net::SocketAddr,
     sync::{
         Arc, Mutex,
@@ -15,6 +16,7 @@ use std::{
 
 use axum::Router;
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt as _;
 use http::{
     HeaderValue, Method, Request, Response, StatusCode, Version,
     header::{CONNECTION, CONTENT_LENGTH, DATE},
@@ -23,7 +25,7 @@ use http_body_util::BodyExt as _;
 use mainstay_disaster_recovery::{Archiver, Sites};
 use mainstay_etcd::EtcdApi;
 use mainstay_service::Door;
-use mainstay_world::Instant;
+use mainstay_world::{BoxFuture, Instant};
 use tokio::sync::Notify;
 use tower::Service as _;
 
@@ -31,7 +33,10 @@ use crate::{
     config::MetricsAccess,
     console::Console,
     drills::DrillLog,
-    http::{body::Body, context, keys, problem::Problem, route::Route, stamp::Stamp},
+    http::{
+        body::Body, context, keys, problem::Problem, request_body::RequestBody, route::Route,
+        stamp::Stamp,
+    },
     metrics::Metrics,
     reliability::Reliability,
 };
@@ -95,50 +100,72 @@ impl Front {
     }
 
     /// Answers one request of `client`.
-    pub(crate) async fn answer<B>(
-        &self,
-        router: &Router,
+    ///
+    /// This and [`Self::dispatch`] are not `async`: each future would keep room for the request,
+    /// and the outermost one for the largest handler, all of which is copied for every request.
+    pub(crate) fn answer<'a>(
+        &'a self,
+        router: &'a Router,
         client: SocketAddr,
-        mut request: Request<B>,
-    ) -> Response<Body>
-    where
-        B: http_body::Body<Data = Bytes> + Unpin + Send + 'static,
-        B::Error: Into<axum::BoxError> + Send + Unpin,
-    {
-        let started = Instant::now();
-        let _running = Running::enter(self);
+        request: Request<RequestBody>,
+    ) -> impl Future<Output = Response<Body>> {
+        let (started, running) = (Instant::now(), Running::enter(self));
         let is_etcd = EtcdApi::is_meant(&request);
         let route = if is_etcd { Route::ETCD } else { Route::of(request.uri().path()) };
         let (method, version) = (request.method().clone(), request.version());
-        let mut response = if is_etcd {
-            self.etcd.answer(client, request).await.map(Body::etcd)
-        } else if self.is_stopping() && !route.is_about_the_node() {
-            Problem::shutting_down().respond(self.stamp.now())
-        } else if route.has_context() {
-            let (priority, headers) = (route.priority(&method), request.headers());
-            let extensions = request.extensions();
-            let context = context::read(client, started, priority, &method, headers, extensions);
-            let answered = match context {
-                Ok(context) if route == Route::KEY => {
-                    let (head, body) = request.into_parts();
-                    keys::answer(self, context, &head, body).await
-                }
-                Ok(context) => {
-                    request.extensions_mut().insert(context);
-                    Ok(routed(router, request).await)
-                }
-                Err(problem) => Err(problem),
-            };
-            answered.unwrap_or_else(|problem| problem.respond(self.stamp.now()))
+        let answering = if is_etcd {
+            self.etcd.answer(client, request).map(|answer| Ok(answer.map(Body::etcd))).left_future()
         } else {
-            routed(router, request).await
+            let dispatched = self.dispatch(router, client, started, route, request);
+            dispatched.unwrap_or_else(|problem| Box::pin(ready(Err(problem)))).right_future()
         };
+        answering.map(move |answered| {
+            let response = answered.unwrap_or_else(|problem| problem.respond(self.stamp.now()));
+            self.metrics.request(route, &method, response.status(), started.elapsed());
+            drop(running);
+            self.complete(response, route, &method, version)
+        })
+    }
+
+    /// Selects the handler for a request to the native API.
+    fn dispatch<'a>(
+        &'a self,
+        router: &'a Router,
+        client: SocketAddr,
+        started: Instant,
+        route: Route,
+        mut request: Request<RequestBody>,
+    ) -> Result<BoxFuture<'a, Answered>, Problem> {
+        if self.is_stopping() && !route.is_about_the_node() {
+            return Err(Problem::shutting_down());
+        }
+        if route.has_context() {
+            let (method, headers) = (request.method(), request.headers());
+            let (priority, extensions) = (route.priority(method), request.extensions());
+            let context = context::read(client, started, priority, method, headers, extensions)?;
+            if route == Route::KEY {
+                let (head, body) = request.into_parts();
+                return Ok(Box::pin(keys::answer(self, context, head, body)));
+            }
+            request.extensions_mut().insert(context);
+        }
+        Ok(Box::pin(routed(router, request).map(Ok)))
+    }
+
+    /// Adapts an answer to the method and the protocol of its request.
+    fn complete(
+        &self,
+        mut response: Response<Body>,
+        route: Route,
+        method: &Method,
+        version: Version,
+    ) -> Response<Body> {
         if method == Method::HEAD {
             response = without_body(response);
         }
         if version <= Version::HTTP_11 {
             // As in etcd, gRPC answers have no date. The native API has set its own.
-            if is_etcd {
+            if route == Route::ETCD {
                 response.headers_mut().insert(DATE, self.stamp.date());
             }
             // HTTP/2 has a frame for this.
@@ -146,7 +173,6 @@ impl Front {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
         }
-        self.metrics.request(route, &method, response.status(), started.elapsed());
         response
     }
 
@@ -222,11 +248,7 @@ impl Front {
 }
 
 /// Answers a request through axum's router.
-async fn routed<B>(router: &Router, request: Request<B>) -> Response<Body>
-where
-    B: http_body::Body<Data = Bytes> + Send + 'static,
-    B::Error: Into<axum::BoxError>,
-{
+async fn routed(router: &Router, request: Request<RequestBody>) -> Response<Body> {
     match router.clone().call(request.map(axum::body::Body::new)).await {
         Ok(response) => response.map(Body::routed),
         Err(never) => match never {},

@@ -43,7 +43,7 @@ const CONSISTENCIES: [&str; 2] = ["linearizable", "stale"];
 pub(crate) async fn answer<B>(
     front: &Front,
     context: RequestContext,
-    head: &Parts,
+    head: Parts,
     body: B,
 ) -> Answered
 where

@@ -9,6 +9,7 @@ use std::{
 };
 
 use axum::Router;
+use futures_util::FutureExt as _;
 use http::{
     HeaderValue, Request, Response, Version,
     header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
@@ -17,7 +18,7 @@ use hyper::{body::Incoming, service::service_fn};
 use hyper_util::{rt::TokioIo, server::conn::auto};
 use mainstay_service::CertificateUser;
 use mainstay_tls::certified_client;
-use mainstay_world::{Instant, Listener, Stream};
+use mainstay_world::{Instant, Listener, Stream, WhenWoken};
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
@@ -210,8 +211,7 @@ async fn serve(
         if let Some(name) = certified.as_ref().and_then(|client| client.name().cloned()) {
             request.extensions_mut().insert(CertificateUser(name));
         }
-        // Boxed: it has kilobytes, and hyper moves it several times.
-        Box::pin(async move {
+        async move {
             let mut response = match shared.web_pages.check(&request) {
                 Ok(()) => shared.front.answer(&shared.router, client, request).await,
                 Err(problem) => shared.refuse(&request, problem),
@@ -221,7 +221,7 @@ async fn serve(
                 response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
             }
             Ok::<_, Infallible>(response.map(|body| AnsweringBody::new(body, answering)))
-        })
+        }
     });
     let executor = ConnectionExecutor::default();
     let builder = builder(executor.clone());
@@ -234,21 +234,19 @@ async fn serve(
         Stage::Leaving => open.state.is_multiplexed(),
         Stage::Closing => true,
     };
-    let mut closing = false;
+    let mut ended = WhenWoken::new(open.state.ended());
+    let mut closes = WhenWoken::new(stages.wait_for(closes).map(drop)).fuse();
     loop {
         tokio::select! {
             biased;
-            ended = task.run(connection.as_mut()) => {
-                if let Err(error) = ended {
+            served = task.run(connection.as_mut()) => {
+                if let Err(error) = served {
                     debug!(error, "a connection broke off");
                 }
                 return;
             }
-            () = open.state.ended() => return,
-            _closing = stages.wait_for(closes), if !closing => {
-                closing = true;
-                connection.as_mut().graceful_shutdown();
-            }
+            () = &mut ended => return,
+            () = &mut closes => connection.as_mut().graceful_shutdown(),
         }
     }
 }
