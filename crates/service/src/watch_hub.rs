@@ -7,6 +7,9 @@
 //! The task never waits for a watch: if its queue is full, the watch ends, or later reads from the
 //! store what it missed. Other tasks run after a bounded number of deliveries, even if ten thousand
 //! watches include the same key.
+//!
+//! A message costs far more than an event in it. So after a revision that went to many watches, the
+//! task pauses, and the revisions of that pause reach each watch in one message.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -15,6 +18,7 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use mainstay_kv::{Changes, KeyRange, QueryError, RevisionChanges, UnfinishedRevision};
@@ -34,6 +38,10 @@ use crate::{
 
 /// Deliveries after which other tasks run.
 const DELIVERIES_MAX: usize = 1_024;
+
+/// A revision that goes to this many watches is followed by a pause.
+const WIDE_FAN_OUT: usize = 16;
+const GATHER_FOR: Duration = Duration::from_millis(2);
 
 /// Events of one revision for which watches are looked up before other tasks run.
 const EVENTS_MAX: usize = 4_096;
@@ -68,6 +76,8 @@ struct Followers {
     current: Option<Dispatching>,
     /// An empty list whose capacity is reused.
     deliveries: Vec<(u64, usize)>,
+    /// Whether a revision has gone to many watches since the last pause.
+    has_fanned_out: bool,
     closed: Option<CancelReason>,
 }
 
@@ -138,6 +148,10 @@ impl WatchHub {
         while self.closed().is_none() {
             while self.dispatch_slice() {
                 tokio::task::yield_now().await;
+            }
+            if std::mem::take(&mut self.followers().has_fanned_out) {
+                mainstay_world::sleep(GATHER_FOR).await;
+                continue;
             }
             let feed = self.followers().reader.as_ref().map(ChangeReader::feed);
             let applied = async {
@@ -214,6 +228,7 @@ impl WatchHub {
             }
             delivered += 1;
         }
+        followers.has_fanned_out |= delivered >= WIDE_FAN_OUT;
         deliveries.clear();
         if deliveries.capacity() <= DELIVERIES_KEPT_MAX {
             followers.deliveries = deliveries;

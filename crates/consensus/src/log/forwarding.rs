@@ -21,6 +21,7 @@ use crate::{
     leader::Leadership,
     log::{
         lanes::{Handling, Lanes, QueueDelay},
+        linger::Linger,
         proposals::{Reply, Submitted},
         ticket::Ticket,
     },
@@ -112,12 +113,13 @@ impl ForwardingTask {
         delay: Option<QueueDelay>,
     ) {
         let places = Arc::new(Semaphore::new(BATCHES_MAX));
+        let mut linger = Linger::default();
         while let Some(first) = waiting.recv().await {
             let place = Arc::clone(&places).acquire_owned().await;
             let place = place.expect("the semaphore is never closed");
-            tokio::task::yield_now().await;
-            let mut bytes = first.body.len();
-            let mut batch = vec![first];
+            let may_wait = |one: &Waiting| one.handling.may_linger(&one.body);
+            let mut batch = linger.start(first, &mut waiting, may_wait).await;
+            let mut bytes: usize = batch.iter().map(|first| first.body.len()).sum();
             while batch.len() < BATCH_PROPOSALS_MAX && bytes < BATCH_BYTES_MAX {
                 let Ok(next) = waiting.try_recv() else { break };
                 bytes += next.body.len();

@@ -26,6 +26,11 @@ pub struct Handling {
 }
 
 impl Handling {
+    /// Whether a proposal may wait for others to join its batch. A large one is worth a batch.
+    pub(super) const fn may_linger(&self, body: &[u8]) -> bool {
+        !self.is_urgent && body.len() <= 4 * 1024
+    }
+
     /// Ends a stage, if the proposal is timed.
     pub(crate) fn lap(&self, stage: Stage) {
         if let Some(stopwatch) = &self.stopwatch {

@@ -5,7 +5,8 @@
 //! openraft's log storage, [`retention`] takes snapshots and purges entries, [`archive_floor`] is what
 //! it keeps for the archive, [`disk_space`] decides which proposals are accepted while disks are
 //! nearly full. [`auto_compaction`] and [`format`]
-//! propose entries of their own. [`lanes`] lets urgent proposals pass the others.
+//! propose entries of their own. [`lanes`] lets urgent proposals pass the others,
+//! [`linger`] keeps batches large under load.
 //!
 //! It does not decide who leads; it follows [`Leadership`](crate::leader::Leadership). It may
 //! import `state_machine` and `peer`.
@@ -18,6 +19,7 @@ pub(crate) mod format;
 pub(crate) mod forwarding;
 pub(crate) mod gate;
 pub(crate) mod lanes;
+mod linger;
 pub(crate) mod proposals;
 pub(crate) mod read_index;
 mod replicated_clock;

@@ -3,7 +3,7 @@
 //! All waiting proposals form one batch: stamped with the replicated clock, handed to openraft in
 //! one call, and answered one by one as they are applied. While a batch is in flight the next one
 //! gathers; it is sent when the first is done, or after [`GATHERING_MAX`]. Before that, requests
-//! that have arrived may add their proposals. So batches grow under load, and without load nothing
+//! may add their proposals, see [`Linger`]. So batches grow under load, and without load nothing
 //! waits. Urgent proposals go first, but leave half of a batch to the others.
 //!
 //! While nobody writes, the task proposes a tick when something in the store is due, or when leases
@@ -33,6 +33,7 @@ use crate::{
         disk_space::{Intake, is_relief},
         gate::{WriteGate, passes_closed_gate},
         lanes::{Handling, Lanes, QueueDelay},
+        linger::Linger,
         replicated_clock::ReplicatedClock,
         ticket::Ticket,
     },
@@ -197,6 +198,7 @@ impl BatchingTask {
             delay: delay.clone(),
             places: Arc::clone(&places),
             intake: intake.clone(),
+            linger: Linger::default(),
             clock: None,
             wall_ms: 0,
             tick_under_way: None,
@@ -217,6 +219,7 @@ struct Batching {
     delay: QueueDelay,
     places: Arc<Semaphore>,
     intake: watch::Receiver<Intake>,
+    linger: Linger,
     clock: Option<ReplicatedClock>,
     wall_ms: u64,
     tick_under_way: Option<Outcome>,
@@ -262,9 +265,10 @@ impl Batching {
     /// Forms a batch of all waiting proposals and sends it.
     async fn batch(&mut self, first: Waiting) {
         let place = self.place().await;
-        tokio::task::yield_now().await;
+        let may_wait = |one: &Waiting| one.handling.may_linger(&one.body);
+        let batch = self.linger.start(first, &mut self.waiting.ordinary, may_wait).await;
         self.task.buggify.pause("consensus.before-batch").await;
-        let mut batch = self.gather(first);
+        let mut batch = self.gather(batch);
         if !self.ready_to_stamp().await {
             for waiting in batch {
                 let _ = waiting.reply.send(Err(Unapplied::NotLeader));
@@ -298,11 +302,10 @@ impl Batching {
         super::sabotage::is_open(buggify, is_open, &site).then_some(site.chain.epoch)
     }
 
-    /// Takes the proposals of one batch from the lanes.
-    fn gather(&mut self, first: Waiting) -> Vec<Waiting> {
+    /// Fills a batch from the lanes.
+    fn gather(&mut self, mut batch: Vec<Waiting>) -> Vec<Waiting> {
         let Lanes { urgent, ordinary } = &mut self.waiting;
-        let first_bytes = first.body.len();
-        let mut batch = vec![first];
+        let first_bytes: usize = batch.iter().map(|first| first.body.len()).sum();
         let mut fill = |lane: &mut mpsc::Receiver<Waiting>, mut bytes, parts| {
             while batch.len() < BATCH_ENTRIES_MAX / parts && bytes < BATCH_BYTES_MAX / parts {
                 let Ok(next) = lane.try_recv() else { break };
@@ -311,7 +314,7 @@ impl Batching {
             }
             bytes
         };
-        // The first proposal does not count yet: a large one must not keep urgent ones out.
+        // The first proposals do not count yet: a large one must not keep urgent ones out.
         let urgent_bytes = fill(urgent, 0, 2);
         fill(ordinary, urgent_bytes + first_bytes, 1);
         if let Some(newest) = batch.iter().rfind(|waiting| !waiting.handling.is_urgent) {

@@ -27,6 +27,7 @@ use tracing::debug;
 use crate::{
     error::ReadIndexError,
     leader::Leadership,
+    log::linger::Linger,
     peer::{
         leader_call::Called,
         link::Links,
@@ -137,7 +138,8 @@ impl Reads {
 
 async fn gather(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<Waiting>) {
     let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
-    while let Some((place, round)) = next_round(&rounds, &mut waiting).await {
+    let mut linger = Linger::default();
+    while let Some((place, round)) = next_round(&rounds, &mut waiting, &mut linger).await {
         let task = Arc::clone(&task);
         world::spawn(async move {
             task.answer(round).await;
@@ -151,6 +153,7 @@ async fn gather(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<Waiting>) {
 async fn next_round<T>(
     rounds: &Arc<Semaphore>,
     waiting: &mut mpsc::Receiver<T>,
+    linger: &mut Linger,
 ) -> Option<(OwnedSemaphorePermit, Vec<T>)> {
     let first = waiting.recv().await?;
     let all = Arc::clone(rounds).acquire_many_owned(ROUNDS_MAX);
@@ -159,9 +162,7 @@ async fn next_round<T>(
         Err(_elapsed) => Arc::clone(rounds).acquire_owned().await.ok(),
     };
     let place = place.expect("the semaphore is never closed");
-    // Lets requests that have arrived join.
-    tokio::task::yield_now().await;
-    let mut round = vec![first];
+    let mut round = linger.start(first, waiting, |_any| true).await;
     while let Ok(next) = waiting.try_recv() {
         round.push(next);
     }
@@ -349,7 +350,9 @@ mod tests {
     async fn who_comes_while_a_round_is_on_its_way_shares_the_next_one() {
         let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
         let (queue, mut waiting) = mpsc::channel(8);
-        let mut next = async || next_round(&rounds, &mut waiting).await.expect("somebody waits");
+        let mut linger = Linger::default();
+        let mut next =
+            async || next_round(&rounds, &mut waiting, &mut linger).await.expect("somebody waits");
         let put =
             |numbers: &[u64]| numbers.iter().for_each(|number| queue.try_send(*number).unwrap());
         let began = world::Instant::now();
@@ -370,13 +373,17 @@ mod tests {
     async fn no_more_rounds_than_may_be_are_on_their_way() {
         let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
         let (queue, mut waiting) = mpsc::channel(64);
+        let mut linger = Linger::default();
         let mut places = Vec::new();
         for number in 0..ROUNDS_MAX {
             queue.try_send(number).unwrap();
-            places.push(next_round(&rounds, &mut waiting).await.expect("somebody waits").0);
+            places.push(
+                next_round(&rounds, &mut waiting, &mut linger).await.expect("somebody waits").0,
+            );
         }
         queue.try_send(ROUNDS_MAX).unwrap();
-        let another = world::timeout(Duration::from_secs(1), next_round(&rounds, &mut waiting));
+        let another =
+            world::timeout(Duration::from_secs(1), next_round(&rounds, &mut waiting, &mut linger));
         assert!(another.await.is_err(), "every place is taken");
     }
 }
