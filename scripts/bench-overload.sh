@@ -7,7 +7,7 @@
 #   overload   puts are due at three times the capacity (that of 256 clients) for --seconds (60), over
 #              --connections (3000), while a lease of 3 s is renewed through each node
 #   greedy     a client sends all it can over 1,000 connections, another one 70 puts a second to
-#              each node; medians of three rounds for each setting
+#              each node; medians of five rounds for each setting
 #   kills      the Rust client writes 1,000 keys a second, first without faults, then with leaders killed
 #
 # The nodes run on loopback with default settings and a memory account of 1 GiB. It needs curl 7.84.
@@ -120,10 +120,10 @@ modest_p99() { # SECONDS: in ms, of a client with an address of its own; a faile
 
 greedy() {
   local setting
-  for setting in client_rate=200 client_concurrency={1,16,default} rollout.fairness=off; do
+  for setting in client_concurrency={default,16} client_rate=200 rollout.fairness=off; do
     protect "$setting"
     rm -f "$work"/{alone,beside,greedy}
-    for _ in 1 2 3; do
+    for _ in 1 2 3 4 5; do
       modest_p99 3 >>"$work/alone"
       start_load --clients 1000 --warm-up 2s --seconds 3
       modest_p99 2 >/dev/null # its warm-up

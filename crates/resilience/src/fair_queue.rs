@@ -11,7 +11,10 @@
 //! The queue only decides. Its owner wakes the requests that [`FairQueue::start_next`] returns,
 //! and bounds how many wait and for how long.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{
+    BTreeMap, VecDeque,
+    btree_map::{Entry, OccupiedEntry},
+};
 
 /// Running and waiting requests by client. `T` is what the owner needs to wake a request.
 #[derive(Debug)]
@@ -21,6 +24,7 @@ pub struct FairQueue<T> {
     used: u64,
     waiting: usize,
     tickets: u64,
+    demand: u64,
     clients: BTreeMap<u64, Client<T>>,
     /// The clients that wait and were below their share when they were added.
     turns: VecDeque<u64>,
@@ -32,6 +36,8 @@ struct Client<T> {
     /// Cost and waker by ticket, which is the order of arrival.
     waiting: BTreeMap<u64, (u32, T)>,
     has_turn: bool,
+    /// Whether it has had several requests at a time since it was last idle.
+    has_overlapped: bool,
 }
 
 /// The claim of one request, whether it runs or waits. It goes back to [`FairQueue::leave`].
@@ -48,7 +54,7 @@ impl<T> FairQueue<T> {
     #[must_use]
     pub fn new(places: u32, share: u32) -> Self {
         let (clients, turns) = (BTreeMap::new(), VecDeque::new());
-        Self { places, share, used: 0, waiting: 0, tickets: 0, clients, turns }
+        Self { places, share, used: 0, waiting: 0, tickets: 0, demand: 0, clients, turns }
     }
 
     /// Starts a request if it need not wait.
@@ -58,11 +64,13 @@ impl<T> FairQueue<T> {
             return None;
         }
         let own = self.clients.entry(client).or_insert_with(Client::new);
+        own.has_overlapped |= own.used > 0;
         if !own.is_below(self.share) || !own.waiting.is_empty() {
             return None;
         }
         own.used += u64::from(cost);
         self.used += u64::from(cost);
+        self.demand = self.demand.max(own.used);
         Some(self.ticket(client, cost))
     }
 
@@ -70,8 +78,10 @@ impl<T> FairQueue<T> {
     pub fn wait(&mut self, client: u64, cost: u32, waker: T) -> Ticket {
         let ticket = self.ticket(client, cost);
         let own = self.clients.entry(client).or_insert_with(Client::new);
+        own.has_overlapped |= own.used > 0 || !own.waiting.is_empty();
         own.waiting.insert(ticket.number, (cost, waker));
         self.waiting += 1;
+        self.demand = self.demand.max(own.demand());
         self.turns.extend(own.takes_turn(self.share).then_some(client));
         ticket
     }
@@ -79,14 +89,15 @@ impl<T> FairQueue<T> {
     /// Ends a request that runs, or withdraws one that still waits.
     #[inline]
     pub fn leave(&mut self, ticket: Ticket) {
-        let Some(own) = self.clients.get_mut(&ticket.client) else { return };
+        let Entry::Occupied(mut client) = self.clients.entry(ticket.client) else { return };
+        let own = client.get_mut();
         if own.waiting.remove(&ticket.number).is_some() {
             self.waiting -= 1;
         } else {
             own.used -= u64::from(ticket.cost);
             self.used -= u64::from(ticket.cost);
         }
-        self.settle(ticket.client);
+        self.turns.extend(Self::settle(client, self.share));
     }
 
     /// Starts the request whose turn it is, if there is room. Call it until it returns `None` after
@@ -95,7 +106,8 @@ impl<T> FairQueue<T> {
     pub fn start_next(&mut self) -> Option<T> {
         while !self.is_full() {
             let client = self.turns.pop_front()?;
-            let Some(own) = self.clients.get_mut(&client) else { continue };
+            let Entry::Occupied(mut client) = self.clients.entry(client) else { continue };
+            let own = client.get_mut();
             own.has_turn = false;
             let next = if own.is_below(self.share) { own.waiting.pop_first() } else { None };
             let waker = next.map(|(_number, (cost, waker))| {
@@ -104,7 +116,7 @@ impl<T> FairQueue<T> {
                 self.waiting -= 1;
                 waker
             });
-            self.settle(client);
+            self.turns.extend(Self::settle(client, self.share));
             if waker.is_some() {
                 return waker;
             }
@@ -132,6 +144,19 @@ impl<T> FairQueue<T> {
     #[must_use]
     pub fn has_backlog(&self, client: u64) -> bool {
         self.clients.get(&client).is_some_and(|own| !own.waiting.is_empty())
+    }
+
+    /// The most places that one client has wanted at a time since the last call. A waiting request
+    /// counts as one.
+    pub fn take_demand(&mut self) -> u64 {
+        let present = self.clients.values().map(Client::demand).max();
+        std::mem::replace(&mut self.demand, present.unwrap_or(0))
+    }
+
+    /// Whether `client` has a single request, and has had no other beside it.
+    #[must_use]
+    pub fn is_light(&self, client: u64) -> bool {
+        self.clients.get(&client).is_some_and(|own| !own.has_overlapped)
     }
 
     /// The number of places.
@@ -163,20 +188,24 @@ impl<T> FairQueue<T> {
         Ticket { client, number: self.tickets, cost }
     }
 
-    /// Gives a client a turn if it needs one, and forgets it if it is idle.
-    fn settle(&mut self, client: u64) {
-        let Some(own) = self.clients.get_mut(&client) else { return };
-        if own.takes_turn(self.share) {
-            self.turns.push_back(client);
-        } else if own.used == 0 && own.waiting.is_empty() && !own.has_turn {
-            self.clients.remove(&client);
+    /// Returns a client if it needs a turn, and forgets it if it is idle.
+    fn settle(mut client: OccupiedEntry<'_, u64, Client<T>>, share: u32) -> Option<u64> {
+        let own = client.get_mut();
+        if own.used == 0 && own.waiting.is_empty() && !own.has_turn {
+            client.remove();
+            return None;
         }
+        own.takes_turn(share).then(|| *client.key())
     }
 }
 
 impl<T> Client<T> {
     const fn new() -> Self {
-        Self { used: 0, waiting: BTreeMap::new(), has_turn: false }
+        Self { used: 0, waiting: BTreeMap::new(), has_turn: false, has_overlapped: false }
+    }
+
+    fn demand(&self) -> u64 {
+        self.used + self.waiting.len() as u64
     }
 
     fn is_below(&self, share: u32) -> bool {

@@ -15,6 +15,7 @@
 mod memory;
 mod rates;
 mod request;
+mod shares;
 
 use std::{
     num::NonZeroU32,
@@ -32,6 +33,7 @@ pub use self::request::Cost;
 use self::{
     memory::MemoryGauge,
     rates::{Rates, Throttled},
+    shares::SharedQueue,
 };
 pub(crate) use self::{memory::Sizes, request::Request};
 use crate::{
@@ -40,7 +42,7 @@ use crate::{
     limit::Limit,
     load::{Compartment, Load},
     permissions::Caller,
-    protection::{Pattern, Protection},
+    protection::{CLIENT_CONCURRENCY_DEFAULT, Pattern, Protection},
     sabotage::Sabotage,
 };
 
@@ -60,6 +62,10 @@ const QUEUE_DELAY_TARGET: Duration = Duration::from_millis(50);
 /// How long a client is held to its share after a request of another one.
 const SHARED_FOR: Duration = Duration::from_secs(1);
 
+/// While a client is held back, its places stay idle for this long between two requests. Without
+/// that, a single place would keep the log busy all the time.
+const REST: Duration = Duration::from_millis(3);
+
 type Queue = FairQueue<oneshot::Sender<()>>;
 
 /// See the module comment.
@@ -77,8 +83,8 @@ pub(crate) struct Entrance {
 struct State {
     protection: Protection,
     rates: Option<Rates>,
-    reads: Queue,
-    writes: Queue,
+    reads: SharedQueue,
+    writes: SharedQueue,
     write_places: AdaptiveLimit,
     last_client: Option<u64>,
     /// Whether the client has changed since the last upkeep.
@@ -98,7 +104,9 @@ pub struct Pass<'a> {
     client: u64,
     cost: Cost,
     ticket: Option<Ticket>,
-    _permits: Permits<'a>,
+    /// When it started, if it is timed as the request of a light client.
+    started: Option<Instant>,
+    permits: Option<Permits<'a>>,
     /// Who was permitted; `None` for a read that is denied unless newer permissions allow it.
     pub(crate) caller: Option<Caller>,
     /// Whether it takes the urgent lane.
@@ -122,8 +130,8 @@ impl Entrance {
         let state = State {
             protection,
             rates: None,
-            reads: Queue::new(places, places),
-            writes: Queue::new(places, places),
+            reads: SharedQueue::new(places),
+            writes: SharedQueue::new(places),
             write_places: AdaptiveLimit::new(places, QUEUE_DELAY_TARGET),
             last_client: None,
             has_company: false,
@@ -144,53 +152,64 @@ impl Entrance {
         entrance
     }
 
-    /// Admits a request, after a wait if necessary.
-    pub(crate) async fn admit(&self, request: &Request<'_>) -> Result<Pass<'_>, DoorError> {
-        let (mut pass, wait) = self.decide(request)?;
-        if let Some(wait) = wait {
-            // Boxed: rare, and it keeps the futures of requests small.
-            Box::pin(self.wait(request, &mut pass, wait)).await?;
+    /// A pass for `request` that holds nothing yet. It is filled in place, which is faster than
+    /// moving it from step to step.
+    pub(crate) const fn pass(&self, request: &Request<'_>) -> Pass<'_> {
+        Pass {
+            entrance: self,
+            client: request.client,
+            cost: request.cost,
+            ticket: None,
+            started: None,
+            permits: None,
+            caller: None,
+            is_urgent: false,
+            was_throttled: false,
+            may_fall_back: false,
         }
-        Ok(pass)
+    }
+
+    /// Admits a request, after a wait if necessary.
+    pub(crate) async fn admit<'a>(
+        &'a self,
+        request: &Request<'_>,
+        pass: &mut Pass<'a>,
+    ) -> Result<(), DoorError> {
+        match self.decide(request, pass)? {
+            // Boxed: rare, and it keeps the futures of requests small.
+            Some(wait) => Box::pin(self.wait(request, pass, wait)).await,
+            None => Ok(()),
+        }
     }
 
     /// Admits a request of [`Cost::Local`] that cannot wait. It uses a reserved token early, or a
     /// client that is being slowed down to its rate could never start a watch.
     pub(crate) fn admit_now(&self, request: &Request<'_>) -> Result<(), DoorError> {
-        match self.decide(request)? {
-            (_pass, Some(Wait::Token(throttled))) if !throttled.is_reserved => {
-                Err(self.refuse(throttled))
-            }
-            (_pass, _wait) => Ok(()),
+        match self.decide(request, &mut self.pass(request))? {
+            Some(Wait::Token(throttled)) if !throttled.is_reserved => Err(self.refuse(throttled)),
+            _admitted => Ok(()),
         }
     }
 
     /// Takes the request as far as it gets without waiting.
-    fn decide(&self, request: &Request<'_>) -> Result<(Pass<'_>, Option<Wait>), DoorError> {
+    fn decide<'a>(
+        &'a self,
+        request: &Request<'_>,
+        pass: &mut Pass<'a>,
+    ) -> Result<Option<Wait>, DoorError> {
         let mut state = self.state();
         let is_on = |pattern| state.action(pattern, request) == Action::Enforce;
-        let is_urgent = self.sabotage.is_urgent(request.is_urgent() && is_on(Pattern::Lanes));
-        // Without a ticket, a pass can be dropped while the lock is held.
-        let mut pass = Pass {
-            entrance: self,
-            client: request.client,
-            cost: request.cost,
-            ticket: None,
-            _permits: self.admission.take(request.cost, is_urgent)?,
-            caller: None,
-            is_urgent,
-            was_throttled: false,
-            may_fall_back: request.context.stale_if_error.is_some() && is_on(Pattern::Fallback),
-        };
+        pass.is_urgent = self.sabotage.is_urgent(request.is_urgent() && is_on(Pattern::Lanes));
+        pass.may_fall_back = request.context.stale_if_error.is_some() && is_on(Pattern::Fallback);
+        pass.permits = Some(self.admission.take(request.cost, pass.is_urgent)?);
         if !request.is_urgent() {
             state.note_active(request.client);
             self.check_memory(&state, request)?;
             if let Some(throttled) = self.charge(&mut state, request) {
-                return Ok((pass, Some(Wait::Token(throttled))));
+                return Ok(Some(Wait::Token(throttled)));
             }
         }
-        let wait = self.join_queue(&mut state, request, &mut pass)?;
-        Ok((pass, wait))
+        self.join_queue(&mut state, request, pass)
     }
 
     fn check_memory(&self, state: &State, request: &Request<'_>) -> Result<(), DoorError> {
@@ -242,11 +261,14 @@ impl Entrance {
         let Request { client, cost, .. } = *request;
         let action = state.action(Pattern::Fairness, request);
         if !pass.is_urgent && cost != Cost::Local && action != Action::Skip {
-            let queue = state.queue(cost);
+            let SharedQueue { queue, neighbours, .. } = state.queue(cost);
             pass.ticket = queue.enter(client, cost.places());
             let limit = if queue.is_full() { Limit::Concurrency } else { Limit::ClientConcurrency };
             match pass.ticket {
-                Some(_) => {}
+                Some(_) => {
+                    let is_timed = neighbours.wants_sample() && queue.is_light(client);
+                    pass.started = is_timed.then(Instant::now);
+                }
                 None if action == Action::Observe => self.admission.tally.observe(limit),
                 // The rest of the waiting room is kept for the clients that are not in it yet.
                 None if queue.has_backlog(client) && self.admission.is_crowded(cost) => {
@@ -282,10 +304,13 @@ impl Entrance {
         };
         let Some(Wait::Turn(limit, turn)) = wait else { return Ok(()) };
         self.admission.tally.delay(limit);
-        match world::timeout(patience.saturating_sub(now.elapsed()), turn).await {
-            Ok(_started) => Ok(()),
-            Err(_elapsed) => Err(self.admission.tally.refuse_for(limit, None, RETRY_LATER)),
+        if world::timeout(patience.saturating_sub(now.elapsed()), turn).await.is_err() {
+            return Err(self.admission.tally.refuse_for(limit, None, RETRY_LATER));
         }
+        if limit == Limit::ClientConcurrency && self.state().queue(request.cost).is_holding_back {
+            world::sleep(REST).await;
+        }
+        Ok(())
     }
 
     async fn await_token(
@@ -336,7 +361,7 @@ impl Entrance {
         let (mut state, now) = (self.state(), self.opened.elapsed());
         let limit = state.memory_bytes_max;
         state.memory.measure(sizes, limit, now);
-        let idle = (state.writes.used() == 0).then_some(Duration::ZERO);
+        let idle = (state.writes.queue.used() == 0).then_some(Duration::ZERO);
         if let Some(delay) = queue_delay.or(idle) {
             state.write_places.record(delay, now);
         }
@@ -346,6 +371,8 @@ impl Entrance {
         if let Some(rates) = &mut state.rates {
             rates.sweep(now);
         }
+        let State { reads, writes, .. } = &mut *state;
+        shares::adjust(reads, writes, now);
         state.resize(now);
     }
 
@@ -360,8 +387,8 @@ impl Entrance {
         };
         Load {
             limits: self.admission.tally.counts(),
-            reads: compartment(&state.reads),
-            writes: compartment(&state.writes),
+            reads: compartment(&state.reads.queue),
+            writes: compartment(&state.writes.queue),
             admitted: state.admitted,
             urgent: state.urgent,
             memory_bytes: self.memory_bytes(&state),
@@ -385,7 +412,7 @@ impl State {
         self.has_company |= self.last_client.replace(client).is_some_and(|last| last != client);
     }
 
-    const fn queue(&mut self, cost: Cost) -> &mut Queue {
+    const fn queue(&mut self, cost: Cost) -> &mut SharedQueue {
         match cost {
             Cost::Local | Cost::Read => &mut self.reads,
             Cost::Write { .. } => &mut self.writes,
@@ -393,14 +420,22 @@ impl State {
     }
 
     fn resize(&mut self, now: Duration) {
-        let share = self.protection.share(now < self.shared_until);
-        self.reads.resize(self.protection.concurrency, share);
-        self.writes.resize(self.write_places.limit(), share);
+        for (SharedQueue { queue, share, is_holding_back, .. }, places) in [
+            (&mut self.reads, self.protection.concurrency),
+            (&mut self.writes, self.write_places.limit()),
+        ] {
+            let by_default = if now < self.shared_until { share.share() } else { u32::MAX };
+            let in_force = self.protection.share(by_default);
+            *is_holding_back = in_force < self.protection.share(CLIENT_CONCURRENCY_DEFAULT);
+            queue.resize(places, in_force);
+        }
         self.start_waiting();
     }
 
     fn start_waiting(&mut self) {
-        while let Some(waker) = self.writes.start_next().or_else(|| self.reads.start_next()) {
+        while let Some(waker) =
+            self.writes.queue.start_next().or_else(|| self.reads.queue.start_next())
+        {
             // A request that has just given up returns its places with its pass.
             self.admitted += u64::from(waker.send(()).is_ok());
         }
@@ -412,7 +447,12 @@ impl Drop for Pass<'_> {
         if let Some(ticket) = self.ticket.take() {
             let mut state = self.entrance.state();
             state.note_active(self.client);
-            state.queue(self.cost).leave(ticket);
+            let SharedQueue { queue, neighbours, ended, .. } = state.queue(self.cost);
+            if let Some(started) = self.started.filter(|_timed| queue.is_light(self.client)) {
+                neighbours.record(started.elapsed());
+            }
+            *ended += 1;
+            queue.leave(ticket);
             state.start_waiting();
         }
     }

@@ -13,7 +13,7 @@ use mainstay_resilience::{
 use crate::context::Listener;
 
 const CONCURRENCY_DEFAULT: u32 = 4_096;
-const CLIENT_CONCURRENCY_DEFAULT: u32 = 256;
+pub(crate) const CLIENT_CONCURRENCY_DEFAULT: u32 = 256;
 
 const CONCURRENCIES: RangeInclusive<u32> = 1..=16_384;
 const RATES: RangeInclusive<u32> = 1..=10_000_000;
@@ -190,7 +190,7 @@ impl Protection {
         let rates = self.rates.parts();
         let rates = rates
             .filter_map(|(key, rate)| Some(((key, rate?.get()), ("node_rate", (*node)?.get()))));
-        let share = ("client_concurrency".to_owned(), self.share(true));
+        let share = ("client_concurrency".to_owned(), self.share(u32::MAX));
         let mut pairs = rates.chain([(share, ("concurrency", self.concurrency))]);
         match pairs.find(|(part, whole)| part.1 > whole.1) {
             Some((part, whole)) => Err(ProtectionError::Contradiction { part, whole }),
@@ -200,8 +200,7 @@ impl Protection {
 
     /// The places that one client may hold. A setting holds without company, too, because the client
     /// also competes with those of other nodes, which this node does not see.
-    pub(crate) fn share(&self, has_company: bool) -> u32 {
-        let by_default = if has_company { CLIENT_CONCURRENCY_DEFAULT } else { u32::MAX };
+    pub(crate) fn share(&self, by_default: u32) -> u32 {
         self.client_concurrency.unwrap_or(by_default.min(self.concurrency))
     }
 

@@ -49,8 +49,9 @@ impl Writes {
             Cost::Write { .. } => Some(self.permissions.admit(context, access).await?),
             Cost::Local | Cost::Read => self.permissions.check(&context.identity, access).ok(),
         };
-        let mut pass =
-            self.entrance.admit(&Request::new(context, caller.as_ref(), access, cost)).await?;
+        let request = Request::new(context, caller.as_ref(), access, cost);
+        let mut pass = self.entrance.pass(&request);
+        self.entrance.admit(&request, &mut pass).await?;
         pass.caller = caller;
         Ok(pass)
     }
@@ -145,7 +146,8 @@ impl Writes {
         command: Command,
     ) -> Result<Written<Outcome>, DoorError> {
         let request = Request::new(context, Some(caller), Access::Run(&command), cost(&command));
-        let pass = self.entrance.admit(&request).await?;
+        let mut pass = self.entrance.pass(&request);
+        self.entrance.admit(&request, &mut pass).await?;
         let handling = Handling { is_urgent: pass.is_urgent, stopwatch: None };
         let (principal, auth_revision) = self.permissions.signature(caller);
         let (origin, trace_id) = (context.origin.clone(), context.trace_id);

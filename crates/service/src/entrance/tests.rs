@@ -56,7 +56,9 @@ impl Entrance {
         context.listener = asked.listener;
         let caller = asked.user.map(|user| Caller::for_tests(user, 2));
         let range = KeyRange::key(Bytes::from(asked.key));
-        self.admit(&Request::new(&context, caller.as_ref(), Access::Read(&range), asked.cost)).await
+        let request = Request::new(&context, caller.as_ref(), Access::Read(&range), asked.cost);
+        let mut pass = self.pass(&request);
+        self.admit(&request, &mut pass).await.map(|()| pass)
     }
 
     /// The limit that refuses the request.
@@ -218,5 +220,31 @@ async fn a_standing_queue_of_proposals_lowers_the_places_for_writes_until_it_is_
             entrance.upkeep(Sizes::default(), delay);
         }
         assert_eq!(entrance.load().writes.places, places);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_of_writes_is_held_back_once_it_slows_the_reads_of_another_client() {
+    for (settings, read_ms, is_held) in
+        [("", 1, false), ("", 10, true), ("client_concurrency=256", 10, false)]
+    {
+        let entrance = entrance(settings);
+        for (writes, read_ms) in [(0, 1)].into_iter().chain([(200, read_ms); 10]) {
+            for _read in 0..10 {
+                let _running = entrance.ask(Asked { host: 2, ..READ }).await.expect("has room");
+                world::sleep(Duration::from_millis(read_ms)).await;
+            }
+            for _write in 0..writes {
+                assert_eq!(entrance.refusal(LARGE).await, None);
+            }
+            entrance.upkeep(Sizes { resident: 0, stored: 0 }, None);
+        }
+        let (first, began) = (entrance.ask(WRITE).await.expect("has room"), Instant::now());
+        let (second, ()) = tokio::join!(entrance.refusal(WRITE), async { drop(first) });
+        assert_eq!(
+            (second, began.elapsed()),
+            (None, REST * u32::from(is_held)),
+            "{settings} {read_ms}"
+        );
     }
 }
