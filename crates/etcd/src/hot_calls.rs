@@ -82,7 +82,7 @@ impl HotCalls {
     ) -> Result<Answering<'_>, FirstFrames<B>> {
         let context = self.api.context(client, method.path(), &head.headers, &head.extensions);
         let call = context.ok().and_then(|context| self.call(method, context, message.clone()));
-        call.ok_or_else(|| [Some(Ok(Frame::data(frame(message)))), None])
+        call.ok_or_else(|| Box::new([Some(Ok(Frame::data(frame(message)))), None]))
     }
 
     /// `None` if the message cannot be decoded.
@@ -150,7 +150,7 @@ fn framed(message: &impl Message) -> Result<Bytes, Status> {
 }
 
 /// The first frames of a body.
-type FirstFrames<B> = [Option<Result<Frame<Bytes>, <B as HttpBody>::Error>>; 2];
+type FirstFrames<B> = Box<[Option<Result<Frame<Bytes>, <B as HttpBody>::Error>>; 2]>;
 
 /// Reads a body that is a single message. From any other body, returns the frames that were read.
 pub(crate) async fn read_message<B>(body: &mut B) -> Result<Bytes, FirstFrames<B>>
@@ -162,14 +162,14 @@ where
         Some(Ok(frame)) => frame.data_ref(),
         _ => None,
     };
-    let Some(message) = data.and_then(only_message) else { return Err([first, None]) };
+    let Some(message) = data.and_then(only_message) else { return Err(Box::new([first, None])) };
     // The request ends with the message or, as tonic's clients send it, with an empty frame.
     if !body.is_end_stream() {
         match body.frame().await {
             None => {}
             Some(Ok(end))
                 if end.data_ref().is_some_and(Bytes::is_empty) && body.is_end_stream() => {}
-            more => return Err([first, more]),
+            more => return Err(Box::new([first, more])),
         }
     }
     Ok(message)
