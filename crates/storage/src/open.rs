@@ -88,7 +88,6 @@ impl Opening {
         let names = self.log_disk.list().await;
         let names = names.map_err(|source| OpenError::file("list", "the folder", source))?;
         let inventory = Inventory::of(names);
-        self.remove(inventory.leftovers.iter().cloned()).await;
 
         let lanes = Lanes { log: &self.log_disk, side: &self.side_disk };
         let limits = ReadLimits {
@@ -98,6 +97,8 @@ impl Opening {
         let files = read_files(lanes, &self.identity, &inventory, limits).await?;
         let covered = files.covered();
         let FoundFiles { vote, snapshot, older_snapshots, log: found } = files;
+        // Not earlier: a folder that is refused stays as it is.
+        self.remove(inventory.leftovers.iter().cloned()).await;
         // Remove the old spare segment first: on a full disk, its space is needed for the next
         // steps.
         let (unused, used): (Vec<u64>, Vec<u64>) =

@@ -1,12 +1,13 @@
-//! The pace at which spare segments are filled.
+//! Spare segments while they are being filled.
 
 use std::time::Duration;
 
-use mainstay_storage::{LogEntry, StorageOptions};
+use mainstay_storage::{Identity, LogEntry, StorageOptions};
 use mainstay_world::{Instant, sleep};
 
 use crate::{
     faulty_disk::FaultyDisk,
+    files::{disk_with, folder_after},
     world::{OURS, append, life, open_as, small},
 };
 
@@ -34,4 +35,13 @@ fn a_spare_segment_is_filled_slowly_unless_the_log_needs_it() {
         }
         assert!(began.elapsed() <= Duration::from_millis(6), "one pause a segment at most");
     });
+}
+
+#[test]
+fn a_refused_start_leaves_an_unfinished_segment_in_place() {
+    let mut files = folder_after(async |_storage| {});
+    files.insert("log-00000000000000000009.tmp".to_owned(), vec![0; 512]);
+    let (disk, another) = (disk_with(&files), Identity { cluster_id: 8, ..OURS });
+    assert!(life(open_as(&disk, another, small())).is_err());
+    assert_eq!(disk.folder().files(), files);
 }
