@@ -303,7 +303,7 @@ impl WatchStream {
     }
 
     fn answer(&self) -> WatchResponse {
-        WatchResponse { header: Some(self.api.header()), ..WatchResponse::default() }
+        self.answer_at(self.api.revision().max(self.api.door.acknowledged_revision()))
     }
 
     fn answer_at(&self, revision: u64) -> WatchResponse {

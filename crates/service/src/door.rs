@@ -5,7 +5,13 @@
 //! after which permissions are checked and this node's store is read; stale reads skip the wait and
 //! report how stale the store may be.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use bytes::Bytes;
 use mainstay_consensus::Consensus;
@@ -74,6 +80,7 @@ impl Door {
             admission: Arc::clone(&admission),
             history: Arc::clone(&world.history),
             audit: Audit::new(),
+            acknowledged: AtomicU64::new(0),
         });
         let keep_alives = KeepAlives::start(Arc::clone(&writes));
         mainstay_world::spawn(keep_up(Arc::downgrade(&writes)));
@@ -334,7 +341,7 @@ impl Door {
     pub fn watch(
         &self,
         context: &RequestContext,
-        request: WatchRequest,
+        mut request: WatchRequest,
     ) -> Result<Watch, DoorError> {
         self.0.writes.permissions.check_freshness()?;
         let changes = self.consensus().auth_changes();
@@ -351,7 +358,19 @@ impl Door {
             WatchPermit::new(Arc::clone(&self.0.writes.permissions), caller, changes, listed);
         check_range(&request.range, &self.settings())?;
         self.0.admission.watch_started()?;
+        let acknowledged = self.acknowledged_revision();
+        if request.from_revision == 0 && acknowledged > self.store(Store::revision) {
+            request.from_revision = acknowledged + 1;
+        }
         Ok(Watch::start(Arc::clone(&self.0.hub), request).with_permit(permit))
+    }
+
+    /// The highest revision of a write through this node, which a follower may not have applied yet.
+    /// A watch from the present starts after it. 0 at a standby, whose store may have been replaced.
+    #[must_use]
+    pub fn acknowledged_revision(&self) -> u64 {
+        let acknowledged = self.0.writes.acknowledged.load(Ordering::Relaxed);
+        if self.consensus().site().is_primary() { acknowledged } else { 0 }
     }
 
     /// The revision up to which changes were put into the queues of watches; see

@@ -1,6 +1,12 @@
 //! The steps of every write: permission, admission, validation, proposal, answer.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use mainstay_consensus::{Consensus, Handling, relieves};
 use mainstay_kv::{
@@ -35,6 +41,8 @@ pub(crate) struct Writes {
     pub(crate) fallback: Fallback,
     pub(crate) history: Arc<dyn History>,
     pub(crate) audit: Audit,
+    /// The highest revision in the answer to a write.
+    pub(crate) acknowledged: AtomicU64,
 }
 
 impl Writes {
@@ -179,6 +187,7 @@ impl Writes {
         // then.
         check(proposal, &self.consensus.settings())?;
         let applied = self.consensus.propose_as(proposal, handling, deadline).await?;
+        self.acknowledged.fetch_max(applied.revision, Ordering::Relaxed);
         let outcome = match applied.result {
             Err(refusal) if applied.repeated => return Err(DoorError::RefusedBefore(refusal)),
             outcome => outcome?,
