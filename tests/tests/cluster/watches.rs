@@ -133,3 +133,18 @@ async fn a_watch_that_starts_in_the_future_waits_and_one_that_is_compacted_says_
     assert_eq!(late.next(PATIENCE).await, Ok(wanted));
     assert!(late.next(PATIENCE).await.is_err(), "the stream ends after it");
 }
+
+#[tokio::test]
+async fn a_watch_from_the_present_on_a_follower_starts_after_the_writes_that_it_acknowledged() {
+    let cluster = Cluster::three(PROGRAM).await;
+    let client = cluster[cluster.others(cluster.leader().await)[0]].client();
+    // The load makes the follower apply entries later than the leader.
+    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    for _round in 0..100 {
+        client.put("k", "before").answer().await.expect_status(200);
+        let mut watch = Watch::open(client, "key=k", None).await.expect("opens");
+        let written = client.put("k", "after").answer().await.expect_status(200).revision();
+        assert_eq!(watch.change().await.revision, written);
+    }
+    writer.stop().await;
+}
