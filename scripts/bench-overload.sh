@@ -120,7 +120,7 @@ modest_p99() { # SECONDS: in ms, of a client with an address of its own; a faile
 
 greedy() {
   local setting
-  for setting in client_concurrency={default,16} client_rate=200 rollout.fairness=off; do
+  for setting in client_concurrency={default,256}; do
     protect "$setting"
     rm -f "$work"/{alone,beside,greedy}
     for _ in 1 2 3 4 5; do
