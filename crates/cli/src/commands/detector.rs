@@ -97,7 +97,7 @@ fn lines(detector: &FailureDetector) -> String {
     text
 }
 
-/// The state of the node itself, in two sentences.
+/// The leader, the node's own health, and the measurements behind it: a line each.
 fn headline(node: &OwnReading) -> String {
     let mut text = format!("as {} sees it", name(node.name.as_deref(), node.id));
     match node.leader {
@@ -116,7 +116,7 @@ fn headline(node: &OwnReading) -> String {
     };
     writeln!(
         text,
-        "\n{health}: timers late by {} ms, oldest sync {} ms, stall budget {} ms",
+        "\n{health}\ntimers late by {} ms, oldest sync {} ms, stall budget {} ms",
         tenths(node.scheduling_lag_ms),
         tenths(node.oldest_sync_ms),
         tenths(node.stall_budget_ms),
@@ -304,7 +304,10 @@ mod tests {
 
     #[test]
     fn both_tables_fit_a_terminal_and_cut_nothing() {
-        let detector = detector();
+        let mut detector = detector();
+        let node = &mut detector.node;
+        (node.score, node.reason) = (8, "alone".to_owned());
+        (node.scheduling_lag_ms, node.oldest_sync_ms) = (12_345.6, 123_456.7);
         let text = headline(&detector.node)
             + &peers_table(&detector)
             + &elections_table(&detector.elections);
@@ -321,7 +324,7 @@ mod tests {
         let mut node = detector().node;
         assert_eq!(
             headline(&node),
-            "as n1 sees it; n2 leads\nit is well itself: timers late by 0.2 ms, oldest sync 3 ms, \
+            "as n1 sees it; n2 leads\nit is well itself\ntimers late by 0.2 ms, oldest sync 3 ms, \
              stall budget 300 ms\n"
         );
         (node.leader, node.score, node.reason) = (None, 4, "alone".to_owned());
