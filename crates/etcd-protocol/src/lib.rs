@@ -1,4 +1,4 @@
-//! The etcd v3 protocol, as generated code: messages, traits of servers, clients.
+//! The etcd v3 protocol, as generated code: messages, their schema, clients.
 //!
 //! The protocol files in `proto/` are written here, with the published names and numbers.
 //! `scripts/generate-protocol.sh` makes `generated/` of them, which is committed, so that a build
@@ -17,9 +17,12 @@
     reason = "generated code"
 )]
 
-use std::sync::LazyLock;
+pub mod schema;
 
-use prost_reflect::DescriptorPool;
+#[allow(dead_code, reason = "some messages are only stored, and no method uses them")]
+#[path = "generated/tables.rs"]
+#[rustfmt::skip]
+mod tables;
 
 /// Keys, values and events.
 #[path = "generated/mvccpb.rs"]
@@ -51,9 +54,5 @@ pub mod v3electionpb;
 #[rustfmt::skip]
 pub mod health;
 
-/// All services and messages, for code that goes by names. Reading them takes milliseconds, so that
-/// is done once in a process.
-pub static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
-    let bytes: &[u8] = include_bytes!("generated/descriptors.bin");
-    DescriptorPool::decode(bytes).expect("they are generated")
-});
+/// The protocol files as an encoded `FileDescriptorSet`, for libraries that use reflection.
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/descriptors.bin");

@@ -10,39 +10,24 @@ use std::{
     time::Duration,
 };
 
-use axum::{BoxError, Router, body::Body, extract::Request, routing::any};
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Response, StatusCode, header::CONTENT_TYPE};
+use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header::CONTENT_TYPE};
 use http_body::Body as HttpBody;
+use http_body_util::Full;
 use mainstay_consensus::{AppliedPosition, Consensus};
-use mainstay_etcd_protocol::{
-    etcdserverpb::{
-        ResponseHeader, auth_server::AuthServer, cluster_server::ClusterServer,
-        kv_server::KvServer, lease_server::LeaseServer, maintenance_server::MaintenanceServer,
-    },
-    health::health_server::HealthServer,
-    v3electionpb::election_server::ElectionServer,
-    v3lockpb::lock_server::LockServer,
-};
+use mainstay_etcd_protocol::etcdserverpb::ResponseHeader;
 use mainstay_service::{Access, Door, RequestContext};
 use mainstay_world::BoxFuture;
 use tokio::sync::watch;
-use tonic::{Status, codec::CompressionEncoding};
+use tonic::{Status, body::Body};
+use tower::BoxError;
 
 use crate::{
     alarm::{self, Raised},
     arriving::{Arriving, CountedBody},
-    auth::{self, AuthService},
-    cluster::ClusterService,
-    election::ElectionService,
-    error,
+    auth, error,
     gateway::{Gateway, refusal},
-    health::HealthService,
-    hot_calls::{AnswerBody, HotCalls, HotMethod, put_back, read_message},
-    kv::KvService,
-    lease::LeaseService,
-    lock::LockService,
-    maintenance::MaintenanceService,
+    hot_calls::{self, AnswerBody, is_hot, put_back, read_message},
     services::{CallCounts, Services},
 };
 
@@ -68,7 +53,6 @@ const CALLS: [&str; 4] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb.", "/gr
 pub struct EtcdApi {
     shared: Arc<Shared>,
     services: Services,
-    hot_calls: HotCalls,
     gateway: Gateway,
     arriving: Arriving,
 }
@@ -104,16 +88,15 @@ impl EtcdApi {
             raised: Raised::default(),
         });
         mainstay_world::spawn(alarm::look_after(Arc::downgrade(&shared)));
-        let services = Services::new(Arc::clone(&shared), router(&shared));
+        let services = Services::new(Arc::clone(&shared));
         let arriving = Arriving::default();
         let gateway = Gateway::new(services.clone(), arriving.clone());
-        let hot_calls = HotCalls::new(Arc::clone(&shared), services.clone());
-        Self { shared, services, hot_calls, gateway, arriving }
+        Self { shared, services, gateway, arriving }
     }
 
     /// Whether a request belongs to this API, by its content type or its path.
     #[must_use]
-    pub fn is_meant<B>(request: &http::Request<B>) -> bool {
+    pub fn is_meant<B>(request: &Request<B>) -> bool {
         let path = request.uri().path();
         Gateway::is_meant(path)
             || is_grpc(request)
@@ -124,47 +107,47 @@ impl EtcdApi {
     pub fn answer<B>(
         &self,
         client: SocketAddr,
-        request: http::Request<B>,
+        request: Request<B>,
     ) -> BoxFuture<'_, Response<AnswerBody>>
     where
         B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<BoxError> + Send + Unpin,
     {
-        let is_served = is_grpc(&request) && !*self.shared.stopping.borrow();
-        let Some(method) = HotMethod::of(&request).filter(|_hot| is_served) else {
+        if !is_grpc(&request) || !is_hot(&request) || *self.shared.stopping.borrow() {
             return self.answer_generally(client, request.map(Body::new));
-        };
+        }
         let (head, mut body) = request.into_parts();
         Box::pin(async move {
-            let answering = {
-                let message = read_message(&mut body).await;
-                // Moved into this block: the next request reuses their memory while it is cached.
-                let (head, body) = (head, body);
-                message
-                    .and_then(|message| self.hot_calls.start::<B>(method, client, &head, &message))
-                    .unwrap_or_else(|read| {
-                        self.answer_generally(client, put_back(head, read, body).map(Body::new))
-                    })
-            };
-            answering.await
+            match read_message(&mut body).await {
+                Ok(message) => {
+                    let answering = self.services.call_directly(client, &head, message);
+                    // The next request reuses their memory while it is still cached.
+                    drop((head, body));
+                    hot_calls::response(answering.await)
+                }
+                Err(read) => {
+                    self.answer_generally(client, put_back(head, read, body).map(Body::new)).await
+                }
+            }
         })
     }
 
     /// The answer of a node that is still starting. Clients then use another node or retry.
     #[must_use]
-    pub fn answer_of_none<B>(request: &http::Request<B>) -> Response<AnswerBody> {
+    pub fn answer_of_none<B>(request: &Request<B>) -> Response<AnswerBody> {
         refused(request, &error::unhealthy())
     }
 
     fn answer_generally(
         &self,
         client: SocketAddr,
-        request: Request,
+        request: Request<Body>,
     ) -> BoxFuture<'_, Response<AnswerBody>> {
         Box::pin(async move {
             let is_json = Gateway::is_meant(request.uri().path());
             if !is_json && !is_grpc(&request) {
-                let mut response = Response::new(Body::from("this is called with gRPC\n"));
+                let text = Full::<Bytes>::from("this is called with gRPC\n");
+                let mut response = Response::new(Body::new(text));
                 *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
                 response.map(AnswerBody::general)
             } else if *self.shared.stopping.borrow() {
@@ -177,7 +160,11 @@ impl EtcdApi {
         })
     }
 
-    async fn call_service(&self, client: SocketAddr, mut request: Request) -> Response<AnswerBody> {
+    async fn call_service(
+        &self,
+        client: SocketAddr,
+        mut request: Request<Body>,
+    ) -> Response<AnswerBody> {
         // As in etcd, answers are compressed only for clients that compress their requests; others
         // merely announce that they could.
         if request.headers().get(GRPC_ENCODING).is_none_or(|encoding| encoding != "gzip") {
@@ -199,41 +186,8 @@ impl EtcdApi {
     }
 }
 
-/// The gRPC services.
-fn router(shared: &Arc<Shared>) -> Router {
-    macro_rules! services {
-        ($($path:literal => $server:ident($service:expr)),* $(,)?) => {
-            Router::new()$(.route_service(
-                concat!("/", $path, "/{method}"),
-                $server::new($service)
-                    // Also applies to decompressed messages.
-                    .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                    .accept_compressed(CompressionEncoding::Gzip)
-                    .send_compressed(CompressionEncoding::Gzip),
-            ))*
-        };
-    }
-    let api = Arc::clone(shared);
-    let shared = || Arc::clone(shared);
-    services! {
-        "etcdserverpb.KV" => KvServer(KvService(shared())),
-        "etcdserverpb.Lease" => LeaseServer(LeaseService(shared())),
-        "etcdserverpb.Cluster" => ClusterServer(ClusterService(shared())),
-        "etcdserverpb.Maintenance" => MaintenanceServer(MaintenanceService(shared())),
-        "etcdserverpb.Auth" => AuthServer(AuthService(shared())),
-        "v3lockpb.Lock" => LockServer(LockService(shared())),
-        "v3electionpb.Election" => ElectionServer(ElectionService(shared())),
-        "grpc.health.v1.Health" => HealthServer(HealthService(shared())),
-    }
-    .route(
-        "/etcdserverpb.Watch/{method}",
-        any(move |request: Request| crate::watch::answer(api, request)),
-    )
-    .fallback(unknown)
-}
-
 /// An error in the protocol of the request.
-fn refused<B>(request: &http::Request<B>, status: &Status) -> Response<AnswerBody> {
+fn refused<B>(request: &Request<B>, status: &Status) -> Response<AnswerBody> {
     let response = if Gateway::is_meant(request.uri().path()) {
         refusal(status)
     } else if request.uri().path() == auth::LOGIN {
@@ -244,17 +198,10 @@ fn refused<B>(request: &http::Request<B>, status: &Status) -> Response<AnswerBod
     response.map(AnswerBody::general)
 }
 
-fn is_grpc<B>(request: &http::Request<B>) -> bool {
+fn is_grpc<B>(request: &Request<B>) -> bool {
     let content = request.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
     let kind = content.and_then(|content| content.split(|byte| *byte == b';').next());
     kind.is_some_and(|kind| GRPC.contains(&kind.trim_ascii()))
-}
-
-/// Answers calls to unknown services.
-async fn unknown(request: Request) -> Response<Body> {
-    let service = request.uri().path().trim_start_matches('/').split('/').next();
-    let service = service.unwrap_or_default();
-    error::response(&Status::unimplemented(format!("unknown service {service}")))
 }
 
 impl Shared {

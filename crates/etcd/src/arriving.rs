@@ -15,10 +15,9 @@ use std::{
     time::Duration,
 };
 
-use axum::body::Body;
 use bytes::{Buf as _, Bytes};
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use tonic::Status;
+use tonic::{Status, body::Body};
 
 use crate::{error, frames::HEAD_BYTES};
 
@@ -146,7 +145,7 @@ impl HttpBody for CountedBody {
             };
         };
         let Some(frame) = frame else { return Poll::Ready(None) };
-        let frame = frame.map_err(|error| Status::from_error(error.into()))?;
+        let frame = frame?;
         if let Some(data) = frame.data_ref() {
             this.progress.see(data);
             let unfinished = this.progress.unfinished_bytes();
@@ -212,8 +211,8 @@ mod tests {
     async fn a_message_that_does_not_arrive_is_given_up() {
         use futures_util::{StreamExt as _, stream};
         use http_body_util::BodyExt as _;
-        let begun = Ok::<_, std::io::Error>(Bytes::from_static(b"\0\0\0\0\x09half"));
-        let body = Body::from_stream(stream::iter([begun]).chain(stream::pending()));
+        let begun = Ok(Bytes::from_static(b"\0\0\0\0\x09half"));
+        let body = crate::frames::streamed(stream::iter([begun]).chain(stream::pending()).boxed());
         let mut body = CountedBody::new(body, &Arriving::default());
         assert!(body.frame().await.expect("comes").is_ok());
         let refused = body.frame().await.expect("comes").expect_err("is given up");

@@ -3,8 +3,6 @@
 //! Passwords arrive in plain text, as in etcd. They are hashed by `mainstay_service` and appear in
 //! no log, error or answer. An import sends the hash instead.
 
-use std::sync::Arc;
-
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use mainstay_etcd_protocol::{
@@ -20,7 +18,7 @@ use mainstay_etcd_protocol::{
         AuthUserGetRequest, AuthUserGetResponse, AuthUserGrantRoleRequest,
         AuthUserGrantRoleResponse, AuthUserListRequest, AuthUserListResponse,
         AuthUserRevokeRoleRequest, AuthUserRevokeRoleResponse, AuthenticateRequest,
-        AuthenticateResponse, ResponseHeader, auth_server::Auth,
+        AuthenticateResponse, ResponseHeader,
     },
 };
 use mainstay_kv::{
@@ -28,218 +26,219 @@ use mainstay_kv::{
     auth::{KeyAccess, Permission, ROOT, Secret},
 };
 use mainstay_service::{Access, RequestContext};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Status};
 
-use crate::{api::Shared, context::open, error, key_range::key_range};
+use crate::{api::Shared, error, key_range::key_range};
 
 /// The length of a bcrypt hash as text.
 const BCRYPT_LEN: usize = 60;
 
-/// The Auth service.
-pub(crate) struct AuthService(pub(crate) Arc<Shared>);
-
-impl AuthService {
-    /// Runs a command; returns the header of its answer.
-    async fn change(
-        &self,
-        context: RequestContext,
-        command: AuthCommand,
-    ) -> Result<Option<ResponseHeader>, Status> {
-        let changed = self.0.door.change_auth(context, command).await.map_err(error::of_door)?;
-        Ok(Some(self.0.header_at(changed.revision)))
-    }
+/// Runs a command; returns the header of its answer.
+async fn change(
+    api: &Shared,
+    context: RequestContext,
+    command: AuthCommand,
+) -> Result<Option<ResponseHeader>, Status> {
+    let changed = api.door.change_auth(context, command).await.map_err(error::of_door)?;
+    Ok(Some(api.header_at(changed.revision)))
 }
 
-#[tonic::async_trait]
-impl Auth for AuthService {
-    async fn auth_enable(
-        &self,
-        request: Request<AuthEnableRequest>,
-    ) -> Result<Response<AuthEnableResponse>, Status> {
-        let (context, AuthEnableRequest {}) = open(request);
-        let enabled = self.0.door.enable_auth(context).await.map_err(error::of_door)?;
-        let header = Some(self.0.header_at(enabled.revision));
-        Ok(Response::new(AuthEnableResponse { header }))
-    }
+pub(crate) async fn enable(
+    api: &Shared,
+    context: RequestContext,
+    _request: AuthEnableRequest,
+) -> Result<AuthEnableResponse, Status> {
+    let enabled = api.door.enable_auth(context).await.map_err(error::of_door)?;
+    let header = Some(api.header_at(enabled.revision));
+    Ok(AuthEnableResponse { header })
+}
 
-    async fn auth_disable(
-        &self,
-        request: Request<AuthDisableRequest>,
-    ) -> Result<Response<AuthDisableResponse>, Status> {
-        let (context, AuthDisableRequest {}) = open(request);
-        let header = self.change(context, AuthCommand::Disable).await?;
-        Ok(Response::new(AuthDisableResponse { header }))
-    }
+pub(crate) async fn disable(
+    api: &Shared,
+    context: RequestContext,
+    _request: AuthDisableRequest,
+) -> Result<AuthDisableResponse, Status> {
+    let header = change(api, context, AuthCommand::Disable).await?;
+    Ok(AuthDisableResponse { header })
+}
 
-    async fn auth_status(
-        &self,
-        request: Request<AuthStatusRequest>,
-    ) -> Result<Response<AuthStatusResponse>, Status> {
-        let (context, AuthStatusRequest {}) = open(request);
-        let status = self.0.door.auth_status(&context).await;
-        let (enabled, auth_revision) = status.map_err(error::of_door)?;
-        let header = Some(self.0.header());
-        Ok(Response::new(AuthStatusResponse { header, enabled, auth_revision }))
-    }
+pub(crate) async fn status(
+    api: &Shared,
+    context: RequestContext,
+    _request: AuthStatusRequest,
+) -> Result<AuthStatusResponse, Status> {
+    let status = api.door.auth_status(&context).await;
+    let (enabled, auth_revision) = status.map_err(error::of_door)?;
+    let header = Some(api.header());
+    Ok(AuthStatusResponse { header, enabled, auth_revision })
+}
 
-    async fn authenticate(
-        &self,
-        request: Request<AuthenticateRequest>,
-    ) -> Result<Response<AuthenticateResponse>, Status> {
-        let (context, AuthenticateRequest { name, password }) = open(request);
-        let token = self.0.door.log_in(&context, &name, &secret(password)).await;
-        let token = token.map_err(|error| of_login(error::of_door(error)))?;
-        let token = String::from_utf8(token.to_vec())
-            .map_err(|_no_text| Status::internal("a token is text"))?;
-        Ok(Response::new(AuthenticateResponse { header: Some(self.0.header()), token }))
-    }
+pub(crate) async fn authenticate(
+    api: &Shared,
+    context: RequestContext,
+    request: AuthenticateRequest,
+) -> Result<AuthenticateResponse, Status> {
+    let AuthenticateRequest { name, password } = request;
+    let token = api.door.log_in(&context, &name, &secret(password)).await;
+    let token = token.map_err(|error| of_login(error::of_door(error)))?;
+    let token = String::from_utf8(token.to_vec())
+        .map_err(|_no_text| Status::internal("a token is text"))?;
+    Ok(AuthenticateResponse { header: Some(api.header()), token })
+}
 
-    async fn user_add(
-        &self,
-        request: Request<AuthUserAddRequest>,
-    ) -> Result<Response<AuthUserAddResponse>, Status> {
-        let (context, AuthUserAddRequest { name, password, options, hashed_password }) =
-            open(request);
-        let has_password = !options.is_some_and(|options| options.no_password);
-        if has_password && let Some(hash) = given_hash(&password, &hashed_password)? {
-            let header =
-                self.change(context, AuthCommand::AddUser { name, password: Some(hash) }).await?;
-            return Ok(Response::new(AuthUserAddResponse { header }));
-        }
-        let password = has_password.then(|| secret(password));
-        let added = self.0.door.add_user(context, name, password).await.map_err(error::of_door)?;
-        let header = Some(self.0.header_at(added.revision));
-        Ok(Response::new(AuthUserAddResponse { header }))
+pub(crate) async fn user_add(
+    api: &Shared,
+    context: RequestContext,
+    request: AuthUserAddRequest,
+) -> Result<AuthUserAddResponse, Status> {
+    let AuthUserAddRequest { name, password, options, hashed_password } = request;
+    let has_password = !options.is_some_and(|options| options.no_password);
+    if has_password && let Some(hash) = given_hash(&password, &hashed_password)? {
+        let header =
+            change(api, context, AuthCommand::AddUser { name, password: Some(hash) }).await?;
+        return Ok(AuthUserAddResponse { header });
     }
+    let password = has_password.then(|| secret(password));
+    let added = api.door.add_user(context, name, password).await.map_err(error::of_door)?;
+    let header = Some(api.header_at(added.revision));
+    Ok(AuthUserAddResponse { header })
+}
 
-    async fn user_get(
-        &self,
-        request: Request<AuthUserGetRequest>,
-    ) -> Result<Response<AuthUserGetResponse>, Status> {
-        let (context, AuthUserGetRequest { name }) = open(request);
-        let auth = self.0.door.auth(&context, Access::User(&name)).await.map_err(error::of_door)?;
-        let user = auth.user(&name).ok_or_else(error::user_not_found)?;
-        let roles = user.roles().map(str::to_owned).collect();
-        Ok(Response::new(AuthUserGetResponse { header: Some(self.0.header()), roles }))
-    }
+pub(crate) async fn user_get(
+    api: &Shared,
+    context: RequestContext,
+    request: AuthUserGetRequest,
+) -> Result<AuthUserGetResponse, Status> {
+    let AuthUserGetRequest { name } = request;
+    let auth = api.door.auth(&context, Access::User(&name)).await.map_err(error::of_door)?;
+    let user = auth.user(&name).ok_or_else(error::user_not_found)?;
+    let roles = user.roles().map(str::to_owned).collect();
+    Ok(AuthUserGetResponse { header: Some(api.header()), roles })
+}
 
-    async fn user_list(
-        &self,
-        request: Request<AuthUserListRequest>,
-    ) -> Result<Response<AuthUserListResponse>, Status> {
-        let (context, AuthUserListRequest {}) = open(request);
-        let auth = self.0.door.auth(&context, Access::Administer).await.map_err(error::of_door)?;
-        let users = auth.users().map(|(name, _user)| name.to_owned()).collect();
-        Ok(Response::new(AuthUserListResponse { header: Some(self.0.header()), users }))
-    }
+pub(crate) async fn user_list(
+    api: &Shared,
+    context: RequestContext,
+    _request: AuthUserListRequest,
+) -> Result<AuthUserListResponse, Status> {
+    let auth = api.door.auth(&context, Access::Administer).await.map_err(error::of_door)?;
+    let users = auth.users().map(|(name, _user)| name.to_owned()).collect();
+    Ok(AuthUserListResponse { header: Some(api.header()), users })
+}
 
-    async fn user_delete(
-        &self,
-        request: Request<AuthUserDeleteRequest>,
-    ) -> Result<Response<AuthUserDeleteResponse>, Status> {
-        let (context, AuthUserDeleteRequest { name }) = open(request);
-        let header = self.change(context, AuthCommand::DeleteUser { name }).await?;
-        Ok(Response::new(AuthUserDeleteResponse { header }))
-    }
+pub(crate) async fn user_delete(
+    api: &Shared,
+    context: RequestContext,
+    request: AuthUserDeleteRequest,
+) -> Result<AuthUserDeleteResponse, Status> {
+    let AuthUserDeleteRequest { name } = request;
+    let header = change(api, context, AuthCommand::DeleteUser { name }).await?;
+    Ok(AuthUserDeleteResponse { header })
+}
 
-    async fn user_change_password(
-        &self,
-        request: Request<AuthUserChangePasswordRequest>,
-    ) -> Result<Response<AuthUserChangePasswordResponse>, Status> {
-        let (context, AuthUserChangePasswordRequest { name, password, hashed_password }) =
-            open(request);
-        if let Some(password) = given_hash(&password, &hashed_password)? {
-            let header =
-                self.change(context, AuthCommand::ChangePassword { name, password }).await?;
-            return Ok(Response::new(AuthUserChangePasswordResponse { header }));
-        }
-        let changed = self.0.door.change_password(context, name, secret(password)).await;
-        let header = Some(self.0.header_at(changed.map_err(error::of_door)?.revision));
-        Ok(Response::new(AuthUserChangePasswordResponse { header }))
+pub(crate) async fn user_change_password(
+    api: &Shared,
+    context: RequestContext,
+    request: AuthUserChangePasswordRequest,
+) -> Result<AuthUserChangePasswordResponse, Status> {
+    let AuthUserChangePasswordRequest { name, password, hashed_password } = request;
+    if let Some(password) = given_hash(&password, &hashed_password)? {
+        let header = change(api, context, AuthCommand::ChangePassword { name, password }).await?;
+        return Ok(AuthUserChangePasswordResponse { header });
     }
+    let changed = api.door.change_password(context, name, secret(password)).await;
+    let header = Some(api.header_at(changed.map_err(error::of_door)?.revision));
+    Ok(AuthUserChangePasswordResponse { header })
+}
 
-    async fn user_grant_role(
-        &self,
-        request: Request<AuthUserGrantRoleRequest>,
-    ) -> Result<Response<AuthUserGrantRoleResponse>, Status> {
-        let (context, AuthUserGrantRoleRequest { user, role }) = open(request);
-        let header = self.change(context, AuthCommand::GrantRole { user, role }).await?;
-        Ok(Response::new(AuthUserGrantRoleResponse { header }))
-    }
+pub(crate) async fn user_grant_role(
+    api: &Shared,
+    context: RequestContext,
+    request: AuthUserGrantRoleRequest,
+) -> Result<AuthUserGrantRoleResponse, Status> {
+    let AuthUserGrantRoleRequest { user, role } = request;
+    let header = change(api, context, AuthCommand::GrantRole { user, role }).await?;
+    Ok(AuthUserGrantRoleResponse { header })
+}
 
-    async fn user_revoke_role(
-        &self,
-        request: Request<AuthUserRevokeRoleRequest>,
-    ) -> Result<Response<AuthUserRevokeRoleResponse>, Status> {
-        let (context, AuthUserRevokeRoleRequest { name, role }) = open(request);
-        let header = self.change(context, AuthCommand::RevokeRole { user: name, role }).await?;
-        Ok(Response::new(AuthUserRevokeRoleResponse { header }))
-    }
+pub(crate) async fn user_revoke_role(
+    api: &Shared,
+    context: RequestContext,
+    request: AuthUserRevokeRoleRequest,
+) -> Result<AuthUserRevokeRoleResponse, Status> {
+    let AuthUserRevokeRoleRequest { name, role } = request;
+    let header = change(api, context, AuthCommand::RevokeRole { user: name, role }).await?;
+    Ok(AuthUserRevokeRoleResponse { header })
+}
 
-    async fn role_add(
-        &self,
-        request: Request<AuthRoleAddRequest>,
-    ) -> Result<Response<AuthRoleAddResponse>, Status> {
-        let (context, AuthRoleAddRequest { name }) = open(request);
-        let header = self.change(context, AuthCommand::AddRole { name }).await?;
-        Ok(Response::new(AuthRoleAddResponse { header }))
-    }
+pub(crate) async fn role_add(
+    api: &Shared,
+    context: RequestContext,
+    request: AuthRoleAddRequest,
+) -> Result<AuthRoleAddResponse, Status> {
+    let AuthRoleAddRequest { name } = request;
+    let header = change(api, context, AuthCommand::AddRole { name }).await?;
+    Ok(AuthRoleAddResponse { header })
+}
 
-    async fn role_get(
-        &self,
-        request: Request<AuthRoleGetRequest>,
-    ) -> Result<Response<AuthRoleGetResponse>, Status> {
-        let (context, AuthRoleGetRequest { role }) = open(request);
-        let auth = self.0.door.auth(&context, Access::Role(&role)).await.map_err(error::of_door)?;
-        let permissions = auth.role(&role).ok_or_else(error::role_not_found)?;
-        let perm = if role == ROOT {
-            vec![all_keys()]
-        } else {
-            permissions.iter().map(permission_of).collect()
-        };
-        Ok(Response::new(AuthRoleGetResponse { header: Some(self.0.header()), perm }))
-    }
+pub(crate) async fn role_get(
+    api: &Shared,
+    context: RequestContext,
+    request: AuthRoleGetRequest,
+) -> Result<AuthRoleGetResponse, Status> {
+    let AuthRoleGetRequest { role } = request;
+    let auth = api.door.auth(&context, Access::Role(&role)).await.map_err(error::of_door)?;
+    let permissions = auth.role(&role).ok_or_else(error::role_not_found)?;
+    let perm = if role == ROOT {
+        vec![all_keys()]
+    } else {
+        permissions.iter().map(permission_of).collect()
+    };
+    Ok(AuthRoleGetResponse { header: Some(api.header()), perm })
+}
 
-    async fn role_list(
-        &self,
-        request: Request<AuthRoleListRequest>,
-    ) -> Result<Response<AuthRoleListResponse>, Status> {
-        let (context, AuthRoleListRequest {}) = open(request);
-        let auth = self.0.door.auth(&context, Access::Administer).await.map_err(error::of_door)?;
-        let roles = auth.roles().map(|(name, _permissions)| name.to_owned()).collect();
-        Ok(Response::new(AuthRoleListResponse { header: Some(self.0.header()), roles }))
-    }
+pub(crate) async fn role_list(
+    api: &Shared,
+    context: RequestContext,
+    _request: AuthRoleListRequest,
+) -> Result<AuthRoleListResponse, Status> {
+    let auth = api.door.auth(&context, Access::Administer).await.map_err(error::of_door)?;
+    let roles = auth.roles().map(|(name, _permissions)| name.to_owned()).collect();
+    Ok(AuthRoleListResponse { header: Some(api.header()), roles })
+}
 
-    async fn role_delete(
-        &self,
-        request: Request<AuthRoleDeleteRequest>,
-    ) -> Result<Response<AuthRoleDeleteResponse>, Status> {
-        let (context, AuthRoleDeleteRequest { role }) = open(request);
-        let header = self.change(context, AuthCommand::DeleteRole { name: role }).await?;
-        Ok(Response::new(AuthRoleDeleteResponse { header }))
-    }
+pub(crate) async fn role_delete(
+    api: &Shared,
+    context: RequestContext,
+    request: AuthRoleDeleteRequest,
+) -> Result<AuthRoleDeleteResponse, Status> {
+    let AuthRoleDeleteRequest { role } = request;
+    let header = change(api, context, AuthCommand::DeleteRole { name: role }).await?;
+    Ok(AuthRoleDeleteResponse { header })
+}
 
-    async fn role_grant_permission(
-        &self,
-        request: Request<AuthRoleGrantPermissionRequest>,
-    ) -> Result<Response<AuthRoleGrantPermissionResponse>, Status> {
-        let (context, AuthRoleGrantPermissionRequest { name, perm }) = open(request);
-        let perm = perm.ok_or_else(error::permission_not_given)?;
-        let permission = stored_permission(&perm);
-        let command = AuthCommand::GrantPermission { role: name, permission };
-        let header = self.change(context, command).await?;
-        Ok(Response::new(AuthRoleGrantPermissionResponse { header }))
-    }
+pub(crate) async fn role_grant_permission(
+    api: &Shared,
+    context: RequestContext,
+    request: AuthRoleGrantPermissionRequest,
+) -> Result<AuthRoleGrantPermissionResponse, Status> {
+    let AuthRoleGrantPermissionRequest { name, perm } = request;
+    let perm = perm.ok_or_else(error::permission_not_given)?;
+    let permission = stored_permission(&perm);
+    let command = AuthCommand::GrantPermission { role: name, permission };
+    let header = change(api, context, command).await?;
+    Ok(AuthRoleGrantPermissionResponse { header })
+}
 
-    async fn role_revoke_permission(
-        &self,
-        request: Request<AuthRoleRevokePermissionRequest>,
-    ) -> Result<Response<AuthRoleRevokePermissionResponse>, Status> {
-        let (context, AuthRoleRevokePermissionRequest { role, key, range_end }) = open(request);
-        let range = copied_range(&key, &range_end);
-        let header = self.change(context, AuthCommand::RevokePermission { role, range }).await?;
-        Ok(Response::new(AuthRoleRevokePermissionResponse { header }))
-    }
+pub(crate) async fn role_revoke_permission(
+    api: &Shared,
+    context: RequestContext,
+    request: AuthRoleRevokePermissionRequest,
+) -> Result<AuthRoleRevokePermissionResponse, Status> {
+    let AuthRoleRevokePermissionRequest { role, key, range_end } = request;
+    let range = copied_range(&key, &range_end);
+    let header = change(api, context, AuthCommand::RevokePermission { role, range }).await?;
+    Ok(AuthRoleRevokePermissionResponse { header })
 }
 
 /// The path of a login over gRPC.

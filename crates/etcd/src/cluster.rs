@@ -4,101 +4,92 @@
 //! its identity when it is added, it becomes a voter once it has caught up, and no change may lower
 //! the number of failures that the cluster tolerates.
 
-use std::sync::Arc;
-
 use mainstay_consensus::{MemberChange, MemberRequest, MemberStatus, MemberWish, MembershipError};
 use mainstay_etcd_protocol::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
-    MemberUpdateRequest, MemberUpdateResponse, ResponseHeader, cluster_server::Cluster,
+    MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
 };
 use mainstay_service::{Access, MembersError, RequestContext};
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
-use crate::{api::Shared, context::open, error};
+use crate::{api::Shared, error};
 
 /// The URL schemes of peer addresses.
 const SCHEMES: [&str; 2] = ["http://", "https://"];
 
-/// The Cluster service.
-pub(crate) struct ClusterService(pub(crate) Arc<Shared>);
-
-#[tonic::async_trait]
-impl Cluster for ClusterService {
-    async fn member_list(
-        &self,
-        request: Request<MemberListRequest>,
-    ) -> Result<Response<MemberListResponse>, Status> {
-        let Self(api) = self;
-        let (context, request) = open(request);
-        if request.linearizable {
-            api.catch_up(&context).await?;
-        }
-        api.require(&context, "member_list", Access::Status).await?;
-        let members = members(api);
-        Ok(Response::new(MemberListResponse { header: header(api), members }))
+pub(crate) async fn member_list(
+    api: &Shared,
+    context: RequestContext,
+    request: MemberListRequest,
+) -> Result<MemberListResponse, Status> {
+    if request.linearizable {
+        api.catch_up(&context).await?;
     }
+    api.require(&context, "member_list", Access::Status).await?;
+    let members = members(api);
+    Ok(MemberListResponse { header: header(api), members })
+}
 
-    async fn member_add(
-        &self,
-        request: Request<MemberAddRequest>,
-    ) -> Result<Response<MemberAddResponse>, Status> {
-        let Self(api) = self;
-        let (context, MemberAddRequest { peer_ur_ls, .. }) = open(request);
-        api.require(&context, "change_members", Access::Administer).await?;
-        let peer_address = address(&peer_ur_ls)?;
-        let change = change(api, &context, MemberWish::Add { peer_address, id: None }).await?;
-        let members = members(api);
-        let added = |member: &&Member| member.id == change.id;
-        let member = members.iter().find(added).cloned().unwrap_or_else(|| Member {
-            id: change.id,
-            name: change.name.clone(),
-            is_learner: true,
-            ..Member::default()
-        });
-        let (header, member) = (header(api), Some(member));
-        Ok(Response::new(MemberAddResponse { header, member, members }))
-    }
+pub(crate) async fn member_add(
+    api: &Shared,
+    context: RequestContext,
+    request: MemberAddRequest,
+) -> Result<MemberAddResponse, Status> {
+    let MemberAddRequest { peer_ur_ls, .. } = request;
+    api.require(&context, "change_members", Access::Administer).await?;
+    let peer_address = address(&peer_ur_ls)?;
+    let change = change(api, &context, MemberWish::Add { peer_address, id: None }).await?;
+    let members = members(api);
+    let added = |member: &&Member| member.id == change.id;
+    let member = members.iter().find(added).cloned().unwrap_or_else(|| Member {
+        id: change.id,
+        name: change.name.clone(),
+        is_learner: true,
+        ..Member::default()
+    });
+    let (header, member) = (header(api), Some(member));
+    Ok(MemberAddResponse { header, member, members })
+}
 
-    async fn member_remove(
-        &self,
-        request: Request<MemberRemoveRequest>,
-    ) -> Result<Response<MemberRemoveResponse>, Status> {
-        let Self(api) = self;
-        let (context, MemberRemoveRequest { id }) = open(request);
-        change(api, &context, MemberWish::Remove { id }).await?;
-        let members = members(api).into_iter().filter(|member| member.id != id).collect();
-        Ok(Response::new(MemberRemoveResponse { header: header(api), members }))
-    }
+pub(crate) async fn member_remove(
+    api: &Shared,
+    context: RequestContext,
+    request: MemberRemoveRequest,
+) -> Result<MemberRemoveResponse, Status> {
+    let MemberRemoveRequest { id } = request;
+    change(api, &context, MemberWish::Remove { id }).await?;
+    let members = members(api).into_iter().filter(|member| member.id != id).collect();
+    Ok(MemberRemoveResponse { header: header(api), members })
+}
 
-    async fn member_update(
-        &self,
-        request: Request<MemberUpdateRequest>,
-    ) -> Result<Response<MemberUpdateResponse>, Status> {
-        let Self(api) = self;
-        let (context, MemberUpdateRequest { id, peer_ur_ls }) = open(request);
-        api.require(&context, "change_members", Access::Administer).await?;
-        let mut record = member(api, id)?.record;
-        record.peer_address = address(&peer_ur_ls)?;
-        change(api, &context, MemberWish::Describe(record)).await?;
-        let members = members(api);
-        Ok(Response::new(MemberUpdateResponse { header: header(api), members }))
-    }
+pub(crate) async fn member_update(
+    api: &Shared,
+    context: RequestContext,
+    request: MemberUpdateRequest,
+) -> Result<MemberUpdateResponse, Status> {
+    let MemberUpdateRequest { id, peer_ur_ls } = request;
+    api.require(&context, "change_members", Access::Administer).await?;
+    let mut record = member(api, id)?.record;
+    record.peer_address = address(&peer_ur_ls)?;
+    change(api, &context, MemberWish::Describe(record)).await?;
+    let members = members(api);
+    Ok(MemberUpdateResponse { header: header(api), members })
+}
 
-    async fn member_promote(
-        &self,
-        request: Request<MemberPromoteRequest>,
-    ) -> Result<Response<MemberPromoteResponse>, Status> {
-        let Self(api) = self;
-        let (context, MemberPromoteRequest { id }) = open(request);
-        api.require(&context, "change_members", Access::Administer).await?;
-        if member(api, id)?.voter {
-            return Err(error::not_a_learner());
-        }
-        change(api, &context, MemberWish::Promote { id }).await?;
-        let members = members(api);
-        Ok(Response::new(MemberPromoteResponse { header: header(api), members }))
+pub(crate) async fn member_promote(
+    api: &Shared,
+    context: RequestContext,
+    request: MemberPromoteRequest,
+) -> Result<MemberPromoteResponse, Status> {
+    let MemberPromoteRequest { id } = request;
+    api.require(&context, "change_members", Access::Administer).await?;
+    if member(api, id)?.voter {
+        return Err(error::not_a_learner());
     }
+    change(api, &context, MemberWish::Promote { id }).await?;
+    let members = members(api);
+    Ok(MemberPromoteResponse { header: header(api), members })
 }
 
 async fn change(

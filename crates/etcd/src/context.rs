@@ -1,8 +1,5 @@
 //! The request context of a call, created from its connection and headers before it is
 //! dispatched.
-//!
-//! `hot_calls` passes it on directly. All other calls, including those of the JSON gateway, carry
-//! it in the extensions of the request, where the services take it from.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -11,7 +8,7 @@ use http::{Extensions, HeaderMap, HeaderName, header::AUTHORIZATION};
 use mainstay_consensus::ReadOnlyReason;
 use mainstay_service::{Identity, Listener, Priority, RequestContext};
 use mainstay_world::Instant;
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::{api::Shared, deadline::timeout, error};
 
@@ -27,7 +24,7 @@ const ADMINISTRATION: [&str; 4] = [
 ];
 
 /// The W3C header that names the trace of a call.
-const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+pub(crate) const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 const TOKEN: HeaderName = HeaderName::from_static("token");
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
@@ -70,13 +67,6 @@ fn token(headers: &HeaderMap) -> Option<Bytes> {
     (!token.is_empty()).then(|| Bytes::copy_from_slice(token))
 }
 
-/// Splits a request to a service into its context and its message.
-pub(crate) fn open<M>(request: Request<M>) -> (RequestContext, M) {
-    let (_metadata, mut extensions, message) = request.into_parts();
-    let context = extensions.remove().expect("a call is dispatched with its context");
-    (context, message)
-}
-
 /// The context for the next operation of a long call, such as a stream or a lock that is waited
 /// for: the same client with a new deadline. `deadline` ends the call as a whole.
 pub(crate) fn next_step(context: &RequestContext) -> RequestContext {
@@ -108,19 +98,19 @@ fn priority(path: &str) -> Priority {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use mainstay_etcd_protocol::DESCRIPTORS;
+    use mainstay_etcd_protocol::schema::METHODS;
 
     #[test]
     fn every_method_has_the_priority_of_its_operation() {
         let services_of_clients = ["KV", "Watch", "Lease", "Lock", "Election"];
         let methods = |urgency: Priority| {
-            let services = DESCRIPTORS.services();
-            let services = services.filter(|service| services_of_clients.contains(&service.name()));
-            let mut methods: Vec<String> = services
-                .flat_map(|service| service.methods().collect::<Vec<_>>())
-                .map(|method| format!("/{}/{}", method.parent_service().full_name(), method.name()))
-                .filter(|path| priority(path) == urgency)
-                .filter_map(|path| path.rsplit('/').next().map(str::to_owned))
+            let mut methods: Vec<_> = METHODS
+                .iter()
+                .filter(|method| {
+                    services_of_clients.iter().any(|of| method.service().ends_with(of))
+                })
+                .filter(|method| priority(method.path) == urgency)
+                .map(|method| method.name())
                 .collect();
             methods.sort();
             methods.join(" ")

@@ -11,16 +11,15 @@ use std::{
     time::Duration,
 };
 
-use axum::body::Body;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Response};
 use http_body::{Body as HttpBody, Frame};
 use mainstay_world::Instant;
-use tonic::{Code, Status};
+use tonic::{Code, Status, body::Body};
 
 use crate::error;
 
-const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+pub(crate) const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// Longer timeouts are ignored.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
@@ -75,12 +74,12 @@ struct BodyWithin {
 
 impl HttpBody for BodyWithin {
     type Data = Bytes;
-    type Error = axum::Error;
+    type Error = Status;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if self.ended {
             return Poll::Ready(None);
         }
@@ -136,8 +135,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stream_is_ended_at_its_deadline_and_says_so() {
-        let message = Ok::<_, std::io::Error>(Bytes::from_static(b"message"));
-        let body = Body::from_stream(stream::iter([message]).chain(stream::pending()));
+        let message = Ok(Bytes::from_static(b"message"));
+        let body =
+            crate::frames::streamed(stream::iter([message]).chain(stream::pending()).boxed());
         let answering = async { Response::new(body) };
         let mut body = within(Instant::now() + DEADLINE, answering).await.into_body();
         let first = body.frame().await.expect("comes").expect("is read");

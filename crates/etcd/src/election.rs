@@ -6,105 +6,95 @@ use bytes::Bytes;
 use futures_util::stream;
 use mainstay_etcd_protocol::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
-    ProclaimResponse, ResignRequest, ResignResponse, election_server::Election,
+    ProclaimResponse, ResignRequest, ResignResponse,
 };
 use mainstay_kv::{EventKind, KeyRange, KeyValue};
-use mainstay_service::{Watch, WatchMessage};
-use tonic::{Request, Response, Status};
+use mainstay_service::{RequestContext, Watch, WatchMessage};
+use tonic::Status;
 
 use crate::{
     api::{Shared, signed},
-    context::open,
     key_range::prefix,
     pair::pair,
     queue::{Client, of_ended},
     stop::{Answers, until_stopped},
 };
 
-/// The Election service.
-pub(crate) struct ElectionService(pub(crate) Arc<Shared>);
-
-#[tonic::async_trait]
-impl Election for ElectionService {
-    type ObserveStream = Answers<LeaderResponse>;
-
-    async fn campaign(
-        &self,
-        request: Request<CampaignRequest>,
-    ) -> Result<Response<CampaignResponse>, Status> {
-        let Self(api) = self;
-        let (context, CampaignRequest { name, lease, value }) = open(request);
-        let client = Client::new(api, context);
-        let place = client.take_place(&name, lease, value.clone()).await?;
-        // As in etcd, the header is that of the first write, not of the later ones.
-        let header = Some(place.header);
-        if place.value_before.as_ref().is_some_and(|before| *before != value) {
-            let (key, revision) = (place.key.clone(), place.revision);
-            if client.write(key, revision, place.lease, value).await?.is_none() {
-                return Err(not_leader());
-            }
-        }
-        let leader = LeaderKey {
-            name,
-            key: place.key.clone(),
-            rev: signed(place.revision),
-            lease: signed(place.lease),
-        };
-        client.wait_for_turn(place).await?;
-        Ok(Response::new(CampaignResponse { header, leader: Some(leader) }))
-    }
-
-    async fn proclaim(
-        &self,
-        request: Request<ProclaimRequest>,
-    ) -> Result<Response<ProclaimResponse>, Status> {
-        let Self(api) = self;
-        let (context, ProclaimRequest { leader, value }) = open(request);
-        let LeaderKey { key, rev, lease, .. } = leader.ok_or_else(no_title)?;
-        let lease = lease.cast_unsigned();
-        let written =
-            Client::new(api, context).write(key, rev.cast_unsigned(), lease, value).await?;
-        match written {
-            Some(header) => Ok(Response::new(ProclaimResponse { header: Some(header) })),
-            None => Err(not_leader()),
+pub(crate) async fn campaign(
+    api: &Arc<Shared>,
+    context: RequestContext,
+    request: CampaignRequest,
+) -> Result<CampaignResponse, Status> {
+    let CampaignRequest { name, lease, value } = request;
+    let client = Client::new(api, context);
+    let place = client.take_place(&name, lease, value.clone()).await?;
+    // As in etcd, the header is that of the first write, not of the later ones.
+    let header = Some(place.header);
+    if place.value_before.as_ref().is_some_and(|before| *before != value) {
+        let (key, revision) = (place.key.clone(), place.revision);
+        if client.write(key, revision, place.lease, value).await?.is_none() {
+            return Err(not_leader());
         }
     }
+    let leader = LeaderKey {
+        name,
+        key: place.key.clone(),
+        rev: signed(place.revision),
+        lease: signed(place.lease),
+    };
+    client.wait_for_turn(place).await?;
+    Ok(CampaignResponse { header, leader: Some(leader) })
+}
 
-    async fn leader(
-        &self,
-        request: Request<LeaderRequest>,
-    ) -> Result<Response<LeaderResponse>, Status> {
-        let Self(api) = self;
-        let (context, LeaderRequest { name }) = open(request);
-        match Client::new(api, context).first(&name).await? {
-            (Some(leader), revision) => Ok(Response::new(response(api, leader, revision))),
-            (None, _) => Err(Status::unknown("election: no leader")),
-        }
+pub(crate) async fn proclaim(
+    api: &Arc<Shared>,
+    context: RequestContext,
+    request: ProclaimRequest,
+) -> Result<ProclaimResponse, Status> {
+    let ProclaimRequest { leader, value } = request;
+    let LeaderKey { key, rev, lease, .. } = leader.ok_or_else(no_title)?;
+    let lease = lease.cast_unsigned();
+    let written = Client::new(api, context).write(key, rev.cast_unsigned(), lease, value).await?;
+    match written {
+        Some(header) => Ok(ProclaimResponse { header: Some(header) }),
+        None => Err(not_leader()),
     }
+}
 
-    async fn observe(
-        &self,
-        request: Request<LeaderRequest>,
-    ) -> Result<Response<Self::ObserveStream>, Status> {
-        let Self(api) = self;
-        let (context, LeaderRequest { name }) = open(request);
-        let observer = Observer { client: Client::new(api, context), name, leader: None };
-        let leaders = stream::try_unfold(observer, |mut observer| async move {
-            Ok::<_, Status>(Some((observer.next().await?, observer)))
-        });
-        Ok(Response::new(until_stopped(leaders, api.stopping())))
+pub(crate) async fn leader(
+    api: &Arc<Shared>,
+    context: RequestContext,
+    request: LeaderRequest,
+) -> Result<LeaderResponse, Status> {
+    let LeaderRequest { name } = request;
+    match Client::new(api, context).first(&name).await? {
+        (Some(leader), revision) => Ok(response(api, leader, revision)),
+        (None, _) => Err(Status::unknown("election: no leader")),
     }
+}
 
-    async fn resign(
-        &self,
-        request: Request<ResignRequest>,
-    ) -> Result<Response<ResignResponse>, Status> {
-        let Self(api) = self;
-        let (context, ResignRequest { leader }) = open(request);
-        let LeaderKey { key, rev, .. } = leader.ok_or_else(no_title)?;
-        let header = Client::new(api, context).give_up(key, rev.cast_unsigned()).await?;
-        Ok(Response::new(ResignResponse { header: Some(header) }))
-    }
+pub(crate) fn observe(
+    api: &Arc<Shared>,
+    context: RequestContext,
+    request: LeaderRequest,
+) -> Result<Answers<LeaderResponse>, Status> {
+    let LeaderRequest { name } = request;
+    let observer = Observer { client: Client::new(api, context), name, leader: None };
+    let leaders = stream::try_unfold(observer, |mut observer| async move {
+        Ok::<_, Status>(Some((observer.next().await?, observer)))
+    });
+    Ok(until_stopped(leaders, api.stopping()))
+}
+
+pub(crate) async fn resign(
+    api: &Arc<Shared>,
+    context: RequestContext,
+    request: ResignRequest,
+) -> Result<ResignResponse, Status> {
+    let ResignRequest { leader } = request;
+    let LeaderKey { key, rev, .. } = leader.ok_or_else(no_title)?;
+    let header = Client::new(api, context).give_up(key, rev.cast_unsigned()).await?;
+    Ok(ResignResponse { header: Some(header) })
 }
 
 /// Observes the leaders of an election.

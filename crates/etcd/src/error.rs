@@ -5,13 +5,12 @@
 
 use std::time::Duration;
 
-use axum::body::Body;
 use http::Response;
 use mainstay_consensus::{NotTaken, ReadOnlyReason};
 use mainstay_kv::{AuthRefusal, QueryError, Refusal};
 use mainstay_service::{Denied, DoorError};
 use mainstay_world::whole_ms;
-use tonic::{Code, Status, metadata::MetadataValue};
+use tonic::{Code, Status, body::Body, metadata::MetadataValue};
 
 macro_rules! errors {
     ($($(#[$comment:meta])* $name:ident = $code:ident $text:literal;)*) => {

@@ -1,9 +1,11 @@
 //! gRPC's frames: a compression flag, the length, and the message.
 
-use axum::body::Body;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use http_body_util::BodyExt as _;
-use tonic::{Code, Status};
+use futures_util::{StreamExt as _, stream::BoxStream};
+use http_body::Frame;
+use http_body_util::{BodyExt as _, StreamBody};
+use prost::Message;
+use tonic::{Code, Status, body::Body};
 
 /// The length of the header of a frame: the compression flag and the length.
 pub(crate) const HEAD_BYTES: usize = 5;
@@ -15,13 +17,26 @@ pub(crate) fn only_message(data: &Bytes) -> Option<Bytes> {
     (data.len() - HEAD_BYTES == length).then(|| data.slice(HEAD_BYTES..))
 }
 
-/// Frames a message.
-pub(crate) fn frame(message: &Bytes) -> Bytes {
-    let mut frame = BytesMut::with_capacity(HEAD_BYTES + message.len());
+/// Begins the frame for a message of `length` bytes, in a buffer of the exact size.
+pub(crate) fn frame_for(length: usize) -> Result<Vec<u8>, Status> {
+    let announced = u32::try_from(length)
+        .map_err(|_too_large| Status::resource_exhausted("etcdserver: the answer is too large"))?;
+    let mut frame = Vec::with_capacity(HEAD_BYTES + length);
     frame.put_u8(0);
-    frame.put_u32(u32::try_from(message.len()).unwrap_or(u32::MAX));
-    frame.put_slice(message);
-    frame.freeze()
+    frame.put_u32(announced);
+    Ok(frame)
+}
+
+/// Encodes a message as a frame.
+pub(crate) fn framed(message: &impl Message) -> Result<Bytes, Status> {
+    let mut frame = frame_for(message.encoded_len())?;
+    message.encode_raw(&mut frame);
+    Ok(frame.into())
+}
+
+/// A body that is sent in these parts.
+pub(crate) fn streamed(parts: BoxStream<'static, Result<Bytes, Status>>) -> Body {
+    Body::new(StreamBody::new(parts.fuse().map(|part| part.map(Frame::data))))
 }
 
 /// Reads the messages of an answer and the status at its end.
@@ -42,8 +57,7 @@ impl Frames {
                 return Ok(Some(message));
             }
             let Some(part) = self.body.frame().await else { return Ok(None) };
-            let part = part.map_err(|error| Status::internal(error.to_string()))?;
-            match part.into_data() {
+            match part?.into_data() {
                 Ok(data) => self.read.extend_from_slice(&data),
                 Err(trailers) => {
                     let trailers = trailers.into_trailers().unwrap_or_default();

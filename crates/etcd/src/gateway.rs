@@ -9,33 +9,36 @@
 //! bytes are base64, and enums are names.
 
 mod calls;
-mod json;
+mod from_json;
 mod refusal;
 mod requests;
+#[cfg(test)]
+mod tests;
+mod to_json;
 
-use std::{net::SocketAddr, sync::Arc};
+use std::net::SocketAddr;
 
-use axum::{body::Body, extract::Request};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, Response,
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri,
     header::{AUTHORIZATION, CONTENT_TYPE, TE},
 };
+use http_body_util::Full;
+use mainstay_etcd_protocol::schema::{self, Message};
 use mainstay_service::CertificateUser;
-use tonic::Status;
+use tonic::{Status, body::Body};
 
-pub(crate) use self::refusal::refusal;
-use self::{
-    calls::{Call, Calls},
-    json::{MessageJson, write_error, write_result},
-    requests::Requests,
-};
+use self::{refusal::last_line, requests::Requests};
 use crate::{
     arriving::{Arriving, MESSAGE_MAX},
-    frames::{Frames, frame},
+    context::TRACEPARENT,
+    deadline::GRPC_TIMEOUT,
+    frames::{Frames, streamed},
     services::Services,
 };
+
+pub(crate) use self::refusal::refusal;
 
 /// The path prefix of the API's beta version.
 const OLD_PREFIX: &str = "/v3beta/";
@@ -46,14 +49,13 @@ const METADATA_PREFIX: &str = "grpc-metadata-";
 /// The gateway in front of the gRPC services; cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Gateway {
-    calls: Arc<Calls>,
     services: Services,
     arriving: Arriving,
 }
 
 impl Gateway {
     pub(crate) fn new(services: Services, arriving: Arriving) -> Self {
-        Self { calls: Arc::new(Calls::new()), services, arriving }
+        Self { services, arriving }
     }
 
     /// Whether a path belongs to the gateway.
@@ -62,40 +64,43 @@ impl Gateway {
     }
 
     /// Answers one request of `client`.
-    pub(crate) async fn answer(&self, client: SocketAddr, request: Request) -> Response<Body> {
+    pub(crate) async fn answer(
+        &self,
+        client: SocketAddr,
+        request: Request<Body>,
+    ) -> Response<Body> {
         let path = request.uri().path();
         let path = path.strip_prefix(OLD_PREFIX).map(|rest| format!("/v3/{rest}"));
         let path = path.as_deref().unwrap_or_else(|| request.uri().path());
-        let Some(call) = self.calls.get(path) else {
+        let Some(call) = calls::method(path) else {
             return refusal(&Status::not_found("Not Found"));
         };
         if request.method() != Method::POST {
             return refusal(&Status::unimplemented("Method Not Allowed"));
         }
-        let call = call.clone();
         self.call(call, client, request).await.unwrap_or_else(|status| refusal(&status))
     }
 
     async fn call(
         &self,
-        call: Call,
+        call: &schema::Method,
         client: SocketAddr,
-        request: Request,
+        request: Request<Body>,
     ) -> Result<Response<Body>, Status> {
         let (head, body) = request.into_parts();
-        let mut requests = Requests::new(body, call.input.clone(), self.arriving.share());
-        let body = if call.asks_many {
+        let mut requests = Requests::new(body, call.input, self.arriving.share());
+        let body = if call.client_streams {
             // Waits for the first message, so that malformed JSON is refused with its own error.
-            let first = stream::iter(requests.next().await?.map(|first| Ok(frame(&first))));
-            Body::from_stream(first.chain(requests.frames()))
+            let first = stream::iter(requests.next().await?.map(Ok));
+            streamed(first.chain(requests.frames()).boxed())
         } else {
             let only = mainstay_world::timeout(MESSAGE_MAX, requests.only()).await;
             let late = |_| Status::deadline_exceeded("the body did not arrive");
-            Body::from(frame(&only.map_err(late)??))
+            Body::new(Full::new(only.map_err(late)??))
         };
         let mut request = Request::new(body);
         *request.method_mut() = Method::POST;
-        *request.uri_mut() = call.grpc_path.parse().map_err(|_no_path| internal())?;
+        *request.uri_mut() = Uri::from_static(call.path);
         *request.headers_mut() = metadata(&head.headers);
         if let Some(user) = head.extensions.get::<CertificateUser>() {
             request.extensions_mut().insert(user.clone());
@@ -107,36 +112,41 @@ impl Gateway {
             return Err(status);
         }
         let frames = Frames::new(response.into_body());
-        if call.answers_many {
+        if call.server_streams {
             Ok(lines(frames, call.output))
         } else {
-            one(frames, &call.output).await
+            one(frames, call.output).await
         }
     }
 }
 
 /// Converts an answer of a single message.
-async fn one(mut frames: Frames, output: &MessageJson) -> Result<Response<Body>, Status> {
+async fn one(mut frames: Frames, output: &Message) -> Result<Response<Body>, Status> {
     let message = frames.next().await?.ok_or_else(internal)?;
-    let mut json = Vec::with_capacity(message.len() * 2);
-    output.write(message, &mut json)?;
     // The status follows the message.
     frames.next().await?;
-    Ok(json_response(Body::from(json)))
+    Ok(json_response(Body::new(Full::new(json_between("", output, &message, "")?))))
 }
 
 /// Converts a stream to one line per message; an error is the last line.
-fn lines(frames: Frames, output: MessageJson) -> Response<Body> {
-    let lines = stream::unfold(Some((frames, output)), |state| async move {
-        let (mut frames, output) = state?;
-        let told = async { frames.next().await?.map(|m| write_result(&output, m)).transpose() };
-        match told.await {
-            Ok(Some(line)) => Some((line, Some((frames, output)))),
-            Ok(None) => None,
-            Err(status) => Some((write_error(&status), None)),
+fn lines(frames: Frames, output: &'static Message) -> Response<Body> {
+    let lines = stream::unfold(Some(frames), move |frames| async move {
+        let mut frames = frames?;
+        let message = frames.next().await.transpose()?;
+        match message.and_then(|message| json_between("{\"result\":", output, &message, "}\n")) {
+            Ok(line) => Some((Ok(line), Some(frames))),
+            Err(status) => Some((Ok(last_line(&status)), None)),
         }
     });
-    json_response(Body::from_stream(lines.map(Ok::<Bytes, std::convert::Infallible>)))
+    json_response(streamed(lines.boxed()))
+}
+
+fn json_between(start: &str, kind: &Message, message: &[u8], end: &str) -> Result<Bytes, Status> {
+    let mut json = String::with_capacity(message.len() * 2 + 128);
+    json.push_str(start);
+    to_json::append(kind, message, &mut json).ok_or_else(internal)?;
+    json.push_str(end);
+    Ok(json.into())
 }
 
 fn json_response(body: Body) -> Response<Body> {
@@ -156,7 +166,7 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
     metadata.insert(TE, HeaderValue::from_static("trailers"));
     for (name, value) in headers {
         let name = match name.as_str() {
-            "grpc-timeout" | "traceparent" => name.clone(),
+            _ if name == GRPC_TIMEOUT || name == TRACEPARENT => name.clone(),
             _ if name == AUTHORIZATION => HeaderName::from_static("token"),
             text => match text.strip_prefix(METADATA_PREFIX).map(str::parse) {
                 // `grpc-` headers describe the framing, which the gateway decides.

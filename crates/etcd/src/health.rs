@@ -11,13 +11,14 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use futures_util::stream;
 use mainstay_consensus::{ReadOnlyReason, Role};
 use mainstay_etcd_protocol::{
-    DESCRIPTORS,
     health::{
         HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse,
-        health_check_response::ServingStatus, health_server::Health,
+        health_check_response::ServingStatus,
     },
+    schema::METHODS,
 };
-use tonic::{Request, Response, Status};
+use mainstay_service::RequestContext;
+use tonic::Status;
 
 use crate::{api::Shared, context::leader, stop::Answers};
 
@@ -38,62 +39,56 @@ const ELECTION: &str = "v3electionpb.Election";
 const KV: &str = "etcdserverpb.KV";
 const LEASE: &str = "etcdserverpb.Lease";
 
-/// The health service.
-pub(crate) struct HealthService(pub(crate) Arc<Shared>);
-
-#[tonic::async_trait]
-impl Health for HealthService {
-    type WatchStream = Answers<HealthCheckResponse>;
-
-    async fn check(
-        &self,
-        request: Request<HealthCheckRequest>,
-    ) -> Result<Response<HealthCheckResponse>, Status> {
-        match Serving::look(&self.0).of(&request.get_ref().service) {
-            ServingStatus::ServiceUnknown => Err(Status::not_found("unknown service")),
-            known => Ok(Response::new(answer(known))),
-        }
+pub(crate) async fn check(
+    api: &Shared,
+    _context: RequestContext,
+    request: HealthCheckRequest,
+) -> Result<HealthCheckResponse, Status> {
+    match Serving::look(api).of(&request.service) {
+        ServingStatus::ServiceUnknown => Err(Status::not_found("unknown service")),
+        known => Ok(answer(known)),
     }
+}
 
-    async fn list(
-        &self,
-        _request: Request<HealthListRequest>,
-    ) -> Result<Response<HealthListResponse>, Status> {
-        let serving = Serving::look(&self.0);
-        let services = DESCRIPTORS.services();
-        let names = services.map(|service| service.full_name().to_owned());
-        let statuses: HashMap<_, _> = names
-            .chain([NODE.to_owned()])
-            .map(|name| (serving.of(&name), name))
-            .filter(|(status, _name)| *status != ServingStatus::ServiceUnknown)
-            .map(|(status, name)| (name, answer(status)))
-            .collect();
-        Ok(Response::new(HealthListResponse { statuses }))
-    }
+pub(crate) async fn list(
+    api: &Shared,
+    _context: RequestContext,
+    _request: HealthListRequest,
+) -> Result<HealthListResponse, Status> {
+    let serving = Serving::look(api);
+    let names = METHODS.iter().map(|method| method.service().to_owned());
+    let statuses: HashMap<_, _> = names
+        .chain([NODE.to_owned()])
+        .map(|name| (serving.of(&name), name))
+        .filter(|(status, _name)| *status != ServingStatus::ServiceUnknown)
+        .map(|(status, name)| (name, answer(status)))
+        .collect();
+    Ok(HealthListResponse { statuses })
+}
 
-    async fn watch(
-        &self,
-        request: Request<HealthCheckRequest>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
-        let api = Arc::clone(&self.0);
-        let (service, stopping) = (request.into_inner().service, api.stopping());
-        let watching = (api, service, stopping, None);
-        let answers = stream::unfold(watching, |(api, service, mut stopping, told)| async move {
-            loop {
-                let status = Serving::look(&api).of(&service);
-                if told != Some(status) {
-                    return Some((Ok(answer(status)), (api, service, stopping, Some(status))));
-                }
-                if *stopping.borrow() {
-                    // The client has been told that the node does not serve any more.
-                    return None;
-                }
-                let stopped = stopping.wait_for(|stopping| *stopping);
-                let _either = mainstay_world::timeout(LOOK_INTERVAL, stopped).await;
+pub(crate) fn watch(
+    api: &Arc<Shared>,
+    _context: RequestContext,
+    request: HealthCheckRequest,
+) -> Result<Answers<HealthCheckResponse>, Status> {
+    let api = Arc::clone(api);
+    let (service, stopping) = (request.service, api.stopping());
+    let watching = (api, service, stopping, None);
+    let answers = stream::unfold(watching, |(api, service, mut stopping, told)| async move {
+        loop {
+            let status = Serving::look(&api).of(&service);
+            if told != Some(status) {
+                return Some((Ok(answer(status)), (api, service, stopping, Some(status))));
             }
-        });
-        Ok(Response::new(Box::pin(answers)))
-    }
+            if *stopping.borrow() {
+                // The client has been told that the node does not serve any more.
+                return None;
+            }
+            let stopped = stopping.wait_for(|stopping| *stopping);
+            let _either = mainstay_world::timeout(LOOK_INTERVAL, stopped).await;
+        }
+    });
+    Ok(Box::pin(answers))
 }
 
 /// What this node can serve.
@@ -131,7 +126,7 @@ impl Serving {
 
 /// Whether this API has the service, apart from the health service itself.
 fn is_known(service: &str) -> bool {
-    DESCRIPTORS.get_service_by_name(service).is_some_and(|found| found.name() != "Health")
+    service != "grpc.health.v1.Health" && METHODS.iter().any(|method| method.service() == service)
 }
 
 fn answer(status: ServingStatus) -> HealthCheckResponse {

@@ -1,131 +1,35 @@
 //! A fast path for the most frequent calls.
 //!
 //! `Range`, `Put`, `DeleteRange` and `Txn` take one small message, which nearly always arrives
-//! uncompressed in a single frame. These calls are decoded, run and encoded here, because tonic's
-//! routing, boxing and buffers cost as much as the call itself. All other requests (a message in
-//! several parts, compressed, malformed, or more than one) are handed to tonic unchanged, which
-//! also handles their errors.
+//! uncompressed in a single frame. These calls go to their handlers directly, because tonic's
+//! boxing and buffers cost as much as the call itself. All other requests (a message in several
+//! parts, compressed, or more than one) are handed to tonic unchanged, which also handles their
+//! errors.
 
 use std::{
-    net::SocketAddr,
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll},
 };
 
-use axum::body::Body;
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header::CONTENT_TYPE, request};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use http_body_util::BodyExt as _;
-use mainstay_service::RequestContext;
-use mainstay_world::{BoxFuture, Instant};
-use prost::Message;
-use tonic::{Code, Status};
+use tonic::{Status, body::Body};
 
-use crate::{
-    api::{GRPC_ENCODING, Shared},
-    error,
-    frames::{HEAD_BYTES, frame, only_message},
-    services::Services,
-};
+use crate::{api::GRPC_ENCODING, error, frames::only_message};
 
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
-/// The methods with a fast path.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum HotMethod {
-    Range,
-    Put,
-    DeleteRange,
-    Txn,
+/// Whether a call has a fast path and is not compressed.
+pub(crate) fn is_hot<B>(request: &Request<B>) -> bool {
+    let method = request.uri().path().strip_prefix("/etcdserverpb.KV/");
+    matches!(method, Some("Range" | "Put" | "DeleteRange" | "Txn"))
+        && !request.headers().contains_key(GRPC_ENCODING)
 }
 
-impl HotMethod {
-    /// The method of a call, if it has a fast path and is not compressed.
-    pub(crate) fn of<B>(request: &Request<B>) -> Option<Self> {
-        let mut methods = [Self::Range, Self::Put, Self::DeleteRange, Self::Txn].into_iter();
-        let method = methods.find(|method| method.path() == request.uri().path());
-        method.filter(|_hot| !request.headers().contains_key(GRPC_ENCODING))
-    }
-
-    const fn path(self) -> &'static str {
-        match self {
-            Self::Range => "/etcdserverpb.KV/Range",
-            Self::Put => "/etcdserverpb.KV/Put",
-            Self::DeleteRange => "/etcdserverpb.KV/DeleteRange",
-            Self::Txn => "/etcdserverpb.KV/Txn",
-        }
-    }
-}
-
-/// The fast path; cheap to clone.
-#[derive(Clone)]
-pub(crate) struct HotCalls {
-    api: Arc<Shared>,
-    services: Services,
-}
-
-impl HotCalls {
-    pub(crate) const fn new(api: Arc<Shared>, services: Services) -> Self {
-        Self { api, services }
-    }
-
-    /// Starts a call of `client`. One that is malformed or refused is left to tonic; the error is
-    /// what was read of its body.
-    pub(crate) fn start<B: HttpBody>(
-        &self,
-        method: HotMethod,
-        client: SocketAddr,
-        head: &request::Parts,
-        message: &Bytes,
-    ) -> Result<Answering<'_>, FirstFrames<B>> {
-        let context = self.api.context(client, method.path(), &head.headers, &head.extensions);
-        let call = context.ok().and_then(|context| self.call(method, context, message.clone()));
-        call.ok_or_else(|| Box::new([Some(Ok(Frame::data(frame(message)))), None]))
-    }
-
-    /// `None` if the message cannot be decoded.
-    fn call(
-        &self,
-        method: HotMethod,
-        context: RequestContext,
-        message: Bytes,
-    ) -> Option<Answering<'_>> {
-        match method {
-            HotMethod::Range => self.run(method, message, |range| self.api.range(context, range)),
-            HotMethod::Put => self.run(method, message, |put| self.api.put(context, put)),
-            HotMethod::DeleteRange => {
-                self.run(method, message, |delete| self.api.delete_range(context, delete))
-            }
-            HotMethod::Txn => self.run(method, message, |txn| self.api.txn(context, txn)),
-        }
-    }
-
-    fn run<'a, M, A, F>(
-        &'a self,
-        method: HotMethod,
-        message: Bytes,
-        handler: impl FnOnce(M) -> F + Send + 'a,
-    ) -> Option<Answering<'a>>
-    where
-        M: Message + Default + 'a,
-        A: Message,
-        F: Future<Output = Result<A, Status>> + Send,
-    {
-        let (request, started) = (M::decode(message).ok()?, Instant::now());
-        Some(Box::pin(async move {
-            let answered = handler(request).await.and_then(|answer| framed(&answer));
-            let code = answered.as_ref().err().map_or(Code::Ok, Status::code);
-            self.services.count(method.path(), code, started);
-            response(answered)
-        }))
-    }
-}
-
-type Answering<'a> = BoxFuture<'a, Response<AnswerBody>>;
-
-fn response(answered: Result<Bytes, Status>) -> Response<AnswerBody> {
+/// The response with a frame or an error.
+pub(crate) fn response(answered: Result<Bytes, Status>) -> Response<AnswerBody> {
     match answered {
         Ok(frame) => {
             let mut response = Response::new(AnswerBody::message(frame));
@@ -135,18 +39,6 @@ fn response(answered: Result<Bytes, Status>) -> Response<AnswerBody> {
         }
         Err(status) => error::response(&status).map(AnswerBody::general),
     }
-}
-
-/// Encodes a message as a frame, in a buffer of the exact size.
-fn framed(message: &impl Message) -> Result<Bytes, Status> {
-    let length = message.encoded_len();
-    let announced = u32::try_from(length)
-        .map_err(|_too_large| Status::resource_exhausted("etcdserver: the answer is too large"))?;
-    let mut frame = BytesMut::with_capacity(HEAD_BYTES + length);
-    frame.put_u8(0);
-    frame.put_u32(announced);
-    message.encode_raw(&mut frame);
-    Ok(frame.freeze())
 }
 
 /// The first frames of a body.
@@ -243,12 +135,12 @@ impl AnswerBody {
 
 impl HttpBody for AnswerBody {
     type Data = Bytes;
-    type Error = axum::Error;
+    type Error = Status;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         match &mut self.0 {
             Kind::General(body) => Pin::new(body).poll_frame(context),
             Kind::Message { frame, ended } => Poll::Ready(match frame.take() {

@@ -3,146 +3,97 @@
 //! Requests are validated in the order of etcd (`v3rpc/key.go`), so that a request with several
 //! errors gets the same one as from etcd.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use mainstay_etcd_protocol::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse, kv_server::Kv,
-    range_request,
+    PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse, range_request,
 };
 use mainstay_kv::{Delete, Put, RangeAnswer, RangeQuery, SortOrder, SortTarget};
 use mainstay_service::{Consistency, Priority, RequestContext};
 use prost::Message;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 use crate::{
     alarm::Write,
     api::{REQUEST_BYTES_MAX, Shared, signed},
-    context::open,
     error,
     key_range::key_range,
     pair::{pair, pairs},
-    range_stream::{self, Pieces},
     txn,
 };
 
-/// The KV service.
-pub(crate) struct KvService(pub(crate) Arc<Shared>);
-
-#[tonic::async_trait]
-impl Kv for KvService {
-    type RangeStreamStream = Pieces;
-
-    async fn range(
-        &self,
-        request: Request<RangeRequest>,
-    ) -> Result<Response<RangeResponse>, Status> {
-        let (context, request) = open(request);
-        self.0.range(context, request).await.map(Response::new)
+pub(crate) async fn range(
+    api: &Shared,
+    mut context: RequestContext,
+    request: RangeRequest,
+) -> Result<RangeResponse, Status> {
+    if !request.range_end.is_empty() {
+        context.priority = Priority::Scan;
     }
-
-    async fn range_stream(
-        &self,
-        request: Request<RangeRequest>,
-    ) -> Result<Response<Pieces>, Status> {
-        let (context, request) = open(request);
-        range_stream::pieces(Arc::clone(&self.0), context, request).map(Response::new)
-    }
-
-    async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        let (context, request) = open(request);
-        self.0.put(context, request).await.map(Response::new)
-    }
-
-    async fn delete_range(
-        &self,
-        request: Request<DeleteRangeRequest>,
-    ) -> Result<Response<DeleteRangeResponse>, Status> {
-        let (context, request) = open(request);
-        self.0.delete_range(context, request).await.map(Response::new)
-    }
-
-    async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let (context, request) = open(request);
-        self.0.txn(context, request).await.map(Response::new)
-    }
-
-    async fn compact(
-        &self,
-        request: Request<CompactionRequest>,
-    ) -> Result<Response<CompactionResponse>, Status> {
-        let Self(api) = self;
-        let (context, CompactionRequest { revision, .. }) = open(request);
-        api.may_write(&context, Write::Frees).await?;
-        // A negative revision is refused like revision 0.
-        let revision = u64::try_from(revision).unwrap_or_default();
-        let written = api.door.compact(context, revision).await.map_err(error::of_door)?;
-        let header = Some(api.header_at(written.revision));
-        Ok(Response::new(CompactionResponse { header }))
-    }
+    let consistency = consistency(request.serializable);
+    let query = range_query(request)?;
+    let read = api.door.range(&context, consistency, &query).await.map_err(error::of_door)?;
+    let header = Some(api.header_at(read.revision));
+    Ok(RangeResponse { header, ..range_response(read.answer) })
 }
 
-/// The calls that `hot_calls` also makes, without tonic.
-impl Shared {
-    pub(crate) async fn range(
-        &self,
-        mut context: RequestContext,
-        request: RangeRequest,
-    ) -> Result<RangeResponse, Status> {
-        if !request.range_end.is_empty() {
-            context.priority = Priority::Scan;
-        }
-        let consistency = consistency(request.serializable);
-        let query = range_query(request)?;
-        let read = self.door.range(&context, consistency, &query).await.map_err(error::of_door)?;
-        let header = Some(self.header_at(read.revision));
-        Ok(RangeResponse { header, ..range_response(read.answer) })
-    }
+pub(crate) async fn put(
+    api: &Shared,
+    context: RequestContext,
+    request: PutRequest,
+) -> Result<PutResponse, Status> {
+    api.may_write(&context, Write::Grows).await?;
+    check_size(&request)?;
+    let written = api.door.put(context, put_command(request)?).await.map_err(error::of_door)?;
+    let header = Some(api.header_at(written.revision));
+    let prev_kv = written.outcome.previous.map(|previous| pair(*previous));
+    Ok(PutResponse { header, prev_kv })
+}
 
-    pub(crate) async fn put(
-        &self,
-        context: RequestContext,
-        request: PutRequest,
-    ) -> Result<PutResponse, Status> {
-        self.may_write(&context, Write::Grows).await?;
+pub(crate) async fn delete_range(
+    api: &Shared,
+    context: RequestContext,
+    request: DeleteRangeRequest,
+) -> Result<DeleteRangeResponse, Status> {
+    api.may_write(&context, Write::Frees).await?;
+    let written =
+        api.door.delete(context, delete_command(request)?).await.map_err(error::of_door)?;
+    let header = Some(api.header_at(written.revision));
+    let deleted = signed(written.outcome.deleted);
+    let prev_kvs = pairs(written.outcome.previous);
+    Ok(DeleteRangeResponse { header, deleted, prev_kvs })
+}
+
+pub(crate) async fn txn(
+    api: &Shared,
+    context: RequestContext,
+    request: TxnRequest,
+) -> Result<TxnResponse, Status> {
+    if !txn::only_reads(&request) {
+        let write = if txn::has_put(&request) { Write::Grows } else { Write::Frees };
+        api.may_write(&context, write).await?;
         check_size(&request)?;
-        let written = self.door.put(context, put(request)?).await.map_err(error::of_door)?;
-        let header = Some(self.header_at(written.revision));
-        let prev_kv = written.outcome.previous.map(|previous| pair(*previous));
-        Ok(PutResponse { header, prev_kv })
     }
+    let consistency = consistency(txn::is_serializable(&request));
+    let operations_max = api.door.settings().txn_operations_max;
+    let txn = txn::read(request, operations_max)?;
+    let answer = api.door.txn(context, consistency, txn).await.map_err(error::of_door)?;
+    let header = Some(api.header_at(answer.revision));
+    Ok(TxnResponse { header, ..txn::write(answer.outcome, answer.revision) })
+}
 
-    pub(crate) async fn delete_range(
-        &self,
-        context: RequestContext,
-        request: DeleteRangeRequest,
-    ) -> Result<DeleteRangeResponse, Status> {
-        self.may_write(&context, Write::Frees).await?;
-        let written = self.door.delete(context, delete(request)?).await.map_err(error::of_door)?;
-        let header = Some(self.header_at(written.revision));
-        let deleted = signed(written.outcome.deleted);
-        let prev_kvs = pairs(written.outcome.previous);
-        Ok(DeleteRangeResponse { header, deleted, prev_kvs })
-    }
-
-    pub(crate) async fn txn(
-        &self,
-        context: RequestContext,
-        request: TxnRequest,
-    ) -> Result<TxnResponse, Status> {
-        if !txn::only_reads(&request) {
-            let write = if txn::has_put(&request) { Write::Grows } else { Write::Frees };
-            self.may_write(&context, write).await?;
-            check_size(&request)?;
-        }
-        let consistency = consistency(txn::is_serializable(&request));
-        let operations_max = self.door.settings().txn_operations_max;
-        let txn = txn::read(request, operations_max)?;
-        let answer = self.door.txn(context, consistency, txn).await.map_err(error::of_door)?;
-        let header = Some(self.header_at(answer.revision));
-        Ok(TxnResponse { header, ..txn::write(answer.outcome, answer.revision) })
-    }
+pub(crate) async fn compact(
+    api: &Shared,
+    context: RequestContext,
+    request: CompactionRequest,
+) -> Result<CompactionResponse, Status> {
+    let CompactionRequest { revision, .. } = request;
+    api.may_write(&context, Write::Frees).await?;
+    // A negative revision is refused like revision 0.
+    let revision = u64::try_from(revision).unwrap_or_default();
+    let written = api.door.compact(context, revision).await.map_err(error::of_door)?;
+    let header = Some(api.header_at(written.revision));
+    Ok(CompactionResponse { header })
 }
 
 /// The consistency of a read with etcd's flag `serializable`.
@@ -206,7 +157,7 @@ pub(crate) fn range_query(request: RangeRequest) -> Result<RangeQuery, Status> {
 ///
 /// # Errors
 /// The key is empty, or the value or lease is both kept and set.
-pub(crate) fn put(request: PutRequest) -> Result<Put, Status> {
+pub(crate) fn put_command(request: PutRequest) -> Result<Put, Status> {
     if request.key.is_empty() {
         return Err(error::key_empty());
     }
@@ -230,7 +181,7 @@ pub(crate) fn put(request: PutRequest) -> Result<Put, Status> {
 ///
 /// # Errors
 /// The key is empty.
-pub(crate) fn delete(request: DeleteRangeRequest) -> Result<Delete, Status> {
+pub(crate) fn delete_command(request: DeleteRangeRequest) -> Result<Delete, Status> {
     if request.key.is_empty() {
         return Err(error::key_empty());
     }

@@ -5,21 +5,25 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::StreamExt as _;
 use mainstay_etcd_protocol::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus,
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, lease_server::Lease,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use mainstay_kv::Refusal;
 use mainstay_service::{Consistency, DoorError, RequestContext};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::Status;
 
 use crate::{
     alarm::{Write, is_alarm},
     api::{Shared, signed},
-    context::{next_step, open},
-    error, sabotage,
+    context::next_step,
+    error,
+    frames::framed,
+    grpc::Requests,
+    sabotage,
     stop::{Answers, until_stopped},
 };
 
@@ -28,105 +32,96 @@ const KEEP_ALIVES_AT_A_TIME: usize = 64;
 
 const MS_PER_SECOND: u64 = 1_000;
 
-/// The Lease service.
-pub(crate) struct LeaseService(pub(crate) Arc<Shared>);
-
-#[tonic::async_trait]
-impl Lease for LeaseService {
-    type LeaseKeepAliveStream = Answers<LeaseKeepAliveResponse>;
-
-    async fn lease_grant(
-        &self,
-        request: Request<LeaseGrantRequest>,
-    ) -> Result<Response<LeaseGrantResponse>, Status> {
-        let Self(api) = self;
-        let (context, LeaseGrantRequest { ttl, id }) = open(request);
-        api.may_write(&context, Write::Grows).await?;
-        // A negative time to live becomes the minimum, like all that are too short.
-        let ttl_ms = u64::try_from(ttl).unwrap_or_default().saturating_mul(MS_PER_SECOND);
-        let granted = api.door.lease_grant(context, id.cast_unsigned(), ttl_ms).await;
-        let granted = granted.map_err(error::of_door)?;
-        let (id, ttl_ms) = granted.outcome;
-        Ok(Response::new(LeaseGrantResponse {
-            header: Some(api.header_at(granted.revision)),
-            id: signed(id),
-            ttl: seconds_up(ttl_ms),
-            error: String::new(),
-        }))
-    }
-
-    async fn lease_revoke(
-        &self,
-        request: Request<LeaseRevokeRequest>,
-    ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        let Self(api) = self;
-        let (context, LeaseRevokeRequest { id }) = open(request);
-        api.may_write(&context, Write::Frees).await?;
-        let revoked =
-            api.door.lease_revoke(context, id.cast_unsigned()).await.map_err(error::of_door)?;
-        let header = Some(api.header_at(revoked.revision));
-        Ok(Response::new(LeaseRevokeResponse { header }))
-    }
-
-    async fn lease_keep_alive(
-        &self,
-        request: Request<Streaming<LeaseKeepAliveRequest>>,
-    ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let Self(api) = self;
-        let (context, requests) = open(request);
-        let answering = Arc::clone(api);
-        let answers = requests
-            .map(move |request| keep_alive(Arc::clone(&answering), next_step(&context), request))
-            .buffered(KEEP_ALIVES_AT_A_TIME);
-        Ok(Response::new(until_stopped(answers, api.stopping())))
-    }
-
-    async fn lease_time_to_live(
-        &self,
-        request: Request<LeaseTimeToLiveRequest>,
-    ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let Self(api) = self;
-        let (context, LeaseTimeToLiveRequest { id, keys }) = open(request);
-        let read = api
-            .door
-            .lease(&context, Consistency::Linearizable, id.cast_unsigned(), keys)
-            .await
-            .map_err(error::of_door)?;
-        let header = Some(api.header_at(read.revision));
-        let none = LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() };
-        let response = match read.answer {
-            None => none,
-            Some(lease) => LeaseTimeToLiveResponse {
-                ttl: signed(lease.remaining_ms / MS_PER_SECOND),
-                granted_ttl: seconds_up(lease.ttl_ms),
-                keys: lease.keys,
-                ..none
-            },
-        };
-        Ok(Response::new(response))
-    }
-
-    async fn lease_leases(
-        &self,
-        request: Request<LeaseLeasesRequest>,
-    ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        let Self(api) = self;
-        let (context, LeaseLeasesRequest {}) = open(request);
-        let read =
-            api.door.leases(&context, Consistency::Linearizable).await.map_err(error::of_door)?;
-        let header = Some(api.header_at(read.revision));
-        let leases = read.answer.into_iter().filter(|id| !is_alarm(*id));
-        let leases = leases.map(|id| LeaseStatus { id: signed(id) }).collect();
-        Ok(Response::new(LeaseLeasesResponse { header, leases }))
-    }
+pub(crate) async fn grant(
+    api: &Shared,
+    context: RequestContext,
+    request: LeaseGrantRequest,
+) -> Result<LeaseGrantResponse, Status> {
+    let LeaseGrantRequest { ttl, id } = request;
+    api.may_write(&context, Write::Grows).await?;
+    // A negative time to live becomes the minimum, like all that are too short.
+    let ttl_ms = u64::try_from(ttl).unwrap_or_default().saturating_mul(MS_PER_SECOND);
+    let granted = api.door.lease_grant(context, id.cast_unsigned(), ttl_ms).await;
+    let granted = granted.map_err(error::of_door)?;
+    let (id, ttl_ms) = granted.outcome;
+    Ok(LeaseGrantResponse {
+        header: Some(api.header_at(granted.revision)),
+        id: signed(id),
+        ttl: seconds_up(ttl_ms),
+        error: String::new(),
+    })
 }
 
-async fn keep_alive(
+pub(crate) async fn revoke(
+    api: &Shared,
+    context: RequestContext,
+    request: LeaseRevokeRequest,
+) -> Result<LeaseRevokeResponse, Status> {
+    let LeaseRevokeRequest { id } = request;
+    api.may_write(&context, Write::Frees).await?;
+    let revoked =
+        api.door.lease_revoke(context, id.cast_unsigned()).await.map_err(error::of_door)?;
+    let header = Some(api.header_at(revoked.revision));
+    Ok(LeaseRevokeResponse { header })
+}
+
+pub(crate) fn keep_alive(
+    api: &Arc<Shared>,
+    context: RequestContext,
+    requests: Requests,
+) -> Answers<Bytes> {
+    let answering = Arc::clone(api);
+    let answers = requests
+        .decoded()
+        .map(move |request| renew(Arc::clone(&answering), next_step(&context), request))
+        .buffered(KEEP_ALIVES_AT_A_TIME);
+    until_stopped(answers.map(|answer| framed(&answer?)), api.stopping())
+}
+
+pub(crate) async fn time_to_live(
+    api: &Shared,
+    context: RequestContext,
+    request: LeaseTimeToLiveRequest,
+) -> Result<LeaseTimeToLiveResponse, Status> {
+    let LeaseTimeToLiveRequest { id, keys } = request;
+    let read = api
+        .door
+        .lease(&context, Consistency::Linearizable, id.cast_unsigned(), keys)
+        .await
+        .map_err(error::of_door)?;
+    let header = Some(api.header_at(read.revision));
+    let none = LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() };
+    let response = match read.answer {
+        None => none,
+        Some(lease) => LeaseTimeToLiveResponse {
+            ttl: signed(lease.remaining_ms / MS_PER_SECOND),
+            granted_ttl: seconds_up(lease.ttl_ms),
+            keys: lease.keys,
+            ..none
+        },
+    };
+    Ok(response)
+}
+
+pub(crate) async fn leases(
+    api: &Shared,
+    context: RequestContext,
+    _request: LeaseLeasesRequest,
+) -> Result<LeaseLeasesResponse, Status> {
+    let read =
+        api.door.leases(&context, Consistency::Linearizable).await.map_err(error::of_door)?;
+    let header = Some(api.header_at(read.revision));
+    let leases = read.answer.into_iter().filter(|id| !is_alarm(*id));
+    let leases = leases.map(|id| LeaseStatus { id: signed(id) }).collect();
+    Ok(LeaseLeasesResponse { header, leases })
+}
+
+async fn renew(
     api: Arc<Shared>,
     context: RequestContext,
     request: Result<LeaseKeepAliveRequest, Status>,
 ) -> Result<LeaseKeepAliveResponse, Status> {
-    let id = request.map_err(error::of_message)?.id;
+    let id = request?.id;
     // Taken before the renewal, so that it does not claim a later revision than the renewal saw.
     let header = Some(api.header());
     let kept = api.door.lease_keep_alive(context, id.cast_unsigned()).await;

@@ -16,7 +16,7 @@
 //!
 //! [`SavedDatabase`] reads snapshots that an etcd has written.
 //!
-//! Start reading at [`EtcdApi`], then at `kv`.
+//! Start reading at [`EtcdApi`], then at `methods` and `kv`.
 
 mod alarm;
 mod api;
@@ -30,6 +30,7 @@ mod election;
 mod error;
 mod frames;
 mod gateway;
+mod grpc;
 mod health;
 mod hot_calls;
 mod key_hash;
@@ -38,6 +39,7 @@ mod kv;
 mod lease;
 mod lock;
 mod maintenance;
+mod methods;
 mod pair;
 mod queue;
 mod range_stream;

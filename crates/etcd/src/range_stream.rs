@@ -45,10 +45,11 @@ struct Reading {
 /// As `Range`; ranges with an order or a filter are not supported. Without an order, each message
 /// is sorted by itself, as in etcd.
 pub(crate) fn pieces(
-    api: Arc<Shared>,
+    api: &Arc<Shared>,
     context: RequestContext,
     request: RangeRequest,
 ) -> Result<Pieces, Status> {
+    let api = Arc::clone(api);
     let consistency = consistency(request.serializable);
     let mut query = range_query(request)?;
     let target = query.target;

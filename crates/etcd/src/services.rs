@@ -5,6 +5,7 @@
 //! later.
 
 use std::{
+    future::ready,
     net::SocketAddr,
     sync::{
         Arc,
@@ -12,19 +13,20 @@ use std::{
     },
 };
 
-use axum::{Router, body::Body, extract::Request};
-use http::Response;
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use http::{Request, Response, request};
 use mainstay_consensus::{DurationCounts, Durations};
-use mainstay_etcd_protocol::DESCRIPTORS;
+use mainstay_etcd_protocol::schema::{self, METHODS};
 use mainstay_world::Instant;
-use prost_reflect::MethodDescriptor;
-use tonic::{Code, Status};
-use tower::Service as _;
+use tonic::{Code, Status, body::Body};
 
 use crate::{
     api::Shared,
     deadline::{timeout, within},
     error,
+    grpc::Handler,
+    methods::handler,
     stream_end::StreamEnd,
 };
 
@@ -38,8 +40,7 @@ const UNARY: &str = "unary";
 #[derive(Clone)]
 pub(crate) struct Services {
     api: Arc<Shared>,
-    router: Router,
-    methods: Arc<Vec<Arc<Method>>>,
+    methods: Arc<[Arc<Method>]>,
 }
 
 /// A call whose answer has not ended. Dropping it counts the call as handled.
@@ -52,9 +53,8 @@ pub(crate) struct RunningCall {
 
 /// A method with its counts.
 struct Method {
-    path: String,
-    service: String,
-    name: String,
+    schema: &'static schema::Method,
+    handler: Handler,
     kind: &'static str,
     started: AtomicU64,
     ended: [AtomicU64; CODES],
@@ -85,28 +85,23 @@ pub struct CallCounts {
 }
 
 impl Services {
-    pub(crate) fn new(api: Arc<Shared>, router: Router) -> Self {
-        let methods =
-            DESCRIPTORS.services().flat_map(|service| service.methods().collect::<Vec<_>>());
-        let methods = Arc::new(methods.map(|method| Arc::new(Method::new(&method))).collect());
-        Self { api, router, methods }
+    pub(crate) fn new(api: Arc<Shared>) -> Self {
+        let methods = METHODS.iter().map(|method| Arc::new(Method::new(method))).collect();
+        Self { api, methods }
     }
 
     /// Answers one call of `client`.
-    pub(crate) async fn call(&self, client: SocketAddr, mut request: Request) -> Response<Body> {
-        let called = self.method(request.uri().path());
-        let mut running = called.map(|method| RunningCall::begin(Arc::clone(method)));
+    pub(crate) async fn call(&self, client: SocketAddr, request: Request<Body>) -> Response<Body> {
+        let Some(method) = self.method(request.uri().path()) else {
+            return error::response(&unknown(request.uri().path()));
+        };
+        let mut running = RunningCall::begin(Arc::clone(method));
         let timeout = timeout(request.headers());
-        let mut router = self.router.clone();
         let answering = async {
             let (path, headers) = (request.uri().path(), request.headers());
             match self.api.context(client, path, headers, request.extensions()) {
-                Ok(context) => request.extensions_mut().insert(context),
-                Err(status) => return error::response(&status),
-            };
-            match router.call(request).await {
-                Ok(response) => response,
-                Err(never) => match never {},
+                Ok(context) => method.handler.call(&self.api, context, request).await,
+                Err(status) => error::response(&status),
             }
         };
         let response = match timeout {
@@ -114,12 +109,10 @@ impl Services {
             None => answering.await,
         };
         let status = Status::from_header_map(response.headers()).map(error::of_message);
-        if let Some(running) = running.take_if(|running| running.is_stream() && status.is_none()) {
+        if running.is_stream() && status.is_none() {
             return response.map(|body| Body::new(StreamEnd::new(body, running)));
         }
-        if let Some(mut running) = running {
-            running.code = status.as_ref().map_or(Code::Ok, Status::code);
-        }
+        running.code = status.as_ref().map_or(Code::Ok, Status::code);
         match status {
             // `of_message` may have replaced the text.
             Some(status) if matches!(status.code(), Code::ResourceExhausted | Code::Internal) => {
@@ -129,16 +122,30 @@ impl Services {
         }
     }
 
-    /// Counts a call that began at `started` and was answered by `hot_calls`.
-    pub(crate) fn count(&self, path: &str, code: Code, started: Instant) {
-        if let Some(called) = self.method(path) {
-            called.started.fetch_add(1, Ordering::Relaxed);
-            called.end(code, started);
-        }
+    /// Answers a unary call whose message has been read, without tonic.
+    pub(crate) fn call_directly<'a>(
+        &'a self,
+        client: SocketAddr,
+        head: &request::Parts,
+        message: Bytes,
+    ) -> impl Future<Output = Result<Bytes, Status>> + use<'a> {
+        let (path, started) = (head.uri.path(), Instant::now());
+        let method = self.method(path);
+        let context = self.api.context(client, path, &head.headers, &head.extensions);
+        let answering = context.and_then(|context| match method.map(|method| method.handler) {
+            Some(Handler::Unary(handler)) => Ok(handler(&self.api, context, message)),
+            _ => Err(unknown(path)),
+        });
+        answering.unwrap_or_else(|status| Box::pin(ready(Err(status)))).inspect(move |answered| {
+            if let Some(method) = method {
+                method.started.fetch_add(1, Ordering::Relaxed);
+                method.end(answered.as_ref().err().map_or(Code::Ok, Status::code), started);
+            }
+        })
     }
 
     fn method(&self, path: &str) -> Option<&Arc<Method>> {
-        self.methods.iter().find(|method| method.path == path)
+        self.methods.iter().find(|method| method.schema.path == path)
     }
 
     /// The counts of all methods.
@@ -147,14 +154,23 @@ impl Services {
     }
 }
 
+/// The error for a path without a method, with the texts of etcd's gRPC library.
+fn unknown(path: &str) -> Status {
+    let path = path.trim_start_matches('/');
+    let (service, method) = path.split_once('/').unwrap_or((path, ""));
+    Status::unimplemented(if METHODS.iter().any(|known| known.service() == service) {
+        format!("unknown method {method} for service {service}")
+    } else {
+        format!("unknown service {service}")
+    })
+}
+
 impl Method {
-    fn new(method: &MethodDescriptor) -> Self {
-        let service = method.parent_service().full_name().to_owned();
+    fn new(schema: &'static schema::Method) -> Self {
         Self {
-            path: format!("/{service}/{}", method.name()),
-            service,
-            name: method.name().to_owned(),
-            kind: match (method.is_client_streaming(), method.is_server_streaming()) {
+            schema,
+            handler: handler(schema.path).expect("every method has a handler"),
+            kind: match (schema.client_streams, schema.server_streams) {
                 (false, false) => UNARY,
                 (true, false) => "client_stream",
                 (false, true) => "server_stream",
@@ -181,8 +197,8 @@ impl Method {
         let handled = self.ended.iter().enumerate();
         let handled = handled.map(|(code, count)| (code_name(code), count.load(Ordering::Relaxed)));
         CallCounts {
-            service: self.service.clone(),
-            method: self.name.clone(),
+            service: self.schema.service().to_owned(),
+            method: self.schema.name().to_owned(),
             kind: self.kind,
             handled: handled
                 .filter(|(code, count)| *count > 0 || FROM_THE_START.contains(code))

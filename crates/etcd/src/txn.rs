@@ -15,7 +15,7 @@ use crate::{
     api::signed,
     error,
     key_range::key_range,
-    kv::{delete, put, range_query, range_response},
+    kv::{delete_command, put_command, range_query, range_response},
     pair::{pair, pairs},
 };
 
@@ -41,8 +41,10 @@ pub(crate) fn read(request: TxnRequest, operations_max: u64) -> Result<Txn, Stat
 fn read_operation(operation: RequestOp, operations_max: u64) -> Result<Operation, Status> {
     match operation.request {
         Some(Request::RequestRange(request)) => Ok(Operation::Range(range_query(request)?)),
-        Some(Request::RequestPut(request)) => Ok(Operation::Put(put(request)?)),
-        Some(Request::RequestDeleteRange(request)) => Ok(Operation::Delete(delete(request)?)),
+        Some(Request::RequestPut(request)) => Ok(Operation::Put(put_command(request)?)),
+        Some(Request::RequestDeleteRange(request)) => {
+            Ok(Operation::Delete(delete_command(request)?))
+        }
         Some(Request::RequestTxn(request)) => Ok(Operation::Txn(read(request, operations_max)?)),
         None => Err(error::key_not_found()),
     }

@@ -17,7 +17,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{Stream, stream::BoxStream};
 use mainstay_etcd_protocol::etcdserverpb::{
     WatchCreateRequest, WatchRequest, WatchResponse, watch_create_request::FilterType,
     watch_request::RequestUnion,
@@ -26,7 +26,7 @@ use mainstay_kv::{Event, KeyRange, RangeEnd};
 use mainstay_service::{CancelReason, DoorError, RequestContext, WatchMessage, WatchedRevision};
 use prost::Message as _;
 use tokio::time::Sleep;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use crate::{
     api::{MESSAGE_BYTES_MAX, Shared, signed},
@@ -90,7 +90,7 @@ impl WatchStream {
     pub(crate) fn new(
         api: Arc<Shared>,
         context: RequestContext,
-        requests: Streaming<WatchRequest>,
+        requests: BoxStream<'static, Result<WatchRequest, Status>>,
         requires_leader: bool,
     ) -> Self {
         let leader = requires_leader.then(|| LeaderCheck {
@@ -112,7 +112,7 @@ impl WatchStream {
     fn poll_inputs(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         if let Poll::Ready(input) = self.watchers.poll_next(context) {
             match input {
-                Input::Request(request) => self.take(request.map_err(error::of_message)?),
+                Input::Request(request) => self.take(request?),
                 Input::Changes(id, changes) => self.send_changes(id, &changes),
                 Input::Message(id, message) => self.forward(id, message),
             }

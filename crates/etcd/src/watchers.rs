@@ -12,11 +12,11 @@ use std::{
 
 use futures_util::{
     Stream, StreamExt as _,
-    stream::{self, AbortHandle, SelectAll},
+    stream::{self, AbortHandle, BoxStream, SelectAll},
 };
 use mainstay_etcd_protocol::etcdserverpb::WatchRequest;
 use mainstay_service::{Watch, WatchMessage, WatchPosition, WatchedRevision};
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// A message is sent at this size even if more changes are queued.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -61,7 +61,7 @@ struct Watcher {
 impl Watchers {
     /// No watchers yet. When the client closes its half of the stream, watchers continue: clients of
     /// the JSON gateway do that at once.
-    pub(crate) fn new(requests: Streaming<WatchRequest>) -> Self {
+    pub(crate) fn new(requests: BoxStream<'static, Result<WatchRequest, Status>>) -> Self {
         let mut inputs = SelectAll::new();
         inputs.push(Box::pin(requests.map(Input::Request)) as Inputs);
         Self { by_id: BTreeMap::new(), inputs, next_id: 0 }

@@ -12,9 +12,9 @@ use hyper_util::{
     rt::TokioExecutor,
 };
 use mainstay_api::ROUTES;
-use mainstay_etcd_protocol::DESCRIPTORS;
+use mainstay_etcd_protocol::FILE_DESCRIPTOR_SET;
 use mainstay_tests::{Client, Cluster, Request, base64, until};
-use prost_reflect::{DynamicMessage, MethodDescriptor, prost::Message as _};
+use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor, prost::Message as _};
 use serde_json::{Value, json};
 
 use crate::PROGRAM;
@@ -257,7 +257,7 @@ async fn every_call_is_allowed_to_whom_the_documentation_says() {
     let client = cluster[0].client().clone();
     let mut tokens = guard(&client).await;
     let mut found = BTreeMap::new();
-    for service in DESCRIPTORS.services() {
+    for service in DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("is generated").services() {
         for method in service.methods() {
             let mut refused = Vec::new();
             for who in EVERYBODY {

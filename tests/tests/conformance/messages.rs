@@ -4,12 +4,12 @@
 //! values that always differ were replaced: ids and terms by 1, and revisions by relative ones,
 //! where 1000 is the revision before the case. In requests, relative revisions are converted back.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::LazyLock};
 
-use mainstay_etcd_protocol::DESCRIPTORS;
+use mainstay_etcd_protocol::FILE_DESCRIPTOR_SET;
 use prost_reflect::{
-    DynamicMessage, FieldDescriptor, MessageDescriptor, MethodDescriptor, ReflectMessage as _,
-    Value, text_format::FormatOptions,
+    DescriptorPool, DynamicMessage, FieldDescriptor, MessageDescriptor, MethodDescriptor,
+    ReflectMessage as _, Value, text_format::FormatOptions,
 };
 
 /// The relative revision that stands for the one before the case.
@@ -56,6 +56,9 @@ const THERE_OR_NOT: &[&str] = &[
     "HashResponse.hash",
     "HashKVResponse.hash",
 ];
+
+static DESCRIPTORS: LazyLock<DescriptorPool> =
+    LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("is generated"));
 
 /// Finds the method `Service/Method`.
 pub(crate) fn method(name: &str) -> MethodDescriptor {

@@ -3,31 +3,30 @@
 //! The documents of a stream need no separator. The end of the body ends the client's half of the
 //! stream, not the server's, and so does a malformed document after the first one.
 
-use axum::body::Body;
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{Stream, stream};
 use http_body_util::BodyExt as _;
+use mainstay_etcd_protocol::schema::Message;
 use serde_json::error::Category;
-use tonic::Status;
+use tonic::{Status, body::Body};
 
-use crate::{
-    api::MESSAGE_BYTES_MAX, arriving::Share, error, frames::frame, gateway::json::MessageJson,
-};
+use super::from_json;
+use crate::{api::MESSAGE_BYTES_MAX, arriving::Share, error, frames::frame_for};
 
 /// The largest document: a message in base64, with room for the names of fields.
 const DOCUMENT_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 3 * 4 + 64 * 1024;
 
-/// The documents of a request.
+/// The documents of a request, as gRPC frames.
 pub(crate) struct Requests {
     body: Body,
     read: BytesMut,
     ended: bool,
-    input: MessageJson,
+    input: &'static Message,
     share: Share,
 }
 
 impl Requests {
-    pub(crate) fn new(body: Body, input: MessageJson, share: Share) -> Self {
+    pub(crate) fn new(body: Body, input: &'static Message, share: Share) -> Self {
         Self { body, read: BytesMut::new(), ended: false, input, share }
     }
 
@@ -36,14 +35,14 @@ impl Requests {
         while !self.ended {
             self.read_more().await?;
         }
-        Ok(self.take()?.unwrap_or_else(MessageJson::empty))
+        self.take()?.map_or_else(|| frame(&[]), Ok)
     }
 
-    /// The messages as gRPC frames.
+    /// The remaining messages.
     pub(crate) fn frames(self) -> impl Stream<Item = Result<Bytes, Status>> + Send {
         stream::unfold(self, |mut requests| async move {
             let message = requests.next().await.ok()??;
-            Some((Ok(frame(&message)), requests))
+            Some((Ok(message), requests))
         })
     }
 
@@ -84,8 +83,8 @@ impl Requests {
         if self.read.is_empty() {
             return Ok(None);
         }
-        // The end of the document is found first, because the parser of messages needs exactly one
-        // document. Only an incomplete document is scanned again.
+        // The end of the document is found first, without allocating: an incomplete document is
+        // scanned again.
         let mut documents =
             serde_json::Deserializer::from_slice(&self.read).into_iter::<serde::de::IgnoredAny>();
         let found = documents.next();
@@ -96,9 +95,16 @@ impl Requests {
             None => Ok(None),
             Some(Ok(_)) => {
                 let document = self.read.split_to(len);
-                let read = self.input.read(&document);
-                read.map(Some).map_err(|error| Status::invalid_argument(error.to_string()))
+                let json = serde_json::from_slice(&document).map_err(|error| error.to_string());
+                let message = json.and_then(|json| from_json::encode(self.input, &json));
+                frame(&message.map_err(Status::invalid_argument)?).map(Some)
             }
         }
     }
+}
+
+fn frame(message: &[u8]) -> Result<Bytes, Status> {
+    let mut frame = frame_for(message.len())?;
+    frame.extend_from_slice(message);
+    Ok(frame.into())
 }

@@ -66,7 +66,7 @@ impl http_body::Body for Body {
                 stream.as_mut().poll_next(context).map(|bytes| bytes.map(|b| Ok(Frame::data(b))))
             }
             Kind::Routed(body) => Pin::new(body).poll_frame(context),
-            Kind::Etcd(body) => Pin::new(body).poll_frame(context),
+            Kind::Etcd(body) => Pin::new(body).poll_frame(context).map_err(BodyError::new),
         }
     }
 

@@ -1,0 +1,149 @@
+//! Runs the handler of a method with tonic, which does the framing, compression and trailers.
+//!
+//! Handlers take and return encoded messages. So tonic's generic code is compiled once, not once
+//! for each method as in generated servers, and `hot_calls` uses the same handlers without tonic.
+
+use std::{future::ready, sync::Arc};
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use futures_util::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use http::{Request, Response};
+use mainstay_service::RequestContext;
+use mainstay_world::BoxFuture;
+use prost::Message;
+use tonic::{
+    Status, Streaming,
+    body::Body,
+    codec::{Codec, CompressionEncoding, DecodeBuf, Decoder, EncodeBuf, Encoder},
+    server::Grpc,
+};
+use tower::service_fn;
+
+use crate::{
+    api::{MESSAGE_BYTES_MAX, Shared},
+    context::requires_leader,
+    error,
+    frames::{HEAD_BYTES, framed},
+    stop::Answers,
+};
+
+/// The implementation of a method. Its answers are frames, from [`framed`].
+#[derive(Clone, Copy)]
+pub(crate) enum Handler {
+    /// One request, one answer.
+    Unary(Unary),
+    /// One request, a stream of answers.
+    ServerStream(ServerStream),
+    /// A stream in each direction.
+    BothStreams(fn(&Arc<Shared>, RequestContext, Requests) -> Answers<Bytes>),
+}
+
+type ServerStream = fn(&Arc<Shared>, RequestContext, Bytes) -> Result<Answers<Bytes>, Status>;
+type Unary =
+    for<'a> fn(&'a Arc<Shared>, RequestContext, Bytes) -> BoxFuture<'a, Result<Bytes, Status>>;
+
+/// The stream of a client.
+pub(crate) struct Requests {
+    messages: Streaming<Bytes>,
+    /// Whether the client wants the stream to end when there is no leader.
+    pub(crate) requires_leader: bool,
+}
+
+impl Requests {
+    pub(crate) fn decoded<M: Message + Default + 'static>(
+        self,
+    ) -> BoxStream<'static, Result<M, Status>> {
+        Box::pin(self.messages.map(|message| decode(message.map_err(error::of_message)?)))
+    }
+}
+
+impl Handler {
+    /// Answers a call.
+    pub(crate) async fn call(
+        self,
+        api: &Arc<Shared>,
+        context: RequestContext,
+        request: Request<Body>,
+    ) -> Response<Body> {
+        let mut grpc = Grpc::new(Encoded)
+            .accept_compressed(CompressionEncoding::Gzip)
+            .send_compressed(CompressionEncoding::Gzip)
+            // Also applies to decompressed messages.
+            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+        match self {
+            Self::Unary(handler) => {
+                let service = service_fn(|request: tonic::Request<Bytes>| async {
+                    let answer = handler(api, context.clone(), request.into_inner()).await?;
+                    Ok(tonic::Response::new(stream::iter([Ok(answer)]).boxed()))
+                });
+                grpc.server_streaming(service, request).await
+            }
+            Self::ServerStream(handler) => {
+                let service = service_fn(|request: tonic::Request<Bytes>| {
+                    let answers = handler(api, context.clone(), request.into_inner());
+                    ready(answers.map(tonic::Response::new))
+                });
+                grpc.server_streaming(service, request).await
+            }
+            Self::BothStreams(handler) => {
+                let (api, requires_leader) = (Arc::clone(api), requires_leader(request.headers()));
+                let service = service_fn(move |request: tonic::Request<Streaming<Bytes>>| {
+                    let requests = Requests { messages: request.into_inner(), requires_leader };
+                    ready(Ok(tonic::Response::new(handler(&api, context.clone(), requests))))
+                });
+                grpc.streaming(service, request).await
+            }
+        }
+    }
+}
+
+/// Decodes a request; gRPC specifies the code `Internal` for a malformed one.
+pub(crate) fn decode<M: Message + Default>(message: Bytes) -> Result<M, Status> {
+    M::decode(message).map_err(|error| Status::internal(error.to_string()))
+}
+
+/// Encodes the answers of a stream.
+pub(crate) fn encoded<M: Message + 'static>(answers: Answers<M>) -> Answers<Bytes> {
+    Box::pin(answers.map(|answer| framed(&answer?)))
+}
+
+/// The codec for messages that are already encoded.
+struct Encoded;
+
+impl Codec for Encoded {
+    type Encode = Bytes;
+    type Decode = Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for Encoded {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn encode(&mut self, frame: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        // tonic writes its own header, since it may compress the message.
+        buffer.put_slice(&frame[HEAD_BYTES..]);
+        Ok(())
+    }
+}
+
+impl Decoder for Encoded {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+}
