@@ -29,23 +29,18 @@ use http::{
 };
 use mainstay_client::{Client, ClientOptions, Credentials};
 use mainstay_consensus::MemberStatus;
+use mainstay_http::{Answered, Asked, Body, Problem, answer, context};
 use mainstay_world::{Instant, Net};
 use tokio::sync::Mutex;
 
+use self::{html::Html, samples::Samples};
 use crate::{
     config::Security,
     doctor::{Examined, examine},
-    http::{
-        answer, backup,
-        body::Body,
-        context,
-        front::{Answered, Asked, SharedFront},
-        problem::Problem,
-    },
+    http::backup,
+    running_node::RunningNode,
     sites,
 };
-
-use self::{html::Html, samples::Samples};
 
 /// The timeout for the answer of one member.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -124,55 +119,55 @@ impl Console {
 }
 
 /// `GET /`.
-pub(crate) async fn page(front: SharedFront, request: Asked) -> Answered {
-    let state = state_of(&front, request).await?;
+pub(crate) async fn page(node: Arc<RunningNode>, request: Asked) -> Answered {
+    let state = state_of(&node, request).await?;
     let mut html = Html::new();
     html.raw(overview::BEGIN).append(state).raw(overview::END);
-    Ok(respond(&front, HTML, html.finish()))
+    Ok(respond(&node, HTML, html.finish()))
 }
 
 /// `GET /console/{file}`: the content of the page alone, the other pages, and the files.
-pub(crate) async fn file(front: SharedFront, request: Asked) -> Answered {
+pub(crate) async fn file(node: Arc<RunningNode>, request: Asked) -> Answered {
     let path = request.uri().path().to_owned();
     let name = path.trim_start_matches("/console/");
     match name {
         "state" => {
-            let state = state_of(&front, request).await?;
-            return Ok(respond(&front, HTML, state.finish()));
+            let state = state_of(&node, request).await?;
+            return Ok(respond(&node, HTML, state.finish()));
         }
-        "admin" => return admin::page(&front, request).await,
-        "keys" => return Ok(respond(&front, HTML, include_str!("console/keys.html").into())),
+        "admin" => return admin::page(&node, request).await,
+        "keys" => return Ok(respond(&node, HTML, include_str!("console/keys.html").into())),
         _ => {}
     }
     if let Some((_name, content_type, content)) = FILES.iter().find(|(file, ..)| *file == name) {
-        return Ok(respond(&front, content_type, Bytes::from_static(content.as_bytes())));
+        return Ok(respond(&node, content_type, Bytes::from_static(content.as_bytes())));
     }
     match runbook::page(name) {
-        Some(page) => Ok(respond(&front, HTML, page.finish())),
+        Some(page) => Ok(respond(&node, HTML, page.finish())),
         None => Err(Problem::unknown_route(&path)),
     }
 }
 
 /// `POST /console/{file}`: carries out a command.
-pub(crate) async fn post(front: SharedFront, request: Asked) -> Answered {
+pub(crate) async fn post(node: Arc<RunningNode>, request: Asked) -> Answered {
     if request.uri().path() != "/console/admin" {
         return Err(Problem::method_not_allowed("POST", Some("GET, HEAD, OPTIONS")));
     }
-    admin::page(&front, request).await
+    admin::page(&node, request).await
 }
 
 /// The state of the cluster, for every user. The other members are asked as the same user.
-async fn state_of(front: &SharedFront, mut request: Asked) -> Result<Html, Problem> {
+async fn state_of(node: &Arc<RunningNode>, mut request: Asked) -> Result<Html, Problem> {
     let context = context::take(&mut request);
-    let token = front.door.delegate(&context, "console").await?;
+    let token = node.door.delegate(&context, "console").await?;
     let bearer = |token: Bytes| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok();
     let credentials = token.and_then(bearer).map(Credentials::of_header);
-    let status = front.door.consensus().status();
-    let examined = front.console.examined(&status.members, credentials).await;
-    let (backup, drills) = (backup::report(front), front.drills.newest(1));
-    let samples = front.console.samples.all();
-    let report = front.reliability.report();
-    let site = front.sites.as_ref().map(sites::status::of);
+    let status = node.door.consensus().status();
+    let examined = node.console.examined(&status.members, credentials).await;
+    let (backup, drills) = (backup::report(node), node.reliability.drills.newest(1));
+    let samples = node.console.samples.all();
+    let report = node.reliability.report();
+    let site = node.sites.as_ref().map(sites::status::of);
     Ok(overview::state(
         &examined,
         status.node_id,
@@ -184,8 +179,8 @@ async fn state_of(front: &SharedFront, mut request: Asked) -> Result<Html, Probl
     ))
 }
 
-fn respond(front: &SharedFront, content_type: &'static str, content: Bytes) -> Response<Body> {
-    let mut response = answer::bytes(front.stamp.now(), content_type, content);
+fn respond(node: &Arc<RunningNode>, content_type: &'static str, content: Bytes) -> Response<Body> {
+    let mut response = answer::bytes(node.front.stamp.now(), content_type, content);
     *response.status_mut() = StatusCode::OK;
     let headers: [(HeaderName, &'static str); 4] = [
         (CONTENT_SECURITY_POLICY, POLICY),

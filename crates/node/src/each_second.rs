@@ -3,16 +3,16 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use crate::{http::front::Front, read_only::Announcer};
+use crate::{read_only::Announcer, running_node::RunningNode};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Never returns.
-pub(crate) async fn look_after(front: &Front) -> Infallible {
+pub(crate) async fn look_after(node: &RunningNode) -> Infallible {
     let mut announcer = Announcer::default();
     loop {
         mainstay_world::sleep(SECOND).await;
-        announcer.look(&front.door);
-        front.console.samples.look(front.door.consensus(), &front.metrics);
+        announcer.look(&node.door);
+        node.console.samples.look(node.door.consensus(), &node.metrics);
     }
 }

@@ -1,4 +1,4 @@
-//! The Mainstay process: configuration, HTTP on one port, health, metrics, and the wiring of the
+//! The Mainstay process: configuration, administration, health, metrics, and the wiring of the
 //! crates.
 //!
 //! [`run`] runs a node from start to end: it locks the data folder, binds two sockets, starts
@@ -6,9 +6,9 @@
 //! to stop. Everything runs inside one scope of `world`, and all I/O goes through a
 //! [`World`](mainstay_world::World), so [`run_in`] runs the same node in a simulation.
 //!
-//! This crate makes no decision about the store or the cluster: it parses requests, calls the
-//! service, and encodes the answers. It does not parse command lines, set up logging or exit the
-//! process; the binary does.
+//! This crate makes no decision about the store or the cluster. Requests to the store do not pass
+//! through it, and so a release build does not optimise it. It does not parse command lines, set up
+//! logging or exit the process; the binary does.
 //!
 //! Start reading at [`run`] and [`Config`].
 
@@ -32,6 +32,7 @@ pub mod recovery;
 mod reliability;
 mod removed_folder;
 pub mod restoring;
+mod running_node;
 mod sites;
 mod supervisor;
 mod tls;

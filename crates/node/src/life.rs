@@ -10,12 +10,13 @@ use std::{
     io,
     path::{Path, PathBuf},
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use mainstay_consensus::{Birth, Consensus, StartError};
 use mainstay_etcd::EtcdApi;
+use mainstay_http::{Connections, Front, Server, WebPages, answer_meanwhile};
 use mainstay_service::{Door, Limits, ProtectionError};
 use mainstay_storage::StorageOptions;
 use mainstay_tls::TlsError;
@@ -31,15 +32,13 @@ use crate::{
     config::{Config, RuntimeKind},
     console::Console,
     drills, each_second,
-    http::{
-        connection::Connections, front::Front, server::Server, starting::answer_meanwhile,
-        web_pages::WebPages,
-    },
+    http::router::router,
     joining::{JoinError, join, scaling_down},
     metrics::Metrics,
     process::default_quota_bytes,
     reliability::{ReceiverError, Reliability, monitor},
     removed_folder::begin_anew_if_removed,
+    running_node::RunningNode,
     sites, supervisor,
     tls::{NodeTls, client_net},
 };
@@ -347,21 +346,21 @@ async fn live(
     let connections = Arc::new(Connections::new(world.net.connections_max()));
     let etcd = EtcdApi::new(door.clone(), config.watch_progress_interval, tls.peer_scheme());
     drills::start(&config, sites.as_ref(), &reliability.drills);
-    let metrics = Metrics::new(
-        door.clone(),
-        etcd.clone(),
-        sites.clone(),
-        Arc::clone(&connections),
-        Arc::clone(&reliability),
-        started,
-        tls,
-    );
+    let front = Arc::new(Front::new(door.clone(), etcd));
     let urls = consensus.own_record().client_urls;
-    let console = Console::new(Arc::clone(&world.net), &urls, &config.security);
-    let metrics_access = config.security.metrics_access;
-    let front = Front::new(door, etcd, sites, metrics, reliability, metrics_access, console);
-    let front = Arc::new(front);
-    let server = Server::start(client, Arc::clone(&front), connections, WebPages::new(&config));
+    let node = Arc::new(RunningNode {
+        door,
+        front: Arc::clone(&front),
+        metrics: Metrics::new(&front, sites.clone(), &connections, &reliability, started, tls),
+        metrics_access: config.security.metrics_access,
+        console: Console::new(Arc::clone(&world.net), &urls, &config.security),
+        reliability,
+        sites,
+        changing_protection: Mutex::new(()),
+    });
+    let allowed = &config.security.allowed_hosts;
+    let web_pages = WebPages::new(&config.client_addr, &config.advertise_client_urls, allowed);
+    let server = Server::start(client, front, router(&node), connections, web_pages);
     let status = consensus.status();
     info!(
         name = config.name,
@@ -390,16 +389,16 @@ async fn live(
         reason = until_the_end(&consensus, shutdown) => Ok(reason),
         Err(error) = joining => Err(RunError::Join(error)),
         never = scaling_down::look_after(&consensus, &config.birth) => match never {},
-        never = Box::pin(sites::drills::switch_on_schedule(&front, &config)) => match never {},
-        never = each_second::look_after(&front) => match never {},
-        never = Box::pin(monitor::run(&front)) => match never {},
+        never = Box::pin(sites::drills::switch_on_schedule(&node, &config)) => match never {},
+        never = each_second::look_after(&node) => match never {},
+        never = Box::pin(monitor::run(&node)) => match never {},
     };
     info!(?reason, "the node is stopping");
     let (unfinished, ()) = tokio::join!(server.stop(DRAIN_MAX), consensus.step_down());
     if unfinished > 0 {
         warn!(unfinished, "requests were left unfinished after the time to finish them");
     }
-    monitor::finish(&front);
+    monitor::finish(&node);
     if let Some(archiver) = archiver {
         archiver.stop().await;
     }

@@ -13,31 +13,18 @@ mod grpc;
 mod network;
 mod page;
 mod reliability;
-mod requests;
 mod sites;
 mod sources;
-mod traffic;
 
-use std::{
-    fmt,
-    sync::{Arc, atomic::AtomicUsize},
-    time::Duration,
-};
+use std::{fmt, sync::Arc};
 
-use http::{Method, StatusCode};
 use mainstay_disaster_recovery::Sites;
-use mainstay_etcd::EtcdApi;
-use mainstay_service::Door;
+use mainstay_http::{Connections, Front, RequestTotals, Requests, Route};
 use mainstay_world::Instant;
 use prometheus_client::{encoding::text::encode, registry::Registry};
 
-pub(crate) use self::{requests::RequestTotals, traffic::ClientTraffic};
-use self::{requests::Requests, sources::Sources};
-use crate::{
-    http::{connection::Connections, route::Route},
-    reliability::Reliability,
-    tls::NodeTls,
-};
+use self::sources::Sources;
+use crate::{reliability::Reliability, tls::NodeTls};
 
 /// The metrics of a node.
 #[derive(Clone)]
@@ -52,22 +39,21 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     pub(crate) fn new(
-        door: Door,
-        etcd: EtcdApi,
+        front: &Front,
         sites: Option<Sites>,
-        connections: Arc<Connections>,
-        reliability: Arc<Reliability>,
+        connections: &Arc<Connections>,
+        reliability: &Arc<Reliability>,
         started: Instant,
         tls: NodeTls,
     ) -> Self {
-        let requests = Arc::new(Requests::new());
+        let (requests, connections) = (Arc::clone(&front.requests), Arc::clone(connections));
         let mut registry = Registry::default();
         registry.register_collector(Box::new(Sources {
-            door,
-            etcd,
+            door: front.door.clone(),
+            etcd: front.etcd.clone(),
             sites,
             connections: Arc::clone(&connections),
-            reliability,
+            reliability: Arc::clone(reliability),
             started,
             started_wall_ms: mainstay_world::wall_clock_ms(),
             requests: Arc::clone(&requests),
@@ -79,27 +65,6 @@ impl Metrics {
     /// The certificates that the node presents.
     pub(crate) const fn tls(&self) -> &NodeTls {
         &self.tls
-    }
-
-    /// The number of requests in progress.
-    pub(crate) fn running(&self) -> &AtomicUsize {
-        &self.requests.running
-    }
-
-    /// The counters for the bytes on client connections.
-    pub(crate) fn traffic(&self) -> &Arc<ClientTraffic> {
-        &self.requests.traffic
-    }
-
-    /// Counts an answered request.
-    pub(crate) fn request(
-        &self,
-        route: Route,
-        method: &Method,
-        status: StatusCode,
-        took: Duration,
-    ) {
-        self.requests.count(route, method, status, took);
     }
 
     /// The answered requests by duration.

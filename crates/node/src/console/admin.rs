@@ -4,16 +4,15 @@
 //! option `console_access` allows that. A form of another site is refused by its `Origin` before it
 //! arrives here.
 
+use std::sync::Arc;
+
 use http::{Method, StatusCode};
 use mainstay_consensus::MemberStatus;
+use mainstay_http::{Answered, Asked, Problem, context};
 use mainstay_service::{Access, Door, RequestContext};
 
 use super::{HTML, command::Command, html::Html, respond};
-use crate::http::{
-    context,
-    front::{Answered, Asked, Front, SharedFront},
-    problem::Problem,
-};
+use crate::running_node::RunningNode;
 
 const BEGIN: &str = r#"<!doctype html>
 <html lang="en">
@@ -31,11 +30,11 @@ const BEGIN: &str = r#"<!doctype html>
 const END_OF_FORM: &str = "<button>Dry run</button></form>\n";
 
 /// `GET` and `POST /console/admin`.
-pub(super) async fn page(front: &SharedFront, mut request: Asked) -> Answered {
+pub(super) async fn page(node: &Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
-    front.door.require(&context, "console_admin", Access::Administer).await?;
+    node.door.require(&context, "console_admin", Access::Administer).await?;
     let is_confirmed = request.method() == Method::POST;
-    if is_confirmed && !front.console.administers {
+    if is_confirmed && !node.console.administers {
         let detail = "this console only reads, and nothing was done; use the command line, or start \
             the node with --console-access administer";
         return Err(Problem::new(StatusCode::FORBIDDEN, "not_permitted", "Not permitted", detail));
@@ -44,24 +43,24 @@ pub(super) async fn page(front: &SharedFront, mut request: Asked) -> Answered {
     html.raw(BEGIN);
     let command = Command::parse(request.uri().query())?;
     match command {
-        Some(command) if is_confirmed => match command.run(&front.door, context).await {
+        Some(command) if is_confirmed => match command.run(&node.door, context).await {
             Ok(effect) => verdict(&mut html, "ok", "Done", effect),
             Err(why) => verdict(&mut html, "fail", "The command failed", why),
         },
-        Some(command) => dry_run(&mut html, front, command, &context).await,
+        Some(command) => dry_run(&mut html, node, command, &context).await,
         None => {}
     }
-    forms(&mut html, &front.door);
+    forms(&mut html, &node.door);
     html.raw("</main>\n</body>\n");
-    Ok(respond(front, HTML, html.finish()))
+    Ok(respond(node, HTML, html.finish()))
 }
 
-async fn dry_run(html: &mut Html, front: &Front, command: Command, context: &RequestContext) {
-    match command.dry_run(&front.door, context).await {
+async fn dry_run(html: &mut Html, node: &RunningNode, command: Command, context: &RequestContext) {
+    match command.dry_run(&node.door, context).await {
         Ok(effect) => verdict(html, "warn", "Dry run: nothing was changed", effect),
         Err(why) => return verdict(html, "fail", "This would be refused", why),
     }
-    html.raw(if front.console.administers {
+    html.raw(if node.console.administers {
         "<form method=\"post\"><button id=\"confirm\">Carry it out</button></form><p>The same in a shell:</p>"
     } else {
         "<h2>This console only reads</h2><p>The option <code>console_access</code> changes that. \

@@ -6,13 +6,11 @@
 use std::error::Error;
 
 use mainstay_consensus::{MemberChange, MemberRequest, MemberWish};
+use mainstay_http::{Problem, Query};
 use mainstay_kv::Settings;
 use mainstay_service::{Door, RequestContext};
 
-use crate::{
-    http::{problem::Problem, query::Query},
-    member_names::MemberNames,
-};
+use crate::member_names::MemberNames;
 
 /// A sentence about the effect, or the reason for a refusal.
 type Effect = Result<String, Box<dyn Error + Send + Sync>>;

@@ -5,11 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use mainstay_api::{Backup, Drill, Reliability, SiteStatus};
 use mainstay_client::{Cluster, Election, Member};
-
-use crate::{
-    doctor::{Asked, Examined, Finding, Told, Verdict},
-    http::stamp::date,
-};
+use mainstay_http::date;
 
 use super::{
     archive::archive,
@@ -19,6 +15,7 @@ use super::{
     runbook,
     samples::Sample,
 };
+use crate::doctor::{Asked, Examined, Finding, Told, Verdict};
 
 /// What stands before and after the state.
 pub(super) const BEGIN: &str = r#"<!doctype html>

@@ -11,8 +11,9 @@ use std::{
 };
 
 use mainstay_consensus::Consensus;
+use mainstay_http::RequestTotals;
 
-use crate::metrics::{Metrics, RequestTotals};
+use crate::metrics::Metrics;
 
 /// The looks that make up one sample.
 const LOOKS: u32 = 5;
@@ -64,7 +65,7 @@ impl Samples {
         if ring.is_complete() {
             let syncs = consensus.storage().map(|storage| storage.sync_stats());
             let sync_ms =
-                syncs.and_then(|syncs| syncs.recent_p99).map(crate::http::answer::milliseconds);
+                syncs.and_then(|syncs| syncs.recent_p99).map(mainstay_http::answer::milliseconds);
             ring.close(metrics.request_totals(), consensus.counters().proposals_committed, sync_ms);
         }
     }

@@ -2,10 +2,13 @@
 //!
 //! Changes are one route with one object per change, as with imports: each is one log entry.
 
+use std::sync::Arc;
+
 use http::StatusCode;
 use mainstay_api::{
     AuthChange, AuthChanged, AuthStatus, LoggedIn, LoginRequest, Password, Role, Roles, User, Users,
 };
+use mainstay_http::{Answered, Asked, Problem, Query, SMALL_BODY_BYTES_MAX, answer, context, json};
 use mainstay_kv::{
     AuthCommand,
     auth::{Permission, Secret, User as StoredUser},
@@ -13,84 +16,78 @@ use mainstay_kv::{
 use mainstay_service::{Access, Door, DoorError, RequestContext, Written};
 use percent_encoding::percent_decode_str;
 
-use crate::http::{
-    answer, context,
-    front::{Answered, Asked, SMALL_BODY_BYTES_MAX, SharedFront},
-    json,
-    problem::Problem,
-    query::Query,
-};
+use crate::running_node::RunningNode;
 
 /// `GET /v1/auth`.
-pub(crate) async fn status(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn status(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     Query::parse(request.uri().query(), &[])?;
-    let (enabled, auth_revision) = front.door.auth_status(&context).await?;
-    Ok(answer::json(front.stamp.now(), &AuthStatus { enabled, auth_revision }))
+    let (enabled, auth_revision) = node.door.auth_status(&context).await?;
+    Ok(answer::json(node.front.stamp.now(), &AuthStatus { enabled, auth_revision }))
 }
 
 /// `POST /v1/auth`.
-pub(crate) async fn change(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn change(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     let (head, body) = request.into_parts();
     Query::parse(head.uri.query(), &[])?;
-    let body = front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
-    let written = run(&front.door, context, json::parse(&body)?).await?;
+    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
+    let written = run(&node.door, context, json::parse(&body)?).await?;
     let answer = AuthChanged { auth_revision: written.outcome };
-    let response = answer::json(front.stamp.at(written.revision), &answer);
+    let response = answer::json(node.front.stamp.at(written.revision), &answer);
     Ok(answer::repeated(response, written.repeated))
 }
 
 /// `POST /v1/auth/login`.
-pub(crate) async fn log_in(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn log_in(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     let (head, body) = request.into_parts();
     Query::parse(head.uri.query(), &[])?;
-    let body = front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
+    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
     let LoginRequest { name, password } = json::parse(&body)?;
-    let token = front.door.log_in(&context, &name, &secret(password)).await?;
+    let token = node.door.log_in(&context, &name, &secret(password)).await?;
     let token = String::from_utf8_lossy(&token).into_owned();
-    Ok(answer::json(front.stamp.now(), &LoggedIn { token }))
+    Ok(answer::json(node.front.stamp.now(), &LoggedIn { token }))
 }
 
 /// `GET /v1/auth/users`.
-pub(crate) async fn users(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn users(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     Query::parse(request.uri().query(), &[])?;
-    let auth = front.door.auth(&context, Access::Administer).await?;
+    let auth = node.door.auth(&context, Access::Administer).await?;
     let users = auth.users().map(|(name, stored)| user(name, stored)).collect();
-    Ok(answer::json(front.stamp.now(), &Users { users }))
+    Ok(answer::json(node.front.stamp.now(), &Users { users }))
 }
 
 /// `GET /v1/auth/users/{name}`.
-pub(crate) async fn get_user(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn get_user(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     Query::parse(request.uri().query(), &[])?;
     let name = name(request.uri().path())?;
-    let auth = front.door.auth(&context, Access::User(&name)).await?;
+    let auth = node.door.auth(&context, Access::User(&name)).await?;
     match auth.user(&name) {
-        Some(stored) => Ok(answer::json(front.stamp.now(), &user(&name, stored))),
+        Some(stored) => Ok(answer::json(node.front.stamp.now(), &user(&name, stored))),
         None => Err(missing("user_not_found", "No such user", &name)),
     }
 }
 
 /// `GET /v1/auth/roles`.
-pub(crate) async fn roles(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn roles(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     Query::parse(request.uri().query(), &[])?;
-    let auth = front.door.auth(&context, Access::Administer).await?;
+    let auth = node.door.auth(&context, Access::Administer).await?;
     let roles = auth.roles().map(|(name, permissions)| role(name, permissions)).collect();
-    Ok(answer::json(front.stamp.now(), &Roles { roles }))
+    Ok(answer::json(node.front.stamp.now(), &Roles { roles }))
 }
 
 /// `GET /v1/auth/roles/{name}`.
-pub(crate) async fn get_role(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn get_role(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     Query::parse(request.uri().query(), &[])?;
     let name = name(request.uri().path())?;
-    let auth = front.door.auth(&context, Access::Role(&name)).await?;
+    let auth = node.door.auth(&context, Access::Role(&name)).await?;
     match auth.role(&name) {
-        Some(permissions) => Ok(answer::json(front.stamp.now(), &role(&name, permissions))),
+        Some(permissions) => Ok(answer::json(node.front.stamp.now(), &role(&name, permissions))),
         None => Err(missing("role_not_found", "No such role", &name)),
     }
 }

@@ -3,18 +3,15 @@
 //! Any node accepts the request and asks the leader. While the setting `autopilot` is off, the
 //! answer lists the changes that the leader would make.
 
+use std::sync::Arc;
+
 use mainstay_api::{Autopilot, AutopilotAdvice};
 use mainstay_consensus::{Advice, AutopilotDecision, AutopilotState};
+use mainstay_http::{Answered, Asked, Query, answer, context};
 use mainstay_service::Access;
 
 use crate::{
-    http::{
-        answer, context,
-        front::{Answered, Asked, SharedFront},
-        problem::Problem,
-        query::Query,
-    },
-    member_names::MemberNames,
+    http::members::membership_problem, member_names::MemberNames, running_node::RunningNode,
 };
 
 /// The default of `limit`.
@@ -24,16 +21,16 @@ const DECISIONS_DEFAULT: usize = 20;
 const DECISIONS_MAX: u64 = 1_000;
 
 /// `GET /v1/cluster/autopilot`.
-pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     let query = Query::parse(request.uri().query(), &["limit"])?;
     let limit = query.limit("decisions", DECISIONS_DEFAULT, DECISIONS_MAX)?;
-    front.door.require(&context, "autopilot", Access::Status).await?;
-    let consensus = front.door.consensus();
+    node.door.require(&context, "autopilot", Access::Status).await?;
+    let consensus = node.door.consensus();
     let state = consensus.autopilot(limit, context.deadline).await;
-    let state = state.map_err(|error| Problem::membership(&error))?;
+    let state = state.map_err(|error| membership_problem(&error))?;
     let names = MemberNames::of(&consensus.status());
-    Ok(answer::json(front.stamp.now(), &report(state, &names)))
+    Ok(answer::json(node.front.stamp.now(), &report(state, &names)))
 }
 
 fn report(state: AutopilotState, names: &MemberNames) -> Autopilot {
@@ -70,7 +67,7 @@ mod tests {
     use mainstay_consensus::AutopilotAction;
 
     use super::*;
-    use crate::http::json;
+    use mainstay_http::json;
 
     #[test]
     fn what_is_done_and_what_was_decided_is_told_with_the_reason() {

@@ -1,46 +1,41 @@
 //! `/v1/backup...`: the archive of the cluster as this node sees it.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use http::StatusCode;
 use mainstay_api::{Backup, BackupPoint};
 use mainstay_disaster_recovery::{ArchiveStatus, Archiver, Point};
+use mainstay_http::{Answered, Asked, Problem, Query, SMALL_BODY_BYTES_MAX, answer, context, json};
 use mainstay_service::Access;
 use mainstay_world::with_causes;
 
-use crate::http::{
-    answer, context,
-    front::{Answered, Asked, Front, SMALL_BODY_BYTES_MAX, SharedFront},
-    json,
-    problem::Problem,
-    query::Query,
-};
+use crate::running_node::RunningNode;
 
 /// A write that waits longer than this for the archive makes the node's health degraded.
 const LAG_MAX: Duration = Duration::from_secs(60);
 
 /// `GET /v1/backup`.
-pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
-    front.door.require(&context, "backup_status", Access::Status).await?;
+    node.door.require(&context, "backup_status", Access::Status).await?;
     Query::parse(request.uri().query(), &[])?;
-    Ok(answer::json(front.stamp.now(), &report(&front)))
+    Ok(answer::json(node.front.stamp.now(), &report(&node)))
 }
 
 /// `POST /v1/backup/base`.
-pub(crate) async fn archive_base(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn archive_base(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     let (head, body) = request.into_parts();
     Query::parse(head.uri.query(), &[])?;
-    let body = front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
+    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
     json::parse_nothing(&body)?;
-    front.door.may_back_up(&context).await?;
-    let archiver = front.archiver().ok_or_else(no_archive)?;
+    node.door.may_back_up(&context).await?;
+    let archiver = node.archiver().ok_or_else(no_archive)?;
     let base = archiver.write_base().await.map_err(|error| {
         let detail = format!("no base was archived: {}", with_causes(&error));
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, "archive", "The archive failed", detail)
     })?;
-    Ok(answer::json(front.stamp.now(), &point(base.at)))
+    Ok(answer::json(node.front.stamp.now(), &point(base.at)))
 }
 
 pub(super) fn no_archive() -> Problem {
@@ -59,12 +54,12 @@ pub(crate) fn trouble(archiver: &Archiver) -> Option<String> {
 }
 
 /// The archive as this node sees it.
-pub(crate) fn report(front: &Front) -> Backup {
-    let status = front.archiver().map(|archiver| archiver.status()).unwrap_or_default();
+pub(crate) fn report(node: &RunningNode) -> Backup {
+    let status = node.archiver().map(|archiver| archiver.status()).unwrap_or_default();
     let ArchiveStatus { newest, oldest, newest_base, .. } = status;
-    let consensus = front.door.consensus();
+    let consensus = node.door.consensus();
     let home = consensus.site().chain.home;
-    let archiver = front.archiver();
+    let archiver = node.archiver();
     Backup {
         archive: archiver.map(|archiver| archiver.place().to_owned()),
         cluster_id: if home == 0 { consensus.status().cluster_id } else { home },

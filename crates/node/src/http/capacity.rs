@@ -1,32 +1,31 @@
 //! `GET /v1/capacity`: what this node uses of its resources, for `mainstay doctor --capacity`.
 
+use std::sync::Arc;
+
 use mainstay_api::Capacity;
+use mainstay_http::{
+    Answered, Asked, Query,
+    answer::{self, milliseconds},
+    context,
+};
 use mainstay_kv::Store;
 use mainstay_service::Access;
 
-use crate::{
-    http::{
-        answer::{self, milliseconds},
-        context,
-        front::{Answered, Asked, SharedFront},
-        query::Query,
-    },
-    process,
-};
+use crate::{process, running_node::RunningNode};
 
 /// `GET /v1/capacity`.
-pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
-    front.door.require(&context::take(&mut request), "capacity", Access::Status).await?;
+pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
+    node.door.require(&context::take(&mut request), "capacity", Access::Status).await?;
     Query::parse(request.uri().query(), &[])?;
-    let consensus = front.door.consensus();
+    let consensus = node.door.consensus();
     let disk_free_bytes = consensus.free_bytes().await;
-    let (space, connections) = (front.door.store(Store::space), &front.metrics.connections);
+    let (space, connections) = (node.door.store(Store::space), &node.metrics.connections);
     let capacity = Capacity {
-        uptime_ms: milliseconds(front.metrics.started.elapsed()),
+        uptime_ms: milliseconds(node.metrics.started.elapsed()),
         busy_ms: milliseconds(process::busy_time()),
         applied_index: consensus.status().applied_index,
         memory_bytes: process::resident_bytes(),
-        memory_bytes_max: front.door.load().memory_bytes_max,
+        memory_bytes_max: node.door.load().memory_bytes_max,
         store_bytes: space.bytes,
         quota_bytes: space.quota_bytes,
         log_bytes: consensus.storage().map_or(0, |storage| storage.log_bytes()),
@@ -34,5 +33,5 @@ pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
         connections: connections.count() as u64,
         connections_max: connections.max() as u64,
     };
-    Ok(answer::json(front.stamp.now(), &capacity))
+    Ok(answer::json(node.front.stamp.now(), &capacity))
 }

@@ -1,34 +1,28 @@
 //! `/v1/cluster...`: the cluster as known to this node, and the replicated settings.
 
+use std::sync::Arc;
+
 use http::StatusCode;
 use mainstay_api::{AllSettings, Cluster, Member, NodeState, SettingsChange, SnapshotTaken};
 use mainstay_consensus::{MemberStatus, Role, Status};
+use mainstay_http::{Answered, Asked, Problem, Query, SMALL_BODY_BYTES_MAX, answer, context, json};
 use mainstay_service::{Access, SnapshotError};
 
-use crate::{
-    config::QUOTA_BYTES_MIN,
-    http::{
-        answer, context,
-        front::{Answered, Asked, Front, SMALL_BODY_BYTES_MAX, SharedFront},
-        json,
-        problem::Problem,
-        query::Query,
-    },
-};
+use crate::{config::QUOTA_BYTES_MIN, running_node::RunningNode};
 
 /// `GET /v1/cluster`.
-pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     Query::parse(request.uri().query(), &[])?;
-    front.door.require(&context, "cluster", Access::Status).await?;
-    Ok(answer::json(front.stamp.now(), &cluster(&front)))
+    node.door.require(&context, "cluster", Access::Status).await?;
+    Ok(answer::json(node.front.stamp.now(), &cluster(&node)))
 }
 
-fn cluster(front: &Front) -> Cluster<AllSettings> {
-    let status = front.door.consensus().status();
+fn cluster(node: &RunningNode) -> Cluster<AllSettings> {
+    let status = node.door.consensus().status();
     let (settings, revision) =
-        front.door.store(|store| (store.settings().clone(), store.revision()));
-    let certificates = front.metrics.tls().reports();
+        node.door.store(|store| (store.settings().clone(), store.revision()));
+    let certificates = node.metrics.tls().reports();
     Cluster {
         cluster_id: status.cluster_id,
         epoch: status.epoch,
@@ -45,7 +39,7 @@ fn cluster(front: &Front) -> Cluster<AllSettings> {
             committed_index: status.committed_index,
             applied_index: status.applied_index,
             snapshot_index: status.snapshot_index,
-            read_only: front.door.write_mode().reason().map(|reason| reason.as_str().to_owned()),
+            read_only: node.door.write_mode().reason().map(|reason| reason.as_str().to_owned()),
             trouble: status.trouble.as_deref().map(str::to_owned),
             certificate_expires_at_ms: certificates.iter().map(|one| one.expires_at_ms).min(),
         },
@@ -81,11 +75,11 @@ fn role(member: &MemberStatus, status: &Status) -> &'static str {
 }
 
 /// `PUT /v1/cluster/settings`.
-pub(crate) async fn put_settings(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn put_settings(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     let (head, body) = request.into_parts();
     Query::parse(head.uri.query(), &[])?;
-    let body = front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
+    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
     let change: SettingsChange = json::parse(&body)?;
     // Only a new quota is checked: older versions accepted smaller ones, and the other settings
     // must remain changeable.
@@ -98,22 +92,22 @@ pub(crate) async fn put_settings(front: SharedFront, mut request: Asked) -> Answ
         );
         return Err(Problem::bad_request("bad_setting", detail));
     }
-    let mut settings = front.door.store(|store| store.settings().clone());
+    let mut settings = node.door.store(|store| store.settings().clone());
     change.apply(&mut settings);
-    let written = front.door.configure(context, settings.clone()).await?;
-    let response = answer::json(front.stamp.at(written.revision), &AllSettings(settings));
+    let written = node.door.configure(context, settings.clone()).await?;
+    let response = answer::json(node.front.stamp.at(written.revision), &AllSettings(settings));
     Ok(answer::repeated(response, written.repeated))
 }
 
 /// `POST /v1/cluster/snapshot`.
-pub(crate) async fn take_snapshot(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn take_snapshot(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     let (head, body) = request.into_parts();
     Query::parse(head.uri.query(), &[])?;
-    let body = front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
+    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
     json::parse_nothing(&body)?;
-    let index = front.door.snapshot(&context).await.map_err(snapshot_problem)?;
-    Ok(answer::json(front.stamp.now(), &SnapshotTaken { index }))
+    let index = node.door.snapshot(&context).await.map_err(snapshot_problem)?;
+    Ok(answer::json(node.front.stamp.now(), &SnapshotTaken { index }))
 }
 
 /// The error of a snapshot that was not taken.

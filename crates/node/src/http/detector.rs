@@ -2,23 +2,21 @@
 //!
 //! The answer is local, so two nodes may disagree about a third one.
 
+use std::sync::Arc;
+
 use mainstay_api::{FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading};
 use mainstay_consensus::{
     Detection, Election, ElectionCause, ElectionPhases, IgnoredCounts, Level, Reading, Reason,
     Status,
 };
+use mainstay_http::{
+    Answered, Asked, Problem, Query,
+    answer::{self, milliseconds},
+    context,
+};
 use mainstay_service::Access;
 
-use crate::{
-    http::{
-        answer::{self, milliseconds},
-        context,
-        front::{Answered, Asked, SharedFront},
-        problem::Problem,
-        query::Query,
-    },
-    member_names::MemberNames,
-};
+use crate::{member_names::MemberNames, running_node::RunningNode};
 
 /// The default of `limit`.
 const ELECTIONS_DEFAULT: usize = 20;
@@ -27,12 +25,12 @@ const ELECTIONS_DEFAULT: usize = 20;
 const ELECTIONS_MAX: u64 = 1_000;
 
 /// `GET /v1/failure-detector`.
-pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     let query = Query::parse(request.uri().query(), &["limit"])?;
     let limit = query.limit("elections", ELECTIONS_DEFAULT, ELECTIONS_MAX)?;
-    front.door.require(&context, "failure_detector", Access::Status).await?;
-    let consensus = front.door.consensus();
+    node.door.require(&context, "failure_detector", Access::Status).await?;
+    let consensus = node.door.consensus();
     let Some(detection) = consensus.detection() else {
         let detail = "this node is not in a cluster yet: it watches nobody";
         return Err(Problem::unavailable("not_ready", detail));
@@ -44,7 +42,7 @@ pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
         peers: detection.peers.iter().map(|peer| peer_reading(peer, &names)).collect(),
         elections: consensus.elections(limit).iter().map(|held| election(held, &names)).collect(),
     };
-    Ok(answer::json(front.stamp.now(), &report))
+    Ok(answer::json(node.front.stamp.now(), &report))
 }
 
 fn own_reading(detection: &Detection, status: &Status, names: &MemberNames) -> OwnReading {
@@ -147,7 +145,7 @@ const fn reason_word(reason: Reason) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::json;
+    use mainstay_http::json;
 
     fn told(election: &Election) -> serde_json::Value {
         let names = MemberNames::for_tests(&[(11, "n1"), (12, "n2")]);

@@ -6,23 +6,16 @@
 //!
 //! The paths and names of checks of etcd's probes work, too.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use mainstay_api::{AllVersions, HealthCheck, Version};
 use mainstay_consensus::{ReadOnlyReason, Role, Status};
 use mainstay_etcd::{ETCD_VERSION, STORAGE_VERSION};
+use mainstay_http::{Answered, Asked, Body, Problem, Query, answer};
 
-use crate::{
-    http::{
-        answer, backup,
-        body::Body,
-        front::{Answered, Asked, Front, SharedFront},
-        problem::Problem,
-        query::Query,
-    },
-    life::VERSION,
-    sites::status,
-};
+use crate::{http::backup, life::VERSION, running_node::RunningNode, sites::status};
 
 /// The number of checks.
 const CHECK_COUNT: usize = 9;
@@ -75,9 +68,9 @@ struct Health {
 }
 
 impl Health {
-    fn look(front: &Front) -> Self {
-        let consensus = front.door.consensus();
-        let (quota_reached, operator) = front.door.store(|store| {
+    fn look(node: &RunningNode) -> Self {
+        let consensus = node.door.consensus();
+        let (quota_reached, operator) = node.door.store(|store| {
             let is_held = store.settings().read_only || store.import_source().is_some();
             (store.space().full, is_held)
         });
@@ -88,9 +81,9 @@ impl Health {
                 quota_reached,
                 operator,
                 failure,
-                stopping: front.is_stopping(),
-                archive: front.archiver().and_then(backup::trouble),
-                site: front
+                stopping: node.front.is_stopping(),
+                archive: node.archiver().and_then(backup::trouble),
+                site: node
                     .sites
                     .as_ref()
                     .and_then(|sites| status::of(sites).alarms.into_iter().next()),
@@ -239,52 +232,57 @@ impl Check {
 }
 
 /// `GET /health`.
-pub(crate) async fn health(front: SharedFront, request: Asked) -> Answered {
+pub(crate) async fn health(node: Arc<RunningNode>, request: Asked) -> Answered {
     let query = Query::of_probe(request.uri().query());
     // As in etcd, this asks for reads without a quorum.
     let alone = query.text("serializable") == Some("true");
     let without = query.words("exclude").chain(alone.then_some("leader"));
-    let health = Health::look(&front).without(without);
-    let mut response = answer::json(front.stamp.now(), &health.report());
+    let health = Health::look(&node).without(without);
+    let mut response = answer::json(node.front.stamp.now(), &health.report());
     *response.status_mut() = health.status_code();
     Ok(response)
 }
 
 /// `GET /health/live`, `GET /livez`.
-pub(crate) async fn live(front: SharedFront, _request: Asked) -> Answered {
-    Ok(answer::bytes(front.stamp.now(), "text/plain", Bytes::from_static(b"ok\n")))
+pub(crate) async fn live(node: Arc<RunningNode>, _request: Asked) -> Answered {
+    Ok(answer::bytes(node.front.stamp.now(), "text/plain", Bytes::from_static(b"ok\n")))
 }
 
 /// `GET /livez/{check}`: etcd has a single check here, which a responding process passes.
-pub(crate) async fn live_check(front: SharedFront, request: Asked) -> Answered {
+pub(crate) async fn live_check(node: Arc<RunningNode>, request: Asked) -> Answered {
     let name = "serializable_read";
     if last_segment(&request) != name {
         return Err(Problem::unknown_route(request.uri().path()));
     }
     let verbose = Query::of_probe(request.uri().query()).has("verbose");
     let text = if verbose { format!("[+]{name} ok\nok\n") } else { "ok\n".to_owned() };
-    Ok(answer::bytes(front.stamp.now(), "text/plain", Bytes::from(text)))
+    Ok(answer::bytes(node.front.stamp.now(), "text/plain", Bytes::from(text)))
 }
 
 /// `GET /health/ready`, `GET /readyz`.
-pub(crate) async fn ready(front: SharedFront, request: Asked) -> Answered {
+pub(crate) async fn ready(node: Arc<RunningNode>, request: Asked) -> Answered {
     let query = Query::of_probe(request.uri().query());
-    let health = Health::look(&front).without(query.words("exclude"));
-    Ok(readiness(&front, &health, None, query.has("verbose")))
+    let health = Health::look(&node).without(query.words("exclude"));
+    Ok(readiness(&node, &health, None, query.has("verbose")))
 }
 
 /// `GET /readyz/{check}`: a single check, by our name or etcd's.
-pub(crate) async fn ready_check(front: SharedFront, request: Asked) -> Answered {
+pub(crate) async fn ready_check(node: Arc<RunningNode>, request: Asked) -> Answered {
     let name = last_segment(&request);
     let verbose = Query::of_probe(request.uri().query()).has("verbose");
-    match Health::look(&front).only(name) {
-        Some(health) => Ok(readiness(&front, &health, Some(name), verbose)),
+    match Health::look(&node).only(name) {
+        Some(health) => Ok(readiness(&node, &health, Some(name), verbose)),
         None => Err(Problem::unknown_route(request.uri().path())),
     }
 }
 
 /// The result of the checks in etcd's format; `name` is that of a single requested check.
-fn readiness(front: &Front, health: &Health, name: Option<&str>, verbose: bool) -> Response<Body> {
+fn readiness(
+    node: &RunningNode,
+    health: &Health,
+    name: Option<&str>,
+    verbose: bool,
+) -> Response<Body> {
     let ready = health.not_ready().next().is_none();
     let mut text = String::new();
     for check in health.checks.iter().filter(|check| check.needed_to_be_ready) {
@@ -296,7 +294,7 @@ fn readiness(front: &Front, health: &Health, name: Option<&str>, verbose: bool) 
         }
     }
     text.push_str(if ready { "ok\n" } else { "not ready\n" });
-    let mut response = answer::bytes(front.stamp.now(), "text/plain", Bytes::from(text));
+    let mut response = answer::bytes(node.front.stamp.now(), "text/plain", Bytes::from(text));
     if !ready {
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     }
@@ -308,12 +306,12 @@ fn last_segment(request: &Asked) -> &str {
 }
 
 /// `GET /version`.
-pub(crate) async fn version(front: SharedFront, request: Asked) -> Answered {
+pub(crate) async fn version(node: Arc<RunningNode>, request: Asked) -> Answered {
     Query::parse(request.uri().query(), &[])?;
     let version = Version { mainstay: VERSION.to_owned(), etcdserver: ETCD_VERSION.to_owned() };
     let storage = STORAGE_VERSION.to_owned();
     let versions = AllVersions { version, etcdcluster: storage.clone(), storage };
-    Ok(answer::json(front.stamp.now(), &versions))
+    Ok(answer::json(node.front.stamp.now(), &versions))
 }
 
 #[cfg(test)]

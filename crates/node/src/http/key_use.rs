@@ -2,40 +2,38 @@
 //!
 //! The answer names other users and their addresses, so it needs the role `root`.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use mainstay_api::{KeyAuthor, KeyUse, KeyWatcher};
+use mainstay_http::{Answered, Asked, Problem, Query, answer, context};
 use mainstay_kv::{KeyRange, RangeQuery};
 use mainstay_service::{Access, Door, Watcher};
 
-use crate::http::{
-    answer, context,
-    front::{Answered, Asked, SharedFront},
-    problem::Problem,
-    query::Query,
-};
+use crate::running_node::RunningNode;
 
 const LIMIT_DEFAULT: usize = 20;
 const LIMIT_MAX: u64 = 1_000;
 
 /// `GET /v1/key-use`.
-pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
-    front.door.require(&context::take(&mut request), "key_use", Access::Administer).await?;
+pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
+    node.door.require(&context::take(&mut request), "key_use", Access::Administer).await?;
     let query = Query::parse(request.uri().query(), &["key", "key_base64", "limit"])?;
     let key = query.bytes("key", "key_base64")?;
     let key = key.ok_or_else(|| Problem::bad_parameter("key", "or key_base64 is required"))?;
     let limit = query.limit("entries", LIMIT_DEFAULT, LIMIT_MAX)?;
-    let (watchers, count) = front.door.watchers(&key, limit);
+    let (watchers, count) = node.door.watchers(&key, limit);
     let watcher = |Watcher { user, client, range }| KeyWatcher {
         user,
         client: client.to_string(),
         keys: range,
     };
     let found = KeyUse {
-        authors: authors(&front.door, &key).take(limit).collect(),
+        authors: authors(&node.door, &key).take(limit).collect(),
         watchers: watchers.into_iter().map(watcher).collect(),
         watcher_count: count as u64,
     };
-    Ok(answer::json(front.stamp.now(), &found))
+    Ok(answer::json(node.front.stamp.now(), &found))
 }
 
 /// The authors of the versions of a key, newest first, until one is compacted or forgotten.

@@ -4,23 +4,18 @@
 //! the cluster tolerates before and after. `?dry_run=true` only reports what would change. `GET
 //! /v1/cluster` lists the members.
 
+use std::{sync::Arc, time::Duration};
+
+use http::StatusCode;
 use mainstay_api::NewMember;
 use mainstay_consensus::{MemberChange, MemberRequest, MemberWish, MembershipError};
+use mainstay_http::{Answered, Asked, Problem, Query, SMALL_BODY_BYTES_MAX, answer, context, json};
 use mainstay_kv::Origin;
 use mainstay_service::MembersError;
 use mainstay_world::whole_ms;
 use percent_encoding::percent_decode_str;
 
-use crate::{
-    http::{
-        answer, context,
-        front::{Answered, Asked, SMALL_BODY_BYTES_MAX, SharedFront},
-        json,
-        problem::Problem,
-        query::Query,
-    },
-    member_names::MemberNames,
-};
+use crate::{member_names::MemberNames, running_node::RunningNode};
 
 /// The longest peer address.
 const ADDRESS_BYTES_MAX: usize = 512;
@@ -28,8 +23,8 @@ const ADDRESS_BYTES_MAX: usize = 512;
 const MEMBERS_PATH: &str = "/v1/cluster/members/";
 
 /// `POST /v1/cluster/members`: adds the node at a peer address as a learner.
-pub(crate) async fn add(front: SharedFront, request: Asked) -> Answered {
-    change(front, request, |_path, _names, body| {
+pub(crate) async fn add(node: Arc<RunningNode>, request: Asked) -> Answered {
+    change(node, request, |_path, _names, body| {
         let member: NewMember = json::parse(body)?;
         let is_address = member.peer_address.rsplit_once(':').is_some_and(|(host, port)| {
             !host.is_empty()
@@ -46,8 +41,8 @@ pub(crate) async fn add(front: SharedFront, request: Asked) -> Answered {
 }
 
 /// `POST /v1/cluster/members/{id}/promote`: makes a learner a voter.
-pub(crate) async fn promote(front: SharedFront, request: Asked) -> Answered {
-    change(front, request, |path, names, body| {
+pub(crate) async fn promote(node: Arc<RunningNode>, request: Asked) -> Answered {
+    change(node, request, |path, names, body| {
         json::parse_nothing(body)?;
         let word = path.strip_suffix("/promote").unwrap_or(path);
         Ok(MemberWish::Promote { id: member(word, names)? })
@@ -56,8 +51,8 @@ pub(crate) async fn promote(front: SharedFront, request: Asked) -> Answered {
 }
 
 /// `DELETE /v1/cluster/members/{id}`: removes a member permanently.
-pub(crate) async fn remove(front: SharedFront, request: Asked) -> Answered {
-    change(front, request, |path, names, body| {
+pub(crate) async fn remove(node: Arc<RunningNode>, request: Asked) -> Answered {
+    change(node, request, |path, names, body| {
         json::parse_nothing(body)?;
         Ok(MemberWish::Remove { id: member(path, names)? })
     })
@@ -65,7 +60,7 @@ pub(crate) async fn remove(front: SharedFront, request: Asked) -> Answered {
 }
 
 async fn change(
-    front: SharedFront,
+    node: Arc<RunningNode>,
     mut request: Asked,
     wish: impl FnOnce(&str, &MemberNames, &[u8]) -> Result<MemberWish, Problem>,
 ) -> Answered {
@@ -78,16 +73,16 @@ async fn change(
             leave Idempotency-Key and the session headers out";
         return Err(Problem::bad_request("bad_header", detail));
     }
-    let body = front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
-    let names = MemberNames::of(&front.door.consensus().status());
+    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
+    let names = MemberNames::of(&node.door.consensus().status());
     if names.is_empty() {
-        return Err(Problem::membership(&MembershipError::NotReady));
+        return Err(membership_problem(&MembershipError::NotReady));
     }
     let path = head.uri.path().strip_prefix(MEMBERS_PATH).unwrap_or_default();
     let request = MemberRequest { wish: wish(path, &names, &body)?, force, dry_run };
-    match front.door.change_members(&context, &request).await {
-        Ok(change) => Ok(answer::json(front.stamp.now(), &answer(change))),
-        Err(MembersError::Membership(error)) => Err(Problem::membership(&error)),
+    match node.door.change_members(&context, &request).await {
+        Ok(change) => Ok(answer::json(node.front.stamp.now(), &answer(change))),
+        Err(MembersError::Membership(error)) => Err(membership_problem(&error)),
         Err(MembersError::Denied(denied)) => Err(denied.into()),
     }
 }
@@ -95,7 +90,7 @@ async fn change(
 /// The id of a member given by name or id. An unknown number is passed on, because the leader knows
 /// removed members.
 fn member(word: &str, names: &MemberNames) -> Result<u64, Problem> {
-    let unknown = || Problem::membership(&MembershipError::UnknownMember { word: word.to_owned() });
+    let unknown = || membership_problem(&MembershipError::UnknownMember { word: word.to_owned() });
     let word = percent_decode_str(word).decode_utf8().map_err(|_not_text| unknown())?;
     match names.all_of(&word)[..] {
         [id] => Ok(id),
@@ -123,6 +118,30 @@ fn answer(change: MemberChange) -> mainstay_api::MemberChange {
         epoch: change.epoch,
         took_ms: whole_ms(change.took),
     }
+}
+
+/// The error of a change of members.
+pub(crate) fn membership_problem(error: &MembershipError) -> Problem {
+    let detail = error.to_string();
+    let problem = match error {
+        MembershipError::NoLeader => {
+            return Problem::unavailable(error.code(), detail)
+                .retry_after(Duration::from_millis(200));
+        }
+        MembershipError::NotReady | MembershipError::NoQuorum => {
+            return Problem::unavailable(error.code(), detail);
+        }
+        MembershipError::ShuttingDown => return Problem::shutting_down(),
+        MembershipError::OutcomeUnknown => return Problem::outcome_unknown(detail),
+        MembershipError::UnknownMember { .. } => {
+            Problem::new(StatusCode::NOT_FOUND, error.code(), "No such member", detail)
+        }
+        _refused => {
+            let title = "The members stay as they are";
+            Problem::new(StatusCode::CONFLICT, error.code(), title, detail)
+        }
+    };
+    if error.passes() { problem.retry_after(Duration::from_secs(1)) } else { problem }
 }
 
 #[cfg(test)]

@@ -3,42 +3,38 @@
 //! All values are also metrics, but here they are from the same moment and in JSON. The node asks
 //! no other node.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use mainstay_api::{
     DiskReport, FormatReport, HeldUpFormat, NodeReport, PeerReport, Span, StoreReport,
 };
 use mainstay_consensus::Status;
+use mainstay_http::{
+    Answered, Asked, Query,
+    answer::{self, milliseconds},
+    context,
+};
 use mainstay_kv::Store;
 use mainstay_service::Access;
 use mainstay_storage::Storage;
 
-use crate::{
-    http::{
-        answer::{self, milliseconds},
-        context,
-        front::{Answered, Asked, Front, SharedFront},
-        query::Query,
-    },
-    life::VERSION,
-    member_names::MemberNames,
-};
+use crate::{life::VERSION, member_names::MemberNames, running_node::RunningNode};
 
 /// `GET /v1/node`.
-pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     Query::parse(request.uri().query(), &[])?;
-    front.door.require(&context, "node", Access::Status).await?;
-    let free_bytes = front.door.consensus().free_bytes().await;
-    Ok(answer::json(front.stamp.now(), &report(&front, free_bytes)))
+    node.door.require(&context, "node", Access::Status).await?;
+    let free_bytes = node.door.consensus().free_bytes().await;
+    Ok(answer::json(node.front.stamp.now(), &report(&node, free_bytes)))
 }
 
-fn report(front: &Front, free_bytes: Option<u64>) -> NodeReport {
-    let consensus = front.door.consensus();
+fn report(node: &RunningNode, free_bytes: Option<u64>) -> NodeReport {
+    let consensus = node.door.consensus();
     let status = consensus.status();
     let names = MemberNames::of(&status);
-    let (protocols, formats) = versions(front, &names);
-    let (space, keys) = front.door.store(|store| (Store::space(store), store.key_count()));
+    let (protocols, formats) = versions(node, &names);
+    let (space, keys) = node.door.store(|store| (Store::space(store), store.key_count()));
     let counters = consensus.counters();
     let peer = |(id, round_trip): (&u64, &Duration)| {
         let versions = counters.peer_versions.get(id);
@@ -69,13 +65,13 @@ fn report(front: &Front, free_bytes: Option<u64>) -> NodeReport {
             full: space.full,
         },
         peers: counters.peer_round_trips.iter().map(peer).collect(),
-        certificates: front.metrics.tls().reports(),
+        certificates: node.metrics.tls().reports(),
     }
 }
 
 /// The supported versions of the peer protocol and the replicated format, and the format in force.
-fn versions(front: &Front, names: &MemberNames) -> (Span, FormatReport) {
-    let consensus = front.door.consensus();
+fn versions(node: &RunningNode, names: &MemberNames) -> (Span, FormatReport) {
+    let consensus = node.door.consensus();
     let versions = consensus.versions();
     let (oldest, newest) = versions.formats;
     let held_up = consensus.held_up_format().map(|held| HeldUpFormat {
@@ -83,7 +79,7 @@ fn versions(front: &Front, names: &MemberNames) -> (Span, FormatReport) {
         for_ms: milliseconds(held.since),
         by: held.by.iter().map(|id| names.spoken(*id)).collect(),
     });
-    let in_force = front.door.store(|store| store.settings().format);
+    let in_force = node.door.store(|store| store.settings().format);
     (span(versions.protocols), FormatReport { oldest, newest, in_force, held_up })
 }
 

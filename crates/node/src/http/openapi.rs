@@ -1,17 +1,16 @@
 //! `GET /openapi.json`: the OpenAPI document.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use mainstay_api::OPENAPI;
+use mainstay_http::{Answered, Asked, Query, answer};
 
-use crate::http::{
-    answer,
-    front::{Answered, Asked, SharedFront},
-    query::Query,
-};
+use crate::running_node::RunningNode;
 
 /// `GET /openapi.json`.
-pub(crate) async fn get(front: SharedFront, request: Asked) -> Answered {
+pub(crate) async fn get(node: Arc<RunningNode>, request: Asked) -> Answered {
     Query::parse(request.uri().query(), &[])?;
     let document = Bytes::from_static(OPENAPI.as_bytes());
-    Ok(answer::bytes(front.stamp.now(), "application/json", document))
+    Ok(answer::bytes(node.front.stamp.now(), "application/json", document))
 }

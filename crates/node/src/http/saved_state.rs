@@ -4,6 +4,8 @@
 //! So a slow client occupies disk space and no memory. If reading fails halfway, the answer ends
 //! early, which readers notice because the file lacks its end.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures_util::stream;
 use http::{
@@ -11,19 +13,11 @@ use http::{
     header::{CACHE_CONTROL, CONTENT_DISPOSITION},
 };
 use mainstay_disaster_recovery::{SnapshotFileHead, SnapshotFileWriter};
+use mainstay_http::{Answered, Asked, Body, Problem, Query, answer, consistency, context};
 use mainstay_storage::{Identity, SnapshotReader};
 use tracing::warn;
 
-use crate::http::{
-    answer,
-    body::Body,
-    cluster::snapshot_problem,
-    context,
-    front::{Answered, Asked, Front, SharedFront},
-    keys::consistency,
-    problem::Problem,
-    query::Query,
-};
+use crate::{http::cluster::snapshot_problem, running_node::RunningNode};
 
 /// A file that is being sent.
 struct Sending {
@@ -34,18 +28,18 @@ struct Sending {
 }
 
 /// `GET /v1/snapshot`.
-pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     let query = Query::parse(request.uri().query(), &["consistency"])?;
-    let freshness = front.door.whole_state(&context, consistency(&query)?).await?;
-    let mut headers = front.stamp.read(front.door.store(|store| store.revision()), freshness);
+    let freshness = node.door.whole_state(&context, consistency(&query)?).await?;
+    let mut headers = node.front.stamp.read(node.door.store(|store| store.revision()), freshness);
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     let name = HeaderValue::from_static("attachment; filename=\"mainstay.snapshot\"");
     headers.insert(CONTENT_DISPOSITION, name);
     let mut response = answer::bytes(headers, "application/octet-stream", Bytes::new());
     if request.method() != Method::HEAD {
-        front.door.snapshot(&context).await.map_err(snapshot_problem)?;
-        let sending = Sending::begin(&front).await?;
+        node.door.snapshot(&context).await.map_err(snapshot_problem)?;
+        let sending = Sending::begin(&node).await?;
         *response.body_mut() = Body::stream(stream::unfold(Some(sending), next_piece));
     }
     Ok(response)
@@ -53,12 +47,12 @@ pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
 
 impl Sending {
     /// Opens the newest snapshot.
-    async fn begin(front: &Front) -> Result<Self, Problem> {
+    async fn begin(node: &RunningNode) -> Result<Self, Problem> {
         let failed = |why: String| {
             let title = "The snapshot cannot be read";
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, "snapshot_failed", title, why)
         };
-        let consensus = front.door.consensus();
+        let consensus = node.door.consensus();
         let none = || failed("this node has no snapshot yet; ask another one".to_owned());
         let storage = consensus.storage().ok_or_else(none)?;
         let reader = storage.snapshot_reader().await.map_err(|error| failed(error.to_string()))?;

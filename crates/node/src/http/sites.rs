@@ -1,39 +1,31 @@
 //! `/v1/dr...`: the state of the site, and changes of its role.
 
+use std::sync::Arc;
+
 use http::StatusCode;
 use mainstay_api::{SitePlan, SiteRequest};
 use mainstay_disaster_recovery::{Order, OrderError, Plan};
+use mainstay_http::{Answered, Asked, Problem, Query, SMALL_BODY_BYTES_MAX, answer, context, json};
 use mainstay_service::Access;
 use mainstay_world::{Instant, whole_ms};
 
-use crate::{
-    http::{
-        answer,
-        backup::no_archive,
-        context,
-        front::{Answered, Asked, SMALL_BODY_BYTES_MAX, SharedFront},
-        json,
-        problem::Problem,
-        query::Query,
-    },
-    sites::status,
-};
+use crate::{http::backup::no_archive, running_node::RunningNode, sites::status};
 
 /// `GET /v1/dr`.
-pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
+pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
-    front.door.require(&context, "site_status", Access::Status).await?;
+    node.door.require(&context, "site_status", Access::Status).await?;
     Query::parse(request.uri().query(), &[])?;
-    let sites = front.sites.as_ref().ok_or_else(no_archive)?;
-    Ok(answer::json(front.stamp.now(), &status::of(sites)))
+    let sites = node.sites.as_ref().ok_or_else(no_archive)?;
+    Ok(answer::json(node.front.stamp.now(), &status::of(sites)))
 }
 
 /// `POST /v1/dr/switchover`, `failover`, `failback` and `drill`.
-pub(crate) async fn order(front: SharedFront, mut request: Asked, order: Order) -> Answered {
+pub(crate) async fn order(node: Arc<RunningNode>, mut request: Asked, order: Order) -> Answered {
     let context = context::take(&mut request);
     let (head, body) = request.into_parts();
     Query::parse(head.uri.query(), &[])?;
-    let body = front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
+    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
     let SiteRequest { dry_run, force } = json::parse(&body)?;
     let (order, operation) = match order {
         Order::Failover if !force => (order, "failover"),
@@ -43,8 +35,8 @@ pub(crate) async fn order(front: SharedFront, mut request: Asked, order: Order) 
         }
         Order::Switchover | Order::Failback | Order::Drill => (order, "switchover"),
     };
-    front.door.administer(&context, if dry_run { "site_dry_run" } else { operation }).await?;
-    let sites = front.sites.as_ref().ok_or_else(no_archive)?;
+    node.door.administer(&context, if dry_run { "site_dry_run" } else { operation }).await?;
+    let sites = node.sites.as_ref().ok_or_else(no_archive)?;
     let mut plan = sites.plan(order).await.map_err(problem)?;
     if !dry_run {
         let started = Instant::now();
@@ -55,7 +47,7 @@ pub(crate) async fn order(front: SharedFront, mut request: Asked, order: Order) 
     let duration_ms = whole_ms(duration);
     let plan =
         SitePlan { dry_run, steps, kept_revision, loss_ms_max, overrides, duration_ms, epoch };
-    Ok(answer::json(front.stamp.now(), &plan))
+    Ok(answer::json(node.front.stamp.now(), &plan))
 }
 
 fn problem(error: OrderError) -> Problem {

@@ -6,18 +6,14 @@ use std::{fmt, sync::Arc, time::Duration};
 use mainstay_consensus::{ReadOnlyReason, Role};
 use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::{ETCD_VERSION, EtcdApi};
+use mainstay_http::{Connections, Requests};
 use mainstay_kv::Store;
 use mainstay_service::Door;
 use mainstay_world::Instant;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
 
-use super::{
-    page::{Histogram, Page},
-    requests::Requests,
-};
-use crate::{
-    http::connection::Connections, life::VERSION, process, reliability::Reliability, tls::NodeTls,
-};
+use super::page::{Histogram, Page};
+use crate::{life::VERSION, process, reliability::Reliability, tls::NodeTls};
 
 /// The sources of all metrics.
 pub(super) struct Sources {
@@ -295,7 +291,9 @@ impl Sources {
             "Time from a request's head to the head of its answer",
         );
         let durations = self.requests.durations();
-        let durations = durations.map(|(route, times)| ([("route", route.to_owned())], times));
+        let durations = durations.map(|(route, sum, buckets)| {
+            ([("route", route.to_owned())], Histogram { sum, buckets })
+        });
         page.labelled_histogram(name, durations)
     }
 

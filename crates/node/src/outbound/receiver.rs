@@ -108,7 +108,7 @@ impl Receiver {
     async fn exchange(
         &self,
         request: Request<Full<Bytes>>,
-    ) -> Result<Response<()>, axum::BoxError> {
+    ) -> Result<Response<()>, Box<dyn std::error::Error + Send + Sync>> {
         let stream = self.url.endpoint.connect(self.net.as_ref()).await?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         let mut answer = pin!(sender.send_request(request));

@@ -7,11 +7,7 @@ use mainstay_consensus::{ReadOnlyReason, Role, Status};
 use mainstay_world::wall_clock_ms;
 
 use super::alerts::Condition;
-use crate::{
-    http::{backup, front::Front},
-    member_names::MemberNames,
-    sites::status,
-};
+use crate::{http::backup, member_names::MemberNames, running_node::RunningNode, sites::status};
 
 /// Longer than the restart of a member.
 const MEMBER_HOLD: Duration = Duration::from_secs(120);
@@ -23,15 +19,15 @@ const SITE_HOLD: Duration = Duration::from_secs(15);
 const FAILOVER_SHOWN_MS: u64 = 10 * 60 * 1_000;
 
 /// All conditions that hold now.
-pub(super) fn present(front: &Front) -> Vec<Condition> {
-    let mut conditions = of_members(&front.door.consensus().status());
-    conditions.extend(front.door.write_mode().reason().and_then(of_read_only));
-    let archive = front.archiver().and_then(backup::trouble);
+pub(super) fn present(node: &RunningNode) -> Vec<Condition> {
+    let mut conditions = of_members(&node.door.consensus().status());
+    conditions.extend(node.door.write_mode().reason().and_then(of_read_only));
+    let archive = node.archiver().and_then(backup::trouble);
     conditions.extend(archive.map(|why| Condition::new("archive_behind", "", why)));
-    conditions.extend(front.sites.iter().flat_map(|sites| of_site(&status::of(sites))));
-    conditions.extend(of_drills(&front.drills.newest(2)));
-    conditions.extend(front.reliability.error_budgets().iter().filter_map(of_budget));
-    conditions.extend(front.reliability.breakers().iter().filter_map(of_breaker));
+    conditions.extend(node.sites.iter().flat_map(|sites| of_site(&status::of(sites))));
+    conditions.extend(of_drills(&node.reliability.drills.newest(2)));
+    conditions.extend(node.reliability.error_budgets().iter().filter_map(of_budget));
+    conditions.extend(node.reliability.breakers().iter().filter_map(of_breaker));
     conditions
 }
 

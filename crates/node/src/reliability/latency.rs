@@ -6,11 +6,10 @@
 use std::{mem, time::Duration};
 
 use mainstay_api::LatencyStage;
+use mainstay_http::answer::milliseconds;
 use mainstay_resilience::{Counts, LatencyBudget, latency_budget::Stage};
 use mainstay_service::WRITE_STAGES;
 use mainstay_world::Instant;
-
-use crate::http::answer::milliseconds;
 
 const STAGES: usize = WRITE_STAGES.len();
 

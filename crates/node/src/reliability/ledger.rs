@@ -8,6 +8,7 @@
 use std::{sync::Arc, time::Duration};
 
 use mainstay_api::{BurnRate, MonitorCheck, Uptime};
+use mainstay_http::answer::milliseconds;
 use mainstay_resilience::{
     CheckHistory, Counts, ErrorBudget,
     check_history::Check,
@@ -16,7 +17,7 @@ use mainstay_resilience::{
 use mainstay_world::History;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{config::Percent, http::answer::milliseconds};
+use crate::config::Percent;
 
 /// The kinds of records in the node's history.
 const ENTRIES: &str = "checks";

@@ -15,7 +15,7 @@ use super::{
     wall_clock,
     webhooks::Webhook,
 };
-use crate::http::front::Front;
+use crate::running_node::RunningNode;
 
 const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -23,53 +23,53 @@ const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_MAX: Duration = Duration::from_secs(5);
 
 /// Checks, collects, alerts and exports. Never returns.
-pub(crate) async fn run(front: &Front) -> Infallible {
-    let reliability = &front.reliability;
-    front.door.time_writes(true);
+pub(crate) async fn run(node: &RunningNode) -> Infallible {
+    let reliability = &node.reliability;
+    node.door.time_writes(true);
     let export = reliability.exporter.as_ref().map(|exporter| {
-        front.door.trace_writes(Some(reliability.config.trace_sample.millionths()));
-        exporter.send(&reliability.node, front.door.consensus())
+        node.door.trace_writes(Some(reliability.config.trace_sample.millionths()));
+        exporter.send(&reliability.node, node.door.consensus())
     });
     let notify = join_all(reliability.webhooks.iter().map(Webhook::send));
-    tokio::join!(check(front), collect(front), notify, OptionFuture::from(export)).0
+    tokio::join!(check(node), collect(node), notify, OptionFuture::from(export)).0
 }
 
 /// Records the requests since the last check, at the end of the node.
-pub(crate) fn finish(front: &Front) {
-    record(front, Event::Stopped);
+pub(crate) fn finish(node: &RunningNode) {
+    record(node, Event::Stopped);
 }
 
-async fn check(front: &Front) -> Infallible {
-    let interval = front.reliability.config.check_interval;
-    front.reliability.state().ledger.note_start(interval, wall_clock());
+async fn check(node: &RunningNode) -> Infallible {
+    let interval = node.reliability.config.check_interval;
+    node.reliability.state().ledger.note_start(interval, wall_clock());
     let mut started = Instant::now();
     loop {
         // From start to start, or slow checks would be rarer than fast ones.
         sleep_until(started + interval).await;
         started = Instant::now();
-        let failure = failure(front, started + CHECK_MAX.min(interval)).await;
-        record(front, Event::Checked { took: started.elapsed(), failure });
+        let failure = failure(node, started + CHECK_MAX.min(interval)).await;
+        record(node, Event::Checked { took: started.elapsed(), failure });
     }
 }
 
 /// Why a client would not be served now. The read index proves a leader, its quorum, and that this
 /// node applies what is committed.
-async fn failure(front: &Front, deadline: Instant) -> Option<String> {
+async fn failure(node: &RunningNode, deadline: Instant) -> Option<String> {
     use ReadOnlyReason::{DisasterRecovery, Import, Operator};
-    if let Err(error) = front.door.consensus().read_index(deadline).await {
+    if let Err(error) = node.door.consensus().read_index(deadline).await {
         return Some(format!("a linearizable read failed: {error}"));
     }
-    let reason = front.door.write_mode().reason()?;
+    let reason = node.door.write_mode().reason()?;
     let is_intended = matches!(reason, Operator | Import | DisasterRecovery);
     (!is_intended).then(|| format!("writes are refused: {}", reason.why()))
 }
 
-fn record(front: &Front, event: Event) {
-    let outcomes = Outcomes::of(front);
-    let mut state = front.reliability.state();
+fn record(node: &RunningNode, event: Event) {
+    let outcomes = Outcomes::of(node);
+    let mut state = node.reliability.state();
     let mut availability = state.intervals.end(outcomes);
-    let consensus = front.door.consensus();
-    let began = wall_clock().saturating_sub(front.reliability.config.check_interval + CHECK_MAX);
+    let consensus = node.door.consensus();
+    let began = wall_clock().saturating_sub(node.reliability.config.check_interval + CHECK_MAX);
     let has_opened =
         consensus.site().opened_at.is_some_and(|at| Duration::from_millis(at.wall_ms) > began);
     if has_opened || consensus.primary_epoch().is_err() {
@@ -80,20 +80,20 @@ fn record(front: &Front, event: Event) {
     state.ledger.record(event, requests, wall_clock());
 }
 
-async fn collect(front: &Front) -> Infallible {
+async fn collect(node: &RunningNode) -> Infallible {
     loop {
         sleep(COLLECT_INTERVAL).await;
-        front.reliability.state().latency.record(&front.door.take_timings());
-        if let Some(exporter) = &front.reliability.exporter {
-            exporter.queue(front.door.take_spans());
+        node.reliability.state().latency.record(&node.door.take_timings());
+        if let Some(exporter) = &node.reliability.exporter {
+            exporter.queue(node.door.take_spans());
         }
-        announce(front);
+        announce(node);
     }
 }
 
 /// Logs the alerts that begin or end, and queues them for the webhooks.
-fn announce(front: &Front) {
-    let (reliability, conditions) = (&front.reliability, conditions::present(front));
+fn announce(node: &RunningNode) {
+    let (reliability, conditions) = (&node.reliability, conditions::present(node));
     let changes = reliability.state().alerts.update(conditions, wall_clock_ms());
     for change in changes {
         let Alert { name, subject, summary, .. } = &change.alert;
@@ -102,7 +102,7 @@ fn announce(front: &Front) {
         } else {
             info!(alert = name, subject, "an alert is resolved");
         }
-        let cluster_id = front.door.consensus().status().cluster_id;
+        let cluster_id = node.door.consensus().status().cluster_id;
         for webhook in &reliability.webhooks {
             webhook.notify(&change, cluster_id, &reliability.node);
         }

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use mainstay_api::{As, Decimal};
+use mainstay_http::json;
 use serde::{Serialize, Serializer};
 
-use crate::{http::json, life::VERSION};
+use crate::life::VERSION;
 
 const KIND_INTERNAL: u8 = 1;
 const KIND_SERVER: u8 = 2;

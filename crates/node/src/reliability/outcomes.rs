@@ -6,7 +6,7 @@
 
 use mainstay_resilience::Counts;
 
-use crate::http::front::Front;
+use crate::running_node::RunningNode;
 
 /// The beginnings of the routes that count.
 const ROUTES: [&str; 4] = ["/v1/kv", "/v1/txn", "/v1/leases", "/v1/sessions"];
@@ -27,17 +27,17 @@ pub(super) struct Outcomes {
 }
 
 impl Outcomes {
-    pub(super) fn of(front: &Front) -> Self {
+    pub(super) fn of(node: &RunningNode) -> Self {
         let mut outcomes = Self::default();
         let counts = |route: &str| ROUTES.iter().any(|prefix| route.starts_with(prefix));
-        for (status, count) in front.metrics.statuses(counts) {
+        for (status, count) in node.metrics.statuses(counts) {
             match status {
                 429 => outcomes.limited += count,
                 500.. => outcomes.failed += count,
                 _ => outcomes.served += count,
             }
         }
-        let calls = front.etcd.call_counts().into_iter();
+        let calls = node.front.etcd.call_counts().into_iter();
         let calls =
             calls.filter(|it| it.kind == "unary" && SERVICES.contains(&it.service.as_str()));
         for (code, count) in calls.flat_map(|call| call.handled) {
@@ -51,7 +51,7 @@ impl Outcomes {
                 _ => outcomes.served += count,
             }
         }
-        let rates = front.door.load().limits.into_iter().filter(|it| it.limit.ends_with("_rate"));
+        let rates = node.door.load().limits.into_iter().filter(|it| it.limit.ends_with("_rate"));
         Self { throttled: rates.map(|rate| rate.refused).sum(), ..outcomes }
     }
 }

@@ -13,7 +13,7 @@ use mainstay_kv::{SiteEvent, SiteEventKind, SiteRole};
 use mainstay_world::wall_clock_ms;
 use tracing::warn;
 
-use crate::{config::Config, drills::next_time, http::front::Front};
+use crate::{config::Config, drills::next_time, running_node::RunningNode};
 
 /// The share of the error budget that must be left for a switchover drill, in per cent.
 const BUDGET_LEFT_MIN: f64 = 25.0;
@@ -23,10 +23,10 @@ const BUDGET_LEFT_MIN: f64 = 25.0;
 const SETTLING_MS: u64 = 30_000;
 
 /// Switches over and back on schedule, whenever this node leads the primary.
-pub(crate) async fn switch_on_schedule(front: &Front, config: &Config) -> Infallible {
-    let Some(sites) = &front.sites else { return std::future::pending().await };
+pub(crate) async fn switch_on_schedule(node: &RunningNode, config: &Config) -> Infallible {
+    let Some(sites) = &node.sites else { return std::future::pending().await };
     let budget_left = || {
-        let budgets = front.reliability.error_budgets();
+        let budgets = node.reliability.error_budgets();
         budgets
             .iter()
             .find(|budget| budget.name == "availability")

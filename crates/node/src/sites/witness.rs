@@ -15,11 +15,10 @@ use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{
     PERMIT_TTL, Permit, SiteReport, Witness, WitnessError, WitnessState,
 };
+use mainstay_http::json::to_bytes;
 use mainstay_kv::{Compare, KeyRange, KeyValue, Operand, Operation, Put, Relation, Txn};
 use mainstay_world::{BoxFuture, Net, with_causes};
 use serde::de::DeserializeOwned;
-
-use crate::http::json::to_bytes;
 
 /// The time limit of a call, and of one attempt at one node.
 const CALL_MAX: Duration = Duration::from_secs(2);

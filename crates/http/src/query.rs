@@ -7,20 +7,20 @@
 
 use bytes::Bytes;
 
-use crate::http::problem::Problem;
+use crate::problem::Problem;
 
 /// The most parameters of a request.
 const PARAMETERS_MAX: usize = 32;
 
 /// The parameters of a request, still encoded.
 #[derive(Debug, Default)]
-pub(crate) struct Query<'a> {
+pub struct Query<'a> {
     parameters: Vec<(&'a str, &'a str)>,
 }
 
 impl<'a> Query<'a> {
     /// Parses `raw`, which may only have parameters in `known`.
-    pub(crate) fn parse(raw: Option<&'a str>, known: &[&str]) -> Result<Self, Problem> {
+    pub fn parse(raw: Option<&'a str>, known: &[&str]) -> Result<Self, Problem> {
         let mut parameters = Vec::new();
         for part in raw.unwrap_or_default().split('&').filter(|part| !part.is_empty()) {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
@@ -45,14 +45,14 @@ impl<'a> Query<'a> {
 
     /// Parses the query of a probe, and ignores unknown parameters: refusing a probe could make a
     /// supervisor restart a healthy node.
-    pub(crate) fn of_probe(raw: Option<&'a str>) -> Self {
+    pub fn of_probe(raw: Option<&'a str>) -> Self {
         let parts = raw.unwrap_or_default().split('&').filter(|part| !part.is_empty());
         let parameters = parts.map(|part| part.split_once('=').unwrap_or((part, "")));
         Self { parameters: parameters.take(PARAMETERS_MAX).collect() }
     }
 
     /// The words of a parameter that may be repeated and may have a comma-separated list.
-    pub(crate) fn words(&self, name: &str) -> impl Iterator<Item = &'a str> {
+    pub fn words(&self, name: &str) -> impl Iterator<Item = &'a str> {
         let values = self.parameters.iter().filter(move |(other, _value)| *other == name);
         values.flat_map(|(_name, value)| value.split(',')).filter(|word| !word.is_empty())
     }
@@ -68,17 +68,17 @@ impl<'a> Query<'a> {
     }
 
     /// A value without decoding.
-    pub(crate) fn text(&self, name: &str) -> Option<&'a str> {
+    pub fn text(&self, name: &str) -> Option<&'a str> {
         self.raw(name)
     }
 
     /// Whether the parameter is present.
-    pub(crate) fn has(&self, name: &str) -> bool {
+    pub fn has(&self, name: &str) -> bool {
         self.raw(name).is_some()
     }
 
     /// The value of `name`, or of its variant in base64; both together are an error.
-    pub(crate) fn bytes(&self, name: &str, base64_name: &str) -> Result<Option<Bytes>, Problem> {
+    pub fn bytes(&self, name: &str, base64_name: &str) -> Result<Option<Bytes>, Problem> {
         match (self.raw(name), self.raw(base64_name)) {
             (Some(_), Some(_)) => Err(Problem::bad_parameter(
                 base64_name,
@@ -93,7 +93,7 @@ impl<'a> Query<'a> {
     }
 
     /// Decodes a parameter in base64.
-    pub(crate) fn base64(&self, name: &str) -> Result<Option<Bytes>, Problem> {
+    pub fn base64(&self, name: &str) -> Result<Option<Bytes>, Problem> {
         let Some(value) = self.raw(name) else { return Ok(None) };
         percent_decode(value)
             .ok()
@@ -103,7 +103,7 @@ impl<'a> Query<'a> {
     }
 
     /// A number.
-    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, Problem> {
+    pub fn number(&self, name: &str) -> Result<Option<u64>, Problem> {
         self.given(name)
             .map(|value| {
                 value
@@ -115,7 +115,7 @@ impl<'a> Query<'a> {
 
     /// The lease for a key, 0 for none. An empty value is refused, because the key would never
     /// expire although the client intended it to.
-    pub(crate) fn lease(&self) -> Result<u64, Problem> {
+    pub fn lease(&self) -> Result<u64, Problem> {
         if self.raw("lease") == Some("") {
             let why = "has no value; give the id of a lease, or leave the parameter out";
             return Err(Problem::bad_parameter("lease", why));
@@ -124,7 +124,7 @@ impl<'a> Query<'a> {
     }
 
     /// The requested number of `what`: `default` if it is missing, at most `max`.
-    pub(crate) fn limit(&self, what: &str, default: usize, max: u64) -> Result<usize, Problem> {
+    pub fn limit(&self, what: &str, default: usize, max: u64) -> Result<usize, Problem> {
         match self.number("limit")? {
             None => Ok(default),
             Some(limit) if limit <= max => Ok(usize::try_from(limit).unwrap_or(usize::MAX)),
@@ -133,7 +133,7 @@ impl<'a> Query<'a> {
     }
 
     /// A flag: `true`, `false`, 1 or 0; the name alone is true.
-    pub(crate) fn flag(&self, name: &str) -> Result<bool, Problem> {
+    pub fn flag(&self, name: &str) -> Result<bool, Problem> {
         let Some(value) = self.raw(name) else { return Ok(false) };
         let is = |words: [&str; 2]| words.iter().any(|word| value.eq_ignore_ascii_case(word));
         if value.is_empty() || is(["true", "1"]) {
@@ -146,7 +146,7 @@ impl<'a> Query<'a> {
     }
 
     /// The index of the value in `words`, ignoring case.
-    pub(crate) fn choice(&self, name: &str, words: &[&str]) -> Result<Option<usize>, Problem> {
+    pub fn choice(&self, name: &str, words: &[&str]) -> Result<Option<usize>, Problem> {
         let Some(value) = self.given(name) else { return Ok(None) };
         match words.iter().position(|word| value.eq_ignore_ascii_case(word)) {
             Some(at) => Ok(Some(at)),

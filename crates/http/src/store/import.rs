@@ -6,11 +6,12 @@
 use mainstay_api::{ImportProgress, ImportRequest, ImportState};
 use mainstay_kv::ENVELOPE_BYTES_MAX;
 
-use crate::http::{
+use crate::{
     answer, context,
-    front::{Answered, Asked, SharedFront},
+    front::SharedFront,
     json,
     query::Query,
+    router::{Answered, Asked},
 };
 
 /// The largest step as JSON: the content of a log entry in base64, with room for the numbers.

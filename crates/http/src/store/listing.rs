@@ -5,13 +5,13 @@ use mainstay_api::Page;
 use mainstay_kv::{KeyRange, RangeAnswer, RangeQuery};
 use mainstay_service::PageBounds;
 
-use crate::http::{
+use crate::{
     answer, context,
-    cursor::Cursor,
-    front::{Answered, Asked, SharedFront},
-    keys::consistency,
+    front::SharedFront,
     problem::Problem,
     query::Query,
+    router::{Answered, Asked},
+    store::{cursor::Cursor, keys::consistency},
 };
 
 const LIMIT_DEFAULT: u64 = 1_000;

@@ -12,16 +12,15 @@ use futures_util::Stream;
 use http_body::{Frame, SizeHint};
 use mainstay_etcd::AnswerBody;
 
-/// The error of a body; only bodies from axum can fail.
-pub(crate) type BodyError = axum::Error;
+/// The error of a body; only those of the etcd API can fail.
+pub(crate) type BodyError = <AnswerBody as http_body::Body>::Error;
 
 /// The body of an answer.
-pub(crate) struct Body(Kind);
+pub struct Body(Kind);
 
 enum Kind {
     Full(Option<Bytes>),
     Stream(Pin<Box<dyn Stream<Item = Bytes> + Send>>),
-    Routed(axum::body::Body),
     Etcd(AnswerBody),
 }
 
@@ -37,13 +36,8 @@ impl Body {
     }
 
     /// A body that is streamed.
-    pub(crate) fn stream(stream: impl Stream<Item = Bytes> + Send + 'static) -> Self {
+    pub fn stream(stream: impl Stream<Item = Bytes> + Send + 'static) -> Self {
         Self(Kind::Stream(Box::pin(stream)))
-    }
-
-    /// A body from axum.
-    pub(crate) const fn routed(body: axum::body::Body) -> Self {
-        Self(Kind::Routed(body))
     }
 
     /// A body from the etcd API.
@@ -65,8 +59,7 @@ impl http_body::Body for Body {
             Kind::Stream(stream) => {
                 stream.as_mut().poll_next(context).map(|bytes| bytes.map(|b| Ok(Frame::data(b))))
             }
-            Kind::Routed(body) => Pin::new(body).poll_frame(context),
-            Kind::Etcd(body) => Pin::new(body).poll_frame(context).map_err(BodyError::new),
+            Kind::Etcd(body) => Pin::new(body).poll_frame(context),
         }
     }
 
@@ -74,7 +67,6 @@ impl http_body::Body for Body {
         match &self.0 {
             Kind::Full(bytes) => bytes.is_none(),
             Kind::Stream(_) => false,
-            Kind::Routed(body) => body.is_end_stream(),
             Kind::Etcd(body) => body.is_end_stream(),
         }
     }
@@ -85,7 +77,6 @@ impl http_body::Body for Body {
                 SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64))
             }
             Kind::Stream(_) => SizeHint::default(),
-            Kind::Routed(body) => body.size_hint(),
             Kind::Etcd(body) => body.size_hint(),
         }
     }

@@ -8,7 +8,10 @@ use std::{convert::Infallible, time::Duration};
 
 use mainstay_world::Listener;
 
-use crate::http::{brief::BriefAnswers, problem::Problem, server::ACCEPT_PAUSE};
+use crate::{
+    problem::Problem,
+    server::{ACCEPT_PAUSE, brief::BriefAnswers},
+};
 
 /// The most concurrent connections; others wait to be accepted. It leaves file descriptors for
 /// opening the log.
@@ -18,14 +21,14 @@ const CONNECTIONS_MAX: usize = 64;
 const CONNECTION_MAX: Duration = Duration::from_secs(5);
 
 /// Answers clients until it is dropped; connections that were accepted before still get an answer.
-pub(crate) async fn answer_meanwhile(listener: &mut dyn Listener) -> Infallible {
+pub async fn answer_meanwhile(listener: &mut dyn Listener) -> Infallible {
     let detail = "this node is starting and reads its log; nothing was done, ask another node or \
                   again in a moment";
     let why = Problem::unavailable("not_ready", detail);
     let answers = BriefAnswers::new(why, CONNECTIONS_MAX, CONNECTION_MAX);
     loop {
         match listener.accept().await {
-            Ok((stream, _peer)) => answers.take(stream).await,
+            Ok((stream, client)) => answers.take(stream, client).await,
             Err(_of_one_connection) => mainstay_world::sleep(ACCEPT_PAUSE).await,
         }
     }

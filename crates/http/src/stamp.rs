@@ -26,7 +26,7 @@ const DEGRADED: HeaderName = HeaderName::from_static("mainstay-degraded");
 const ROOM: usize = 13;
 
 /// Creates the common headers.
-pub(crate) struct Stamp {
+pub struct Stamp {
     consensus: Consensus,
     applied: watch::Receiver<AppliedPosition>,
     formatted: Mutex<Formatted>,
@@ -49,7 +49,7 @@ impl Stamp {
     }
 
     /// The headers of an answer at `revision`, with capacity for a few more.
-    pub(crate) fn at(&self, revision: u64) -> HeaderMap {
+    pub fn at(&self, revision: u64) -> HeaderMap {
         // Cloning a cached map would give one without spare capacity, which then grows twice.
         let mut headers = HeaderMap::with_capacity(ROOM);
         let mut formatted = self.formatted();
@@ -65,12 +65,12 @@ impl Stamp {
     }
 
     /// The headers of an answer at the store's present revision.
-    pub(crate) fn now(&self) -> HeaderMap {
+    pub fn now(&self) -> HeaderMap {
         self.at(self.applied.borrow().revision)
     }
 
     /// The headers of an answer to a read.
-    pub(crate) fn read(&self, revision: u64, freshness: Freshness) -> HeaderMap {
+    pub fn read(&self, revision: u64, freshness: Freshness) -> HeaderMap {
         let mut headers = self.at(revision);
         let behind = match freshness {
             Freshness::Linearizable => return headers,
@@ -128,7 +128,7 @@ impl Formatted {
 }
 
 /// Formats a time in milliseconds since 1970 for the header `Date` (RFC 9110, section 5.6.7).
-pub(crate) fn date(wall_ms: u64) -> HeaderValue {
+pub fn date(wall_ms: u64) -> HeaderValue {
     // The format ends with the year 9999; a later time means a wrong clock.
     const LAST_MS: u64 = 253_402_300_799_000;
     let time = UNIX_EPOCH + Duration::from_millis(wall_ms.min(LAST_MS));

@@ -6,13 +6,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::ser::{CharEscape, Formatter};
 
-use crate::http::problem::Problem;
+use crate::problem::Problem;
 
 /// The byte-order mark that some editors write at the start of a file.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Parses the JSON of a request; an empty body is an empty object.
-pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
     let body = if body.is_empty() { b"{}" } else { body };
     let parsed = serde_json::from_slice(body).map_err(|error| {
@@ -54,7 +54,7 @@ fn in_words(why: &str) -> String {
 }
 
 /// Parses the body of a request without parameters: empty, or an empty object.
-pub(crate) fn parse_nothing(body: &[u8]) -> Result<(), Problem> {
+pub fn parse_nothing(body: &[u8]) -> Result<(), Problem> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
     struct Nothing {}
@@ -62,7 +62,7 @@ pub(crate) fn parse_nothing(body: &[u8]) -> Result<(), Problem> {
 }
 
 /// The JSON of an answer.
-pub(crate) fn to_bytes(answer: &impl Serialize) -> Bytes {
+pub fn to_bytes(answer: &impl Serialize) -> Bytes {
     let mut bytes = Vec::with_capacity(256);
     append(&mut bytes, answer);
     Bytes::from(bytes)

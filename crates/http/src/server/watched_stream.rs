@@ -11,7 +11,7 @@ use std::{
 use mainstay_world::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::{http::connection::ConnectionState, metrics::ClientTraffic};
+use crate::{server::connection::ConnectionState, traffic::ClientTraffic};
 
 /// The connection preface of HTTP/2 (RFC 9113, section 3.4).
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -117,7 +117,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
-    use crate::http::connection::Connections;
+    use crate::server::connection::Connections;
 
     /// Whether a connection counts as HTTP/2 after its client has sent `pieces`.
     async fn is_http2_after(pieces: &[&[u8]]) -> bool {

@@ -4,11 +4,18 @@
 //! not hyper, which would read the clock of the OS instead of the node's. A connection and its
 //! requests share a task.
 
-use std::{
-    convert::Infallible, future::Future, net::SocketAddr, pin::pin, sync::Arc, time::Duration,
-};
+mod authority;
+mod brief;
+pub(crate) mod connection;
+mod connection_task;
+mod gathered_stream;
+pub(crate) mod starting;
+mod timer;
+mod watched_stream;
+pub(crate) mod web_pages;
 
-use axum::Router;
+use std::{convert::Infallible, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+
 use futures_util::FutureExt as _;
 use http::{
     HeaderValue, Request, Response, Version,
@@ -22,21 +29,19 @@ use mainstay_world::{Instant, Listener, Stream, WhenWoken};
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
-use crate::http::{
+use self::{
     authority::AuthorityStream,
-    body::Body,
-    brief::BriefAnswers,
+    brief::{BriefAnswers, Refusal},
     connection::{AnsweringBody, Connections, OpenConnection},
     connection_task::{ConnectionExecutor, ConnectionTask},
-    front::Front,
     gathered_stream::GatheredStream,
-    problem::Problem,
-    request_body::RequestBody,
-    route::Route,
-    router::router,
     timer::WorldTimer,
     watched_stream::WatchedStream,
     web_pages::WebPages,
+};
+use crate::{
+    body::Body, front::Front, problem::Problem, request_body::RequestBody, route::Route,
+    router::Router, store,
 };
 
 /// The largest head of a request, and the size of the read buffer.
@@ -50,7 +55,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(300);
 const PING_MAX: Duration = Duration::from_secs(20);
 
 /// The pause after an error in accept, for example when file descriptors run out.
-pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The interval between log messages about such errors.
 const TELL_AGAIN: Duration = Duration::from_secs(60);
@@ -67,7 +72,7 @@ const LAST_WORD: Duration = Duration::from_millis(300);
 const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 
 /// A running server.
-pub(crate) struct Server {
+pub struct Server {
     shared: Arc<Shared>,
     stage: watch::Sender<Stage>,
 }
@@ -83,6 +88,14 @@ enum Stage {
     Closing,
 }
 
+/// Who answers the requests of a connection. Both share one type, because hyper's generic code is
+/// compiled for each.
+#[derive(Clone)]
+enum Responder {
+    Front(Arc<Shared>),
+    Refusal(Arc<Refusal>),
+}
+
 struct Shared {
     front: Arc<Front>,
     router: Router,
@@ -95,20 +108,21 @@ impl Shared {
     fn refuse<B>(&self, request: &Request<B>, problem: Problem) -> Response<Body> {
         let response = problem.respond(self.front.stamp.now());
         let route = Route::of(request.uri().path());
-        self.front.metrics.request(route, request.method(), response.status(), Duration::ZERO);
+        self.front.requests.count(route, request.method(), response.status(), Duration::ZERO);
         response
     }
 }
 
 impl Server {
-    /// Serves `listener` until it is stopped.
-    pub(crate) fn start(
+    /// Serves the routes of the store and those of `router` until it is stopped.
+    pub fn start(
         listener: Box<dyn Listener>,
         front: Arc<Front>,
+        mut router: Router,
         connections: Arc<Connections>,
         web_pages: WebPages,
     ) -> Self {
-        let router = router(&front);
+        store::add_routes(&mut router, &front);
         let shared = Arc::new(Shared { front, router, connections, web_pages });
         let (stage, stages) = watch::channel(Stage::Serving);
         mainstay_world::spawn(accept(Arc::clone(&shared), listener, stages));
@@ -117,7 +131,7 @@ impl Server {
 
     /// Refuses new requests, completes running ones and closes all connections, in at most
     /// `within`. Returns the number of requests that did not complete.
-    pub(crate) async fn stop(&self, within: Duration) -> usize {
+    pub async fn stop(&self, within: Duration) -> usize {
         let Shared { front, connections, .. } = &*self.shared;
         front.refuse_work();
         self.stage.send_replace(Stage::Leaving);
@@ -134,7 +148,7 @@ impl Server {
 }
 
 /// The configuration of hyper for all connections. `executor` starts the requests of HTTP/2.
-pub(crate) fn builder<E>(executor: E) -> auto::Builder<E> {
+fn builder(executor: ConnectionExecutor) -> auto::Builder<ConnectionExecutor> {
     let mut builder = auto::Builder::new(executor);
     // `pipeline_flush` must stay off. It delays answers while input is pending, so the errors for
     // malformed input and for too large heads would never be sent.
@@ -176,10 +190,11 @@ async fn admit(
         match listener.accept().await {
             Ok((stream, client)) => match shared.connections.open() {
                 Some(open) => {
-                    let serving = serve(Arc::clone(shared), stream, client, open, stages.clone());
+                    let responder = Responder::Front(Arc::clone(shared));
+                    let serving = serve(responder, stream, client, open, stages.clone());
                     mainstay_world::spawn(serving);
                 }
-                None => surplus.take(stream).await,
+                None => surplus.take(stream, client).await,
             },
             Err(error) => {
                 // Such errors come in large numbers.
@@ -194,27 +209,33 @@ async fn admit(
 }
 
 async fn serve(
-    shared: Arc<Shared>,
+    responder: Responder,
     stream: Stream,
     client: SocketAddr,
     open: OpenConnection,
     mut stages: watch::Receiver<Stage>,
 ) {
     let certified = certified_client(&stream);
-    let traffic = Arc::clone(shared.front.metrics.traffic());
+    let traffic = match &responder {
+        Responder::Front(shared) => Arc::clone(&shared.front.requests.traffic),
+        Responder::Refusal(_) => Arc::default(),
+    };
     let stream = WatchedStream::new(stream, Arc::clone(&open.state), traffic);
     let stream = GatheredStream::new(AuthorityStream::new(stream));
     let service = service_fn(|request: Request<Incoming>| {
-        let (shared, answering) = (Arc::clone(&shared), Arc::clone(&open.state).answer());
+        let (responder, answering) = (responder.clone(), Arc::clone(&open.state).answer());
         let mut request = RequestBody::of(request);
         let is_grpc = is_grpc(&request);
         if let Some(name) = certified.as_ref().and_then(|client| client.name().cloned()) {
             request.extensions_mut().insert(CertificateUser(name));
         }
         async move {
-            let mut response = match shared.web_pages.check(&request) {
-                Ok(()) => shared.front.answer(&shared.router, client, request).await,
-                Err(problem) => shared.refuse(&request, problem),
+            let mut response = match &responder {
+                Responder::Refusal(refusal) => refusal.respond(&request),
+                Responder::Front(shared) => match shared.web_pages.check(&request) {
+                    Ok(()) => shared.front.answer(&shared.router, client, request).await,
+                    Err(problem) => shared.refuse(&request, problem),
+                },
             };
             // Browsers must not take a value for a page because of its content.
             if !is_grpc {
@@ -258,18 +279,4 @@ fn is_grpc<B>(request: &Request<B>) -> bool {
             .headers()
             .get(CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
-}
-
-/// Starts tasks of hyper, such as HTTP/2 streams, in the scope of the node.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct WorldExecutor;
-
-impl<F> hyper::rt::Executor<F> for WorldExecutor
-where
-    F: Future + Send + 'static,
-    F::Output: Send + 'static,
-{
-    fn execute(&self, future: F) {
-        mainstay_world::spawn(future);
-    }
 }

@@ -29,7 +29,7 @@ use http_body::{Body, Frame, SizeHint};
 use tokio::sync::Notify;
 use tracing::warn;
 
-use crate::http::problem::Problem;
+use crate::problem::Problem;
 
 /// The most connections, even if the process may open more files: ten thousand watchers and as many
 /// others.
@@ -63,7 +63,7 @@ impl Patience {
 
 /// The connections of a server.
 #[derive(Debug)]
-pub(crate) struct Connections {
+pub struct Connections {
     max: usize,
     open: Mutex<BTreeMap<u64, Arc<ConnectionState>>>,
     clock: Arc<AtomicU64>,
@@ -91,7 +91,7 @@ pub(crate) struct ConnectionState {
 
 impl Connections {
     /// Accepts at most `max` connections, which is what the file descriptors of the process allow.
-    pub(crate) fn new(max: usize) -> Self {
+    pub fn new(max: usize) -> Self {
         Self {
             max: max.min(CONNECTIONS_MAX),
             open: Mutex::default(),
@@ -116,17 +116,17 @@ impl Connections {
     }
 
     /// The number of open connections.
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.lock().len()
     }
 
     /// The limit.
-    pub(crate) const fn max(&self) -> usize {
+    pub const fn max(&self) -> usize {
         self.max
     }
 
     /// The number of connections refused since the start.
-    pub(crate) fn refused(&self) -> u64 {
+    pub fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }
 

@@ -14,15 +14,16 @@ use mainstay_kv::{KeyRange, RangeEnd};
 use mainstay_service::{Access, Freshness, Watch, WatchMessage, WatchRequest};
 use serde::Serialize;
 
-use crate::http::{
+use crate::{
     answer,
     body::Body,
-    conditions::only,
     context,
-    front::{Answered, Asked, SharedFront},
+    front::SharedFront,
     json,
     problem::Problem,
     query::Query,
+    router::{Answered, Asked},
+    store::conditions::only,
 };
 
 /// The last revision that a reconnecting watcher received; browsers send it by themselves.

@@ -13,7 +13,7 @@ use mainstay_kv::{Origin, auth::Secret};
 use mainstay_service::{Identity, Priority, RequestContext};
 use mainstay_world::Instant;
 
-use crate::http::problem::Problem;
+use crate::problem::Problem;
 
 /// How long the node works on a request unless told otherwise.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
@@ -108,7 +108,7 @@ fn credentials_in(value: &HeaderValue) -> Result<Identity, Problem> {
 }
 
 /// Takes the context from a request that came through the router, where the front has put it.
-pub(crate) fn take<B>(request: &mut Request<B>) -> RequestContext {
+pub fn take<B>(request: &mut Request<B>) -> RequestContext {
     request
         .extensions_mut()
         .remove()
@@ -165,7 +165,7 @@ fn once<T>(place: &mut Option<T>, name: &str, value: T) -> Result<(), Problem> {
 }
 
 /// Parses a whole number.
-pub(crate) fn number(name: &str, value: &HeaderValue) -> Result<u64, Problem> {
+pub fn number(name: &str, value: &HeaderValue) -> Result<u64, Problem> {
     let parsed = value.to_str().ok().and_then(|text| text.parse().ok());
     parsed.ok_or_else(|| Problem::bad_header(name, "is not a whole number"))
 }

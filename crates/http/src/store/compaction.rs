@@ -4,12 +4,13 @@ use mainstay_api::{CompactRequest, Compacted};
 use mainstay_kv::{QueryError, Refusal};
 use mainstay_service::DoorError;
 
-use crate::http::{
+use crate::{
     answer, context,
-    front::{Answered, Asked, SMALL_BODY_BYTES_MAX, SharedFront},
+    front::{SMALL_BODY_BYTES_MAX, SharedFront},
     json,
     problem::Problem,
     query::Query,
+    router::{Answered, Asked},
 };
 
 /// `POST /v1/compact`.

@@ -1,44 +1,42 @@
 //! The entry point of all requests, and the state that all routes share.
 //!
 //! Requests for single keys are nearly all of the traffic, so they go directly to their handlers,
-//! without layers. The etcd API has its own router; all other requests go through
-//! axum's. Requests get their context before they are dispatched.
+//! without a lookup. The etcd API dispatches its own requests; all others go through the router.
+//! Requests get their context before they are dispatched.
 
 use std::{
     future::ready,
     net::SocketAddr,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
-use axum::Router;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use http::{
     HeaderValue, Method, Request, Response, StatusCode, Version,
-    header::{CONNECTION, CONTENT_LENGTH, DATE},
+    header::{ALLOW, CONNECTION, CONTENT_LENGTH, DATE},
 };
+use http_body::Body as _;
 use http_body_util::BodyExt as _;
-use mainstay_disaster_recovery::{Archiver, Sites};
 use mainstay_etcd::EtcdApi;
 use mainstay_service::Door;
 use mainstay_world::{BoxFuture, Instant};
 use tokio::sync::Notify;
-use tower::Service as _;
 
 use crate::{
-    config::MetricsAccess,
-    console::Console,
-    drills::DrillLog,
-    http::{
-        body::Body, context, keys, problem::Problem, request_body::RequestBody, route::Route,
-        stamp::Stamp,
-    },
-    metrics::Metrics,
-    reliability::Reliability,
+    body::Body,
+    context,
+    problem::Problem,
+    request_body::RequestBody,
+    requests::Requests,
+    route::Route,
+    router::{Answered, Asked, Router},
+    stamp::Stamp,
+    store::keys,
 };
 
 /// The longest time to receive the body of a request.
@@ -49,50 +47,29 @@ const BODY_MAX: Duration = Duration::from_secs(30);
 const ARRIVING_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// The state that all routes share.
-pub(crate) struct Front {
-    pub(crate) door: Door,
-    pub(crate) stamp: Stamp,
-    pub(crate) metrics: Metrics,
-    pub(crate) console: Console,
-    pub(crate) drills: Arc<DrillLog>,
-    pub(crate) reliability: Arc<Reliability>,
-    /// Held from reading the limits to replacing them, so that no concurrent change is lost.
-    pub(crate) changing_protection: Mutex<()>,
-    pub(crate) metrics_access: MetricsAccess,
-    pub(crate) etcd: EtcdApi,
-    /// The site and its archive, if this node has one.
-    pub(crate) sites: Option<Sites>,
+pub struct Front {
+    /// The store.
+    pub door: Door,
+    /// The common headers of answers.
+    pub stamp: Stamp,
+    /// The counters of requests.
+    pub requests: Arc<Requests>,
+    /// The etcd API.
+    pub etcd: EtcdApi,
     all_done: Notify,
     stopping: AtomicBool,
     arriving_bytes: AtomicUsize,
 }
 
 impl Front {
-    pub(crate) fn archiver(&self) -> Option<&Archiver> {
-        self.sites.as_ref().map(Sites::archiver)
-    }
-
-    pub(crate) fn new(
-        door: Door,
-        etcd: EtcdApi,
-        sites: Option<Sites>,
-        metrics: Metrics,
-        reliability: Arc<Reliability>,
-        metrics_access: MetricsAccess,
-        console: Console,
-    ) -> Self {
-        let stamp = Stamp::new(door.consensus().clone());
+    /// The front of the native API on `door`, and of `etcd`.
+    #[must_use]
+    pub fn new(door: Door, etcd: EtcdApi) -> Self {
         Self {
+            stamp: Stamp::new(door.consensus().clone()),
             door,
-            stamp,
-            metrics,
-            console,
-            drills: Arc::clone(&reliability.drills),
-            reliability,
-            changing_protection: Mutex::new(()),
-            metrics_access,
+            requests: Arc::new(Requests::new()),
             etcd,
-            sites,
             all_done: Notify::new(),
             stopping: AtomicBool::new(false),
             arriving_bytes: AtomicUsize::new(0),
@@ -121,7 +98,7 @@ impl Front {
         };
         answering.map(move |answered| {
             let response = answered.unwrap_or_else(|problem| problem.respond(self.stamp.now()));
-            self.metrics.request(route, &method, response.status(), started.elapsed());
+            self.requests.count(route, &method, response.status(), started.elapsed());
             drop(running);
             self.complete(response, route, &method, version)
         })
@@ -149,7 +126,24 @@ impl Front {
             }
             request.extensions_mut().insert(context);
         }
-        Ok(Box::pin(routed(router, request).map(Ok)))
+        Ok(match router.handler(route, request.method()) {
+            Some(handler) => handler(request),
+            None => Box::pin(ready(self.without_handler(route, &request))),
+        })
+    }
+
+    /// Answers `OPTIONS`, which every route has, and refuses other requests.
+    fn without_handler(&self, route: Route, request: &Asked) -> Answered {
+        let methods =
+            route.methods().ok_or_else(|| Problem::unknown_route(request.uri().path()))?;
+        if request.method() != Method::OPTIONS {
+            return Err(Problem::method_not_allowed(request.method().as_str(), Some(methods)));
+        }
+        let mut response = Response::new(Body::empty());
+        *response.status_mut() = StatusCode::NO_CONTENT;
+        *response.headers_mut() = self.stamp.now();
+        response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
+        Ok(response)
     }
 
     /// Adapts an answer to the method and the protocol of its request.
@@ -177,7 +171,7 @@ impl Front {
     }
 
     /// Whether the node is stopping.
-    pub(crate) fn is_stopping(&self) -> bool {
+    pub fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
     }
 
@@ -200,15 +194,12 @@ impl Front {
     }
 
     /// The number of running requests.
-    pub(crate) fn running(&self) -> usize {
-        self.metrics.running().load(Ordering::Acquire)
+    pub fn running(&self) -> usize {
+        self.requests.running.load(Ordering::Acquire)
     }
 
     /// Reads the body of a request. One larger than `limit` bytes is refused as early as possible.
-    pub(crate) async fn read_body<B>(&self, mut body: B, limit: usize) -> Result<Bytes, Problem>
-    where
-        B: http_body::Body<Data = Bytes> + Unpin,
-    {
+    pub async fn read_body(&self, mut body: RequestBody, limit: usize) -> Result<Bytes, Problem> {
         let too_large = || Problem::too_large("the body", limit);
         let read = async {
             if body.size_hint().lower() > limit as u64 {
@@ -247,19 +238,8 @@ impl Front {
     }
 }
 
-/// Answers a request through axum's router.
-async fn routed(router: &Router, request: Request<RequestBody>) -> Response<Body> {
-    match router.clone().call(request.map(axum::body::Body::new)).await {
-        Ok(response) => response.map(Body::routed),
-        Err(never) => match never {},
-    }
-}
-
 /// Reads the next part of a body.
-async fn next_data<B>(body: &mut B) -> Result<Option<Bytes>, Problem>
-where
-    B: http_body::Body<Data = Bytes> + Unpin,
-{
+async fn next_data(body: &mut RequestBody) -> Result<Option<Bytes>, Problem> {
     while let Some(frame) = body.frame().await {
         let Ok(frame) = frame else {
             return Err(Problem::bad_request("bad_request", "the body broke off"));
@@ -276,14 +256,14 @@ struct Running<'a>(&'a Front);
 
 impl<'a> Running<'a> {
     fn enter(front: &'a Front) -> Self {
-        front.metrics.running().fetch_add(1, Ordering::AcqRel);
+        front.requests.running.fetch_add(1, Ordering::AcqRel);
         Self(front)
     }
 }
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
-        if self.0.metrics.running().fetch_sub(1, Ordering::AcqRel) == 1 {
+        if self.0.requests.running.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.0.all_done.notify_waiters();
         }
     }
@@ -318,13 +298,7 @@ impl Drop for Arriving<'_> {
 }
 
 /// The limit for bodies that only have a few fields.
-pub(crate) const SMALL_BODY_BYTES_MAX: usize = 64 * 1024;
-
-/// The request of a handler behind the router.
-pub(crate) type Asked = Request<axum::body::Body>;
-
-/// The result of a handler.
-pub(crate) type Answered = Result<Response<Body>, Problem>;
+pub const SMALL_BODY_BYTES_MAX: usize = 64 * 1024;
 
 /// The front as passed to handlers behind the router.
 pub(crate) type SharedFront = Arc<Front>;
@@ -335,7 +309,7 @@ fn without_body(mut response: Response<Body>) -> Response<Body> {
     let has_length =
         !matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
             && !response.headers().contains_key(CONTENT_LENGTH);
-    let length = http_body::Body::size_hint(response.body()).exact();
+    let length = response.body().size_hint().exact();
     if let Some(length) = length.filter(|_length| has_length) {
         response.headers_mut().insert(CONTENT_LENGTH, length.into());
     }

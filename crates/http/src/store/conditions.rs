@@ -5,7 +5,7 @@ use http::{
     header::{IF_MATCH, IF_NONE_MATCH},
 };
 
-use crate::http::problem::Problem;
+use crate::problem::Problem;
 
 /// The condition of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -24,7 +24,7 @@ const READ_OVER_BYTES_MAX: usize = 16 * 1024 * 1024;
 const READ_OVER_MAX: Duration = Duration::from_secs(30);
 
 /// The body of a request.
-pub(crate) struct RequestBody {
+pub struct RequestBody {
     /// `None` once the rest is being discarded.
     incoming: Option<Incoming>,
     is_http1: bool,

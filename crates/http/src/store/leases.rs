@@ -3,13 +3,14 @@
 use http::StatusCode;
 use mainstay_api::{AtRevision, Deleted, GrantRequest, Lease, LeaseGranted, Leases, SessionOpened};
 
-use crate::http::{
+use crate::{
     answer, context,
-    front::{Answered, Asked, SMALL_BODY_BYTES_MAX, SharedFront},
+    front::{SMALL_BODY_BYTES_MAX, SharedFront},
     json,
-    keys::consistency,
     problem::Problem,
     query::Query,
+    router::{Answered, Asked},
+    store::keys::consistency,
 };
 
 /// `POST /v1/leases`.

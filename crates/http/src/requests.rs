@@ -11,8 +11,7 @@ use std::{
 
 use http::{Method, StatusCode};
 
-use super::{page::Histogram, traffic::ClientTraffic};
-use crate::http::route::Route;
+use crate::{route::Route, traffic::ClientTraffic};
 
 /// Upper bounds of the duration buckets in milliseconds. One more bucket has no upper bound.
 const BOUNDS_MS: [f64; 13] =
@@ -27,22 +26,23 @@ const STATUSES: [u16; 18] =
 
 /// How many requests were answered, by duration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct RequestTotals([u64; BOUNDS_MS.len() + 1]);
+pub struct RequestTotals([u64; BOUNDS_MS.len() + 1]);
 
 impl RequestTotals {
     /// The requests since an earlier time.
-    pub(crate) fn since(&self, earlier: &Self) -> Self {
+    pub fn since(&self, earlier: &Self) -> Self {
         Self(array::from_fn(|at| self.0[at].saturating_sub(earlier.0[at])))
     }
 
-    pub(crate) fn count(&self) -> u64 {
+    /// The number of requests.
+    pub fn count(&self) -> u64 {
         self.0.iter().sum()
     }
 
     /// The bound within which this share of the requests was answered, in milliseconds. `None`
     /// without requests; infinite if it is above all bounds.
     #[expect(clippy::cast_precision_loss, reason = "a share of a count needs no more precision")]
-    pub(crate) fn within_ms(&self, share: f64) -> Option<f64> {
+    pub fn within_ms(&self, share: f64) -> Option<f64> {
         let wanted = self.count() as f64 * share;
         let mut within = 0;
         let at = self.0.iter().position(|count| {
@@ -55,11 +55,11 @@ impl RequestTotals {
 }
 
 /// The number of requests by route, method and status, and their durations by route.
-pub(crate) struct Requests {
+pub struct Requests {
     /// The number of requests in progress.
-    pub(crate) running: AtomicUsize,
+    pub running: AtomicUsize,
     /// The bytes on client connections.
-    pub(super) traffic: Arc<ClientTraffic>,
+    pub traffic: Arc<ClientTraffic>,
     routes: [Counts; Route::COUNT],
 }
 
@@ -70,7 +70,7 @@ struct Counts {
 }
 
 impl Requests {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let zero = |_at| AtomicU64::new(0);
         let counts = |_route| Counts {
             answered: array::from_fn(|_method| array::from_fn(zero)),
@@ -85,7 +85,7 @@ impl Requests {
     }
 
     /// Counts an answered request.
-    pub(super) fn count(&self, route: Route, method: &Method, status: StatusCode, took: Duration) {
+    pub(crate) fn count(&self, route: Route, method: &Method, status: StatusCode, took: Duration) {
         let counts = &self.routes[route.index()];
         let method = METHODS.iter().position(|name| *name == method.as_str());
         let status = STATUSES.iter().position(|number| *number == status.as_u16());
@@ -101,7 +101,7 @@ impl Requests {
     }
 
     /// The number of answered requests by route, method and status, without zeros.
-    pub(super) fn answered(&self) -> impl Iterator<Item = ([(&'static str, String); 3], u64)> {
+    pub fn answered(&self) -> impl Iterator<Item = ([(&'static str, String); 3], u64)> {
         Route::all().flat_map(move |route| {
             METHODS.iter().enumerate().flat_map(move |(method_at, method)| {
                 STATUSES.iter().enumerate().filter_map(move |(status_at, status)| {
@@ -119,14 +119,14 @@ impl Requests {
     }
 
     /// The status codes of the answers on a route with their numbers, once for each method.
-    pub(super) fn statuses(&self, route: Route) -> impl Iterator<Item = (u16, u64)> {
+    pub fn statuses(&self, route: Route) -> impl Iterator<Item = (u16, u64)> {
         let methods = self.routes[route.index()].answered.iter();
         let counts = methods.flat_map(|counts| STATUSES.into_iter().zip(counts));
         counts.map(|(status, count)| (status, count.load(Ordering::Relaxed)))
     }
 
     /// All requests by duration.
-    pub(super) fn totals(&self) -> RequestTotals {
+    pub fn totals(&self) -> RequestTotals {
         let of = |at: usize| {
             let counts = self.routes.iter().map(|counts| &counts.buckets[at]);
             counts.map(|count| count.load(Ordering::Relaxed)).sum()
@@ -134,16 +134,17 @@ impl Requests {
         RequestTotals(array::from_fn(of))
     }
 
-    /// The durations by route, without empty histograms.
-    pub(super) fn durations(&self) -> impl Iterator<Item = (&'static str, Histogram)> {
+    /// The durations on each route that was used: their sum, and the upper bounds of buckets with
+    /// their counts, which are not cumulative. Times are in seconds.
+    pub fn durations(&self) -> impl Iterator<Item = (&'static str, f64, Vec<(f64, u64)>)> {
         Route::all().filter_map(|route| {
             let counts = &self.routes[route.index()];
             let loaded = counts.buckets.iter().map(|count| count.load(Ordering::Relaxed));
             let bounds = BOUNDS_MS.iter().map(|bound| bound / 1_000.0).chain([f64::INFINITY]);
             let sum = Duration::from_micros(counts.sum_us.load(Ordering::Relaxed)).as_secs_f64();
-            let histogram = Histogram { sum, buckets: bounds.zip(loaded).collect() };
-            let occurred = histogram.buckets.iter().any(|(_bound, count)| *count > 0);
-            occurred.then_some((route.label(), histogram))
+            let buckets: Vec<_> = bounds.zip(loaded).collect();
+            let occurred = buckets.iter().any(|(_bound, count)| *count > 0);
+            occurred.then_some((route.label(), sum, buckets))
         })
     }
 }
@@ -174,10 +175,10 @@ mod tests {
         assert_eq!(totals.within_ms(0.6), Some(2.5));
         assert_eq!(totals.within_ms(0.99), Some(f64::INFINITY));
         assert_eq!(totals.since(&totals).within_ms(0.99), None);
-        let (route, durations) = requests.durations().next().expect("something occurred");
+        let (route, sum, buckets) = requests.durations().next().expect("something occurred");
         assert_eq!(route, "/v1/kv/{key}");
-        assert_eq!((durations.buckets[2].1, durations.buckets[3].1), (1, 1));
-        assert_eq!(durations.buckets[BOUNDS_MS.len()], (f64::INFINITY, 1));
-        assert!((durations.sum - 60.003).abs() < 1e-9);
+        assert_eq!((buckets[2].1, buckets[3].1), (1, 1));
+        assert_eq!(buckets[BOUNDS_MS.len()], (f64::INFINITY, 1));
+        assert!((sum - 60.003).abs() < 1e-9);
     }
 }

@@ -3,13 +3,14 @@
 use mainstay_api::{TxnAnswer, TxnForm};
 use mainstay_kv::{ENVELOPE_BYTES_MAX, Txn};
 
-use crate::http::{
+use crate::{
     answer, context,
-    front::{Answered, Asked, SharedFront},
+    front::SharedFront,
     json,
-    keys::consistency,
     problem::Problem,
     query::Query,
+    router::{Answered, Asked},
+    store::keys::consistency,
 };
 
 /// The largest transaction as JSON: the content of a log entry in base64, with room for the rest.

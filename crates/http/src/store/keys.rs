@@ -18,14 +18,16 @@ use mainstay_kv::{
 };
 use mainstay_service::{Consistency, RequestContext};
 
-use crate::http::{
+use crate::{
     answer,
     body::Body,
-    conditions::{self, Condition},
-    front::{Answered, Front},
+    front::Front,
     problem::Problem,
     query::{Query, percent_decode},
+    request_body::RequestBody,
     route::{KEY_PREFIX, Route},
+    router::Answered,
+    store::conditions::{self, Condition},
 };
 
 const CREATE_REVISION: HeaderName = HeaderName::from_static("mainstay-create-revision");
@@ -40,15 +42,12 @@ const DESCRIPTION_BYTES: usize = 64;
 const CONSISTENCIES: [&str; 2] = ["linearizable", "stale"];
 
 /// Answers a request for one key.
-pub(crate) async fn answer<B>(
+pub(crate) async fn answer(
     front: &Front,
     context: RequestContext,
     head: Parts,
-    body: B,
-) -> Answered
-where
-    B: http_body::Body<Data = Bytes> + Unpin,
-{
+    body: RequestBody,
+) -> Answered {
     let raw_key = head.uri.path().strip_prefix(KEY_PREFIX).unwrap_or_default();
     let raw_query = head.uri.query();
     let headers = &head.headers;
@@ -97,7 +96,7 @@ fn key(raw_key: &str, query: &Query<'_>) -> Result<Bytes, Problem> {
 }
 
 /// The consistency that a read requests.
-pub(crate) fn consistency(query: &Query<'_>) -> Result<Consistency, Problem> {
+pub fn consistency(query: &Query<'_>) -> Result<Consistency, Problem> {
     Ok(match query.choice("consistency", &CONSISTENCIES)? {
         Some(1) => Consistency::Stale,
         _ => Consistency::Linearizable,
@@ -155,17 +154,14 @@ fn describe(headers: &mut HeaderMap, pair: &KeyValue) {
     }
 }
 
-async fn put<B>(
+async fn put(
     front: &Front,
     context: RequestContext,
     key: Bytes,
     query: &Query<'_>,
     headers: &HeaderMap,
-    body: B,
-) -> Answered
-where
-    B: http_body::Body<Data = Bytes> + Unpin,
-{
+    body: RequestBody,
+) -> Answered {
     let lease = Some(query.lease()?);
     let condition = Condition::of_write(headers)?;
     let limit = front.door.settings().value_bytes_max;

@@ -4,24 +4,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header::CONTENT_TYPE};
-
 use serde::Serialize;
 
-use crate::http::{body::Body, json};
+use crate::{body::Body, json};
 
 const REPEATED: HeaderName = HeaderName::from_static("mainstay-repeated");
 
 /// An answer in JSON.
-pub(crate) fn json(headers: HeaderMap, answer: &impl Serialize) -> Response<Body> {
+pub fn json(headers: HeaderMap, answer: &impl Serialize) -> Response<Body> {
     bytes(headers, "application/json", json::to_bytes(answer))
 }
 
 /// An answer with a body of the given content type.
-pub(crate) fn bytes(
-    mut headers: HeaderMap,
-    content_type: &'static str,
-    content: Bytes,
-) -> Response<Body> {
+pub fn bytes(mut headers: HeaderMap, content_type: &'static str, content: Bytes) -> Response<Body> {
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     let mut response = Response::new(Body::full(content));
     *response.headers_mut() = headers;
@@ -29,7 +24,7 @@ pub(crate) fn bytes(
 }
 
 /// Marks the repeated answer to an earlier request.
-pub(crate) fn repeated(mut response: Response<Body>, repeated: bool) -> Response<Body> {
+pub fn repeated(mut response: Response<Body>, repeated: bool) -> Response<Body> {
     if repeated {
         response.headers_mut().insert(REPEATED, HeaderValue::from_static("true"));
     }
@@ -37,6 +32,6 @@ pub(crate) fn repeated(mut response: Response<Body>, repeated: bool) -> Response
 }
 
 /// A duration in an answer.
-pub(crate) fn milliseconds(duration: Duration) -> f64 {
+pub fn milliseconds(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1_000.0
 }

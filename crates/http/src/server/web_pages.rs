@@ -18,14 +18,14 @@ use http::{
     header::{HOST, ORIGIN, USER_AGENT},
 };
 
-use crate::{config::Config, http::problem::Problem};
+use crate::problem::Problem;
 
 /// How the `User-Agent` of every browser begins.
 const BROWSER: &[u8] = b"Mozilla/";
 
 /// The hosts under which browsers may use a node.
 #[derive(Debug, Default)]
-pub(crate) struct WebPages {
+pub struct WebPages {
     /// The hosts of the node's own addresses, without ports.
     own: Vec<String>,
     /// The option `allowed_hosts`: hosts, with a port or without one.
@@ -33,12 +33,12 @@ pub(crate) struct WebPages {
 }
 
 impl WebPages {
-    pub(crate) fn new(config: &Config) -> Self {
-        let advertised =
-            config.advertise_client_urls.iter().filter_map(|url| url.split_once("://"));
+    /// For a node that listens on `address`, advertises `urls`, and also allows the hosts `allowed`.
+    #[must_use]
+    pub fn new(address: &str, urls: &[String], allowed: &[String]) -> Self {
+        let advertised = urls.iter().filter_map(|url| url.split_once("://"));
         let addresses = advertised.map(|(_scheme, authority)| authority);
-        let addresses = addresses.chain([config.client_addr.as_str()]);
-        let allowed = &config.security.allowed_hosts;
+        let addresses = addresses.chain([address]);
         Self {
             own: addresses.map(|address| host(address).to_lowercase()).collect(),
             allowed: allowed.iter().map(|host| host.to_lowercase()).collect(),

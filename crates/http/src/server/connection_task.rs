@@ -21,7 +21,7 @@ use std::{
 use mainstay_world::BoxFuture;
 use tokio::{io::AsyncWrite, task::coop};
 
-use crate::http::gathered_stream::GatheredStream;
+use crate::server::gathered_stream::GatheredStream;
 
 type Request = BoxFuture<'static, ()>;
 

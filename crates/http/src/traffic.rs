@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The bytes on all client connections since the start.
 #[derive(Debug, Default)]
-pub(crate) struct ClientTraffic {
+pub struct ClientTraffic {
     received: AtomicU64,
     sent: AtomicU64,
 }
@@ -19,7 +19,7 @@ impl ClientTraffic {
     }
 
     /// Received and sent bytes.
-    pub(crate) fn totals(&self) -> (u64, u64) {
+    pub fn totals(&self) -> (u64, u64) {
         (self.received.load(Relaxed), self.sent.load(Relaxed))
     }
 }

@@ -15,7 +15,7 @@ pub(crate) const KEY_PREFIX: &str = "/v1/kv/";
 
 /// An index in [`ROUTES`], the etcd API, or an unknown path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Route(usize);
+pub struct Route(usize);
 
 /// Routes outside of `/v1/` that may need a user.
 const OF_PEOPLE: [&str; 3] = ["/", "/console/", "/metrics"];
@@ -35,27 +35,15 @@ impl Route {
         if path.starts_with(KEY_PREFIX) {
             return Self::KEY;
         }
-        let is_reset =
-            path.starts_with("/reliability/circuit-breaker/") && path.ends_with("/reset");
-        let template =
-            match (path.strip_prefix("/v1/leases/"), path.strip_prefix("/v1/cluster/members/")) {
-                (Some(rest), _) if rest.ends_with("/keep-alive") => "/v1/leases/{id}/keep-alive",
-                (Some(_), _) => "/v1/leases/{id}",
-                (_, Some(rest)) if rest.ends_with("/promote") => "/v1/cluster/members/{id}/promote",
-                (_, Some(_)) => "/v1/cluster/members/{id}",
-                (None, None) if is_below("/v1/auth/users/", path) => "/v1/auth/users/{name}",
-                (None, None) if is_below("/v1/auth/roles/", path) => "/v1/auth/roles/{name}",
-                (None, None) if path.starts_with("/console/") => "/console/",
-                (None, None) if is_reset => "/reliability/circuit-breaker/{name}/reset",
-                (None, None) if is_below("/livez/", path) => "/livez/{check}",
-                (None, None) if is_below("/readyz/", path) => "/readyz/{check}",
-                (None, None) => path,
-            };
-        Self(ROUTES.iter().position(|route| route.path == template).unwrap_or(ROUTES.len()))
+        // The table lists the files of the console as one route.
+        let path = if matches("/console/{file}", path) { "/console/" } else { path };
+        let exact = ROUTES.iter().position(|route| route.path == path);
+        let found = exact.or_else(|| ROUTES.iter().position(|route| matches(route.path, path)));
+        Self(found.unwrap_or(ROUTES.len()))
     }
 
     /// All values.
-    pub(crate) fn all() -> impl Iterator<Item = Self> {
+    pub fn all() -> impl Iterator<Item = Self> {
         (0..Self::COUNT).map(Self)
     }
 
@@ -65,7 +53,7 @@ impl Route {
     }
 
     /// The label in metrics.
-    pub(crate) fn label(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         let other = if self == Self::ETCD { ETCD } else { NO_ROUTE };
         ROUTES.get(self.0).map_or(other, |route| route.path)
     }
@@ -102,9 +90,14 @@ impl Route {
     }
 }
 
-/// Whether a path has exactly one segment after `prefix`.
-fn is_below(prefix: &str, path: &str) -> bool {
-    path.strip_prefix(prefix).is_some_and(|rest| !rest.is_empty() && !rest.contains('/'))
+/// Whether a path fits a template, whose parameters in braces stand for one segment each.
+fn matches(template: &str, path: &str) -> bool {
+    let mut segments = path.split('/');
+    let fits = |wanted: &str| match segments.next() {
+        Some(segment) if wanted.starts_with('{') => !segment.is_empty(),
+        segment => segment == Some(wanted),
+    };
+    template.split('/').all(fits) && segments.next().is_none()
 }
 
 #[cfg(test)]
@@ -132,6 +125,9 @@ mod tests {
             ("/livez/serializable_read", "/livez/{check}"),
             ("/reliability/circuit-breaker/a/reset", "/reliability/circuit-breaker/{name}/reset"),
             ("/livez/a/b", "none"),
+            ("/v1/leases/", "none"),
+            ("/v1/leases/7/8", "none"),
+            ("/console/a/b", "none"),
             ("/", "/"),
             ("/console/keys", "/console/"),
             ("/v2/kv/a", "none"),

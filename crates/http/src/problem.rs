@@ -10,19 +10,16 @@ use http::{
     header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE},
 };
 use mainstay_api::TookEffect;
-use mainstay_consensus::{HandOverError, MembershipError, NotTaken, ReadOnlyReason};
+use mainstay_consensus::{NotTaken, ReadOnlyReason};
 use mainstay_kv::{AuthRefusal, ImportRefusal, QueryError, Refusal};
 use mainstay_service::{Denied, DoorError, Limit};
 use mainstay_world::whole_ms;
 
-use crate::{
-    http::{answer, body::Body, json, route::Route},
-    member_names::MemberNames,
-};
+use crate::{answer, body::Body, json, route::Route};
 
 /// The answer to a failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Problem(Box<Details>);
+pub struct Problem(Box<Details>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Details {
@@ -34,7 +31,7 @@ struct Details {
 
 impl Problem {
     /// An error without an effect.
-    pub(crate) fn new(
+    pub fn new(
         status: StatusCode,
         code: &'static str,
         title: &'static str,
@@ -53,11 +50,13 @@ impl Problem {
         Self(Box::new(Details { document, allow: None, repeated: false }))
     }
 
-    pub(crate) fn bad_request(code: &'static str, detail: impl Into<String>) -> Self {
+    /// A malformed request.
+    pub fn bad_request(code: &'static str, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, code, "The request cannot be understood", detail)
     }
 
-    pub(crate) fn bad_parameter(name: &str, why: &str) -> Self {
+    /// A query parameter with a wrong value.
+    pub fn bad_parameter(name: &str, why: &str) -> Self {
         Self::bad_request("bad_parameter", format!("the query parameter {name:?} {why}"))
     }
 
@@ -78,7 +77,8 @@ impl Problem {
         self
     }
 
-    pub(crate) fn unknown_route(path: &str) -> Self {
+    /// A path without a route.
+    pub fn unknown_route(path: &str) -> Self {
         // A double slash, as from a base URL with a trailing slash.
         let plain = format!("/{}", path.trim_matches('/'));
         let detail = if Route::of(&plain).methods().is_some() {
@@ -89,7 +89,8 @@ impl Problem {
         Self::new(StatusCode::NOT_FOUND, "unknown_route", "No such route", detail)
     }
 
-    pub(crate) fn method_not_allowed(method: &str, allow: Option<&'static str>) -> Self {
+    /// A method that the route does not have; `allow` lists those that it has.
+    pub fn method_not_allowed(method: &str, allow: Option<&'static str>) -> Self {
         let why = if method.bytes().any(|byte| byte.is_ascii_lowercase()) {
             "; methods are written in capitals"
         } else {
@@ -104,96 +105,21 @@ impl Problem {
         problem
     }
 
-    pub(crate) fn shutting_down() -> Self {
+    /// The node is stopping.
+    pub fn shutting_down() -> Self {
         Self::unavailable("shutting_down", "this node is shutting down; ask another one")
     }
 
     /// An operation of unknown outcome.
-    pub(crate) fn outcome_unknown(detail: impl Into<String>) -> Self {
+    pub fn outcome_unknown(detail: impl Into<String>) -> Self {
         let title = "The outcome is unknown";
         let mut problem = Self::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", title, detail);
         problem.0.document.took_effect = TookEffect::Unknown;
         problem
     }
 
-    pub(crate) fn unknown_member(word: &str, names: &MemberNames) -> Self {
-        let detail = format!(
-            "there is no member {word:?}; the members are {}; the leader stays",
-            names.all()
-        );
-        Self::new(StatusCode::NOT_FOUND, "unknown_member", "No such member", detail)
-    }
-
-    /// The error of a transfer of the leadership.
-    pub(crate) fn hand_over(error: &HandOverError, names: &MemberNames) -> Self {
-        let stays = |code, why: String| {
-            let detail = format!("{why}; the leader stays");
-            Self::new(StatusCode::CONFLICT, code, "The leader stays", detail)
-        };
-        let soon = Duration::from_secs(1);
-        match error {
-            HandOverError::NoLeader => {
-                let detail = "there is no leader that could hand over; nothing was done";
-                Self::unavailable("no_leader", detail).retry_after(Duration::from_millis(200))
-            }
-            HandOverError::NotReady => {
-                Self::unavailable("not_ready", "this node is not in a cluster yet; ask another one")
-            }
-            HandOverError::ShuttingDown => Self::shutting_down(),
-            HandOverError::UnknownMember { id } => Self::unknown_member(&id.to_string(), names),
-            HandOverError::NotAVoter { id } => {
-                stays("not_a_voter", format!("{} has no vote and cannot lead", names.spoken(*id)))
-            }
-            HandOverError::AlreadyLeads { id } => {
-                stays("already_leads", format!("{} leads already", names.spoken(*id)))
-            }
-            HandOverError::NotHealthy { id, why } => {
-                let why = format!("{} cannot take over now: {why}", names.spoken(*id));
-                stays("not_healthy", why).retry_after(soon)
-            }
-            HandOverError::Lagging { id, behind } => {
-                let why = format!("{} is {behind} log entries behind", names.spoken(*id));
-                stays("lagging", why).retry_after(soon)
-            }
-            HandOverError::NoCandidate => {
-                let why = "no other voter is healthy and caught up";
-                stays("no_candidate", why.to_owned()).retry_after(soon)
-            }
-            HandOverError::Busy => {
-                stays("busy", "another hand-over is under way".to_owned()).retry_after(soon)
-            }
-            HandOverError::OutcomeUnknown => Self::outcome_unknown(
-                "the hand-over was begun, and no new leader was seen in time; GET /v1/cluster \
-                 tells who leads",
-            ),
-        }
-    }
-
-    /// The error of a change of members.
-    pub(crate) fn membership(error: &MembershipError) -> Self {
-        let detail = error.to_string();
-        let problem = match error {
-            MembershipError::NoLeader => {
-                return Self::unavailable(error.code(), detail)
-                    .retry_after(Duration::from_millis(200));
-            }
-            MembershipError::NotReady | MembershipError::NoQuorum => {
-                return Self::unavailable(error.code(), detail);
-            }
-            MembershipError::ShuttingDown => return Self::shutting_down(),
-            MembershipError::OutcomeUnknown => return Self::outcome_unknown(detail),
-            MembershipError::UnknownMember { .. } => {
-                Self::new(StatusCode::NOT_FOUND, error.code(), "No such member", detail)
-            }
-            _refused => {
-                let title = "The members stay as they are";
-                Self::new(StatusCode::CONFLICT, error.code(), title, detail)
-            }
-        };
-        if error.passes() { problem.retry_after(Duration::from_secs(1)) } else { problem }
-    }
-
-    pub(crate) fn unavailable(code: &'static str, detail: impl Into<String>) -> Self {
+    /// The node cannot answer now, and did nothing.
+    pub fn unavailable(code: &'static str, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, code, "Not available right now", detail)
             .retry_after(Duration::from_secs(1))
     }
@@ -229,27 +155,27 @@ impl Problem {
     }
 
     /// Marks the repeated answer to an earlier request.
-    pub(crate) fn repeated(mut self, repeated: bool) -> Self {
+    pub fn repeated(mut self, repeated: bool) -> Self {
         self.0.repeated = repeated;
         self
     }
 
     /// Sets the time after which a retry can succeed.
-    pub(crate) fn retry_after(mut self, after: Duration) -> Self {
+    pub fn retry_after(mut self, after: Duration) -> Self {
         self.0.document.retry_after_ms = Some(whole_ms(after));
         self
     }
 
     /// The error for a compacted revision; `compact_revision` is the lowest readable one.
-    pub(crate) fn compacted(compact_revision: u64, title: &'static str, detail: String) -> Self {
+    pub fn compacted(compact_revision: u64, title: &'static str, detail: String) -> Self {
         let mut problem = Self::new(StatusCode::GONE, "compacted", title, detail);
         problem.0.document.compact_revision = Some(compact_revision.to_string());
         problem
     }
 
     /// The problem's code.
-    #[cfg(test)]
-    pub(crate) fn code(&self) -> &str {
+    /// The code by which programs recognise it.
+    pub fn code(&self) -> &str {
         &self.0.document.code
     }
 
@@ -259,7 +185,7 @@ impl Problem {
     }
 
     /// The response, with the common `headers`.
-    pub(crate) fn respond(self, mut headers: HeaderMap) -> Response<Body> {
+    pub fn respond(self, mut headers: HeaderMap) -> Response<Body> {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         let Details { document, allow, repeated } = *self.0;
         if document.status == StatusCode::UNAUTHORIZED.as_u16() {

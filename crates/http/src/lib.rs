@@ -1,0 +1,48 @@
+//! The client port of a node: connections, routing, and the native API of the store.
+//!
+//! ```text
+//!   server --> front --+--> store::keys                        single keys
+//!                      +--> mainstay_etcd                      gRPC and its JSON gateway
+//!                      +--> router --+--> store                listings, transactions, leases, watches
+//!                                    +--> routes of the node   administration, health, console
+//! ```
+//!
+//! [`context`], [`Query`] and [`json`] parse requests strictly; [`answer`] and [`Problem`] format
+//! answers, with the common headers from [`Stamp`]. `docs/http-api.md` specifies the API; its JSON
+//! and its routes are defined in `mainstay_api`.
+//!
+//! Everything that a request to the store passes is here or in lower crates. This crate makes no
+//! decisions about the store: it calls `mainstay_service`.
+//!
+//! Start reading at [`Front`].
+
+pub mod answer;
+mod body;
+pub mod context;
+mod front;
+pub mod json;
+mod problem;
+mod query;
+mod request_body;
+mod requests;
+mod route;
+mod router;
+mod server;
+mod stamp;
+mod store;
+mod traffic;
+
+pub use body::Body;
+pub use front::{Front, SMALL_BODY_BYTES_MAX};
+pub use problem::Problem;
+pub use query::Query;
+pub use request_body::RequestBody;
+pub use requests::{RequestTotals, Requests};
+pub use route::Route;
+pub use router::{Answered, Asked, Router, Routes};
+pub use server::{
+    Server, connection::Connections, starting::answer_meanwhile, web_pages::WebPages,
+};
+pub use stamp::{Stamp, date};
+pub use store::keys::consistency;
+pub use traffic::ClientTraffic;

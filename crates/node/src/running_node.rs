@@ -1,0 +1,29 @@
+//! The parts of a running node, as its routes and its background tasks see them.
+
+use std::sync::{Arc, Mutex};
+
+use mainstay_disaster_recovery::{Archiver, Sites};
+use mainstay_http::Front;
+use mainstay_service::Door;
+
+use crate::{config::MetricsAccess, console::Console, metrics::Metrics, reliability::Reliability};
+
+/// A running node.
+pub(crate) struct RunningNode {
+    pub(crate) door: Door,
+    pub(crate) front: Arc<Front>,
+    pub(crate) metrics: Metrics,
+    pub(crate) metrics_access: MetricsAccess,
+    pub(crate) console: Console,
+    pub(crate) reliability: Arc<Reliability>,
+    /// The site and its archive, if this node has one.
+    pub(crate) sites: Option<Sites>,
+    /// Held from reading the limits to replacing them, so that no concurrent change is lost.
+    pub(crate) changing_protection: Mutex<()>,
+}
+
+impl RunningNode {
+    pub(crate) fn archiver(&self) -> Option<&Archiver> {
+        self.sites.as_ref().map(Sites::archiver)
+    }
+}
