@@ -47,7 +47,9 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
             "tls",
         ],
     ),
-    ("cli", &["world", "kv", "client", "etcd-protocol", "node", "tls"]),
+    ("process", &[]),
+    ("bench", &["world", "client", "process"]),
+    ("cli", &["world", "kv", "client", "etcd-protocol", "node", "tls", "process", "bench"]),
     ("tests", &["world", "node", "cli"]),
     (
         "chaos",

@@ -116,12 +116,10 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
 fn on_all_cores<T>(future: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let runtime =
         Builder::new_multi_thread().enable_all().build().context("start the event loop")?;
-    runtime.block_on(future)
+    mainstay_process::block_on(&runtime, future)
 }
 
 /// Client commands mostly wait for the network, so one thread is enough.
 fn on_one_thread<T>(future: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    let runtime =
-        Builder::new_current_thread().enable_all().build().context("start the event loop")?;
-    runtime.block_on(future)
+    mainstay_process::on_one_thread(future).context("start the event loop")?
 }

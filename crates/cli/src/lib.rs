@@ -12,7 +12,6 @@
 //! Start reading at `arguments.rs`, then at any command.
 
 mod arguments;
-mod background_writer;
 mod certificates;
 mod commands;
 mod complaint;
@@ -22,8 +21,6 @@ mod encoding;
 mod exit;
 mod log;
 mod point_in_time;
-mod process;
-mod rotated_file;
 mod screen;
 mod table;
 

@@ -6,27 +6,20 @@
 //! The lines go through the background writer of `screen.rs`, including those for panics of the
 //! node's tasks.
 
-use std::{
-    backtrace::{Backtrace, BacktraceStatus},
-    panic,
-};
-
 use anyhow::{Context, bail};
 use mainstay_node::{AUDIT_TARGET, AuditDetail, AuditLog, Config, LogFormat};
-use tracing::Metadata;
-use tracing_subscriber::{EnvFilter, fmt::MakeWriter};
+use mainstay_process::{BackgroundWriter, Log, RotatedFile, TellLost};
+use tracing_subscriber::EnvFilter;
 
 use crate::{
-    background_writer::{BackgroundWriter, TellLost},
     exit::UsageError,
-    rotated_file::RotatedFile,
     screen::{self, BackgroundScreen},
 };
 
 /// The default levels for libraries, which the option `log` can override: at the level `warn`,
-/// openraft logs every heartbeat to a node that is down, twenty times a second. The warning about
-/// lost log lines is always enabled.
-const DEFAULTS: &str = "openraft=error,hyper=warn,mainstay_cli::log=warn";
+/// openraft logs every heartbeat to a node that is down, twenty times a second. Panics and the
+/// warning about lost log lines are always enabled.
+const DEFAULTS: &str = "openraft=error,hyper=warn,mainstay_cli::log=warn,mainstay_process=error";
 
 /// Starts the log with the options of `config`.
 pub(crate) fn start(config: &Config) -> anyhow::Result<()> {
@@ -42,47 +35,13 @@ pub(crate) fn start(config: &Config) -> anyhow::Result<()> {
             bail!(UsageError(format!("the option log cannot be {:?}: {error}", config.log)))
         }
     };
-    let log = screen::write_in_background(BackgroundScreen::Errors, |_writer, lost| {
+    let writer = screen::write_in_background(BackgroundScreen::Errors, |_writer, lost| {
         tracing::warn!(lost, "log lines were lost: standard error did not take them in time");
     })?;
     let audit = config.audit_log.as_ref().map(audit_writer).transpose()?;
-    let builder =
-        tracing_subscriber::fmt().with_env_filter(filter).with_writer(Writers { log, audit });
-    match config.log_format {
-        LogFormat::Text => builder.with_ansi(false).init(),
-        LogFormat::Json => builder.json().init(),
-    }
-    // The default hook writes to standard error directly, and would block if nobody reads it.
-    panic::set_hook(Box::new(|panic| {
-        let what = panic.payload_as_str().unwrap_or("for an untold reason");
-        let at = panic.location().map(ToString::to_string).unwrap_or_default();
-        let backtrace = Backtrace::capture();
-        let is_captured = backtrace.status() == BacktraceStatus::Captured;
-        let backtrace = is_captured.then(|| tracing::field::display(backtrace));
-        tracing::error!(at, backtrace, "a task panicked: {what}");
-    }));
+    let diverted = audit.map(|writer| (AUDIT_TARGET, writer));
+    Log { is_json: config.log_format == LogFormat::Json, writer, diverted }.install(filter);
     Ok(())
-}
-
-/// Chooses the target of each line.
-struct Writers {
-    log: BackgroundWriter,
-    audit: Option<BackgroundWriter>,
-}
-
-impl<'a> MakeWriter<'a> for Writers {
-    type Writer = BackgroundWriter;
-
-    fn make_writer(&'a self) -> BackgroundWriter {
-        self.log.clone()
-    }
-
-    fn make_writer_for(&'a self, line: &Metadata<'_>) -> BackgroundWriter {
-        match &self.audit {
-            Some(audit) if line.target() == AUDIT_TARGET => audit.clone(),
-            _ => self.log.clone(),
-        }
-    }
 }
 
 fn audit_writer(target: &AuditLog) -> anyhow::Result<BackgroundWriter> {

@@ -14,12 +14,10 @@ use std::{
     sync::OnceLock,
 };
 
+use mainstay_process::{BackgroundWriter, TellLost};
 use serde::Serialize;
 
-use crate::{
-    arguments::Output,
-    background_writer::{BackgroundWriter, TellLost},
-};
+use crate::arguments::Output;
 
 /// Set for processes that must not block on their output.
 static OUTPUT: OnceLock<BackgroundWriter> = OnceLock::new();

@@ -1,32 +1,15 @@
-//! `mainstay bench`: measures a cluster under load.
-//!
-//! Each client has its own connection and either sends its next request after the answer to the
-//! last one (a closed loop) or sends requests at a fixed rate (`--rate`, an open loop, whose
-//! latencies count from the time at which a request was due). The program often runs on the same
-//! machine as the cluster, so it builds and parses requests by hand to use little CPU, and reports
-//! its own CPU time. It uses all cores, since one of its threads would be saturated before the
-//! cluster is.
-
-mod checked;
-mod connection;
-mod failover;
-mod interruption;
-mod load;
-mod preload;
-mod report;
-mod request;
-mod watching;
+//! `mainstay bench`: measures a cluster under load, with `mainstay_bench`.
 
 use std::{num::NonZero, thread, time::Duration};
 
 use anyhow::{Context, bail};
-use clap::{Args, ValueEnum};
-use indicatif::{ProgressBar, ProgressStyle};
-use mainstay_client::Endpoint;
+use clap::Args;
+use mainstay_bench::{
+    Mode, Network, PREFIX, Plan, Report, failover, interruption, measure, preload,
+};
 
 use crate::{
     arguments::{ClusterArguments, Output},
-    commands::bench::{connection::Network, report::Report, request::PREFIX},
     complaint::note,
     encoding::parse_duration,
     exit::{Exit, UsageError},
@@ -80,106 +63,31 @@ pub(crate) struct BenchArguments {
     stop_pid: Option<u32>,
 }
 
-/// The workload of the clients.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-enum Mode {
-    /// Write random keys.
-    #[default]
-    Put,
-    /// Read random keys, linearizably.
-    Get,
-    /// Read random keys from the state of the connected node, without asking the leader.
-    StaleGet,
-    /// Read and write random keys, four reads for each write.
-    Mixed,
-    /// Read a key and write it if it has not changed since (compare and swap). There are few keys,
-    /// so many attempts fail.
-    Cas,
-    /// One client writes and the others watch.
-    Watch,
-    /// Write new keys through the Rust client, with sessions and retries, and check at the end that
-    /// every acknowledged write exists and was applied once.
-    Checked,
-    /// Measure how long writes are interrupted when the process --kill-pid is killed.
-    #[value(hide = true)]
-    Failover,
-    /// Measure how long writes are interrupted when the process --stop-pid is paused and resumed.
-    #[value(hide = true)]
-    Freeze,
-    /// Measure how long writes are interrupted by a transfer of leadership.
-    #[value(hide = true)]
-    Transfer,
-    /// Measure the longest interruption of writes within --seconds; the caller causes the faults.
-    #[value(hide = true)]
-    Gap,
-    /// Write until the first write is acknowledged.
-    #[value(hide = true)]
-    FirstWrite,
-}
-
-/// The parameters of a measurement, with all defaults filled in.
-#[derive(Debug, Clone)]
-struct Plan {
-    mode: Mode,
-    net: Network,
-    endpoints: Vec<Endpoint>,
-    clients: usize,
-    /// Between 1 and the number of clients.
-    threads: usize,
-    value_size: usize,
-    keys: u64,
-    duration: Duration,
-    warm_up: Duration,
-    rate: Option<u32>,
-    /// The timeout of a request.
-    timeout: Duration,
-}
-
-impl Plan {
-    fn new(arguments: &BenchArguments, cluster: &ClusterArguments) -> anyhow::Result<Self> {
-        let keys = if arguments.mode == Mode::Cas { CAS_KEYS } else { KEYS };
-        let clients = arguments.clients as usize;
-        let cores = || thread::available_parallelism().map_or(1, NonZero::get);
-        let threads = arguments.threads.map_or_else(cores, |threads| threads as usize);
-        Ok(Self {
-            mode: arguments.mode,
-            net: Network(cluster.net()?),
-            endpoints: cluster.endpoints(),
-            clients,
-            threads: threads.min(clients),
-            value_size: arguments.value_size as usize,
-            keys: arguments.keys.unwrap_or(keys),
-            duration: Duration::from_secs(arguments.seconds),
-            warm_up: arguments.warm_up,
-            rate: arguments.rate,
-            timeout: cluster.timeout,
-        })
-    }
-
-    /// The endpoint of a client. Clients are assigned to the endpoints in turn.
-    fn endpoint(&self, client: usize) -> &Endpoint {
-        &self.endpoints[client % self.endpoints.len()]
-    }
-}
-
-impl Mode {
-    /// Whether the mode leaves keys in the store.
-    const fn writes(self) -> bool {
-        !matches!(self, Self::Get | Self::StaleGet)
-    }
-
-    /// The mode's name on the command line.
-    fn name(self) -> String {
-        let value = self.to_possible_value().expect("no mode is skipped");
-        value.get_name().to_owned()
-    }
+fn plan(arguments: &BenchArguments, cluster: &ClusterArguments) -> anyhow::Result<Plan> {
+    let keys = if arguments.mode == Mode::Cas { CAS_KEYS } else { KEYS };
+    let clients = arguments.clients as usize;
+    let cores = || thread::available_parallelism().map_or(1, NonZero::get);
+    let threads = arguments.threads.map_or_else(cores, |threads| threads as usize);
+    Ok(Plan {
+        mode: arguments.mode,
+        net: Network(cluster.net()?),
+        endpoints: cluster.endpoints(),
+        clients,
+        threads: threads.min(clients),
+        value_size: arguments.value_size as usize,
+        keys: arguments.keys.unwrap_or(keys),
+        duration: Duration::from_secs(arguments.seconds),
+        warm_up: arguments.warm_up,
+        rate: arguments.rate,
+        timeout: cluster.timeout,
+    })
 }
 
 pub(crate) async fn run(
     arguments: BenchArguments,
     cluster: &ClusterArguments,
 ) -> anyhow::Result<Exit> {
-    let plan = Plan::new(&arguments, cluster)?;
+    let plan = plan(&arguments, cluster)?;
     for (pid, flag, mode) in [
         (arguments.kill_pid, "--kill-pid", Mode::Failover),
         (arguments.stop_pid, "--stop-pid", Mode::Freeze),
@@ -189,14 +97,19 @@ pub(crate) async fn run(
             bail!(UsageError(needs));
         }
     }
-    match (plan.mode, arguments.kill_pid, arguments.stop_pid) {
-        (Mode::FirstWrite, ..) => return failover::first_write(&plan).await,
-        (Mode::Gap, ..) => return interruption::gap(&plan).await,
-        (Mode::Transfer, ..) => return interruption::transfer(&plan, &cluster.client()?).await,
-        (_, Some(pid), _) => return failover::run(&plan, pid).await,
-        (_, _, Some(pid)) => return interruption::freeze(&plan, pid).await,
-        (_, None, None) => {}
-    }
+    let interrupted = match (plan.mode, arguments.kill_pid, arguments.stop_pid) {
+        (Mode::FirstWrite, ..) => failover::first_write(&plan).await,
+        (Mode::Gap, ..) => interruption::gap(&plan).await,
+        (Mode::Transfer, ..) => interruption::transfer(&plan, &cluster.client()?).await,
+        (_, Some(pid), _) => failover::run(&plan, pid).await,
+        (_, _, Some(pid)) => interruption::freeze(&plan, pid).await,
+        (_, None, None) => return load(&plan, arguments.preload, cluster).await,
+    };
+    crate::screen::line(&interrupted?.to_string())?;
+    Ok(Exit::Done)
+}
+
+async fn load(plan: &Plan, preloads: bool, cluster: &ClusterArguments) -> anyhow::Result<Exit> {
     let client = cluster.client()?;
     // If the cluster cannot be reached, this reports it once, instead of a million failed requests.
     let members = client.cluster().await?.value.members.len();
@@ -205,7 +118,7 @@ pub(crate) async fn run(
         let text = format!("only {asked} of {all} members get load; list all in --endpoints");
         note(&text, cluster.output);
     }
-    if arguments.preload || plan.mode.writes() {
+    if preloads || plan.mode.writes() {
         // Printed before the load, because a load that is interrupted or fills the store leaves
         // keys too.
         let text = format!(
@@ -214,17 +127,13 @@ pub(crate) async fn run(
         );
         note(&text, cluster.output);
     }
-    if arguments.preload {
-        preload::run(&plan, &client).await.context("write all keys first")?;
+    if preloads {
+        preload(plan, &client).await.context("write all keys first")?;
     }
     if plan.duration.is_zero() {
         return Ok(Exit::Done);
     }
-    let report = match plan.mode {
-        Mode::Watch => watching::run(&plan, &client).await?,
-        Mode::Checked => checked::run(&plan, &client).await?,
-        _ => load::run(&plan).await?,
-    };
+    let report = measure(plan, &client).await?;
     print(&report, cluster.output)?;
     Ok(match report.operations() {
         0 => Exit::Unavailable,
@@ -242,10 +151,4 @@ fn print(report: &Report, output: Output) -> anyhow::Result<()> {
             screen.finish()
         }
     }
-}
-
-/// A progress bar on standard error; hidden if standard error is not a terminal.
-fn progress_bar(len: u64, template: &str) -> ProgressBar {
-    let style = ProgressStyle::with_template(template).expect("the template is a constant");
-    ProgressBar::new(len).with_style(style.progress_chars("=> "))
 }

@@ -19,6 +19,7 @@ use std::{
 use anyhow::{Context, bail};
 use clap::Args;
 use mainstay_client::Credentials;
+use mainstay_process::Signal;
 use mainstay_tls::authority::{Authority, Days};
 use mainstay_world::{Instant, sleep, timeout};
 use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
@@ -30,7 +31,6 @@ use crate::{
         node::{Death, Node},
     },
     exit::Exit,
-    process::Signal,
     screen::{BackgroundScreen, line, note, write_in_background},
 };
 

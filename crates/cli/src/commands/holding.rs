@@ -17,6 +17,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use clap::Args;
 use mainstay_client::{CallError, Candidacy, Client, Lock, LockRequest, Office, QueueError};
+use mainstay_process::{Signal, die_with_parent, send_signal};
 use mainstay_world::{BoxFuture, sleep, timeout};
 use tokio::{
     process::{Child, Command},
@@ -28,7 +29,6 @@ use crate::{
     complaint::note,
     encoding::{escaped, parse_duration},
     exit::{Exit, Interrupted},
-    process::{Signal, die_with_parent, send_signal},
     screen::{self, Screen},
 };
 

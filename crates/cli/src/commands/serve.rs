@@ -14,6 +14,7 @@ use clap::Args;
 use mainstay_node::{
     AuditDetail, Config, ConfigError, ExitReason, LogFormat, Options, Profile, RuntimeKind,
 };
+use mainstay_process::{survive_file_size_limits, use_small_pages};
 use mainstay_world::{raise_open_files_limit, spawn};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -21,7 +22,6 @@ use self::{reliability::ReliabilityFlags, security::SecurityArguments};
 use crate::{
     exit::{Exit, UsageError},
     log,
-    process::{survive_file_size_limits, use_small_pages},
     screen::{self, note},
 };
 
@@ -194,10 +194,10 @@ pub(crate) fn run(arguments: ServeArguments) -> anyhow::Result<Exit> {
     survive_file_size_limits();
     allow_open_files();
     let runtime = mainstay_node::runtime(config.runtime).context("start the event loop")?;
-    let reason = runtime.block_on(Box::pin(async {
+    let reason = mainstay_process::block_on(&runtime, async {
         let shutdown = shutdown()?;
         anyhow::Ok(mainstay_node::run(config, shutdown).await?)
-    }))?;
+    })?;
     match reason {
         ExitReason::Requested => Ok(Exit::Done),
         ExitReason::Removed => {

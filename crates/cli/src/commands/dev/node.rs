@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::Context;
 use mainstay_client::{CallError, Client, ClientOptions, Credentials, Endpoint};
+use mainstay_process::Signal;
 use mainstay_tls::Protocol;
 use tokio::process::{Child, Command};
 
@@ -20,7 +21,6 @@ use crate::{
         layout::{Layout, Plan, program},
         sites,
     },
-    process::{self, Signal},
 };
 
 /// If the log is longer than this when its node starts, it is renamed and a new one is started.
@@ -99,7 +99,7 @@ impl Node {
                 command.env_remove(name);
             }
         }
-        process::die_with_parent(&mut command);
+        mainstay_process::die_with_parent(&mut command);
         let child = command.spawn().with_context(|| format!("start {}", plan.name))?;
         let endpoint: Endpoint = layout.url(plan).parse().context("read the address of a node")?;
         let cacert = layout.certificates.as_ref().map(|files| files.authority.clone());
@@ -140,7 +140,7 @@ impl Node {
     pub(super) fn signal(&self, signal: Signal) {
         if let Some(pid) = self.pid() {
             // If the process has ended in the meantime, there is nothing to signal.
-            let _ended = process::send_signal(pid, signal);
+            let _ended = mainstay_process::send_signal(pid, signal);
         }
     }
 

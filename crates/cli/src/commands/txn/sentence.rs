@@ -13,8 +13,10 @@
 //! not text can only be written in JSON.
 
 use bytes::Bytes;
-use mainstay_client::RangeQuery;
-use mainstay_client::command::{Compare, Delete, KeyRange, Operand, Operation, Put, Relation};
+use mainstay_client::{
+    RangeQuery,
+    command::{Compare, Delete, KeyRange, Operand, Operation, Put, Relation},
+};
 
 const CONDITION: &str = "a condition is TARGET(KEY) RELATION VALUE, as in 'version(lock) = 0'";
 const TARGETS: &str = "the target is version, create_revision, mod_revision, lease or value";

@@ -10,43 +10,43 @@ use std::{
     time::Duration,
 };
 
+use mainstay_process::{cpu_time, on_one_thread};
 use mainstay_world::{Instant, sleep, sleep_until, spawn, timeout, whole_ms};
 use tokio::{
     signal::ctrl_c,
     task::{JoinHandle, spawn_blocking},
 };
 
-use super::{
-    Mode, Plan,
+use crate::{
     connection::{Answer, Connection},
-    progress_bar,
+    plan::{Mode, Plan},
+    progress::progress_bar,
     report::{Report, Tally},
     request::{Random, Request, value},
 };
-use crate::{commands::on_one_thread, process::cpu_time};
 
 /// The pause of a client after a failure, so that it does not send a flood of requests to a dead
 /// node.
 const AFTER_FAILURE: Duration = Duration::from_millis(10);
 /// How often the progress bar is updated.
-pub(super) const PROGRESS: Duration = Duration::from_millis(250);
+pub(crate) const PROGRESS: Duration = Duration::from_millis(250);
 /// The number of reads in ten operations of the mixed mode.
 const READS_OF_TEN: u64 = 8;
 
 /// The state that all clients of a load share.
-pub(super) struct Shared {
-    pub(super) plan: Plan,
-    pub(super) tally: Mutex<Tally>,
-    pub(super) start: Instant,
+pub(crate) struct Shared {
+    pub(crate) plan: Plan,
+    pub(crate) tally: Mutex<Tally>,
+    pub(crate) start: Instant,
     /// Operations count from this time on, after the warm-up.
-    pub(super) measure_from: Instant,
+    pub(crate) measure_from: Instant,
     end: Instant,
     /// Whether SIGINT ended the load early.
     interrupted: AtomicBool,
 }
 
 impl Shared {
-    pub(super) fn new(plan: &Plan) -> Arc<Self> {
+    pub(crate) fn new(plan: &Plan) -> Arc<Self> {
         let start = Instant::now();
         let measure_from = start + plan.warm_up;
         Arc::new(Self {
@@ -59,28 +59,28 @@ impl Shared {
         })
     }
 
-    pub(super) fn tally(&self) -> MutexGuard<'_, Tally> {
+    pub(crate) fn tally(&self) -> MutexGuard<'_, Tally> {
         self.tally.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether an operation that ends at `now` is within the measured time.
-    pub(super) fn counts(&self, now: Instant) -> bool {
+    pub(crate) fn counts(&self, now: Instant) -> bool {
         now >= self.measure_from && now < self.end
     }
 
     /// Whether the load has ended.
-    pub(super) fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         Instant::now() >= self.end || self.interrupted.load(Ordering::Relaxed)
     }
 
     /// The time left until the planned end.
-    pub(super) fn left(&self) -> Duration {
+    pub(crate) fn left(&self) -> Duration {
         self.end.since(Instant::now())
     }
 
     /// Shows the progress until the load ends or is interrupted (SIGINT). Returns the CPU time that
     /// this process used within the measured time.
-    pub(super) async fn attend(&self) -> Duration {
+    pub(crate) async fn attend(&self) -> Duration {
         let total_ms = whole_ms(self.plan.duration);
         let bar = progress_bar(total_ms, "{elapsed:>4} [{bar:50}] {msg}");
         sleep_until(self.measure_from).await;
@@ -102,7 +102,7 @@ impl Shared {
     }
 
     /// The report. Called after the end of the measured time.
-    pub(super) fn report(&self, cpu: Duration) -> Report {
+    pub(crate) fn report(&self, cpu: Duration) -> Report {
         let tally = std::mem::replace(&mut *self.tally(), Tally::new());
         let elapsed = self.measure_from.elapsed().min(self.plan.duration);
         Report::new(self.plan.clone(), tally, elapsed, cpu)
@@ -110,7 +110,7 @@ impl Shared {
 }
 
 /// Runs the load of `plan`.
-pub(super) async fn run(plan: &Plan) -> anyhow::Result<Report> {
+pub(crate) async fn run(plan: &Plan) -> anyhow::Result<Report> {
     let shared = Shared::new(plan);
     let threads: Vec<_> =
         shares(plan).map(|clients| on_a_thread(clients, Arc::clone(&shared))).collect();
@@ -139,13 +139,13 @@ fn on_a_thread(clients: Range<usize>, shared: Arc<Shared>) -> JoinHandle<anyhow:
                 client.await?;
             }
             Ok(())
-        })
+        })?
     })
 }
 
 /// Determines when a client's next operation is due.
 #[derive(Debug)]
-pub(super) enum Pace {
+pub(crate) enum Pace {
     /// When the last operation has ended.
     Closed,
     /// At a fixed interval after the last operation was due.
@@ -284,7 +284,7 @@ async fn compare_and_set(
 
 impl Pace {
     /// Waits until the next operation is due, and returns the time at which it was due.
-    pub(super) async fn next(&mut self) -> Instant {
+    pub(crate) async fn next(&mut self) -> Instant {
         match self {
             Self::Closed => Instant::now(),
             Self::Open { due, interval } => {
@@ -296,7 +296,7 @@ impl Pace {
         }
     }
 
-    pub(super) fn new(plan: &Plan, index: usize, start: Instant) -> Self {
+    pub(crate) fn new(plan: &Plan, index: usize, start: Instant) -> Self {
         let Some(rate) = plan.rate else { return Self::Closed };
         let clients = u32::try_from(plan.clients).unwrap_or(u32::MAX);
         let place = u32::try_from(index).unwrap_or(u32::MAX);
@@ -326,7 +326,7 @@ fn describe(error: &io::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::bench::connection::Network;
+    use crate::connection::Network;
 
     fn plan(rate: Option<u32>) -> Plan {
         Plan {

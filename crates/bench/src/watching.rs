@@ -9,10 +9,10 @@ use anyhow::Context;
 use mainstay_client::{Client, RevisionChanges, Watch, WatchMessage, WatchRequest};
 use mainstay_world::{Instant, sleep, sleep_until, spawn, timeout};
 
-use super::{
-    Plan,
+use crate::{
     connection::Connection,
     load::{PROGRESS, Shared},
+    plan::Plan,
     report::Report,
     request::{PREFIX, Random, Request, value},
 };
@@ -22,7 +22,7 @@ const STAMP_DIGITS: usize = 16;
 /// The pause of the writer after a failed write.
 const AFTER_FAILURE: Duration = Duration::from_millis(10);
 
-pub(super) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> {
+pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> {
     let mut watches = Vec::new();
     for index in 0..plan.clients {
         let only = client.only(plan.endpoint(index).clone());

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
 use hdrhistogram::Histogram;
 
-use super::Plan;
+use crate::plan::Plan;
 
 /// The largest latency of the histogram; it records from 1 µs on, with three significant digits.
 const LATENCY_US_MAX: u64 = 120_000_000;
@@ -14,7 +14,7 @@ const OPERATIONS: f64 = 100_000.0;
 
 /// The counters that the clients update.
 #[derive(Debug)]
-pub(super) struct Tally {
+pub(crate) struct Tally {
     latency_us: Histogram<u64>,
     errors: BTreeMap<String, u64>,
     /// Conditional writes whose condition held.
@@ -23,19 +23,19 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let latency_us = Histogram::new_with_bounds(1, LATENCY_US_MAX, DIGITS)
             .expect("the bounds are constants that a histogram takes");
         Self { latency_us, errors: BTreeMap::new(), committed: 0, conflicts: 0 }
     }
 
     /// Counts a successful operation.
-    pub(super) fn done(&mut self, latency: Duration) {
+    pub(crate) fn done(&mut self, latency: Duration) {
         self.latency_us.saturating_record(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX));
     }
 
     /// Counts a conditional write, whether its condition held or not.
-    pub(super) const fn conditional(&mut self, is_committed: bool) {
+    pub(crate) const fn conditional(&mut self, is_committed: bool) {
         if is_committed {
             self.committed += 1;
         } else {
@@ -44,46 +44,47 @@ impl Tally {
     }
 
     /// Counts an operation that failed.
-    pub(super) fn failed(&mut self, why: String) {
+    pub(crate) fn failed(&mut self, why: String) {
         *self.errors.entry(why).or_default() += 1;
     }
 
-    pub(super) fn operations(&self) -> u64 {
+    pub(crate) fn operations(&self) -> u64 {
         self.latency_us.len()
     }
 }
 
 /// The result of the check after a load of `--mode checked`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Checked {
-    pub(super) acknowledged: u64,
+pub(crate) struct Checked {
+    pub(crate) acknowledged: u64,
     /// Acknowledged writes whose keys are missing.
-    pub(super) lost: u64,
+    pub(crate) lost: u64,
     /// Keys that were written more than once.
-    pub(super) took_effect_twice: u64,
+    pub(crate) took_effect_twice: u64,
 }
 
 /// The outcome of a measurement.
 #[derive(Debug)]
-pub(super) struct Report {
+pub struct Report {
     plan: Plan,
     tally: Tally,
     elapsed: Duration,
     cpu: Duration,
-    pub(super) checked: Option<Checked>,
+    pub(crate) checked: Option<Checked>,
 }
 
 impl Report {
-    pub(super) const fn new(plan: Plan, tally: Tally, elapsed: Duration, cpu: Duration) -> Self {
+    pub(crate) const fn new(plan: Plan, tally: Tally, elapsed: Duration, cpu: Duration) -> Self {
         Self { plan, tally, elapsed, cpu, checked: None }
     }
 
-    pub(super) fn operations(&self) -> u64 {
+    /// The number of operations that were answered.
+    pub fn operations(&self) -> u64 {
         self.tally.operations()
     }
 
     /// Whether an acknowledged write was lost, or a write took effect twice.
-    pub(super) fn is_broken(&self) -> bool {
+    pub fn is_broken(&self) -> bool {
         self.checked.is_some_and(|checked| checked.lost + checked.took_effect_twice > 0)
     }
 
@@ -106,7 +107,8 @@ impl Report {
         self.tally.latency_us.value_at_quantile(quantile) as f64 / 1_000.0
     }
 
-    pub(super) fn text(&self) -> String {
+    /// The report for people.
+    pub fn text(&self) -> String {
         let Plan { clients, value_size, keys, endpoints, .. } = &self.plan;
         let latency = |quantile| format!("{:.2}", self.latency_ms(quantile));
         let mut text = format!(
@@ -165,7 +167,8 @@ impl Report {
         text
     }
 
-    pub(super) fn json(&self) -> serde_json::Value {
+    /// The report for programs.
+    pub fn json(&self) -> serde_json::Value {
         let mut json = serde_json::json!({
             "mode": self.plan.mode.name(),
             "clients": self.plan.clients,
@@ -201,7 +204,7 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::bench::{Mode, connection::Network};
+    use crate::{Mode, connection::Network};
 
     fn report() -> Report {
         let plan = Plan {

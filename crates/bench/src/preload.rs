@@ -13,8 +13,9 @@ use mainstay_client::{
 };
 use mainstay_world::spawn;
 
-use super::{
-    Plan, progress_bar,
+use crate::{
+    plan::Plan,
+    progress::progress_bar,
     request::{key, value},
 };
 
@@ -28,7 +29,7 @@ const BATCH_BYTES: u64 = 1024 * 1024;
 /// same values.
 const ATTEMPTS: u32 = 5;
 
-pub(super) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<()> {
+pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<()> {
     let bar = progress_bar(plan.keys, "loading [{bar:50}] {pos} of {len} keys");
     let next = Arc::new(AtomicU64::new(0));
     let value = Bytes::from(value(plan.value_size));

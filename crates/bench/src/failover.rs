@@ -7,17 +7,14 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use mainstay_process::{Signal, send_signal};
 use mainstay_world::{Instant, sleep, timeout};
+use serde_json::{Value, json};
 
-use super::{
-    Plan,
-    connection::Connection,
-    request::{Random, Request, value},
-};
 use crate::{
-    exit::Exit,
-    process::{Signal, send_signal},
-    screen::line,
+    connection::Connection,
+    plan::Plan,
+    request::{Random, Request, value},
 };
 
 const ATTEMPT: Duration = Duration::from_millis(100);
@@ -27,30 +24,27 @@ const STEADY: Duration = Duration::from_secs(1);
 /// How long to wait for the cluster.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(plan: &Plan, pid: u32) -> anyhow::Result<Exit> {
+/// Kills the process `pid`, and measures the time to the next acknowledged write.
+pub async fn run(plan: &Plan, pid: u32) -> anyhow::Result<Value> {
     let mut writer = Writer::new(plan);
     writer.until_steady(plan).await.context("nothing was killed")?;
     send_signal(pid, Signal::Kill).with_context(|| format!("kill process {pid}"))?;
     let killed = Instant::now();
     let attempts = writer.until_acknowledged(plan).await?;
     let failover_ms = killed.elapsed().as_secs_f64() * 1_000.0;
-    let json = serde_json::json!({ "failover_ms": failover_ms, "attempts": attempts });
-    line(&json.to_string())?;
-    Ok(Exit::Done)
+    Ok(json!({ "failover_ms": failover_ms, "attempts": attempts }))
 }
 
 /// Writes until a write is acknowledged. Scripts use it to measure the start of a cluster.
-pub(super) async fn first_write(plan: &Plan) -> anyhow::Result<Exit> {
+pub async fn first_write(plan: &Plan) -> anyhow::Result<Value> {
     let begun = Instant::now();
     let attempts = Writer::new(plan).until_acknowledged(plan).await?;
     let first_write_ms = begun.elapsed().as_secs_f64() * 1_000.0;
-    let json = serde_json::json!({ "first_write_ms": first_write_ms, "attempts": attempts });
-    line(&json.to_string())?;
-    Ok(Exit::Done)
+    Ok(json!({ "first_write_ms": first_write_ms, "attempts": attempts }))
 }
 
 /// A client that writes, and changes to the next endpoint when a write fails.
-pub(super) struct Writer {
+pub(crate) struct Writer {
     place: usize,
     connection: Option<Connection>,
     random: Random,
@@ -58,7 +52,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &Plan) -> Self {
         Self { place: 0, connection: None, random: Random::new(), value: value(plan.value_size) }
     }
 
@@ -77,7 +71,7 @@ impl Writer {
 
     /// Writes until no write has failed for a whole second. Returns the longest time between two
     /// successive acknowledged writes.
-    pub(super) async fn until_steady(&mut self, plan: &Plan) -> anyhow::Result<Duration> {
+    pub(crate) async fn until_steady(&mut self, plan: &Plan) -> anyhow::Result<Duration> {
         let begun = Instant::now();
         let (mut steady_since, mut last, mut longest) = (begun, begun, Duration::ZERO);
         while steady_since.elapsed() < STEADY {

@@ -14,7 +14,7 @@ use tokio::process::Command;
 /// The kernel sends the signal when the *thread* that started the child ends, so the child must be
 /// started by a thread that lives as long as the process. Only Linux supports this; on other
 /// systems the child survives if its parent is killed with SIGKILL.
-pub(crate) fn die_with_parent(command: &mut Command) {
+pub fn die_with_parent(command: &mut Command) {
     #[cfg(target_os = "linux")]
     {
         let parent = i32::try_from(std::process::id()).expect("a process id is a small number");
@@ -44,7 +44,7 @@ pub(crate) fn die_with_parent(command: &mut Command) {
 /// The allocator requests huge pages, and then a region of which only a few kilobytes are used
 /// takes two megabytes: for a node with a million small keys, memory use grows by half. On other
 /// systems than Linux, and if the kernel does not support this call, nothing changes.
-pub(crate) fn use_small_pages() {
+pub fn use_small_pages() {
     #[cfg(target_os = "linux")]
     {
         // SAFETY: the call takes numbers only and changes what later page faults do.
@@ -54,14 +54,14 @@ pub(crate) fn use_small_pages() {
 
 /// Makes a write beyond the file size limit (`ulimit -f`) fail with an error, instead of ending the
 /// process.
-pub(crate) fn survive_file_size_limits() {
+pub fn survive_file_size_limits() {
     // SAFETY: no handler is installed, so nothing runs when the signal comes.
     let _before = unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
 }
 
 /// The signals that the program sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Signal {
+pub enum Signal {
     /// SIGHUP: the terminal is gone.
     HangUp,
     /// SIGINT: Ctrl-C.
@@ -78,7 +78,7 @@ pub(crate) enum Signal {
 
 impl Signal {
     /// Its number on this system.
-    pub(crate) const fn number(self) -> i32 {
+    pub const fn number(self) -> i32 {
         match self {
             Self::HangUp => libc::SIGHUP,
             Self::Interrupt => libc::SIGINT,
@@ -91,7 +91,7 @@ impl Signal {
 }
 
 /// Sends a signal to a process.
-pub(crate) fn send_signal(pid: u32, signal: Signal) -> io::Result<()> {
+pub fn send_signal(pid: u32, signal: Signal) -> io::Result<()> {
     let number = signal.number();
     // 0 and negative numbers address process groups.
     let pid = i32::try_from(pid).ok().filter(|pid| *pid > 0).ok_or(io::ErrorKind::InvalidInput)?;
@@ -103,7 +103,7 @@ pub(crate) fn send_signal(pid: u32, signal: Signal) -> io::Result<()> {
 }
 
 /// CPU time that this process has used, in user and kernel mode together.
-pub(crate) fn cpu_time() -> Duration {
+pub fn cpu_time() -> Duration {
     let mut usage = MaybeUninit::<libc::rusage>::zeroed();
     // SAFETY: `usage` is a valid place for the answer, and all zeroes are a valid `rusage`.
     let usage = unsafe {

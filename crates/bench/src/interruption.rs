@@ -8,17 +8,14 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use mainstay_client::Client;
+use mainstay_process::{Signal, send_signal};
 use mainstay_world::{Instant, spawn};
+use serde_json::{Value, json};
 
-use super::{Plan, failover::Writer};
-use crate::{
-    exit::Exit,
-    process::{Signal, send_signal},
-    screen::line,
-};
+use crate::{failover::Writer, plan::Plan};
 
 /// Transfers the leadership to a node that the cluster chooses.
-pub(super) async fn transfer(plan: &Plan, client: &Client) -> anyhow::Result<Exit> {
+pub async fn transfer(plan: &Plan, client: &Client) -> anyhow::Result<Value> {
     let mut writer = Writer::new(plan);
     writer.until_steady(plan).await.context("nothing was handed over")?;
     let client = client.clone();
@@ -28,34 +25,30 @@ pub(super) async fn transfer(plan: &Plan, client: &Client) -> anyhow::Result<Exi
         longest = longest.max(writer.until_steady(plan).await?);
     }
     let change = transfer.await.context("wait for the transfer")??.value;
-    let json = serde_json::json!({
+    Ok(json!({
         "longest_gap_ms": ms(longest),
         "took_ms": change.took_ms,
         "as_wanted": change.leader == change.wanted,
-    });
-    line(&json.to_string())?;
-    Ok(Exit::Done)
+    }))
 }
 
 /// Freezes the process until writes succeed without it, then resumes it.
-pub(super) async fn freeze(plan: &Plan, pid: u32) -> anyhow::Result<Exit> {
+pub async fn freeze(plan: &Plan, pid: u32) -> anyhow::Result<Value> {
     let mut writer = Writer::new(plan);
     writer.until_steady(plan).await.context("nothing was frozen")?;
     let frozen = Frozen::new(pid).with_context(|| format!("freeze process {pid}"))?;
     let without_it = writer.until_steady(plan).await?;
     drop(frozen);
     let after_it = writer.until_steady(plan).await?;
-    let json = serde_json::json!({
+    Ok(json!({
         "longest_gap_ms": ms(without_it.max(after_it)),
         "after_waking_ms": ms(after_it),
-    });
-    line(&json.to_string())?;
-    Ok(Exit::Done)
+    }))
 }
 
 /// Writes for the duration given on the command line, while the calling script interrupts the
 /// cluster.
-pub(super) async fn gap(plan: &Plan) -> anyhow::Result<Exit> {
+pub async fn gap(plan: &Plan) -> anyhow::Result<Value> {
     let mut writer = Writer::new(plan);
     writer.until_steady(plan).await.context("nothing was measured")?;
     let begun = Instant::now();
@@ -63,8 +56,7 @@ pub(super) async fn gap(plan: &Plan) -> anyhow::Result<Exit> {
     while begun.elapsed() < plan.duration {
         longest = longest.max(writer.until_steady(plan).await?);
     }
-    line(&serde_json::json!({ "longest_gap_ms": ms(longest) }).to_string())?;
-    Ok(Exit::Done)
+    Ok(json!({ "longest_gap_ms": ms(longest) }))
 }
 
 fn ms(duration: Duration) -> f64 {

@@ -7,20 +7,20 @@ use std::io::Write;
 use mainstay_world::random_u64;
 
 /// The prefix of all keys of a benchmark.
-pub(super) const PREFIX: &str = "bench/";
+pub const PREFIX: &str = "bench/";
 /// The number of digits in a key.
 const DIGITS: usize = 8;
 
 /// A fast random number generator, good enough to pick keys: SplitMix64 (Steele, Lea, Flood 2014).
 #[derive(Debug)]
-pub(super) struct Random(u64);
+pub(crate) struct Random(u64);
 
 impl Random {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(random_u64())
     }
 
-    pub(super) const fn next(&mut self) -> u64 {
+    pub(crate) const fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -28,7 +28,7 @@ impl Random {
     }
 
     /// A number below `end`.
-    pub(super) const fn below(&mut self, end: u64) -> u64 {
+    pub(crate) const fn below(&mut self, end: u64) -> u64 {
         // The modulo bias is negligible for so few keys.
         self.next() % end
     }
@@ -36,23 +36,23 @@ impl Random {
 
 /// One request as bytes.
 #[derive(Debug, Clone)]
-pub(super) struct Request {
+pub(crate) struct Request {
     bytes: Vec<u8>,
     key_at: usize,
 }
 
 impl Request {
-    pub(super) fn get(host: &str, is_stale: bool) -> Self {
+    pub(crate) fn get(host: &str, is_stale: bool) -> Self {
         let query = if is_stale { "?consistency=stale" } else { "" };
         Self::new("GET", query, host, "", b"")
     }
 
-    pub(super) fn put(host: &str, value: &[u8]) -> Self {
+    pub(crate) fn put(host: &str, value: &[u8]) -> Self {
         Self::new("PUT", "", host, &format!("content-length: {}\r\n", value.len()), value)
     }
 
     /// A put on the condition that the key has this mod revision, or does not exist (`None`).
-    pub(super) fn put_over(host: &str, revision: Option<u64>, value: &[u8]) -> Self {
+    pub(crate) fn put_over(host: &str, revision: Option<u64>, value: &[u8]) -> Self {
         let condition = match revision {
             Some(revision) => format!("if-match: \"{revision}\"\r\n"),
             None => "if-none-match: *\r\n".to_owned(),
@@ -72,7 +72,7 @@ impl Request {
     }
 
     /// The bytes of the request for this key.
-    pub(super) fn about(&mut self, key: u64) -> &[u8] {
+    pub(crate) fn about(&mut self, key: u64) -> &[u8] {
         let mut place = &mut self.bytes[self.key_at..self.key_at + DIGITS];
         write!(place, "{key:0DIGITS$}").expect("keys have no more digits than fit");
         &self.bytes
@@ -80,12 +80,12 @@ impl Request {
 }
 
 /// The key with this number, as stored.
-pub(super) fn key(number: u64) -> String {
+pub(crate) fn key(number: u64) -> String {
     format!("{PREFIX}{number:0DIGITS$}")
 }
 
 /// A value of this size, of random letters, which do not compress well.
-pub(super) fn value(size: usize) -> Vec<u8> {
+pub(crate) fn value(size: usize) -> Vec<u8> {
     let mut random = Random::new();
     (0..size).map(|_| b'a' + u8::try_from(random.below(26)).expect("below 26")).collect()
 }

@@ -17,7 +17,7 @@ const BYTES_MAX: u64 = 64 * 1024 * 1024;
 const KEPT: u32 = 9;
 
 /// See the module comment. Each call of `write` passes whole lines.
-pub(crate) struct RotatedFile {
+pub struct RotatedFile {
     path: PathBuf,
     file: File,
     bytes: u64,
@@ -26,7 +26,7 @@ pub(crate) struct RotatedFile {
 
 impl RotatedFile {
     /// Opens the file and continues at its end; creates it if it is missing.
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+    pub fn open(path: &Path) -> io::Result<Self> {
         let file = open(path)?;
         let bytes = file.metadata()?.len();
         Ok(Self { path: path.to_path_buf(), file, bytes, bytes_max: BYTES_MAX })

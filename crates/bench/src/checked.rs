@@ -13,9 +13,9 @@ use bytes::Bytes;
 use mainstay_client::{CallError, Client, PageRequest, PutRequest};
 use mainstay_world::{Instant, random_u64, sleep, sleep_until, spawn};
 
-use super::{
-    Plan,
+use crate::{
     load::{Pace, Shared},
+    plan::Plan,
     report::{Checked, Report},
     request::{PREFIX, value},
 };
@@ -26,7 +26,7 @@ const AFTER_FAILURE: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Runs the load of `plan` and checks it.
-pub(super) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> {
+pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> {
     let shared = Shared::new(plan);
     let prefix = format!("{PREFIX}checked/{:016x}/", random_u64());
     let writers: Vec<_> = (0..plan.clients)

@@ -21,7 +21,7 @@ const PART_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The network of the cluster.
 #[derive(Clone)]
-pub(super) struct Network(pub(super) Arc<dyn Net>);
+pub struct Network(pub Arc<dyn Net>);
 
 impl Default for Network {
     /// Without TLS.
@@ -37,29 +37,29 @@ impl fmt::Debug for Network {
 }
 
 /// A connection to one node.
-pub(super) struct Connection {
+pub(crate) struct Connection {
     stream: Stream,
     buffer: Vec<u8>,
 }
 
 /// An answer. Its body stays in the connection's buffer until the next request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Answer {
-    pub(super) status: u16,
+pub(crate) struct Answer {
+    pub(crate) status: u16,
     /// The mod revision in the `ETag`, if there is one.
-    pub(super) entity_tag: Option<u64>,
+    pub(crate) entity_tag: Option<u64>,
     body_start: usize,
     body_len: usize,
 }
 
 impl Connection {
-    pub(super) async fn open(net: &Network, endpoint: &Endpoint) -> Result<Self> {
+    pub(crate) async fn open(net: &Network, endpoint: &Endpoint) -> Result<Self> {
         let stream = endpoint.connect(net.0.as_ref()).await?;
         Ok(Self { stream, buffer: vec![0; BUFFER_BYTES] })
     }
 
     /// Sends a request and reads the whole answer.
-    pub(super) async fn exchange(&mut self, request: &[u8]) -> Result<Answer> {
+    pub(crate) async fn exchange(&mut self, request: &[u8]) -> Result<Answer> {
         self.stream.write_all(request).await?;
         let mut filled = 0;
         let mut scanned = 0;
@@ -85,7 +85,7 @@ impl Connection {
     }
 
     /// The body of the last answer of [`Connection::exchange`].
-    pub(super) fn body(&self, answer: &Answer) -> &[u8] {
+    pub(crate) fn body(&self, answer: &Answer) -> &[u8] {
         &self.buffer[answer.body_start..answer.body_start + answer.body_len]
     }
 

@@ -24,11 +24,11 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const FINISH_MAX: Duration = Duration::from_secs(1);
 
 /// Reports the number of dropped lines.
-pub(crate) type TellLost = fn(&BackgroundWriter, u64);
+pub type TellLost = fn(&BackgroundWriter, u64);
 
 /// See the module comment. Clones write to the same target.
 #[derive(Clone)]
-pub(crate) struct BackgroundWriter {
+pub struct BackgroundWriter {
     shared: Arc<Shared>,
 }
 
@@ -54,10 +54,7 @@ impl BackgroundWriter {
     ///
     /// # Errors
     /// If the operating system cannot start a thread.
-    pub(crate) fn start(
-        target: impl Write + Send + 'static,
-        tell_lost: TellLost,
-    ) -> io::Result<Self> {
+    pub fn start(target: impl Write + Send + 'static, tell_lost: TellLost) -> io::Result<Self> {
         let writer = Self { shared: Arc::default() };
         let of_thread = writer.clone();
         thread::Builder::new()
@@ -67,12 +64,12 @@ impl BackgroundWriter {
     }
 
     /// Queues a line.
-    pub(crate) fn line(&self, text: &str) {
+    pub fn line(&self, text: &str) {
         self.push(format!("{text}\n").into_bytes().into());
     }
 
     /// Waits until all queued lines were written, for at most a second.
-    pub(crate) fn finish(&self) {
+    pub fn finish(&self) {
         let mut queue = self.queue();
         queue.is_finishing = true;
         self.shared.changed.notify_all();

@@ -1,0 +1,92 @@
+//! What is measured.
+
+use std::time::Duration;
+
+use clap::ValueEnum;
+use mainstay_client::Endpoint;
+
+use crate::connection::Network;
+
+/// The workload of the clients.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Mode {
+    /// Write random keys.
+    #[default]
+    Put,
+    /// Read random keys, linearizably.
+    Get,
+    /// Read random keys from the state of the connected node, without asking the leader.
+    StaleGet,
+    /// Read and write random keys, four reads for each write.
+    Mixed,
+    /// Read a key and write it if it has not changed since (compare and swap). There are few keys,
+    /// so many attempts fail.
+    Cas,
+    /// One client writes and the others watch.
+    Watch,
+    /// Write new keys through the Rust client, with sessions and retries, and check at the end that
+    /// every acknowledged write exists and was applied once.
+    Checked,
+    /// Measure how long writes are interrupted when the process --kill-pid is killed.
+    #[value(hide = true)]
+    Failover,
+    /// Measure how long writes are interrupted when the process --stop-pid is paused and resumed.
+    #[value(hide = true)]
+    Freeze,
+    /// Measure how long writes are interrupted by a transfer of leadership.
+    #[value(hide = true)]
+    Transfer,
+    /// Measure the longest interruption of writes within --seconds; the caller causes the faults.
+    #[value(hide = true)]
+    Gap,
+    /// Write until the first write is acknowledged.
+    #[value(hide = true)]
+    FirstWrite,
+}
+
+/// The parameters of a measurement, with all defaults filled in.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    /// The workload.
+    pub mode: Mode,
+    /// The network on which clients connect.
+    pub net: Network,
+    /// The nodes; at least one.
+    pub endpoints: Vec<Endpoint>,
+    /// The number of clients.
+    pub clients: usize,
+    /// Between 1 and the number of clients.
+    pub threads: usize,
+    /// The size of a value in bytes.
+    pub value_size: usize,
+    /// The number of different keys.
+    pub keys: u64,
+    /// The duration of the measurement.
+    pub duration: Duration,
+    /// The duration of the load before the measurement.
+    pub warm_up: Duration,
+    /// The requests per second of an open loop.
+    pub rate: Option<u32>,
+    /// The timeout of a request.
+    pub timeout: Duration,
+}
+
+impl Plan {
+    /// The endpoint of a client. Clients are assigned to the endpoints in turn.
+    pub(crate) fn endpoint(&self, client: usize) -> &Endpoint {
+        &self.endpoints[client % self.endpoints.len()]
+    }
+}
+
+impl Mode {
+    /// Whether the mode leaves keys in the store.
+    pub const fn writes(self) -> bool {
+        !matches!(self, Self::Get | Self::StaleGet)
+    }
+
+    /// The mode's name on the command line.
+    pub fn name(self) -> String {
+        let value = self.to_possible_value().expect("no mode is skipped");
+        value.get_name().to_owned()
+    }
+}

@@ -1,0 +1,24 @@
+//! What the program has once per process: the allocator, the event loop, the log, and signals.
+//!
+//! Requests pass through the first three, so they are not in `mainstay_cli`, which a release build
+//! does not optimise. A program that links this crate gets its allocator; libraries for other
+//! programs must not depend on it.
+
+mod background_writer;
+mod event_loop;
+mod log;
+mod os;
+mod rotated_file;
+
+pub use background_writer::{BackgroundWriter, TellLost};
+pub use event_loop::{block_on, on_one_thread};
+pub use log::Log;
+pub use os::{
+    Signal, cpu_time, die_with_parent, send_signal, survive_file_size_limits, use_small_pages,
+};
+pub use rotated_file::RotatedFile;
+
+/// mimalloc suits the many small allocations of requests, and memory that one thread frees and
+/// another allocated.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
