@@ -30,7 +30,7 @@ use http_body_util::Full;
 use mainstay_api::{Problem, ReadOnly, TookEffect};
 use mainstay_kv::Origin;
 use mainstay_resilience::{Backoff, RetryBudget};
-use mainstay_world::{Instant, random_u64, sleep, whole_ms};
+use mainstay_world::{BoxFuture, Instant, random_u64, sleep, whole_ms};
 use serde::de::DeserializeOwned;
 
 use crate::{
@@ -208,7 +208,15 @@ impl Client {
 
     /// Executes the call; `deadline` is that of the whole request, of which this call may be a
     /// part.
-    async fn call_until(&self, call: &Call, deadline: Instant) -> Result<RawAnswer, CallError> {
+    fn call_until<'a>(
+        &'a self,
+        call: &'a Call,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<RawAnswer, CallError>> {
+        Box::pin(self.attempts(call, deadline))
+    }
+
+    async fn attempts(&self, call: &Call, deadline: Instant) -> Result<RawAnswer, CallError> {
         let shared = &*self.shared;
         let started = Instant::now();
         self.refresh_members_if_due(started);

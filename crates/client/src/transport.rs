@@ -19,7 +19,7 @@ use hyper::{
     client::conn::http1::{self, SendRequest},
 };
 use hyper_util::rt::TokioIo;
-use mainstay_world::{Instant, Net, spawn, timeout};
+use mainstay_world::{BoxFuture, Instant, Net, spawn, timeout};
 use tokio::sync::Semaphore;
 
 use crate::{circuit::Circuit, endpoint::Endpoint, error::Failure};
@@ -135,17 +135,19 @@ impl Transport {
 
     /// Sends `request` on a new connection and returns when the headers of the answer have arrived.
     /// The connection is closed after the body.
-    pub(crate) async fn stream(
+    pub(crate) fn stream(
         &self,
         request: Request<Full<Bytes>>,
         wait: Duration,
-    ) -> Result<Response<Incoming>, Failure> {
-        let deadline = Instant::now() + wait;
-        let connection = self.connect(deadline).await?;
-        match self.send(connection, request, deadline, wait).await {
-            Ok((_connection, response)) => Ok(response),
-            Err(Unsent { failure, .. }) => Err(failure),
-        }
+    ) -> BoxFuture<'_, Result<Response<Incoming>, Failure>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + wait;
+            let connection = self.connect(deadline).await?;
+            match self.send(connection, request, deadline, wait).await {
+                Ok((_connection, response)) => Ok(response),
+                Err(Unsent { failure, .. }) => Err(failure),
+            }
+        })
     }
 
     /// Reads `body` completely, until `deadline`.

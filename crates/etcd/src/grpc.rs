@@ -5,7 +5,7 @@
 
 use std::{future::ready, sync::Arc};
 
-use bytes::{Buf as _, BufMut as _, Bytes};
+use bytes::{Buf as _, Bytes};
 use futures_util::{
     StreamExt as _,
     stream::{self, BoxStream},
@@ -26,22 +26,22 @@ use crate::{
     api::{MESSAGE_BYTES_MAX, Shared},
     context::requires_leader,
     error,
-    frames::{HEAD_BYTES, framed},
+    reply::Reply,
     stop::Answers,
 };
 
-/// The implementation of a method. Its answers are frames, from [`framed`].
+/// The implementation of a method.
 #[derive(Clone, Copy)]
 pub(crate) enum Handler {
-    /// One request, one answer.
+    /// One request, and one answer as a frame.
     Unary(Unary),
     /// One request, a stream of answers.
     ServerStream(ServerStream),
     /// A stream in each direction.
-    BothStreams(fn(&Arc<Shared>, RequestContext, Requests) -> Answers<Bytes>),
+    BothStreams(fn(&Arc<Shared>, RequestContext, Requests) -> Answers<Reply>),
 }
 
-type ServerStream = fn(&Arc<Shared>, RequestContext, Bytes) -> Result<Answers<Bytes>, Status>;
+type ServerStream = fn(&Arc<Shared>, RequestContext, Bytes) -> Result<Answers<Reply>, Status>;
 type Unary =
     for<'a> fn(&'a Arc<Shared>, RequestContext, Bytes) -> BoxFuture<'a, Result<Bytes, Status>>;
 
@@ -77,7 +77,7 @@ impl Handler {
             Self::Unary(handler) => {
                 let service = service_fn(|request: tonic::Request<Bytes>| async {
                     let answer = handler(api, context.clone(), request.into_inner()).await?;
-                    Ok(tonic::Response::new(stream::iter([Ok(answer)]).boxed()))
+                    Ok(tonic::Response::new(stream::iter([Ok(Reply::Frame(answer))]).boxed()))
                 });
                 grpc.server_streaming(service, request).await
             }
@@ -106,15 +106,15 @@ pub(crate) fn decode<M: Message + Default>(message: Bytes) -> Result<M, Status> 
 }
 
 /// Encodes the answers of a stream.
-pub(crate) fn encoded<M: Message + 'static>(answers: Answers<M>) -> Answers<Bytes> {
-    Box::pin(answers.map(|answer| framed(&answer?)))
+pub(crate) fn encoded<M: Message + 'static>(answers: Answers<M>) -> Answers<Reply> {
+    Box::pin(answers.map(Reply::of))
 }
 
 /// The codec for messages that are already encoded.
 struct Encoded;
 
 impl Codec for Encoded {
-    type Encode = Bytes;
+    type Encode = Reply;
     type Decode = Bytes;
     type Encoder = Self;
     type Decoder = Self;
@@ -129,12 +129,11 @@ impl Codec for Encoded {
 }
 
 impl Encoder for Encoded {
-    type Item = Bytes;
+    type Item = Reply;
     type Error = Status;
 
-    fn encode(&mut self, frame: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        // tonic writes its own header, since it may compress the message.
-        buffer.put_slice(&frame[HEAD_BYTES..]);
+    fn encode(&mut self, reply: Reply, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        reply.encode(buffer);
         Ok(())
     }
 }

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::StreamExt as _;
 use mainstay_etcd_protocol::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
@@ -21,8 +20,8 @@ use crate::{
     api::{Shared, signed},
     context::next_step,
     error,
-    frames::framed,
     grpc::Requests,
+    reply::Reply,
     sabotage,
     stop::{Answers, until_stopped},
 };
@@ -69,13 +68,13 @@ pub(crate) fn keep_alive(
     api: &Arc<Shared>,
     context: RequestContext,
     requests: Requests,
-) -> Answers<Bytes> {
+) -> Answers<Reply> {
     let answering = Arc::clone(api);
     let answers = requests
         .decoded()
         .map(move |request| renew(Arc::clone(&answering), next_step(&context), request))
         .buffered(KEEP_ALIVES_AT_A_TIME);
-    until_stopped(answers.map(|answer| framed(&answer?)), api.stopping())
+    until_stopped(answers.map(Reply::of), api.stopping())
 }
 
 pub(crate) async fn time_to_live(

@@ -43,6 +43,7 @@ mod methods;
 mod pair;
 mod queue;
 mod range_stream;
+mod reply;
 mod sabotage;
 mod saved_database;
 mod saved_users;
@@ -52,7 +53,6 @@ mod stop;
 mod stream_end;
 mod txn;
 mod version;
-mod watch;
 mod watch_stream;
 mod watchers;
 

@@ -4,7 +4,7 @@ use crate::{
     auth, cluster, election,
     frames::framed,
     grpc::{Handler, decode, encoded},
-    health, kv, lease, lock, maintenance, range_stream, watch,
+    health, kv, lease, lock, maintenance, range_stream, watch_stream,
 };
 
 /// Adapts an `async fn(api, context, Request) -> Result<Answer, Status>`.
@@ -34,7 +34,7 @@ pub(crate) fn handler(path: &str) -> Option<Handler> {
         "/etcdserverpb.KV/Txn" => unary!(kv::txn),
         "/etcdserverpb.KV/RangeStream" => server_stream!(range_stream::pieces),
         "/etcdserverpb.KV/Compact" => unary!(kv::compact),
-        "/etcdserverpb.Watch/Watch" => Handler::BothStreams(watch::watch),
+        "/etcdserverpb.Watch/Watch" => Handler::BothStreams(watch_stream::watch),
         "/etcdserverpb.Lease/LeaseGrant" => unary!(lease::grant),
         "/etcdserverpb.Lease/LeaseRevoke" => unary!(lease::revoke),
         "/etcdserverpb.Lease/LeaseKeepAlive" => Handler::BothStreams(lease::keep_alive),

@@ -17,7 +17,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{Stream, stream::BoxStream};
+use futures_util::{Stream, StreamExt as _, stream::BoxStream};
 use mainstay_etcd_protocol::etcdserverpb::{
     WatchCreateRequest, WatchRequest, WatchResponse, watch_create_request::FilterType,
     watch_request::RequestUnion,
@@ -31,9 +31,11 @@ use tonic::Status;
 use crate::{
     api::{MESSAGE_BYTES_MAX, Shared, signed},
     error,
+    grpc::Requests,
     key_range::key_range,
+    reply::{Reply, WatchAnswer, encoded_event},
     sabotage,
-    watch::{Answer, encoded_event},
+    stop::{Answers, until_stopped},
     watchers::{Input, Manner, Watchers},
 };
 
@@ -51,11 +53,11 @@ const LEADERLESS_CHECKS_MAX: u32 = 3;
 const NO_WATCHER: i64 = -1;
 
 /// One stream of watchers.
-pub(crate) struct WatchStream {
+struct WatchStream {
     api: Arc<Shared>,
     context: RequestContext,
     watchers: Watchers,
-    answers: VecDeque<Answer>,
+    answers: VecDeque<WatchAnswer>,
     /// While a progress request is pending: until the next check whether all have caught up.
     progress_check: Option<Pin<Box<Sleep>>>,
     /// The highest revision that was sent in a header.
@@ -69,13 +71,24 @@ struct LeaderCheck {
     leaderless: u32,
 }
 
+/// The method `Watch`.
+pub(crate) fn watch(
+    api: &Arc<Shared>,
+    context: RequestContext,
+    requests: Requests,
+) -> Answers<Reply> {
+    let requires_leader = requests.requires_leader;
+    let stream = WatchStream::new(Arc::clone(api), context, requests.decoded(), requires_leader);
+    until_stopped(stream.map(|answer| answer.map(Reply::Watch)), api.stopping())
+}
+
 impl Stream for WatchStream {
-    type Item = Result<Answer, Status>;
+    type Item = Result<WatchAnswer, Status>;
 
     fn poll_next(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Answer, Status>>> {
+    ) -> Poll<Option<Result<WatchAnswer, Status>>> {
         while self.answers.is_empty() {
             ready!(self.poll_inputs(context))?;
         }
@@ -87,7 +100,7 @@ impl Stream for WatchStream {
 }
 
 impl WatchStream {
-    pub(crate) fn new(
+    fn new(
         api: Arc<Shared>,
         context: RequestContext,
         requests: BoxStream<'static, Result<WatchRequest, Status>>,
@@ -254,7 +267,7 @@ impl WatchStream {
         // would assume that the store was restored to an older state.
         let revision = last.revision().max(self.sent_revision.cast_unsigned());
         let head = WatchResponse { watch_id: id, ..self.answer_at(revision) };
-        let answer = Answer { head, events };
+        let answer = WatchAnswer { head, events };
         if fragment {
             self.answers.extend(fragments(answer, MESSAGE_BYTES_MAX));
         } else {
@@ -299,7 +312,7 @@ impl WatchStream {
     }
 
     fn push(&mut self, head: WatchResponse) {
-        self.answers.push_back(Answer { head, events: Vec::new() });
+        self.answers.push_back(WatchAnswer { head, events: Vec::new() });
     }
 
     fn answer(&self) -> WatchResponse {
@@ -320,8 +333,8 @@ fn is_empty(range: &KeyRange) -> bool {
 }
 
 /// Splits an answer into answers of less than `bytes_max` bytes with at least one event each.
-fn fragments(answer: Answer, bytes_max: usize) -> Vec<Answer> {
-    let Answer { head, events } = answer;
+fn fragments(answer: WatchAnswer, bytes_max: usize) -> Vec<WatchAnswer> {
+    let WatchAnswer { head, events } = answer;
     // The flag that more follows takes two bytes.
     let head_bytes = head.encoded_len() + 2;
     let mut fragments = Vec::new();
@@ -329,13 +342,13 @@ fn fragments(answer: Answer, bytes_max: usize) -> Vec<Answer> {
     for event in events {
         if !part.is_empty() && bytes + event.len() >= bytes_max {
             let head = WatchResponse { fragment: true, ..head.clone() };
-            fragments.push(Answer { head, events: std::mem::take(&mut part) });
+            fragments.push(WatchAnswer { head, events: std::mem::take(&mut part) });
             bytes = head_bytes;
         }
         bytes += event.len();
         part.push(event);
     }
-    fragments.push(Answer { head, events: part });
+    fragments.push(WatchAnswer { head, events: part });
     fragments
 }
 
@@ -343,10 +356,10 @@ fn fragments(answer: Answer, bytes_max: usize) -> Vec<Answer> {
 mod tests {
     use super::*;
 
-    fn answer(event_sizes: &[usize]) -> Answer {
+    fn answer(event_sizes: &[usize]) -> WatchAnswer {
         let event = |(at, size): (u8, &usize)| Bytes::from(vec![at; *size]);
         let head = WatchResponse { watch_id: 3, ..WatchResponse::default() };
-        Answer { head, events: (0..).zip(event_sizes).map(event).collect() }
+        WatchAnswer { head, events: (0..).zip(event_sizes).map(event).collect() }
     }
 
     #[test]
@@ -357,7 +370,7 @@ mod tests {
         assert_eq!(together, whole.events);
         let (last, others) = parts.split_last().expect("there is one");
         assert!(!last.head.fragment && others.iter().all(|part| part.head.fragment));
-        for Answer { head, events } in &parts {
+        for WatchAnswer { head, events } in &parts {
             assert_eq!(head.watch_id, 3);
             let bytes = head.encoded_len() + events.iter().map(Bytes::len).sum::<usize>();
             assert!(bytes < 1_000 || events.len() == 1, "{bytes} bytes");

@@ -1,6 +1,8 @@
 //! Runs computations that take milliseconds beside the tasks that must not wait for them.
 
-use crate::{BoxFuture, scope::with_clock};
+use std::any::Any;
+
+use crate::{BoxFuture, JoinHandle, scope::with_clock};
 
 /// Runs `work` on a thread for blocking work, so that the tasks of the node go on meanwhile. In a
 /// simulation it runs at once, in the caller's task.
@@ -13,15 +15,20 @@ pub fn offload<T: Send + 'static>(
     if with_clock(|clock| !clock.is_real()).unwrap_or(false) {
         return Box::pin(std::future::ready(work()));
     }
-    let working = tokio::task::spawn_blocking(work);
+    let working = start(Box::new(|| Box::new(work())));
     Box::pin(async move {
         match working.await {
-            Ok(result) => result,
+            Ok(result) => *result.downcast().expect("it is the result of `work`"),
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
             // The runtime is shutting down, and drops this task next.
             Err(_cancelled) => std::future::pending().await,
         }
     })
+}
+
+/// Types are erased, so that tokio's task code is compiled once.
+fn start(work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>) -> JoinHandle<Box<dyn Any + Send>> {
+    tokio::task::spawn_blocking(work)
 }
 
 #[cfg(test)]
