@@ -22,13 +22,16 @@ use std::{
 
 use mainstay_failure_detector::Level;
 use mainstay_storage::Storage;
-use mainstay_world::{self as world, Buggify, Instant, whole_ms};
+use mainstay_world::{self as world, Buggify, Instant};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::{
     leader::Leadership,
-    leadership::{detection::Detector, election::Elections, fitness::Fitness, handover::HandOvers},
+    leadership::{
+        detection::Detector, election::Elections, fitness::Fitness, handover::HandOvers,
+        phases::PhaseTimes,
+    },
     peer::{
         message::{Election, ElectionCause, ElectionPhases, HandOverError},
         peers::Peers,
@@ -109,16 +112,11 @@ struct Campaigns {
 }
 
 /// This node's campaign, from its first pre-vote until a leader's term has begun.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Copy)]
 struct Campaign {
     cause: ElectionCause,
     previous: Option<u64>,
-    began: Instant,
-    /// When the term was raised: a pre-vote was granted.
-    candidate: Option<(u64, Instant)>,
-    /// When a quorum had voted.
-    elected: Option<(u64, Instant)>,
-    phases: ElectionPhases,
+    times: PhaseTimes,
 }
 
 /// Switches openraft's timer on when the task ends.
@@ -189,7 +187,7 @@ impl Campaigns {
 
     /// Whether this node has been elected, but the first entry of its term is not applied yet.
     fn is_taking_over(&self) -> bool {
-        self.campaign.as_ref().is_some_and(|campaign| campaign.elected.is_some())
+        self.campaign.is_some_and(|campaign| campaign.times.won_term().is_some())
     }
 
     /// Follows changes of leadership, and reports elections that have ended.
@@ -201,10 +199,9 @@ impl Campaigns {
             self.seen = next;
             self.due_since = None;
         }
-        if next.role == Role::Candidate && before.role != Role::Candidate {
+        if next.role == Role::Candidate {
             let campaign = self.campaign.get_or_insert_with(|| Campaign::began(before, now));
-            campaign.candidate = Some((next.term, now));
-            campaign.phases.pre_vote_ms = Some(whole_ms(now.since(campaign.began)));
+            campaign.times.candidate(next.term, now);
         }
         if next.leads && (!before.leads || next.term != before.term) {
             self.elected(before, next, now);
@@ -226,10 +223,8 @@ impl Campaigns {
                 self.hand_over_after = now + HAND_OVER_INTERVAL;
             }
         }
-        let since = campaign.candidate.filter(|(term, _at)| *term == next.term);
-        campaign.phases.vote_ms = since.map(|(_term, at)| whole_ms(now.since(at)));
-        campaign.elected = Some((next.term, now));
-        self.task.elections.won(self.election(&campaign, next.term));
+        campaign.times.elected(next.term, now);
+        self.task.elections.won(self.election(&campaign, next.term, None));
         self.unsettled_since = Some(now);
         self.asked = 0;
         self.campaign = Some(campaign);
@@ -237,8 +232,8 @@ impl Campaigns {
 
     /// The term of this leader has begun once its first entry is applied.
     fn begun(&mut self) {
-        let Some(campaign) = &mut self.campaign else { return };
-        let Some((term, at)) = campaign.elected else { return };
+        let Some(campaign) = self.campaign else { return };
+        let Some(term) = campaign.times.won_term() else { return };
         if !self.seen.leads || self.seen.term != term {
             self.campaign = None;
             return;
@@ -246,10 +241,8 @@ impl Campaigns {
         if self.task.store.applied_term() != term {
             return;
         }
-        campaign.phases.ready_ms = Some(whole_ms(at.elapsed()));
-        let campaign = campaign.clone();
         self.campaign = None;
-        let election = self.election(&campaign, term);
+        let election = self.election(&campaign, term, Some(Instant::now()));
         info!(term, cause = %election.cause, phases = ?election.phases, "this node leads now");
         self.task.elections.won(election);
     }
@@ -271,14 +264,14 @@ impl Campaigns {
         });
     }
 
-    fn election(&self, campaign: &Campaign, term: u64) -> Election {
+    fn election(&self, campaign: &Campaign, term: u64, ready: Option<Instant>) -> Election {
         Election {
             wall_ms: world::wall_clock_ms(),
             term,
             leader: self.task.peers.node_id,
             previous: campaign.previous,
             cause: campaign.cause,
-            phases: campaign.phases,
+            phases: campaign.times.phases(ready),
         }
     }
 
@@ -330,21 +323,12 @@ impl Campaigns {
     async fn ask(&mut self, now: Instant, silence: Duration, rank: u32) {
         let cause = self.cause();
         let previous = self.other_leader();
-        if self.campaign.is_none() {
+        let campaign = self.campaign.get_or_insert_with(|| {
             info!(term = self.seen.term, %cause, silence_ms = silence.as_millis(), rank,
                 "asking for an election");
-            self.campaign = Some(Campaign {
-                cause,
-                previous,
-                began: now,
-                candidate: None,
-                elected: None,
-                phases: ElectionPhases {
-                    silence_ms: Some(whole_ms(silence)),
-                    ..ElectionPhases::default()
-                },
-            });
-        }
+            Campaign { cause, previous, times: PhaseTimes::new(Some(silence), now) }
+        });
+        campaign.times.asked(now);
         self.asked = self.asked.saturating_add(1);
         self.task.campaigns.fetch_add(1, Ordering::Relaxed);
         // Leaves time for the answers to arrive: a new request would discard them.
@@ -446,13 +430,6 @@ impl Campaign {
             Some(_) => ElectionCause::LeaseExpired,
             None => ElectionCause::NoLeader,
         };
-        Self {
-            cause,
-            previous: before.leader,
-            began: now,
-            candidate: None,
-            elected: None,
-            phases: ElectionPhases::default(),
-        }
+        Self { cause, previous: before.leader, times: PhaseTimes::new(None, now) }
     }
 }

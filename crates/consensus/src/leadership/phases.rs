@@ -1,0 +1,125 @@
+//! Times the phases of one campaign of this node, from its first pre-vote to its first entry.
+//!
+//! The times explain an election afterwards. No decision depends on them.
+
+use std::time::Duration;
+
+use mainstay_world::{Instant, whole_ms};
+
+use crate::peer::message::ElectionPhases;
+
+/// When a campaign reached each of its phases.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PhaseTimes {
+    /// For how long the leader had been silent; unknown if openraft began the campaign by itself.
+    silence: Option<Duration>,
+    began: Instant,
+    /// The latest request for a pre-vote.
+    asked: Option<Instant>,
+    /// The latest term in which this node was a candidate, and since when.
+    candidate: Option<(u64, Instant)>,
+    /// The term that this node won, and when.
+    elected: Option<(u64, Instant)>,
+}
+
+impl PhaseTimes {
+    pub(crate) const fn new(silence: Option<Duration>, now: Instant) -> Self {
+        Self { silence, began: now, asked: None, candidate: None, elected: None }
+    }
+
+    /// This node requests a pre-vote.
+    pub(crate) const fn asked(&mut self, now: Instant) {
+        self.asked = Some(now);
+    }
+
+    /// This node is a candidate in `term`. After a split vote it is one again in the next term.
+    pub(crate) fn candidate(&mut self, term: u64, now: Instant) {
+        if self.candidate.is_none_or(|(known, _since)| known != term) {
+            self.candidate = Some((term, now));
+        }
+    }
+
+    /// A quorum has voted for this node in `term`.
+    pub(crate) fn elected(&mut self, term: u64, now: Instant) {
+        // A candidacy can begin and end between two observations. It then counts from the request
+        // that started it.
+        match self.asked {
+            Some(asked) => self.candidate(term, asked),
+            None => self.candidate = self.candidate.filter(|(known, _since)| *known == term),
+        }
+        self.elected = Some((term, now));
+    }
+
+    /// The term that this node has won.
+    pub(crate) fn won_term(&self) -> Option<u64> {
+        self.elected.map(|(term, _at)| term)
+    }
+
+    /// The durations so far; `ready` is when the first entry of the term was applied.
+    pub(crate) fn phases(&self, ready: Option<Instant>) -> ElectionPhases {
+        let candidate = self.candidate.map(|(_term, since)| since);
+        let elected = self.elected.map(|(_term, at)| at);
+        let between = |from: Option<Instant>, to: Option<Instant>| Some(whole_ms(to?.since(from?)));
+        ElectionPhases {
+            silence_ms: self.silence.map(whole_ms),
+            pre_vote_ms: between(Some(self.began), candidate),
+            vote_ms: between(candidate, elected),
+            ready_ms: between(elected, ready),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A campaign after 300 ms of silence, and the instants some milliseconds after its start.
+    fn campaign() -> (PhaseTimes, impl Fn(u64) -> Instant) {
+        let began = Instant::now();
+        let mut times = PhaseTimes::new(Some(Duration::from_millis(300)), began);
+        times.asked(began);
+        (times, move |ms| began + Duration::from_millis(ms))
+    }
+
+    fn in_order(phases: ElectionPhases) -> [Option<u64>; 4] {
+        [phases.silence_ms, phases.pre_vote_ms, phases.vote_ms, phases.ready_ms]
+    }
+
+    #[test]
+    fn each_phase_begins_where_the_one_before_it_ends() {
+        let (mut times, at) = campaign();
+        times.candidate(2, at(2));
+        times.candidate(2, at(5));
+        times.elected(2, at(9));
+        assert_eq!(in_order(times.phases(None)), [Some(300), Some(2), Some(7), None]);
+        assert_eq!(in_order(times.phases(Some(at(13)))), [300, 2, 7, 4].map(Some));
+    }
+
+    #[test]
+    fn after_a_split_vote_the_vote_counts_from_the_candidacy_that_won() {
+        let (mut times, at) = campaign();
+        times.candidate(2, at(2));
+        times.asked(at(150));
+        times.candidate(3, at(153));
+        times.elected(3, at(160));
+        assert_eq!(in_order(times.phases(Some(at(164)))), [300, 153, 7, 4].map(Some));
+    }
+
+    #[test]
+    fn a_candidacy_that_was_not_observed_counts_from_its_request() {
+        let (mut times, at) = campaign();
+        times.candidate(2, at(2));
+        times.asked(at(25));
+        times.elected(3, at(30));
+        assert_eq!(in_order(times.phases(Some(at(34)))), [300, 25, 5, 4].map(Some));
+    }
+
+    #[test]
+    fn a_campaign_of_which_only_the_victory_was_observed_reports_only_what_followed() {
+        let began = Instant::now();
+        let mut times = PhaseTimes::new(None, began);
+        times.elected(2, began);
+        let ready = began + Duration::from_millis(4);
+        assert_eq!(in_order(times.phases(Some(ready))), [None, None, None, Some(4)]);
+    }
+}
