@@ -37,6 +37,7 @@ mod parameter;
 mod problem;
 mod protection;
 mod reliability;
+mod route;
 mod routes;
 mod settings;
 mod sites;
@@ -78,7 +79,8 @@ pub use reliability::{
     Alert, BurnRate, CircuitBreaker, ErrorBudget, HealthMonitor, LatencyBudget, LatencyStage,
     MonitorCheck, Reliability, Uptime,
 };
-pub use routes::{Content, Kind, Operation, ROUTES, Route};
+pub use route::{Content, Kind, Operation, Route};
+pub use routes::ROUTES;
 pub use settings::{AllSettings, SettingsChange};
 pub use sites::{OtherSite, SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus};
 pub use txn::{MalformedTxn, TxnForm};

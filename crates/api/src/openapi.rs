@@ -12,7 +12,8 @@ use crate::{
     Reliability, Role, Roles, SessionOpened, SettingsChange, SitePlan, SiteRequest, SiteStatus,
     SnapshotTaken, TxnAnswer, TxnForm, User, Users, Written,
     parameter::Parameter,
-    routes::{Content, Kind, Operation, ROUTES, SHARED_PARAMETERS},
+    route::{Content, Kind, Operation, SHARED_PARAMETERS},
+    routes::ROUTES,
 };
 
 /// The statuses besides 200, with their names in the document and their meaning.
