@@ -2,7 +2,7 @@
 # Measures Mainstay against etcd on this machine, in one run, and prints a table of ratios.
 #
 #   scripts/bench-vs-etcd.sh ETCD_BINARY [--rounds N] [--seconds N] [--only SECTIONS]
-#                            [--profiled | --built FOLDER]
+#                            [--profiled | --built FOLDER] [--earlier MAINSTAY_BINARY]
 #
 # Both systems run three nodes on loopback with default flags and data in a temporary folder. Each
 # has its own load generator, whose CPU time is printed. They are measured alternately, each alone
@@ -10,8 +10,9 @@
 # api clients watchers" (default: all). The last three use etcd's API and one generator for both
 # systems; that of clients is the public crate etcd-client, as ordinary programs use it. --profiled
 # measures the program as it is shipped, built by scripts/build-dist.sh; --built uses the folder that
-# such a build has printed; otherwise the plain dist profile is built. The script ends every process
-# that it starts, by process id.
+# such a build has printed; otherwise the plain dist profile is built. --earlier lets an earlier
+# version take turns, too, and prints a second table against it. The script ends every process that
+# it starts, by process id.
 
 set -euo pipefail
 
@@ -21,9 +22,11 @@ sections="load memory failover start api clients watchers"
 profiled=""
 target=""
 etcd=""
+earlier=""
+sides=(etcd mainstay)
 
 usage() {
-  sed -n '2,14s/^# \{0,1\}//p' "$0" >&2
+  sed -n '2,15s/^# \{0,1\}//p' "$0" >&2
   exit 2
 }
 
@@ -34,6 +37,7 @@ while (($#)); do
     --only) sections="${2:?--only needs words}"; shift 2 ;;
     --profiled) profiled=1; shift ;;
     --built) target="$(realpath "${2:?--built needs a folder}")"; shift 2 ;;
+    --earlier) earlier="$(realpath "${2:?--earlier needs a program}")"; sides+=(earlier); shift 2 ;;
     -h | --help | -*) usage ;;
     *) etcd="$1"; shift ;;
   esac
@@ -111,6 +115,15 @@ etcd_fill() { etcd_load load --clients 8 --connections 3 "$@" >/dev/null; } # --
 mainstay_fill() { mainstay_load put --seconds 0 --preload "$@"; }
 
 etcd_leader() { etcd_load leader | field leader; }
+
+# An earlier version uses the same ports and generators.
+# shellcheck disable=SC2034
+declare -n earlier_pids=mainstay_pids
+start_earlier_node() { start_mainstay_node "$@" "$earlier"; }
+earlier_load() { mainstay_load "$@"; }
+earlier_fill() { mainstay_fill "$@"; }
+earlier_leader() { mainstay_leader; }
+
 # ---- numbers ------------------------------------------------------------------------------------
 
 cpu_ticks() { # SIDE: the CPU time of its three nodes
@@ -163,7 +176,7 @@ load() {
   local side round
   for round in $(seq "$rounds"); do
     echo "round $round of $rounds" >&2
-    for side in etcd mainstay; do
+    for side in "${sides[@]}"; do
       start "$side" "$work/load-$side-$round"
       "${side}_fill" --keys 100000 --value-size 256
       measure "$side" put put --clients 256 --keys 100000
@@ -176,7 +189,7 @@ load() {
 
 memory() {
   local side
-  for side in etcd mainstay; do
+  for side in "${sides[@]}"; do
     start "$side" "$work/memory-$side"
     "${side}_fill" --keys 1000000 --value-size 16
     sleep 10 # so that garbage from the preload is collected before the measurement
@@ -188,7 +201,7 @@ memory() {
 
 failover() {
   local side round leader pid
-  for side in etcd mainstay; do
+  for side in "${sides[@]}"; do
     start "$side" "$work/failover-$side"
     local -n pids="${side}_pids"
     for round in $(seq 10); do
@@ -208,7 +221,7 @@ failover() {
 start_up() {
   local side round begun
   for round in $(seq 5); do
-    for side in etcd mainstay; do
+    for side in "${sides[@]}"; do
       begun="$(now_ms)"
       start "$side" "$work/start-$side-$round"
       echo $(($(now_ms) - begun)) >>"$work/$side.start"
@@ -222,7 +235,7 @@ api() {
   through_api="$(mainstay_endpoints)"
   for round in $(seq "$rounds"); do
     echo "round $round of $rounds" >&2
-    for side in etcd mainstay; do
+    for side in "${sides[@]}"; do
       start "$side" "$work/api-$side-$round"
       "${side}_load" load --clients 8 --connections 3 --keys 100000 --value-size 256 >/dev/null
       measure "$side" api-put put --clients 256
@@ -240,7 +253,7 @@ clients() {
   through_api="$(mainstay_endpoints)"
   for round in $(seq "$rounds"); do
     echo "round $round of $rounds" >&2
-    for side in etcd mainstay; do
+    for side in "${sides[@]}"; do
       start "$side" "$work/clients-$side-$round"
       "${side}_load" load --clients 8 --connections 3 --keys 100000 --value-size 256 >/dev/null
       generator="$clients_generator" measure "$side" clients-put put --clients 256
@@ -259,7 +272,7 @@ watchers() {
   local side deaf pid through_api etcd_endpoints
   through_api="127.0.0.1:$(mainstay_port 0)"
   etcd_endpoints="127.0.0.1:$(etcd_port 0)"
-  for side in etcd mainstay; do
+  for side in "${sides[@]}"; do
     start "$side" "$work/watchers-$side"
     local -n nodes="${side}_pids"
     pid="${nodes[0]}"
@@ -275,41 +288,43 @@ watchers() {
 
 # ---- the table ----------------------------------------------------------------------------------
 
-row() { # TITLE ETCD MAINSTAY WANTED FORMAT
-  awk -v title="$1" -v e="$2" -v m="$3" -v wanted="$4" -v format="$5" 'BEGIN {
+row() { # TITLE OTHER MAINSTAY WANTED FORMAT
+  local wanted=""
+  [[ "$other" != etcd ]] || wanted="$4"
+  awk -v title="$1" -v e="$2" -v m="$3" -v wanted="$wanted" -v format="$5" 'BEGIN {
     printf "%-38s " format " " format " %7.2f  %s\n", title, e, m, (e > 0 ? m / e : 0), wanted
   }'
 }
 
 # NAME TITLE WANTED-RATE [WANTED-CPU [WANTED-P99]]: the figures stored by `measure`
 rows() {
-  row "$2/s" "$(of "etcd.$1.throughput")" "$(of "mainstay.$1.throughput")" "$3" %10.0f
-  row "  p99 ms" "$(of "etcd.$1.p99")" "$(of "mainstay.$1.p99")" "${5:-}" %10.2f
-  row "  nodes' CPU s per 100,000" "$(of "etcd.$1.cpu")" "$(of "mainstay.$1.cpu")" "${4:-}" %10.2f
-  row "  generator's CPU s per 100,000" "$(of "etcd.$1.generator")" "$(of "mainstay.$1.generator")" "" %10.2f
+  row "$2/s" "$(of "$other.$1.throughput")" "$(of "mainstay.$1.throughput")" "$3" %10.0f
+  row "  p99 ms" "$(of "$other.$1.p99")" "$(of "mainstay.$1.p99")" "${5:-}" %10.2f
+  row "  nodes' CPU s per 100,000" "$(of "$other.$1.cpu")" "$(of "mainstay.$1.cpu")" "${4:-}" %10.2f
+  row "  generator's CPU s per 100,000" "$(of "$other.$1.generator")" "$(of "mainstay.$1.generator")" "" %10.2f
 }
 
 of() { "${2:-median}" <"$work/$1"; } # FILE [STATISTIC]
 
-table() {
-  printf '\n%s; %s; %s cores, Linux %s, %s\n' "$("$etcd" --version | head -1)" \
+table() { # SIDE: the one that Mainstay is compared with
+  local other="$1" name
+  printf '\n%s; %s; %s cores, Linux %s, %s\n' "$("${!other}" --version | head -1)" \
     "$("$mainstay" --version)" "$(nproc)" "$(uname -r)" "$(date -u +%F)"
-  printf '%-38s %10s %10s %7s  %s\n' "" etcd mainstay ratio wanted
-  local name
+  printf '%-38s %10s %10s %7s  %s\n' "" "$other" mainstay ratio wanted
   if [[ -e "$work/etcd.put.cpu" ]]; then
     rows put "puts, 256 clients" ">= 3" "<= 0.25"
-    row "put, 1 client, p50 ms" "$(of etcd.put1.p50)" "$(of mainstay.put1.p50)" "<= 1" %10.2f
+    row "put, 1 client, p50 ms" "$(of "$other.put1.p50")" "$(of mainstay.put1.p50)" "<= 1" %10.2f
     rows get "linearizable gets, 256 clients" ">= 3"
   fi
   if [[ -e "$work/mainstay.memory" ]]; then
-    row "MiB a node, 1,000,000 small keys" "$(of etcd.memory)" "$(of mainstay.memory)" "<= 0.5" %10.0f
+    row "MiB a node, 1,000,000 small keys" "$(of "$other.memory")" "$(of mainstay.memory)" "<= 0.5" %10.0f
   fi
   if [[ -e "$work/mainstay.failover" ]]; then
-    row "kill -9 to next write, median ms" "$(of etcd.failover)" "$(of mainstay.failover)" "< 800 ms" %10.0f
-    row "  worst of 10" "$(of etcd.failover worst)" "$(of mainstay.failover worst)" "" %10.0f
+    row "kill -9 to next write, median ms" "$(of "$other.failover")" "$(of mainstay.failover)" "< 800 ms" %10.0f
+    row "  worst of 10" "$(of "$other.failover" worst)" "$(of mainstay.failover worst)" "" %10.0f
   fi
   if [[ -e "$work/mainstay.start" ]]; then
-    row "start to first write, median ms" "$(of etcd.start)" "$(of mainstay.start)" "< 1000 ms" %10.0f
+    row "start to first write, median ms" "$(of "$other.start")" "$(of mainstay.start)" "< 1000 ms" %10.0f
   fi
   if [[ -e "$work/mainstay.api-put.cpu" ]]; then
     echo "through etcd's API, one generator for both"
@@ -329,7 +344,7 @@ table() {
   if [[ -e "$work/mainstay.watchers-0.cpu" ]]; then
     for name in 0 1; do
       rows "watchers-$name" "events, 10,000 watchers, $name deaf" ""
-      row "  MiB at most" "$(of "etcd.watchers-$name.memory")" "$(of "mainstay.watchers-$name.memory")" "" %10.0f
+      row "  MiB at most" "$(of "$other.watchers-$name.memory")" "$(of "mainstay.watchers-$name.memory")" "" %10.0f
     done
   fi
   for name in "$work"/*.failed "$work"/*.missing; do
@@ -364,4 +379,5 @@ for section in $sections; do
     *) usage ;;
   esac
 done
-table
+table etcd
+[[ -z "$earlier" ]] || table earlier
