@@ -10,7 +10,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::{KeyRange, RangeEnd},
+    key_range::{KeyRange, RangeEnd},
     keyspace::Keyspace,
     query::{KeyValue, QueryError},
     version::{Position, ROW_OVERHEAD_BYTES, Version},

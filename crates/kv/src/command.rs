@@ -10,6 +10,8 @@ use crate::{
     auth::AuthCommand, import::Import, query::RangeQuery, settings::Settings, site::SiteCommand,
 };
 
+pub use crate::key_range::{KeyRange, RangeEnd};
+
 /// A command of the replicated state machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
@@ -161,26 +163,6 @@ pub enum Operand {
     Lease(i64),
 }
 
-/// A key, or a range of keys.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyRange {
-    /// The first key.
-    pub start: Bytes,
-    /// Where the range ends.
-    pub end: RangeEnd,
-}
-
-/// Where a range of keys ends.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RangeEnd {
-    /// The range is the single key `start`.
-    Single,
-    /// Exclusive upper bound.
-    Before(Bytes),
-    /// No upper bound.
-    Unbounded,
-}
-
 impl Command {
     /// Whether the command is refused while the setting `read_only` is on. That holds for what
     /// clients start; renewals and ends of leases, sessions, the clock and operators' commands
@@ -203,6 +185,17 @@ impl Command {
             | Self::RaiseFormat { .. }
             | Self::Auth(_)
             | Self::Site(_) => false,
+        }
+    }
+
+    /// Whether the command is refused during an import: everything that changes keys or leases,
+    /// except the import itself.
+    #[must_use]
+    pub fn waits_for_import(&self) -> bool {
+        match self {
+            Self::Import(_) => false,
+            Self::LeaseRevoke { .. } | Self::LeaseKeepAlive { .. } => true,
+            other => other.is_held_back(),
         }
     }
 
@@ -255,62 +248,5 @@ impl Txn {
             Operation::Put(_) | Operation::Delete(_) => false,
             Operation::Txn(nested) => nested.is_read_only(),
         })
-    }
-}
-
-impl KeyRange {
-    /// A range of one key.
-    #[must_use]
-    pub const fn key(key: Bytes) -> Self {
-        Self { start: key, end: RangeEnd::Single }
-    }
-
-    /// All keys of the store.
-    #[must_use]
-    pub const fn all() -> Self {
-        Self { start: Bytes::new(), end: RangeEnd::Unbounded }
-    }
-
-    /// All keys that start with `prefix`; all keys if it is empty.
-    #[must_use]
-    pub fn prefix(prefix: Bytes) -> Self {
-        // The upper bound is the prefix up to its last byte below 0xff, with that byte incremented.
-        let end = prefix.iter().rposition(|byte| *byte != 0xff).map_or(RangeEnd::Unbounded, |at| {
-            let mut end = prefix[..=at].to_vec();
-            end[at] += 1;
-            RangeEnd::Before(Bytes::from(end))
-        });
-        Self { start: prefix, end }
-    }
-
-    /// Moves the start of the range after `key`, to continue a partial read.
-    pub fn start_after(&mut self, key: &[u8]) {
-        // The smallest key after a key is that key followed by a zero byte.
-        self.start = [key, b"\0"].concat().into();
-    }
-
-    /// Whether `key` lies in the range.
-    #[must_use]
-    pub fn contains(&self, key: &[u8]) -> bool {
-        match &self.end {
-            RangeEnd::Single => key == self.start,
-            RangeEnd::Before(end) => key >= &self.start[..] && key < &end[..],
-            RangeEnd::Unbounded => key >= &self.start[..],
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_prefix_holds_its_own_keys_and_no_others() {
-        let range = KeyRange::prefix(Bytes::from_static(b"a\xff"));
-        assert_eq!(range.end, RangeEnd::Before(Bytes::from_static(b"b")));
-        assert!(range.contains(b"a\xff") && range.contains(b"a\xff\xff"));
-        assert!(!range.contains(b"a") && !range.contains(b"b"));
-        assert_eq!(KeyRange::prefix(Bytes::from_static(b"\xff")).end, RangeEnd::Unbounded);
-        assert!(KeyRange::prefix(Bytes::new()).contains(b"anything"));
     }
 }

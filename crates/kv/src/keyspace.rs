@@ -18,8 +18,8 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use crate::{
-    command::{KeyRange, RangeEnd},
     key::Key,
+    key_range::{KeyRange, RangeEnd},
     key_trie::KeyTrie,
     query::{KeyValue, QueryError},
     value::Value,

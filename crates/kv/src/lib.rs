@@ -37,12 +37,11 @@ pub mod command;
 mod compaction;
 mod deletion;
 mod envelope;
-mod epoch;
-mod history;
 mod idempotency;
 mod import;
 mod kept_outcome;
 mod key;
+mod key_range;
 mod key_trie;
 mod keyspace;
 mod lease;
@@ -51,14 +50,10 @@ pub mod outcome;
 mod places;
 pub mod query;
 mod range;
-mod reads;
-mod remains;
-mod restore;
-mod scrub;
+mod reached;
 mod session;
 mod settings;
 mod site;
-mod snapshot;
 mod space;
 mod state_hash;
 mod store;
@@ -72,17 +67,13 @@ mod version_run;
 
 pub use auth::{AUTH_FORMAT, Auth, AuthCommand, AuthRefusal, Grants};
 pub use changes::{Changes, Event, EventKind, RevisionChanges, UnfinishedRevision};
-pub use command::{
-    Command, Compare, Delete, KeyRange, Operand, Operation, Put, RangeEnd, Relation, Txn,
-};
-pub use deletion::Preparation;
+pub use command::{Command, Compare, Delete, Operand, Operation, Put, Relation, Txn};
 pub use envelope::{
     ENVELOPE_BYTES_MAX, ENVELOPE_FORMAT, Envelope, EnvelopeError, Origin, Proposal, Stamp,
 };
-pub use epoch::{EPOCH_JUMP, Reached};
-pub use history::{HistoryLost, HistoryVersion, HistoryWalk};
 pub use idempotency::IDEMPOTENCY_KEY_LEN_MAX;
 pub use import::{IMPORT_FORMAT, Import, ImportRefusal, ImportedLease};
+pub use key_range::{KeyRange, RangeEnd};
 pub use lease::{LEASE_TTL_MS_MAX, LEASES_MAX, LeaseView};
 pub use nesting::TXN_DEPTH_MAX;
 pub use outcome::{
@@ -91,17 +82,23 @@ pub use outcome::{
 pub use query::{
     KeyValue, PartialCount, QueryError, RangeAnswer, RangeQuery, SortOrder, SortTarget,
 };
-pub use remains::Remains;
-pub use restore::{RestoreError, StatedPosition, StoreRestore};
-pub use scrub::{Scrub, ScrubDamage, ScrubProgress};
+pub use reached::Reached;
 pub use session::{SESSION_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX};
 pub use settings::{SETTINGS_FORMAT, Settings};
 pub use site::{
     Chain, SITE_FORMAT, Site, SiteChange, SiteCommand, SiteEvent, SiteEventKind, SitePoint,
     SiteRole, SourceBase, Successor, Takeover,
 };
-pub use snapshot::{SNAPSHOT_FORMAT, SnapshotWalk};
 pub use space::Space;
-pub use store::Store;
+pub use store::{
+    Store,
+    epoch::EPOCH_JUMP,
+    history::{HistoryLost, HistoryVersion, HistoryWalk},
+    preparation::Preparation,
+    remains::Remains,
+    restore::{RestoreError, StatedPosition, StoreRestore},
+    scrub::{Scrub, ScrubDamage, ScrubProgress},
+    snapshot::{SNAPSHOT_FORMAT, SnapshotWalk},
+};
 pub use transaction::ANSWER_BYTES_MAX;
 pub use version_log::Released;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::command::KeyRange;
+use crate::key_range::KeyRange;
 
 /// A query of a range of keys at one revision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,7 +11,7 @@
 use std::ops::Bound;
 
 use crate::{
-    command::{KeyRange, RangeEnd},
+    key_range::{KeyRange, RangeEnd},
     keyspace::{Keyspace, bounds},
     query::{KeyValue, PartialCount, QueryError, RangeAnswer, RangeQuery, SortOrder, SortTarget},
     version::{Version, VersionRef},

@@ -10,14 +10,11 @@
 
 mod command;
 mod event;
-mod fill;
-mod rules;
 
 use serde::{Deserialize, Serialize};
 
 pub use command::{SiteChange, SiteCommand, SourceBase};
 pub use event::{SiteEvent, SiteEventKind};
-pub(crate) use fill::Fill;
 
 /// The first format in which [`SiteCommand`]s may be proposed.
 pub const SITE_FORMAT: u64 = 3;

@@ -7,6 +7,20 @@
 //!
 //! The store has no clock, log or lock of its own. Its owner applies entries in log order and
 //! excludes readers meanwhile.
+//!
+//! The submodules have the other methods of [`Store`]; only they can access its fields.
+
+pub(crate) mod epoch;
+mod fill;
+pub(crate) mod history;
+mod import;
+pub(crate) mod preparation;
+mod reads;
+pub(crate) mod remains;
+pub(crate) mod restore;
+pub(crate) mod scrub;
+mod site;
+pub(crate) mod snapshot;
 
 use std::{fmt, sync::Arc};
 
@@ -19,17 +33,16 @@ use crate::{
     deletion::Deletions,
     envelope::{Envelope, Origin, Proposal},
     idempotency::{IDEMPOTENCY_KEY_LEN_MAX, IdempotencyTable, scoped_key},
-    import::import_hash,
     kept_outcome::{KeptOutcome, request_digest},
     keyspace::Keyspace,
     lease::LeaseTable,
     outcome::{Applied, KeepAlive, Outcome, Refusal},
     session::{Admission, SessionTable},
     settings::Settings,
-    site::{Fill, Site},
-    snapshot::Pin,
+    site::Site,
     space::Space,
     state_hash::{RowHasher, RowKind, StateHash},
+    store::{fill::Fill, import::import_hash, snapshot::Pin},
     transaction::{Check, Run},
     version::ROW_OVERHEAD_BYTES,
 };
@@ -47,29 +60,29 @@ const SCRATCH_BYTES_MAX: usize = 64 * 1024;
 
 /// The replicated state machine.
 pub struct Store {
-    pub(crate) keyspace: Keyspace,
-    pub(crate) leases: LeaseTable,
-    pub(crate) sessions: SessionTable,
-    pub(crate) idempotency: IdempotencyTable,
-    pub(crate) auth: AuthTable,
+    keyspace: Keyspace,
+    leases: LeaseTable,
+    sessions: SessionTable,
+    idempotency: IdempotencyTable,
+    auth: AuthTable,
     settings: Settings,
     settings_hash: StateHash,
-    pub(crate) sequence: u64,
-    pub(crate) clock_ms: u64,
-    pub(crate) wall_ms: u64,
+    sequence: u64,
+    clock_ms: u64,
+    wall_ms: u64,
     /// The source of the running import, if there is one.
-    pub(crate) import_source: Option<u64>,
-    pub(crate) site: Arc<Site>,
+    import_source: Option<u64>,
+    site: Arc<Site>,
     /// The base that is arriving at a standby.
-    pub(crate) fill: Option<Box<Fill>>,
+    fill: Option<Box<Fill>>,
     /// The state that a base replaced, until the owner takes it.
-    pub(crate) replaced: Option<Box<Self>>,
+    replaced: Option<Box<Self>>,
     /// The running snapshot walk.
-    pub(crate) pin: Option<Pin>,
+    pin: Option<Pin>,
     /// The running history walks.
-    pub(crate) history_pins: Vec<Pin>,
+    history_pins: Vec<Pin>,
     /// Deletions prepared for the next entry, and clean-up deferred by earlier ones.
-    pub(crate) deletions: Deletions,
+    deletions: Deletions,
     /// A reused encoding buffer without meaning between entries.
     scratch: Vec<u8>,
 }

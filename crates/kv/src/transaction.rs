@@ -9,8 +9,9 @@
 //! 3. Run: the operations of the path, in order; reads of the present see earlier writes.
 
 use crate::{
-    command::{Compare, Delete, Operand, Operation, Put, RangeEnd, Relation, Txn},
+    command::{Compare, Delete, Operand, Operation, Put, Relation, Txn},
     deletion::{Deletions, Extent},
+    key_range::RangeEnd,
     keyspace::{Keyspace, Writing},
     lease::LeaseTable,
     outcome::{DeleteOutcome, OperationOutcome, PutOutcome, Refusal, TxnOutcome},

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     auth::{AUTH_FORMAT, AuthRefusal, NAME_LEN_MAX, RESERVED_PREFIX, Secret},
-    command::{KeyRange, RangeEnd},
+    key_range::{KeyRange, RangeEnd},
     settings::Settings,
 };
 

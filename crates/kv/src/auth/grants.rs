@@ -6,9 +6,8 @@
 
 use bytes::Bytes;
 
-use crate::command::{KeyRange, RangeEnd};
-
 use super::command::Permission;
+use crate::key_range::{KeyRange, RangeEnd};
 
 /// The smallest key.
 const FIRST_KEY: &[u8] = b"\0";

@@ -9,7 +9,7 @@ use crate::{
     auth::{
         AuthCommand, AuthRefusal, AuthRow, GRANTS_MAX, Grants, NAMES_MAX, Permission, ROOT, Secret,
     },
-    command::KeyRange,
+    key_range::KeyRange,
     state_hash::StateHash,
     version::ROW_OVERHEAD_BYTES,
 };

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    epoch::Reached,
+    reached::Reached,
     site::{Chain, SiteEvent, SiteRole, Takeover},
 };
 

@@ -18,36 +18,15 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use crate::{
     envelope::Envelope,
+    reached::Reached,
     store::{ENDED_LEASES_MAX, Store},
 };
 
 /// The minimum jump of revision and sequence: more writes than a cluster can have acknowledged
 /// without the node whose state survived.
 pub const EPOCH_JUMP: u64 = 1 << 20;
-
-/// The highest numbers that a cluster is known to have used.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reached {
-    /// The sequence.
-    pub sequence: u64,
-    /// The revision.
-    pub revision: u64,
-}
-
-impl Reached {
-    /// The higher of each number.
-    #[must_use]
-    pub fn max(self, other: Self) -> Self {
-        Self {
-            sequence: self.sequence.max(other.sequence),
-            revision: self.revision.max(other.revision),
-        }
-    }
-}
 
 impl Store {
     /// The numbers that this store has reached.

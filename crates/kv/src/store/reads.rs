@@ -4,8 +4,9 @@ use bytes::Bytes;
 
 use crate::{
     changes::{Changes, UnfinishedRevision},
-    command::{KeyRange, Txn},
+    command::Txn,
     key::Key,
+    key_range::KeyRange,
     lease::LeaseView,
     outcome::{Refusal, TxnOutcome},
     query::{PartialCount, QueryError, RangeAnswer, RangeQuery},

@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use crate::{
     outcome::Refusal,
-    restore::{RestoreError, StoreRestore},
     site::{SiteRole, SourceBase},
-    store::Store,
+    store::{
+        Store,
+        restore::{RestoreError, StoreRestore},
+    },
 };
 
 /// A base that has arrived in part.

@@ -15,8 +15,7 @@ use std::sync::Arc;
 
 use crate::{
     auth::Auth,
-    snapshot::Pin,
-    store::Store,
+    store::{Store, snapshot::Pin},
     version::Version,
     version_log::{LogPin, Released},
 };

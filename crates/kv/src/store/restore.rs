@@ -12,11 +12,13 @@ use serde::de::DeserializeOwned;
 use crate::{
     kept_outcome::KeptOutcome,
     key::Key,
-    snapshot::{
-        CHECKSUM_LEN, CHUNK_HEADER_LEN, ChunkKind, Header, IdempotencyRow, ImportRow, LeaseRow,
-        ROW_HEADER_LEN, SNAPSHOT_FORMAT, SessionOutcomeRow, SessionOwnerRow, SessionRow,
+    store::{
+        Store,
+        snapshot::{
+            CHECKSUM_LEN, CHUNK_HEADER_LEN, ChunkKind, Header, IdempotencyRow, ImportRow, LeaseRow,
+            ROW_HEADER_LEN, SNAPSHOT_FORMAT, SessionOutcomeRow, SessionOwnerRow, SessionRow,
+        },
     },
-    store::Store,
     twigs::KEY_LEN_MAX,
     version::{Position, Version, VersionRef},
 };

@@ -1,0 +1,23 @@
+//! The numbers above which a new epoch begins, after a recovery, a restore or a failover.
+
+use serde::{Deserialize, Serialize};
+
+/// The highest numbers that a cluster is known to have used.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reached {
+    /// The sequence.
+    pub sequence: u64,
+    /// The revision.
+    pub revision: u64,
+}
+
+impl Reached {
+    /// The higher of each number.
+    #[must_use]
+    pub fn max(self, other: Self) -> Self {
+        Self {
+            sequence: self.sequence.max(other.sequence),
+            revision: self.revision.max(other.revision),
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Runs the steps of an import that have passed validation.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    import::{Import, ImportRefusal, ImportedLease},
+    key::Key,
+    keyspace::Keyspace,
+    lease::{LEASE_TTL_MS_MAX, LEASES_MAX},
+    outcome::{Outcome, Refusal},
+    query::KeyValue,
+    state_hash::{RowHasher, RowKind, StateHash},
+    store::Store,
+    validation::impossible,
+    value::Value,
+    version::{Version, VersionRef},
+};
+
+impl Store {
+    /// The source of the running import, if there is one.
+    #[must_use]
+    pub const fn import_source(&self) -> Option<u64> {
+        self.import_source
+    }
+
+    /// Runs a step that passed [`Import::check`].
+    pub(crate) fn import(&mut self, step: Import) -> Result<Outcome, Refusal> {
+        match step {
+            Import::Begin { source } => self.import_begin(source)?,
+            step if self.import_source.is_none() => {
+                drop(step);
+                return Err(ImportRefusal::NotBegun.into());
+            }
+            Import::Forget { keys } => {
+                for key in keys {
+                    if let Some((key, lease)) = self.keyspace.forget(&key) {
+                        self.leases.detach(&key, lease);
+                    }
+                }
+            }
+            Import::Leases { ended, granted } => self.import_leases(&ended, &granted)?,
+            Import::Pairs { after_revision, pairs } => self.import_pairs(after_revision, pairs)?,
+            Import::End { after_revision, revision } => {
+                self.import_end(after_revision, revision)?;
+            }
+        }
+        Ok(Outcome::Imported { keys: self.key_count(), leases: self.lease_count() })
+    }
+
+    fn import_begin(&mut self, source: u64) -> Result<(), Refusal> {
+        match self.import_source {
+            Some(present) if present == source => return Ok(()),
+            Some(source_id) => return Err(ImportRefusal::OtherSource { source_id }.into()),
+            None => {}
+        }
+        let (keys, leases) = (self.key_count(), self.lease_count());
+        if keys > 0 || leases > 0 {
+            return Err(ImportRefusal::NotEmpty { keys, leases }.into());
+        }
+        self.import_source = Some(source);
+        Ok(())
+    }
+
+    fn import_leases(&mut self, ended: &[u64], granted: &[ImportedLease]) -> Result<(), Refusal> {
+        for (at, id) in ended.iter().enumerate() {
+            if self.leases.ttl_and_keys(*id).is_some_and(|(_ttl_ms, keys)| keys > 0) {
+                return Err(impossible(at, "a lease that ended has keys"));
+            }
+        }
+        for (at, lease) in granted.iter().enumerate() {
+            let present = self.leases.ttl_and_keys(lease.id).filter(|_| !ended.contains(&lease.id));
+            if present.is_some_and(|(ttl_ms, _keys)| ttl_ms != lease.ttl_ms) {
+                return Err(impossible(at, "the lease is there with another time to live"));
+            }
+        }
+        if self.leases.count().saturating_add(granted.len() as u64) > LEASES_MAX {
+            return Err(Refusal::TooManyLeases { limit: LEASES_MAX });
+        }
+        for id in ended {
+            self.leases.remove(*id);
+        }
+        // No lease has a longer time to live, and all are renewed when the import ends.
+        let deadline_ms = self.clock_ms.saturating_add(LEASE_TTL_MS_MAX);
+        for lease in granted {
+            if !self.leases.contains(lease.id) {
+                self.leases.insert(lease.id, lease.ttl_ms, deadline_ms);
+            }
+        }
+        Ok(())
+    }
+
+    fn import_pairs(&mut self, after_revision: u64, pairs: Vec<KeyValue>) -> Result<(), Refusal> {
+        self.follows(after_revision)?;
+        let mut keys = BTreeSet::new();
+        for (at, pair) in pairs.iter().enumerate() {
+            if pair.lease != 0 && !self.leases.contains(pair.lease) {
+                return Err(impossible(at, "its lease is not there"));
+            }
+            if !keys.insert(&pair.key) || self.keyspace.get(&pair.key).is_some() {
+                return Err(impossible(at, "its key exists already"));
+            }
+        }
+        let space = self.space();
+        if space.full {
+            let (bytes, quota_bytes) = (space.bytes, space.quota_bytes);
+            return Err(Refusal::SpaceExceeded { bytes, quota_bytes });
+        }
+        for pair in pairs {
+            let (key, lease) = self.keyspace.import(pair);
+            self.leases.move_key(key, 0, lease);
+        }
+        Ok(())
+    }
+
+    fn import_end(&mut self, after_revision: u64, revision: u64) -> Result<(), Refusal> {
+        self.follows(after_revision)?;
+        if revision < after_revision {
+            let (wanted, revision) = (revision, after_revision);
+            return Err(ImportRefusal::OutOfPlace { wanted, revision }.into());
+        }
+        self.keyspace.revision = revision;
+        // A compaction revision that is already higher stays.
+        if revision > self.keyspace.compact_revision {
+            self.keyspace.compact(revision).expect("the store has just come to that revision");
+        }
+        self.leases.renew_all(self.clock_ms);
+        self.import_source = None;
+        Ok(())
+    }
+
+    const fn follows(&self, after_revision: u64) -> Result<(), Refusal> {
+        let revision = self.keyspace.revision;
+        if after_revision == revision {
+            Ok(())
+        } else {
+            Err(Refusal::Import(ImportRefusal::OutOfPlace { wanted: after_revision, revision }))
+        }
+    }
+}
+
+impl Keyspace {
+    /// Appends a pair unchanged. The key must not exist, and no revision in the store may be
+    /// higher.
+    fn import(&mut self, pair: KeyValue) -> (Key, u64) {
+        let sub_revision = match self.log.last_position() {
+            Some((revision, sub)) if revision == pair.mod_revision => sub + 1,
+            _ => 0,
+        };
+        let reference = VersionRef::new(self.log.next_ordinal(), false);
+        let links = self.log.links_after(self.index.insert(&pair.key, reference, &self.log));
+        let version = Version {
+            key: Key::new(&pair.key),
+            value: Value::new(pair.value),
+            mod_revision: pair.mod_revision,
+            sub_revision,
+            create_revision: pair.create_revision,
+            version: pair.version,
+            lease: pair.lease,
+            previous: links.previous,
+            skip: links.skip,
+            chain_number: links.chain_number,
+        };
+        let key = version.key.clone();
+        self.revision = pair.mod_revision;
+        self.bytes += version.logical_bytes();
+        self.live_count += 1;
+        self.log.push(version);
+        (key, pair.lease)
+    }
+
+    /// Removes the present version of a key without a tombstone; returns the key and its lease.
+    fn forget(&mut self, key: &[u8]) -> Option<(Key, u64)> {
+        let newest = self.newest(key)?.live()?;
+        let version = self.log.get(newest).expect("the index refers to versions in the log");
+        let (key, lease, previous) = (version.key.clone(), version.lease, version.previous);
+        // A version from before the import, if there was one.
+        if self.log.get(previous.ordinal()).is_some() {
+            self.index.insert(key.as_slice(), previous, &self.log);
+        } else {
+            self.index.remove(key.as_slice());
+        }
+        let freed = self.log.free(newest).expect("it was there a moment ago");
+        self.bytes -= freed.bytes;
+        self.live_count -= 1;
+        Some((key, lease))
+    }
+}
+
+/// The import's summand in the state hash; zero while no import is running.
+pub(crate) fn import_hash(source: Option<u64>) -> StateHash {
+    source.map_or_else(StateHash::default, |source| {
+        RowHasher::new(RowKind::Import).word(source).finish()
+    })
+}
