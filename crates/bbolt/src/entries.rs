@@ -5,12 +5,15 @@
 //! when a key does not follow the one before.
 
 use crate::{
-    read_page::{Element, ReadPage},
+    read_page::{Element, ReadPage, word},
     reader::{FileReader, ReadError, Source},
 };
 
 /// The most levels of a tree; with two children a branch, this is more than any file has.
 const LEVELS_MAX: usize = 48;
+
+/// The length of a bucket's value before an inline page.
+const BUCKET_HEADER_LEN: usize = 16;
 
 /// A walk over the entries of a bucket.
 #[derive(Debug)]
@@ -41,6 +44,34 @@ pub struct Entry<'a> {
     pub value: &'a [u8],
     /// Whether it is a bucket.
     pub is_bucket: bool,
+}
+
+impl<S: Source> FileReader<S> {
+    /// The entries of a bucket; `None` if there is no bucket of this name.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn bucket(&mut self, name: &str) -> Result<Option<Entries<'_, S>>, ReadError<S::Error>> {
+        let root = self.root();
+        let mut buckets = Entries::below(self, root)?;
+        let found = loop {
+            match buckets.next()? {
+                None => return Ok(None),
+                Some(entry) if entry.is_bucket && entry.key == name.as_bytes() => {
+                    break entry.value.to_vec();
+                }
+                Some(_other) => {}
+            }
+        };
+        let damaged = |what| ReadError::Damaged { page: root, what };
+        let page = word(&found, 0).ok_or(damaged("a bucket has no root"))?;
+        if page != 0 {
+            return Entries::below(self, page).map(Some);
+        }
+        let inline = found.get(BUCKET_HEADER_LEN..).unwrap_or_default().to_vec();
+        let inline = ReadPage::new(inline).map_err(damaged)?;
+        Ok(Some(Entries::of(self, root, inline)))
+    }
 }
 
 impl<'r, S: Source> Entries<'r, S> {

@@ -2,7 +2,8 @@
 
 use crate::{
     node::{BUCKET_FLAG, Content},
-    page::{PAGE_BYTES, Pages, head},
+    page::{PAGE_BYTES, head},
+    pages::Pages,
     tree::{KEY_LEN_MAX, Root, Tree},
 };
 

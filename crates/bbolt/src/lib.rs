@@ -35,6 +35,7 @@ mod entries;
 mod file;
 mod node;
 mod page;
+mod pages;
 mod read_page;
 mod reader;
 mod tree;

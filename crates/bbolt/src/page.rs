@@ -1,4 +1,4 @@
-//! Encoding of pages, page headers and meta pages, and the output of complete pages.
+//! Encoding of pages, page headers and meta pages.
 //!
 //! All numbers are little endian, which is the byte order of all platforms that etcd supports.
 //!
@@ -8,8 +8,6 @@
 //!        32 root page u64   40 sequence of the root u64   48 free list's page u64
 //!        56 number of pages u64   64 transaction u64   72 FNV-1a of 16..72 u64
 //! ```
-
-use crate::node::Node;
 
 /// The size of a page in bytes.
 pub const PAGE_BYTES: usize = 4_096;
@@ -71,7 +69,7 @@ pub(crate) fn head(root: u64, pages: u64) -> Vec<u8> {
     bytes
 }
 
-fn fill_page(bytes: &mut Vec<u8>) {
+pub(crate) fn fill_page(bytes: &mut Vec<u8>) {
     bytes.resize(bytes.len().next_multiple_of(PAGE_BYTES), 0);
 }
 
@@ -79,55 +77,6 @@ pub(crate) fn fnv1a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
     })
-}
-
-/// The output for complete pages; while a file is planned, they are only counted.
-#[derive(Debug)]
-pub(crate) struct Pages {
-    /// The id of the next page.
-    next: u64,
-    /// The bytes that were not yet taken.
-    bytes: Option<Vec<u8>>,
-}
-
-impl Pages {
-    /// An output that only counts pages.
-    pub(crate) const fn counted() -> Self {
-        Self { next: FIRST_PAGE, bytes: None }
-    }
-
-    /// An output that keeps the bytes, starting with `head`.
-    pub(crate) const fn kept(head: Vec<u8>) -> Self {
-        Self { next: FIRST_PAGE, bytes: Some(head) }
-    }
-
-    /// Adds a page, or several consecutive ones for a large element; returns the id of the first.
-    pub(crate) fn push(&mut self, kind: PageKind, node: &Node, elements: usize) -> u64 {
-        let id = self.next;
-        let covered = (node.page_len(elements).div_ceil(PAGE_BYTES)) as u64;
-        self.next += covered;
-        if let Some(bytes) = &mut self.bytes {
-            push_header(bytes, id, kind, elements, covered - 1);
-            node.write(kind, elements, bytes);
-            fill_page(bytes);
-        }
-        id
-    }
-
-    /// Whether the bytes are kept, not only counted.
-    pub(crate) const fn are_kept(&self) -> bool {
-        self.bytes.is_some()
-    }
-
-    /// The number of pages, including the meta pages and the free list.
-    pub(crate) const fn count(&self) -> u64 {
-        self.next
-    }
-
-    /// The bytes since the previous call.
-    pub(crate) fn take(&mut self) -> Vec<u8> {
-        self.bytes.as_mut().map(std::mem::take).unwrap_or_default()
-    }
 }
 
 #[cfg(test)]

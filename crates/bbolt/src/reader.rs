@@ -5,7 +5,6 @@
 //! whether the bytes are those that were written is for the caller to verify.
 
 use crate::{
-    entries::Entries,
     page::{MAGIC, PAGE_HEADER_LEN, PageKind, VERSION, fnv1a},
     read_page::{ReadPage, half, short, word},
 };
@@ -18,9 +17,6 @@ const META_LEN: usize = 80;
 
 /// The longest run of pages for one large entry; etcd's entries are far smaller.
 const RUN_BYTES_MAX: u64 = 64 * 1024 * 1024;
-
-/// The length of a bucket's value before an inline page.
-const BUCKET_HEADER_LEN: usize = 16;
 
 /// The bytes of a file.
 pub trait Source {
@@ -103,30 +99,9 @@ impl<S: Source> FileReader<S> {
         }
     }
 
-    /// The entries of a bucket; `None` if there is no bucket of this name.
-    ///
-    /// # Errors
-    /// [`ReadError`].
-    pub fn bucket(&mut self, name: &str) -> Result<Option<Entries<'_, S>>, ReadError<S::Error>> {
-        let root = self.meta.root;
-        let mut buckets = Entries::below(self, root)?;
-        let found = loop {
-            match buckets.next()? {
-                None => return Ok(None),
-                Some(entry) if entry.is_bucket && entry.key == name.as_bytes() => {
-                    break entry.value.to_vec();
-                }
-                Some(_other) => {}
-            }
-        };
-        let damaged = |what| ReadError::Damaged { page: root, what };
-        let page = word(&found, 0).ok_or(damaged("a bucket has no root"))?;
-        if page != 0 {
-            return Entries::below(self, page).map(Some);
-        }
-        let inline = found.get(BUCKET_HEADER_LEN..).unwrap_or_default().to_vec();
-        let inline = ReadPage::new(inline).map_err(damaged)?;
-        Ok(Some(Entries::of(self, root, inline)))
+    /// The page at the root of the tree of buckets.
+    pub(crate) const fn root(&self) -> u64 {
+        self.meta.root
     }
 
     /// The number of pages.

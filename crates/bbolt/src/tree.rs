@@ -10,7 +10,8 @@
 
 use crate::{
     node::{Content, Node},
-    page::{PAGE_BYTES, PAGE_HEADER_LEN, PageKind, Pages, push_header},
+    page::{PAGE_BYTES, PAGE_HEADER_LEN, PageKind, push_header},
+    pages::Pages,
 };
 
 /// The longest key; with it, a branch has at least seven children.

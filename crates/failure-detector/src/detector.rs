@@ -13,9 +13,10 @@ use std::{collections::BTreeMap, time::Duration};
 use crate::{
     health::{Adaptation, Levels, OwnHealth, Thresholds},
     heartbeat::{Heard, Heartbeat, Ignored},
+    level::Level,
     nanos::nanos,
     peer::Peer,
-    reading::{Change, Level, OwnReading, Reading},
+    reading::{Change, OwnReading, Reading},
     settings::{Settings, SettingsError},
 };
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::reading::Level;
+use crate::level::Level;
 
 /// The shortest accepted period.
 pub const PERIOD_MIN: Duration = Duration::from_millis(1);

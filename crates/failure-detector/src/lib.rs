@@ -23,6 +23,7 @@
 mod detector;
 mod health;
 mod heartbeat;
+mod level;
 mod model;
 mod nanos;
 mod peer;
@@ -38,7 +39,8 @@ pub use heartbeat::{
     Heard, Heartbeat, Ignored, IgnoredCounts, PERIOD_MAX, PERIOD_MIN, SEQUENCE_GAP_MAX,
     SEQUENCE_MAX,
 };
-pub use reading::{Change, Level, OwnReading, Reading};
+pub use level::Level;
+pub use reading::{Change, OwnReading, Reading};
 pub use settings::{Settings, SettingsError};
 pub use tail::PHI_MAX;
 pub use window::WINDOW;

@@ -9,9 +9,10 @@ use std::time::Duration;
 use crate::{
     health::{Adaptation, Levels},
     heartbeat::{Heard, Heartbeat, Ignored, IgnoredCounts, Step},
+    level::Level,
     model::Model,
     nanos::whole_nanos,
-    reading::{Change, Level, Reading},
+    reading::{Change, Reading},
     rhythm::Rhythm,
 };
 

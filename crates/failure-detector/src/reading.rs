@@ -4,20 +4,7 @@
 
 use std::time::Duration;
 
-use crate::{health::Adaptation, heartbeat::IgnoredCounts};
-
-/// The judgement of a peer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Level {
-    /// No heartbeat yet, and its time to join has not expired.
-    Unheard,
-    /// Its present silence is normal.
-    Alive,
-    /// Its silence passed the suspect threshold.
-    Suspect,
-    /// Its silence passed the failed threshold, or it never joined in time.
-    Failed,
-}
+use crate::{health::Adaptation, heartbeat::IgnoredCounts, level::Level};
 
 /// A change of a peer's level, with the data that explains it.
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -10,10 +10,10 @@ use object_store::{
 };
 
 use crate::{
-    OpenError,
     credentials_file::CredentialsFile,
     environment::Environment,
     location::{CloudLocation, Service},
+    open_error::OpenError,
 };
 
 /// The longest a connection may take to be established.

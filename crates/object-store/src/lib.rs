@@ -16,40 +16,18 @@ mod cloud_setup;
 mod credentials_file;
 mod environment;
 mod location;
+mod open_error;
 mod refusal;
 
 use std::sync::Arc;
 
 use mainstay_world::{FolderObjects, ObjectStore};
 
-pub use environment::Environment;
-pub use location::{Location, LocationError};
-
 use crate::{cloud_objects::CloudObjects, cloud_setup::connect};
 
-/// Why an object store cannot be opened.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// The URL cannot be used.
-    #[error(transparent)]
-    Location(#[from] LocationError),
-    /// There are no credentials for it.
-    #[error("there are no credentials for {place}: {remedy}")]
-    NoCredentials {
-        /// The store.
-        place: String,
-        /// Where they are looked for.
-        remedy: &'static str,
-    },
-    /// The settings contradict each other or are incomplete.
-    #[error("{place} cannot be used: {why}")]
-    Settings {
-        /// The store.
-        place: String,
-        /// What is wrong with them.
-        why: String,
-    },
-}
+pub use environment::Environment;
+pub use location::{Location, LocationError};
+pub use open_error::OpenError;
 
 /// Opens the object store at `url`, or in the folder `url`, with the credentials that `environment`
 /// has. No call is made yet.

@@ -1,8 +1,8 @@
 //! The kinds of damage to data that was written and synced.
 
 use crate::{
-    frame::FrameFault, outline::Gap, record::RecordFault, segment::SegmentHeaderFault,
-    snapshot_format::SnapshotFault, vote::VoteFault,
+    frame::FrameFault, identity::ForeignFile, outline::Gap, record::RecordFault,
+    segment::SegmentHeaderFault, snapshot_format::SnapshotFault,
 };
 
 /// Why a file counts as damaged, and not as torn by a power loss.
@@ -40,4 +40,15 @@ pub(crate) enum DamageKind {
     Vote(#[from] VoteFault),
     #[error(transparent)]
     Snapshot(#[from] SnapshotFault),
+}
+
+/// Why a vote file cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum VoteFault {
+    #[error(transparent)]
+    Foreign(#[from] ForeignFile),
+    #[error("the first sector is damaged")]
+    Header,
+    #[error("both copies of the vote are damaged")]
+    Slots,
 }

@@ -1,7 +1,7 @@
 //! Classifies the files of a folder by their names.
 
 use crate::{
-    probe::PROBE, seal::TEMPORARY, segment::segment_id, snapshot::snapshot_number,
+    probe::PROBE, record_file::TEMPORARY, segment::segment_id, snapshot::snapshot_number,
     vote::vote_number,
 };
 

@@ -13,7 +13,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use mainstay_world::{Buggify, Disk, spawn};
+use mainstay_world::{BoxFuture, Buggify, Disk, spawn};
 use tokio::sync::{Notify, watch};
 
 use crate::{
@@ -29,9 +29,9 @@ use crate::{
     recovery::{FoundLog, ReadLimits, TornTail},
     replay::Replay,
     sabotage,
-    seal::{ActiveSegment, SealPlace, seal},
-    segment::segment_name,
-    shared::{Phase, SegmentRecord, Shared, State},
+    seal::{SealPlace, seal},
+    segment::{ActiveSegment, SegmentRecord, segment_name},
+    shared::{Phase, Shared, State},
     shortage::{RetryingDisk, Shortage},
     snapshot::{SnapshotFile, SnapshotInfo},
     storage::Storage,
@@ -68,19 +68,31 @@ struct Opening {
     buggify: Buggify,
 }
 
-/// Opens the folder and starts its tasks.
-pub(crate) async fn open(
-    log_disk: Arc<dyn Disk>,
-    side_disk: Arc<dyn Disk>,
-    identity: Identity,
-    options: StorageOptions,
-    buggify: Buggify,
-) -> Result<(Storage, Recovered), OpenError> {
-    options.assert_sound();
-    let (log_disk, side_disk) = (RetryingDisk::over(log_disk), RetryingDisk::over(side_disk));
-    let opening = Opening { log_disk, side_disk, identity, options, buggify };
-    // Boxed: otherwise the future of every caller would include all these steps.
-    Box::pin(opening.run()).await
+impl Storage {
+    /// Opens the data folder on `log_disk`, or creates its first files. `side_disk` is a second
+    /// lane to the same folder, used for everything except writes to log and vote.
+    ///
+    /// Starts two tasks in the caller's scope. The content reported in [`Recovered`] is durable.
+    ///
+    /// # Errors
+    /// [`OpenError`]: the folder belongs to another node, is damaged, or cannot be read or written.
+    ///
+    /// # Panics
+    /// If the options are out of bounds.
+    pub fn open(
+        log_disk: Arc<dyn Disk>,
+        side_disk: Arc<dyn Disk>,
+        identity: Identity,
+        options: StorageOptions,
+        buggify: Buggify,
+    ) -> BoxFuture<'static, Result<(Self, Recovered), OpenError>> {
+        Box::pin(async move {
+            options.assert_sound();
+            let log_disk = RetryingDisk::over(log_disk);
+            let side_disk = RetryingDisk::over(side_disk);
+            Opening { log_disk, side_disk, identity, options, buggify }.run().await
+        })
+    }
 }
 
 impl Opening {

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use mainstay_world::Disk;
 
 use crate::{
-    damage::DamageKind,
+    damage::{DamageKind, VoteFault},
     entry::{LogEntry, LogPosition},
     folder::{Folder, FolderReadError},
     frame_index::FrameIndex,
@@ -22,7 +22,7 @@ use crate::{
     segment::segment_name,
     snapshot::{SnapshotFile, SnapshotInfo, read_snapshot},
     snapshot_reader::{SnapshotReadError, SnapshotReader},
-    vote::{Vote, VoteFault, VoteRecord, read_vote_file, vote_name},
+    vote::{Vote, VoteRecord, read_vote_file, vote_name},
 };
 
 /// The most bytes that are read of a vote file; the format needs less.

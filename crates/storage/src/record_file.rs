@@ -10,7 +10,10 @@ use bytes::Bytes;
 use mainstay_codec::{FILE_HEADER_LEN, FileHeader, checksum};
 use mainstay_world::Disk;
 
-use crate::{seal::TEMPORARY, shortage::RetryingDisk};
+use crate::shortage::RetryingDisk;
+
+/// The suffix of files that are not yet complete.
+pub(crate) const TEMPORARY: &str = ".tmp";
 
 /// The offset of the body.
 pub(crate) const BODY_AT: usize = FILE_HEADER_LEN + 8;

@@ -27,9 +27,8 @@ use crate::{
     outline::Outline,
     record::{Base, Predecessor, Record, read_records},
     replay::Replay,
-    segment::{FRAMES_AT, segment_name},
+    segment::{FRAMES_AT, SegmentRecord, segment_name},
     segment_files::{Fault, ReadFrame, SegmentFiles},
-    shared::SegmentRecord,
 };
 
 /// Data after the end of the log that is not a valid frame: a write that was interrupted by a power

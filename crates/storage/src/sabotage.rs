@@ -14,9 +14,7 @@ use crate::{
     record::{Predecessor, read_records},
     recovery::Newest,
     replay::Replay,
-    seal::ActiveSegment,
-    segment::segment_name,
-    shared::SegmentRecord,
+    segment::{ActiveSegment, SegmentRecord, segment_name},
     vote::VoteRecord,
     write_queue::SyncCallback,
 };

@@ -8,8 +8,8 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut, BytesMut};
-use mainstay_world::{Buggify, Disk, FileId, random_u64};
+use bytes::{BufMut as _, BytesMut};
+use mainstay_world::{Buggify, Disk, random_u64};
 
 use crate::{
     damage::DamageKind,
@@ -19,27 +19,12 @@ use crate::{
     open_error::OpenError,
     options::StorageOptions,
     record::{Predecessor, Record, read_records},
+    record_file::TEMPORARY,
     recovery::Unsealed,
     replay::Replay,
     sabotage,
-    segment::{FRAMES_AT, segment_header, segment_name},
+    segment::{ActiveSegment, FRAMES_AT, segment_header, segment_name},
 };
-
-/// The segment that is being written.
-#[derive(Debug)]
-pub(crate) struct ActiveSegment {
-    pub(crate) id: u64,
-    pub(crate) name: String,
-    pub(crate) file: FileId,
-    pub(crate) len: u64,
-    /// The seed of its frames' checksums.
-    pub(crate) seed: u32,
-    /// The offset of the next frame.
-    pub(crate) offset: u64,
-}
-
-/// The suffix of files that are not yet complete.
-pub(crate) const TEMPORARY: &str = ".tmp";
 
 /// Writes the unsealed frames to the segment `id` and makes it durable.
 ///

@@ -190,6 +190,37 @@ pub(crate) struct Rest {
     pub(crate) frame_at: Option<u64>,
 }
 
+/// The segment that is being written.
+#[derive(Debug)]
+pub(crate) struct ActiveSegment {
+    pub(crate) id: u64,
+    pub(crate) name: String,
+    pub(crate) file: FileId,
+    pub(crate) len: u64,
+    /// The seed of its frames' checksums.
+    pub(crate) seed: u32,
+    /// The offset of the next frame.
+    pub(crate) offset: u64,
+}
+
+/// An empty segment that is ready for use.
+#[derive(Debug)]
+pub(crate) struct Spare {
+    pub(crate) id: u64,
+    /// Opened on the log's lane.
+    pub(crate) file: FileId,
+    pub(crate) len: u64,
+    pub(crate) seed: u32,
+}
+
+/// A segment on disk.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SegmentRecord {
+    pub(crate) id: u64,
+    /// The seed of its frames' checksums.
+    pub(crate) seed: u32,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

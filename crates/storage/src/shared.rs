@@ -20,8 +20,8 @@ use crate::{
     options::StorageOptions,
     outline::Outline,
     sabotage,
+    segment::{SegmentRecord, Spare},
     snapshot::SnapshotFile,
-    supply::Spare,
     sync_stats::SyncRecorder,
     tail::Tail,
     vote::Vote,
@@ -80,14 +80,6 @@ pub(crate) struct State {
     /// When the pending write or sync of the writer began.
     pub(crate) unfinished_since: Option<Instant>,
     pub(crate) syncs: SyncRecorder,
-}
-
-/// A segment on disk.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct SegmentRecord {
-    pub(crate) id: u64,
-    /// The seed of its frames' checksums.
-    pub(crate) seed: u32,
 }
 
 /// The life cycle of the writer.

@@ -13,7 +13,7 @@ use mainstay_world::FileId;
 
 use crate::{
     entry::LogPosition,
-    seal::TEMPORARY,
+    record_file::TEMPORARY,
     shared::Shared,
     snapshot::{SnapshotFile, SnapshotInfo, chain_seed, snapshot_name},
     snapshot_format::{

@@ -3,7 +3,6 @@
 use std::{io, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_world::{BoxFuture, Buggify, Disk};
 use tokio::sync::{oneshot, watch};
 
 use crate::{
@@ -11,9 +10,6 @@ use crate::{
     failure::{SpaceState, StorageFailure},
     identity::Identity,
     log_reader::{self, ReadError},
-    open::{self, Recovered},
-    open_error::OpenError,
-    options::StorageOptions,
     shared::{Phase, Shared, State},
     snapshot::SnapshotInfo,
     snapshot_reader::{SnapshotReadError, SnapshotReader},
@@ -50,26 +46,6 @@ pub struct Progress {
 }
 
 impl Storage {
-    /// Opens the data folder on `log_disk`, or creates its first files. `side_disk` is a second
-    /// lane to the same folder, used for everything except writes to log and vote.
-    ///
-    /// Starts two tasks in the caller's scope. The content reported in [`Recovered`] is durable.
-    ///
-    /// # Errors
-    /// [`OpenError`]: the folder belongs to another node, is damaged, or cannot be read or written.
-    ///
-    /// # Panics
-    /// If the options are out of bounds.
-    pub fn open(
-        log_disk: Arc<dyn Disk>,
-        side_disk: Arc<dyn Disk>,
-        identity: Identity,
-        options: StorageOptions,
-        buggify: Buggify,
-    ) -> BoxFuture<'static, Result<(Self, Recovered), OpenError>> {
-        Box::pin(async move { open::open(log_disk, side_disk, identity, options, buggify).await })
-    }
-
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         Self { handle: Arc::new(Handle { shared }) }
     }
@@ -252,7 +228,7 @@ impl Storage {
     }
 
     /// The failure that ended storage, published at once. Callbacks receive it
-    /// [`StorageOptions::failure_report_delay`] later.
+    /// [`failure_report_delay`](crate::StorageOptions::failure_report_delay) later.
     #[must_use]
     pub fn failure(&self) -> watch::Receiver<Option<StorageFailure>> {
         self.shared().failure.subscribe()

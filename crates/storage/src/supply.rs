@@ -10,12 +10,12 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use mainstay_world::{FileId, random_u64, sleep, timeout};
+use mainstay_world::{random_u64, sleep, timeout};
 
 use crate::{
     failure::{SpaceState, StorageFailure, is_full},
-    seal::TEMPORARY,
-    segment::{segment_header, segment_name},
+    record_file::TEMPORARY,
+    segment::{Spare, segment_header, segment_name},
     shared::{Phase, Shared},
     shortage::Shortage,
 };
@@ -25,16 +25,6 @@ const PIECE_BYTES: u64 = 64 * 1024;
 const PIECE_PAUSE: Duration = Duration::from_millis(2);
 /// The spare segment is filled at least this many times as fast as the active one.
 const LEAD: u64 = 3;
-
-/// An empty segment that is ready for use.
-#[derive(Debug)]
-pub(crate) struct Spare {
-    pub(crate) id: u64,
-    /// Opened on the log's lane.
-    pub(crate) file: FileId,
-    pub(crate) len: u64,
-    pub(crate) seed: u32,
-}
 
 /// The task.
 pub(crate) struct Supply {

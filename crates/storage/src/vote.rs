@@ -29,10 +29,8 @@ use mainstay_world::{Disk, FileId};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    failure::StorageFailure,
-    frame::SECTOR_LEN,
-    identity::{ForeignFile, Identity},
-    seal::TEMPORARY,
+    damage::VoteFault, failure::StorageFailure, frame::SECTOR_LEN, identity::Identity,
+    record_file::TEMPORARY,
 };
 
 /// The vote of this node (Raft's `currentTerm` and `votedFor`).
@@ -65,17 +63,6 @@ const SLOT_HEADER_LEN: usize = 8;
 const SLOTS_AT: [u64; 2] = [4096, 8192];
 const FILE_LEN: usize = 8192 + SECTOR_LEN;
 const BODY_LEN_MAX: usize = 128;
-
-/// Why a vote file cannot be used.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum VoteFault {
-    #[error(transparent)]
-    Foreign(#[from] ForeignFile),
-    #[error("the first sector is damaged")]
-    Header,
-    #[error("both copies of the vote are damaged")]
-    Slots,
-}
 
 /// The name of the vote file with this number.
 pub(crate) fn vote_name(number: u64) -> String {

@@ -20,7 +20,7 @@ use crate::{
     probe::Probe,
     record::{Predecessor, Record},
     sabotage,
-    seal::ActiveSegment,
+    segment::ActiveSegment,
     shared::{Phase, Shared},
     shortage::Shortage,
     vote::{Vote, VoteFile, VoteRecord, vote_name},

@@ -23,7 +23,8 @@ use tokio::{
 use tokio_rustls::{FallibleAccept, server::TlsStream};
 
 use crate::{
-    acceptor::Accepting, certificate::Certificate, explanation::explained_handshake, turns::Waiting,
+    accepting::Accepting, certificate::Certificate, explanation::explained_handshake,
+    turns::Waiting,
 };
 
 /// The first byte of a TLS handshake record.

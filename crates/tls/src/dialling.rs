@@ -18,12 +18,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::{
-    acceptor::Mode,
     cryptography,
     error::TlsError,
     explanation::{explained, explained_handshake, is_of_plain_text},
     files::{Contents, Files, root_store},
     reloaded::Reloaded,
+    server_options::Mode,
     verification::ServerVerifier,
 };
 

@@ -14,6 +14,7 @@
 //! Start reading at [`Acceptor`].
 
 mod accepted;
+mod accepting;
 mod acceptor;
 pub mod authority;
 mod certificate;
@@ -22,16 +23,18 @@ mod error;
 mod explanation;
 mod files;
 mod reloaded;
+mod server_options;
 mod signing_key;
 mod turns;
 mod verification;
 
 pub use accepted::{CertifiedClient, certified_client};
-pub use acceptor::{Acceptor, Certificates, Mode, ServerOptions};
+pub use acceptor::Acceptor;
 pub use certificate::Certificate;
 pub use dialling::{Protocol, TlsNet, peer_net};
 pub use error::TlsError;
 pub use files::Files;
+pub use server_options::{Certificates, Mode, ServerOptions};
 pub use signing_key::{SignMethod, SigningKey};
 
 use std::sync::Arc;

@@ -9,20 +9,17 @@
 //! not use `std::time::Instant`.
 
 use std::{
-    any::Any,
     future::Future,
     ops::{Add, AddAssign, Sub, SubAssign},
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
-    },
-    task::{Context, Waker},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use futures_util::FutureExt as _;
 
-use crate::scope::with_clock;
+use crate::{
+    node_clock::{NodeClock, machine_wall_ms},
+    scope::with_clock,
+};
 
 /// A point in time on the clock of the calling node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -152,206 +149,6 @@ pub fn wall_clock_ns() -> u64 {
 /// Whether the caller is a task of a simulated node.
 pub(crate) fn is_simulated() -> bool {
     with_clock(|clock| !clock.is_real()).unwrap_or(false)
-}
-
-fn machine_wall_ms() -> u64 {
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    whole_ms(since_1970)
-}
-
-/// A duration in whole milliseconds, saturating.
-#[must_use]
-pub fn whole_ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// The clock of one node.
-#[derive(Debug)]
-pub struct NodeClock {
-    skew: Option<Skew>,
-}
-
-/// How the clocks of a simulated node differ from simulated time.
-#[derive(Debug)]
-struct Skew {
-    line: Mutex<Line>,
-    wall_at_origin_ms: u64,
-    origin: tokio::time::Instant,
-    wall_offset_ms: AtomicI64,
-    gate: Gate,
-}
-
-/// Stops the tasks of a simulated process while its clocks continue (`SIGSTOP`), and makes the
-/// tasks of a process panic that spins without letting time advance.
-#[derive(Debug)]
-struct Gate {
-    shut: AtomicBool,
-    held: Mutex<Vec<Waker>>,
-    polls_left: AtomicU64,
-    panic: Mutex<Option<String>>,
-}
-
-/// Local time as a linear function of true time, from a point where both are known.
-#[derive(Debug, Clone, Copy)]
-struct Line {
-    true_at: tokio::time::Instant,
-    local_at: tokio::time::Instant,
-    rate: f64,
-}
-
-impl NodeClock {
-    /// The machine's clock.
-    #[must_use]
-    pub const fn real() -> Self {
-        Self { skew: None }
-    }
-
-    /// A clock that starts now with the wall time `wall_ms` and runs at `rate` (1.0 is true time).
-    ///
-    /// # Panics
-    /// If `rate` is not a positive number.
-    #[must_use]
-    pub fn simulated(wall_ms: u64, rate: f64) -> Self {
-        assert!(rate.is_finite() && rate > 0.0, "a clock's rate is a positive number, not {rate}");
-        let now = tokio::time::Instant::now();
-        Self {
-            skew: Some(Skew {
-                line: Mutex::new(Line { true_at: now, local_at: now, rate }),
-                wall_at_origin_ms: wall_ms,
-                origin: now,
-                wall_offset_ms: AtomicI64::new(0),
-                gate: Gate {
-                    shut: AtomicBool::new(false),
-                    held: Mutex::default(),
-                    polls_left: AtomicU64::new(u64::MAX),
-                    panic: Mutex::default(),
-                },
-            }),
-        }
-    }
-
-    /// Whether this is the machine's clock.
-    pub(crate) const fn is_real(&self) -> bool {
-        self.skew.is_none()
-    }
-
-    /// Changes the rate of a simulated clock from now on; no effect on the machine's clock.
-    ///
-    /// # Panics
-    /// If `rate` is not a positive number.
-    pub fn set_rate(&self, rate: f64) {
-        assert!(rate.is_finite() && rate > 0.0, "a clock's rate is a positive number, not {rate}");
-        if let Some(skew) = &self.skew {
-            let now = tokio::time::Instant::now();
-            let mut line = skew.line();
-            *line = Line { true_at: now, local_at: line.local(now), rate };
-        }
-    }
-
-    /// Moves the wall clock of a simulated node; no effect on the machine's clock.
-    pub fn jump_wall_ms(&self, by_ms: i64) {
-        if let Some(skew) = &self.skew {
-            skew.wall_offset_ms.fetch_add(by_ms, Ordering::Relaxed);
-        }
-    }
-
-    /// Stops the tasks of a simulated node until [`Self::resume`]. Its time continues, as for a
-    /// stopped process. No effect with the machine's clock.
-    pub fn pause(&self) {
-        if let Some(skew) = &self.skew {
-            skew.gate.shut.store(true, Ordering::Relaxed);
-        }
-    }
-
-    /// Resumes the tasks of a paused node.
-    pub fn resume(&self) {
-        if let Some(skew) = &self.skew {
-            skew.gate.shut.store(false, Ordering::Relaxed);
-            let held = std::mem::take(&mut *skew.gate.held());
-            held.into_iter().for_each(Waker::wake);
-        }
-    }
-
-    /// Limits the number of polls of a simulated node's tasks until the next call; the next poll
-    /// after that panics. Simulated time does not advance while tasks keep waking each other, so a
-    /// node that spins is detected by this limit, not by a timeout.
-    pub fn allow_polls(&self, polls: u64) {
-        if let Some(skew) = &self.skew {
-            skew.gate.polls_left.store(polls, Ordering::Relaxed);
-        }
-    }
-
-    /// The message of the first panic in a task of a simulated node. The task is never polled
-    /// again.
-    #[must_use]
-    pub fn panicked(&self) -> Option<String> {
-        self.skew.as_ref().and_then(|skew| skew.gate.panic().clone())
-    }
-
-    pub(crate) fn note_panic(&self, panic: &(dyn Any + Send)) {
-        let Some(skew) = &self.skew else { return };
-        let text = panic
-            .downcast_ref::<String>()
-            .map(String::as_str)
-            .or_else(|| panic.downcast_ref::<&str>().copied())
-            .unwrap_or("a task panicked");
-        skew.gate.panic().get_or_insert_with(|| text.to_owned());
-    }
-
-    /// Whether the calling task must not run now; it is woken when it may.
-    ///
-    /// # Panics
-    /// If the node's tasks were polled more often than [`Self::allow_polls`] permits.
-    pub(crate) fn holds(&self, context: &Context<'_>) -> bool {
-        let Some(skew) = &self.skew else { return false };
-        let left = skew.gate.polls_left.load(Ordering::Relaxed);
-        assert!(left > 0, "the node spins: its tasks wake each other and no time passes");
-        skew.gate.polls_left.store(left - 1, Ordering::Relaxed);
-        let shut = skew.gate.shut.load(Ordering::Relaxed);
-        if shut {
-            skew.gate.held().push(context.waker().clone());
-        }
-        shut
-    }
-
-    pub(crate) fn local(&self, now: tokio::time::Instant) -> tokio::time::Instant {
-        self.skew.as_ref().map_or(now, |skew| skew.line().local(now))
-    }
-
-    pub(crate) fn true_duration(&self, local: Duration) -> Duration {
-        self.skew.as_ref().map_or(local, |skew| local.div_f64(skew.line().rate))
-    }
-
-    pub(crate) fn wall_ms(&self) -> u64 {
-        let Some(skew) = &self.skew else { return machine_wall_ms() };
-        let local = self.local(tokio::time::Instant::now());
-        let since_origin = local.saturating_duration_since(skew.origin).as_millis();
-        skew.wall_at_origin_ms
-            .saturating_add(u64::try_from(since_origin).unwrap_or(u64::MAX))
-            .saturating_add_signed(skew.wall_offset_ms.load(Ordering::Relaxed))
-    }
-}
-
-impl Skew {
-    fn line(&self) -> MutexGuard<'_, Line> {
-        self.line.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Gate {
-    fn held(&self) -> MutexGuard<'_, Vec<Waker>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn panic(&self) -> MutexGuard<'_, Option<String>> {
-        self.panic.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Line {
-    fn local(&self, now: tokio::time::Instant) -> tokio::time::Instant {
-        self.local_at + now.saturating_duration_since(self.true_at).mul_f64(self.rate)
-    }
 }
 
 #[cfg(test)]

@@ -27,6 +27,7 @@ mod history;
 mod interposed_disk;
 mod memory_objects;
 mod net;
+mod node_clock;
 mod object_store;
 mod offload;
 mod process_limits;
@@ -43,8 +44,7 @@ use std::sync::Arc;
 pub use buggify::{Buggify, Saboteur};
 pub use causes::with_causes;
 pub use clock::{
-    Elapsed, Instant, NodeClock, sleep, sleep_until, timeout, true_duration, wall_clock_ms,
-    wall_clock_ns, whole_ms,
+    Elapsed, Instant, sleep, sleep_until, timeout, true_duration, wall_clock_ms, wall_clock_ns,
 };
 pub use disk::{Disk, DiskFuture, FileId};
 pub use error_class::{ErrorClass, is_out_of_descriptors};
@@ -55,6 +55,7 @@ pub use history::{History, HistoryRecord, MemoryHistory};
 pub use interposed_disk::{DiskCall, InterposedDisk, Interposer, Intervention};
 pub use memory_objects::MemoryObjects;
 pub use net::{Listener, Net, NetFuture, Stream, Transport};
+pub use node_clock::{NodeClock, whole_ms};
 pub use object_store::{OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore};
 pub use offload::offload;
 pub use process_limits::{

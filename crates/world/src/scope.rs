@@ -17,7 +17,7 @@ use std::{
     task::Poll,
 };
 
-use crate::clock::NodeClock;
+use crate::node_clock::NodeClock;
 
 tokio::task_local! {
     static SCOPE: ScopeState;

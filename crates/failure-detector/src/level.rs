@@ -1,0 +1,14 @@
+//! The levels at which the detector places a peer.
+
+/// The judgement of a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Level {
+    /// No heartbeat yet, and its time to join has not expired.
+    Unheard,
+    /// Its present silence is normal.
+    Alive,
+    /// Its silence passed the suspect threshold.
+    Suspect,
+    /// Its silence passed the failed threshold, or it never joined in time.
+    Failed,
+}
