@@ -6,7 +6,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::{
     answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes,
-    session::fresh_key,
+    numbering::fresh_key,
 };
 
 impl Client {

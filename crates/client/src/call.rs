@@ -38,7 +38,6 @@ use crate::{
     client::{Client, Shared},
     endpoint::Endpoint,
     error::{CallError, Failure, problem_of, settles_earlier_attempts},
-    read_only::passes,
     transport::{RawAnswer, Transport},
 };
 
@@ -480,4 +479,10 @@ fn node_timeout_ms(wait: Duration) -> u64 {
     let margin = (wait / 10).min(Duration::from_millis(100));
     let wait_ms = whole_ms(wait - margin);
     wait_ms.clamp(1, NODE_TIMEOUT_MS_MAX)
+}
+
+/// Whether the cause may pass without any action, so that a retry here or at another node may
+/// succeed.
+pub(crate) const fn passes(reason: &ReadOnly) -> bool {
+    matches!(reason, ReadOnly::NoQuorum | ReadOnly::StorageFailed)
 }

@@ -2,12 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use http::StatusCode;
-use mainstay_api::{Health, Version};
-use mainstay_world::{Instant, spawn};
-
-use crate::{answer::Answer, call::Call, client::Client, error::CallError};
-
 /// The cluster, as seen by one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cluster {
@@ -73,7 +67,7 @@ pub struct Member {
 }
 
 /// The answer of a node, with settings that this client may not know.
-type ClusterAnswer = mainstay_api::Cluster<Option<BTreeMap<String, serde_json::Value>>>;
+pub(crate) type ClusterAnswer = mainstay_api::Cluster<Option<BTreeMap<String, serde_json::Value>>>;
 
 impl From<ClusterAnswer> for Cluster {
     fn from(answer: ClusterAnswer) -> Self {
@@ -117,72 +111,5 @@ impl From<mainstay_api::Member> for Member {
             zone: member.zone,
             healthy: member.healthy,
         }
-    }
-}
-
-impl Client {
-    /// Starts a refresh of the members in the background if it is due.
-    pub(crate) fn refresh_members_if_due(&self, now: Instant) {
-        if self.shared.endpoints.is_refresh_due(now) {
-            let client = self.clone();
-            spawn(async move { client.refresh_members().await });
-        }
-    }
-
-    /// Requests the members from one node after another until one answers.
-    async fn refresh_members(&self) {
-        let shared = &*self.shared;
-        let call = Call::read("/v1/cluster".to_owned());
-        let mut tried = Vec::new();
-        let told = loop {
-            let now = Instant::now();
-            let Some(node) = shared.endpoints.pick(&tried, now) else { break None };
-            if !tried.is_empty() && !shared.pays_for_retry(now) {
-                break None;
-            }
-            tried.push(node.endpoint().clone());
-            match shared.attempt(&node, &call, now + shared.options.attempt_timeout).await {
-                Ok(answer) => match serde_json::from_slice::<ClusterAnswer>(&answer.body) {
-                    Ok(json) => break Some(Cluster::from(json)),
-                    Err(error) => tracing::debug!(%error, "the members cannot be read"),
-                },
-                Err(error) => tracing::debug!(%error, "the members were not told"),
-            }
-        };
-        shared.endpoints.refreshed(told.as_ref(), Instant::now());
-    }
-
-    /// The cluster, as seen by the answering node.
-    ///
-    /// # Errors
-    /// [`CallError`].
-    pub async fn cluster(&self) -> Result<Answer<Cluster>, CallError> {
-        let call = Call::read("/v1/cluster".to_owned());
-        Ok(self.call_json::<ClusterAnswer>(&call).await?.map(Cluster::from))
-    }
-
-    /// The health of the answering node; nodes that cannot serve requests answer as well.
-    ///
-    /// # Errors
-    /// [`CallError`].
-    pub async fn health(&self) -> Result<Answer<Health>, CallError> {
-        let call = Call::read("/health".to_owned()).also_answers(StatusCode::SERVICE_UNAVAILABLE);
-        self.call_json(&call).await
-    }
-
-    /// Returns if the process of a node answers, even while it starts or is in no cluster.
-    ///
-    /// # Errors
-    /// [`CallError`].
-    pub async fn live(&self) -> Result<(), CallError> {
-        self.call(&Call::read("/livez".to_owned())).await.map(|_answer| ())
-    }
-
-    /// The versions of the answering node.
-    ///
-    /// # Errors
-    /// [`CallError`].
-    pub async fn version(&self) -> Result<Answer<Version>, CallError> {
-        self.call_json(&Call::read("/version".to_owned())).await
     }
 }

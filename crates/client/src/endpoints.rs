@@ -19,7 +19,7 @@ use std::{
 use mainstay_world::{Instant, Net};
 
 use crate::{
-    circuit::Circuit, client::ClientOptions, cluster::Cluster, endpoint::Endpoint,
+    circuit::Circuit, cluster::Cluster, endpoint::Endpoint, options::ClientOptions,
     sabotage::Sabotage, transport::Transport,
 };
 

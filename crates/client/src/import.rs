@@ -9,7 +9,7 @@ use mainstay_kv::Import;
 
 use crate::{
     answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes,
-    session::fresh_key,
+    numbering::fresh_key,
 };
 
 impl Client {

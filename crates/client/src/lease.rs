@@ -8,7 +8,7 @@ use mainstay_api::{Deleted, GrantRequest, Lease, LeaseGranted, Leases};
 
 use crate::{
     answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes,
-    session::fresh_key,
+    numbering::fresh_key,
 };
 
 impl Client {

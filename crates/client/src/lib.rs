@@ -52,6 +52,7 @@ mod candidacy;
 mod circuit;
 mod client;
 mod cluster;
+mod cluster_calls;
 mod credentials;
 mod detector;
 mod endpoint;
@@ -67,6 +68,8 @@ mod lease;
 mod lock;
 mod member;
 mod node;
+mod numbering;
+mod options;
 mod queue;
 mod read_only;
 mod reliability;
@@ -82,7 +85,7 @@ mod watch;
 
 pub use answer::{Answer, AnswerHeader, Staleness};
 pub use candidacy::{Candidacy, Elected, ElectionWatch, Office};
-pub use client::{Client, ClientOptions};
+pub use client::Client;
 pub use cluster::{Cluster, Member, NodeState};
 pub use credentials::Credentials;
 pub use endpoint::{Endpoint, EndpointError};
@@ -108,10 +111,12 @@ pub use mainstay_kv::{
     command, outcome,
     query::{KeyValue, RangeQuery},
 };
+pub use numbering::fresh_key;
+pub use options::ClientOptions;
 pub use queue::QueueError;
 pub use read_only::ReadOnlyChange;
 pub use reliability::ForcedState;
-pub use session::{Session, fresh_key};
+pub use session::Session;
 pub use sites::SiteOrder;
 pub use snapshot::SnapshotStream;
 pub use text::{NotText, decode_text};

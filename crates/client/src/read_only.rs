@@ -10,14 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes,
-    session::fresh_key,
+    numbering::fresh_key,
 };
-
-/// Whether the cause may pass without any action, so that a retry here or at another node may
-/// succeed.
-pub(crate) const fn passes(reason: &ReadOnly) -> bool {
-    matches!(reason, ReadOnly::NoQuorum | ReadOnly::StorageFailed)
-}
 
 impl CallError {
     /// The reason, if the call failed because of read-only mode. [`Self::took_effect`] tells

@@ -8,17 +8,12 @@
 //! unknown outcome is not awaited any more: once a later write reports that, the cluster refuses
 //! any delayed copy of it.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
-use bytes::Bytes;
 use http::Method;
 use mainstay_api::{Deleted, SessionOpened, TookEffect, TxnAnswer, Written};
 use mainstay_kv::Origin;
-use mainstay_world::{Instant, random_bytes, timeout};
+use mainstay_world::{Instant, timeout};
 use serde::de::DeserializeOwned;
 
 use crate::{
@@ -27,6 +22,7 @@ use crate::{
     client::Client,
     error::{CallError, Failure},
     keys::{DeleteRequest, PutRequest},
+    numbering::{Numbering, fresh_key},
     txn::TxnRequest,
 };
 
@@ -40,20 +36,6 @@ pub struct Session {
     client: Client,
     ttl: Duration,
     numbering: Numbering,
-}
-
-/// The id of a session and the state of its numbering, shared by clones.
-#[derive(Debug, Clone)]
-pub(crate) struct Numbering {
-    session: u64,
-    numbers: Arc<Mutex<Numbers>>,
-}
-
-/// The last number issued, and the numbers in flight.
-#[derive(Debug, Default)]
-struct Numbers {
-    last: u64,
-    awaited: BTreeSet<u64>,
 }
 
 impl Client {
@@ -72,7 +54,7 @@ impl Client {
         Ok(Session {
             client: self.clone(),
             ttl: Duration::from_millis(opened.ttl_ms),
-            numbering: Numbering { session: opened.session, numbers: Arc::default() },
+            numbering: Numbering::new(opened.session),
         })
     }
 
@@ -181,107 +163,5 @@ impl Session {
     pub async fn txn(&self, request: TxnRequest) -> Result<Answer<TxnAnswer>, CallError> {
         let number = self.numbering.take();
         self.client.txn(TxnRequest { origin: number.origin(), ..request }).await
-    }
-}
-
-impl Numbering {
-    /// The next number.
-    fn take(&self) -> TakenNumber {
-        let mut numbers = self.lock();
-        numbers.take(self)
-    }
-
-    /// The next number, unless it is `window` or more above the lowest awaited one.
-    fn take_within(&self, window: u64) -> Option<TakenNumber> {
-        let mut numbers = self.lock();
-        let lowest = numbers.awaited.first().copied().unwrap_or(numbers.last + 1);
-        (numbers.last + 1 - lowest < window).then(|| numbers.take(self))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Numbers> {
-        self.numbers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Numbers {
-    fn take(&mut self, numbering: &Numbering) -> TakenNumber {
-        self.last += 1;
-        self.awaited.insert(self.last);
-        TakenNumber { numbering: numbering.clone(), number: self.last }
-    }
-}
-
-/// A number that counts as in flight until this is dropped, whatever the result of the call.
-struct TakenNumber {
-    numbering: Numbering,
-    number: u64,
-}
-
-impl TakenNumber {
-    fn origin(&self) -> Origin {
-        let session = self.numbering.session;
-        let lowest_awaited = self.numbering.lock().awaited.first().copied();
-        let lowest_awaited = lowest_awaited.unwrap_or(self.number);
-        Origin::Session { session, number: self.number, lowest_awaited }
-    }
-}
-
-impl Drop for TakenNumber {
-    fn drop(&mut self) {
-        self.numbering.lock().awaited.remove(&self.number);
-    }
-}
-
-/// A new idempotency key with 128 random bits. It makes a write retryable without a session, for as
-/// long as the cluster keeps such keys.
-#[must_use]
-pub fn fresh_key() -> Origin {
-    let mut random = [0; 16];
-    random_bytes(&mut random);
-    Origin::Key(Bytes::from(format!("{:032x}", u128::from_le_bytes(random))))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn numbering() -> Numbering {
-        Numbering { session: 12, numbers: Arc::default() }
-    }
-
-    #[test]
-    fn a_number_is_awaited_until_its_call_ends() {
-        let numbering = numbering();
-        let origin =
-            |number, lowest_awaited| Origin::Session { session: 12, number, lowest_awaited };
-        let first = numbering.take();
-        let second = numbering.take();
-        assert_eq!(first.origin(), origin(1, 1));
-        assert_eq!(second.origin(), origin(2, 1));
-        drop(first);
-        assert_eq!(numbering.take().origin(), origin(3, 2));
-        drop(second);
-        assert_eq!(numbering.take().origin(), origin(4, 4));
-    }
-
-    #[test]
-    fn numbers_do_not_run_ahead_of_what_the_cluster_keeps() {
-        let numbering = numbering();
-        let first = numbering.take_within(3).expect("nothing is awaited");
-        for _ in 0..2 {
-            drop(numbering.take_within(3).expect("within the window"));
-        }
-        assert!(numbering.take_within(3).is_none(), "4 is 3 above 1");
-        drop(first);
-        assert!(numbering.take_within(3).is_some());
-    }
-
-    #[test]
-    fn fresh_keys_differ_and_are_within_the_limit() {
-        let (Origin::Key(one), Origin::Key(other)) = (fresh_key(), fresh_key()) else {
-            panic!("both are keys")
-        };
-        assert_ne!(one, other);
-        assert_eq!(one.len(), 32);
     }
 }

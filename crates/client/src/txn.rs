@@ -14,7 +14,7 @@ use crate::{
     error::CallError,
     json::to_bytes,
     keys::{Consistency, Query},
-    session::fresh_key,
+    numbering::fresh_key,
 };
 
 /// A request to run a transaction.

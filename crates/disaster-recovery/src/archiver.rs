@@ -5,9 +5,7 @@
 use std::sync::Arc;
 
 use mainstay_consensus::{ArchiveFloor, Consensus};
-use mainstay_kv::Site;
-use mainstay_storage::Identity;
-use mainstay_world::{self as world, BoxFuture, Buggify, ObjectStore};
+use mainstay_world::{self as world, BoxFuture, ObjectStore};
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -15,25 +13,10 @@ use crate::{
     Archive,
     base::Base,
     base_writer::{BaseError, BaseWriter},
-    keeper::{Keeper, LAST_DEADLINE, State},
-    lineage::chain_of,
-    retention::RetentionRule,
+    keeper::{ArchiverTask, Keeper, LAST_DEADLINE, State},
     status::ArchiveStatus,
+    writer::writer,
 };
-
-/// What an archiver works with.
-pub struct ArchiverTask {
-    /// The node's part in its cluster.
-    pub consensus: Consensus,
-    /// Where the archive is.
-    pub store: Arc<dyn ObjectStore>,
-    /// The floor that `consensus` was started with.
-    pub floor: ArchiveFloor,
-    /// How long what is archived is kept.
-    pub retention: RetentionRule,
-    /// Planted bugs; empty in production.
-    pub buggify: Buggify,
-}
 
 /// Archives for as long as the node runs; cheap to clone.
 #[derive(Clone)]
@@ -119,18 +102,4 @@ impl Archiver {
             }
         })
     }
-}
-
-/// What objects say of who wrote them: this node, and the chain of `site` in place of its cluster.
-pub(crate) fn writer(consensus: &Consensus, site: &Site) -> Option<Identity> {
-    let own = identity(consensus)?;
-    let chain = chain_of(site, own);
-    Some(Identity { cluster_id: chain.id, epoch: chain.epoch, ..own })
-}
-
-/// This node; `None` before the node is in a cluster.
-pub(crate) fn identity(consensus: &Consensus) -> Option<Identity> {
-    let status = consensus.status();
-    let (cluster_id, node_id, epoch) = (status.cluster_id, status.node_id, status.epoch);
-    (cluster_id != 0).then_some(Identity { cluster_id, node_id, epoch })
 }

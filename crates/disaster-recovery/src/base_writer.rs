@@ -15,11 +15,11 @@ use tracing::info;
 
 use crate::{
     Archive, ArchiveError,
-    archiver::writer,
     base::{Base, BasePart, PartBuffer},
     names::BaseName,
     point::{Point, StoreState},
     tail::Tail,
+    writer::writer,
 };
 
 /// How long one attempt to write a part may take.

@@ -30,7 +30,6 @@ use tracing::{info, warn};
 
 use crate::{
     Archive, ArchiveError,
-    archiver::{ArchiverTask, writer},
     base_writer::{BaseError, BaseWriter},
     digest::Digest,
     housekeeping::{Bases, Housekeeping},
@@ -40,6 +39,7 @@ use crate::{
     segment::Segment,
     status::ArchiveStatus,
     tail::Tail,
+    writer::writer,
 };
 
 /// The time between two segments, and between two looks at what was applied.
@@ -65,6 +65,20 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// The time to archive the last entries when the node stops.
 pub(crate) const LAST_DEADLINE: Duration = Duration::from_secs(5);
+
+/// What an archiver works with.
+pub struct ArchiverTask {
+    /// The node's part in its cluster.
+    pub consensus: Consensus,
+    /// Where the archive is.
+    pub store: Arc<dyn ObjectStore>,
+    /// The floor that `consensus` was started with.
+    pub floor: ArchiveFloor,
+    /// How long what is archived is kept.
+    pub retention: RetentionRule,
+    /// Planted bugs; empty in production.
+    pub buggify: Buggify,
+}
 
 /// What the task publishes.
 #[derive(Debug, Clone, Default)]

@@ -55,12 +55,14 @@ mod snapshot_file;
 mod status;
 mod tail;
 mod verification;
+mod writer;
 
 pub use archive::{Archive, ArchiveError, BaseReader};
-pub use archiver::{Archiver, ArchiverTask};
+pub use archiver::Archiver;
 pub use base::{Base, BasePart};
 pub use base_writer::BaseError;
 pub use digest::Digest;
+pub use keeper::ArchiverTask;
 pub use lineage::reachable_in;
 pub use names::BaseName;
 pub use point::{Point, StoreState};

@@ -35,7 +35,7 @@ use mainstay_storage::Identity;
 use mainstay_world::{self as world, BoxFuture, Buggify, Instant};
 use tokio::sync::watch;
 
-use crate::{Archive, ArchiveError, Archiver, archiver::identity, lineage::chain_of};
+use crate::{Archive, ArchiveError, Archiver, lineage::chain_of, writer::identity};
 
 pub use orders::{Order, OrderError, Plan};
 pub use witness::{PERMIT_TTL, Permit, SiteReport, Witness, WitnessError, WitnessState};

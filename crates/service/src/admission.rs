@@ -8,11 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Semaphore;
 
-use crate::{
-    entrance::Cost,
-    error::DoorError,
-    limit::{Limit, Tally},
-};
+use crate::{cost::Cost, error::DoorError, limit::Limit, tally::Tally};
 
 /// Urgent requests may exceed a limit by this fraction of it.
 const URGENT_RESERVE: usize = 8;

@@ -7,8 +7,9 @@ use crate::{
     answer::{Consistency, Freshness},
     authorization::Access,
     context::RequestContext,
+    cost::Cost,
     door::Door,
-    entrance::{Cost, Pass},
+    entrance::Pass,
     error::DoorError,
     permissions::Caller,
 };

@@ -12,6 +12,7 @@
 //! Reads and writes have separate queues, so writes that wait for a disk do not hold up reads. All
 //! decisions are made under one lock, which is never held across a wait.
 
+pub(crate) mod load;
 mod memory;
 mod rates;
 mod request;
@@ -29,22 +30,23 @@ use mainstay_resilience::{
 use mainstay_world::{self as world, Instant};
 use tokio::sync::oneshot;
 
-pub use self::request::Cost;
 use self::{
     memory::MemoryGauge,
     rates::{Rates, Throttled},
     shares::SharedQueue,
 };
-pub(crate) use self::{memory::Sizes, request::Request};
 use crate::{
     admission::{Admission, Permits},
+    cost::Cost,
+    entrance::load::{Compartment, Load},
     error::DoorError,
     limit::Limit,
-    load::{Compartment, Load},
     permissions::Caller,
     protection::{CLIENT_CONCURRENCY_DEFAULT, Pattern, Protection},
     sabotage::Sabotage,
 };
+
+pub(crate) use self::{memory::Sizes, request::Request};
 
 /// The longest wait for a token. etcd's clients do not retry a refusal, so a burst is delayed.
 const THROTTLE_MAX: Duration = Duration::from_millis(100);

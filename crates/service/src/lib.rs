@@ -22,6 +22,7 @@ mod audit_log;
 mod authorization;
 mod change_reader;
 mod context;
+mod cost;
 mod door;
 mod entering;
 mod entrance;
@@ -42,15 +43,12 @@ mod sampling;
 mod sorted_read;
 #[cfg(test)]
 mod store_for_tests;
+mod tally;
 mod tokens;
+mod upkeep;
 mod users;
 mod validation;
 mod watch;
-mod watch_hub;
-mod watch_index;
-mod watch_permit;
-mod watch_queue;
-mod watched_revision;
 mod watchers;
 mod writes;
 
@@ -60,17 +58,22 @@ pub use audit::{REFUSED_KIND, RefusedRequest};
 pub use audit_log::AUDIT_TARGET;
 pub use authorization::{Access, Denied};
 pub use context::{CertificateUser, Identity, Listener, Priority, RequestContext};
+pub use cost::Cost;
 pub use door::Door;
-pub use entrance::{Cost, Pass};
+pub use entrance::{
+    Pass,
+    load::{Compartment, Load},
+};
 pub use error::{DoorError, MembersError, SnapshotError, TransferError};
 pub use history::History;
-pub use limit::{Limit, LimitCounts};
-pub use load::{Compartment, Load};
+pub use limit::Limit;
 pub use mainstay_consensus::{Span, StageTimes, WRITE_STAGES};
 pub use protection::{Protection, ProtectionError};
 pub use read_only::WriteMode;
 pub use reads::PageBounds;
+pub use tally::LimitCounts;
 pub use tokens::{JwtKey, TokenPolicy};
-pub use watch::{CancelReason, Watch, WatchMessage, WatchPosition, WatchRequest};
-pub use watched_revision::WatchedRevision;
+pub use watch::{
+    CancelReason, Watch, WatchMessage, WatchPosition, WatchRequest, revision::WatchedRevision,
+};
 pub use watchers::Watcher;

@@ -1,7 +1,7 @@
 //! One watch, as its owner holds it.
 //!
 //! A watch that starts in the past reads changes from the store, slice by slice, until it has caught
-//! up. Then it follows the [hub](crate::watch_hub), which puts new changes into its queue. It starts
+//! up. Then it follows the [hub](crate::watch::hub), which puts new changes into its queue. It starts
 //! to follow at exactly the next revision after those that it has read, so no change is missing or
 //! duplicated, and a slow reader of past changes delays no other watch.
 
@@ -14,11 +14,11 @@ use std::{
 
 use mainstay_kv::{KeyRange, QueryError, RevisionChanges, UnfinishedRevision};
 
-use crate::{
-    watch_hub::{Behind, Followed, WatchHub},
-    watch_permit::WatchPermit,
-    watch_queue::{Next, WatchEnd, WatchQueue, passes},
-    watched_revision::WatchedRevision,
+use crate::watch::{
+    hub::{Behind, Followed, WatchHub},
+    permit::WatchPermit,
+    queue::{Next, WatchEnd, WatchQueue, passes},
+    revision::WatchedRevision,
 };
 
 /// Bytes of past changes that are read at a time.
@@ -389,5 +389,10 @@ impl Drop for Watch {
     }
 }
 
+pub(crate) mod hub;
+pub(crate) mod index;
+pub(crate) mod permit;
+pub(crate) mod queue;
+pub(crate) mod revision;
 #[cfg(test)]
 mod tests;

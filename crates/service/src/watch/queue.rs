@@ -12,10 +12,7 @@ use std::{
 use mainstay_kv::{Event, EventKind};
 use tokio::sync::Notify;
 
-use crate::{
-    watch::{CancelReason, WatchRequest},
-    watched_revision::WatchedRevision,
-};
+use crate::watch::{CancelReason, WatchRequest, revision::WatchedRevision};
 
 /// The capacity that an empty queue keeps.
 const KEPT_REVISIONS_MAX: usize = 16;
@@ -163,7 +160,7 @@ impl WatchQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::watched_revision::tests::revision;
+    use crate::watch::revision::tests::revision;
 
     fn pop_revision(queue: &WatchQueue) -> Option<u64> {
         match queue.pop() {

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use crate::{
     authorization::Access,
     permissions::{Caller, Permissions},
-    watch_hub::WatchHub,
+    watch::hub::WatchHub,
     watchers::Listed,
 };
 

@@ -30,10 +30,12 @@ use crate::{
     admission::Admission,
     change_reader::{ChangeReader, ChangeSource},
     sabotage::Sabotage,
-    watch::{CancelReason, WatchRequest},
-    watch_index::WatchIndex,
-    watch_queue::{WatchEnd, WatchQueue, passes},
-    watched_revision::{HeldBytes, HeldRevision, WatchedRevision},
+    watch::{
+        CancelReason, WatchRequest,
+        index::WatchIndex,
+        queue::{WatchEnd, WatchQueue, passes},
+        revision::{HeldBytes, HeldRevision, WatchedRevision},
+    },
 };
 
 /// Deliveries after which other tasks run.
