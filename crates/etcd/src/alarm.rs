@@ -7,10 +7,7 @@
 //! second and refuses writes accordingly.
 
 use std::{
-    sync::{
-        Weak,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Weak, atomic::Ordering},
     time::Duration,
 };
 
@@ -19,7 +16,7 @@ use mainstay_kv::{LEASE_TTL_MS_MAX, Refusal, Store};
 use mainstay_service::{DoorError, RequestContext};
 use tonic::Status;
 
-use crate::{api::Shared, error};
+use crate::{error, shared::Shared};
 
 /// The interval at which the alarms are read.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,13 +31,6 @@ const KINDS: [AlarmType; 2] = [AlarmType::Nospace, AlarmType::Corrupt];
 
 /// The member id of an alarm for no particular member.
 const NO_MEMBER: u64 = 0;
-
-/// The kinds of alarms that clients have raised, as last read by this node.
-#[derive(Debug, Default)]
-pub(crate) struct Raised {
-    no_space: AtomicBool,
-    corrupt: AtomicBool,
-}
 
 /// The effect of a write on the size of the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,48 +1,29 @@
-//! The entry point of the etcd API: dispatches requests to the services, and holds their shared
-//! state.
+//! The entry point of the etcd API: dispatches requests to the services.
 
-use std::{
-    net::SocketAddr,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header::CONTENT_TYPE};
 use http_body::Body as HttpBody;
 use http_body_util::Full;
-use mainstay_consensus::{AppliedPosition, Consensus};
-use mainstay_etcd_protocol::etcdserverpb::ResponseHeader;
-use mainstay_service::{Access, Door, RequestContext};
+use mainstay_service::Door;
 use mainstay_world::BoxFuture;
-use tokio::sync::watch;
 use tonic::{Status, body::Body};
 use tower::BoxError;
 
 use crate::{
-    alarm::{self, Raised},
+    alarm,
     arriving::{Arriving, CountedBody},
     auth, error,
     gateway::{Gateway, refusal},
-    hot_calls::{self, AnswerBody, is_hot, put_back, read_message},
+    hot_calls::{self, AnswerBody, GRPC_ENCODING, is_hot, put_back, read_message},
     services::{CallCounts, Services},
+    shared::Shared,
 };
-
-/// The largest request, as in etcd.
-pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024 + 512 * 1024;
-
-/// The largest incoming message, and the size at which large answers are split.
-pub(crate) const MESSAGE_BYTES_MAX: usize = REQUEST_BYTES_MAX + 512 * 1024;
 
 /// The content types of gRPC, without parameters.
 const GRPC: [&[u8]; 2] = [b"application/grpc", b"application/grpc+proto"];
 
-/// The compression of the messages of a request, and the ones that the client accepts in the
-/// answer.
-pub(crate) const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const GRPC_ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
 
 /// The prefixes of the paths of calls.
@@ -57,36 +38,12 @@ pub struct EtcdApi {
     arriving: Arriving,
 }
 
-/// The shared state of all services.
-pub(crate) struct Shared {
-    pub(crate) door: Door,
-    /// The interval of progress notifications for the watchers that request them.
-    pub(crate) progress_interval: Duration,
-    /// The scheme of the URLs of peers.
-    pub(crate) peer_scheme: &'static str,
-    applied: watch::Receiver<AppliedPosition>,
-    /// The ids of the cluster and of this member; 0 until the cluster exists.
-    cluster_id: AtomicU64,
-    member_id: AtomicU64,
-    stopping: watch::Sender<bool>,
-    pub(crate) raised: Raised,
-}
-
 impl EtcdApi {
     /// Creates the API on top of `door`. Watchers that request progress notifications get them
     /// every `progress_interval`. The URLs of peers begin with `peer_scheme`, `http` or `https`.
     #[must_use]
     pub fn new(door: Door, progress_interval: Duration, peer_scheme: &'static str) -> Self {
-        let shared = Arc::new(Shared {
-            applied: door.consensus().applied(),
-            door,
-            progress_interval,
-            peer_scheme,
-            cluster_id: AtomicU64::new(0),
-            member_id: AtomicU64::new(0),
-            stopping: watch::Sender::new(false),
-            raised: Raised::default(),
-        });
+        let shared = Arc::new(Shared::new(door, progress_interval, peer_scheme));
         mainstay_world::spawn(alarm::look_after(Arc::downgrade(&shared)));
         let services = Services::new(Arc::clone(&shared));
         let arriving = Arriving::default();
@@ -113,7 +70,7 @@ impl EtcdApi {
         B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<BoxError> + Send + Unpin,
     {
-        if !is_grpc(&request) || !is_hot(&request) || *self.shared.stopping.borrow() {
+        if !is_grpc(&request) || !is_hot(&request) || self.shared.is_stopping() {
             return self.answer_generally(client, request.map(Body::new));
         }
         let (head, mut body) = request.into_parts();
@@ -150,7 +107,7 @@ impl EtcdApi {
                 let mut response = Response::new(Body::new(text));
                 *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
                 response.map(AnswerBody::general)
-            } else if *self.shared.stopping.borrow() {
+            } else if self.shared.is_stopping() {
                 refused(&request, &error::server_stopped())
             } else if is_json {
                 self.gateway.answer(client, request).await.map(AnswerBody::general)
@@ -182,7 +139,7 @@ impl EtcdApi {
 
     /// Refuses new work from now on and ends all streams.
     pub fn stop(&self) {
-        self.shared.stopping.send_replace(true);
+        self.shared.stop();
     }
 }
 
@@ -202,68 +159,4 @@ fn is_grpc<B>(request: &Request<B>) -> bool {
     let content = request.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
     let kind = content.and_then(|content| content.split(|byte| *byte == b';').next());
     kind.is_some_and(|kind| GRPC.contains(&kind.trim_ascii()))
-}
-
-impl Shared {
-    pub(crate) fn consensus(&self) -> &Consensus {
-        self.door.consensus()
-    }
-
-    /// The header of an answer at `revision`.
-    pub(crate) fn header_at(&self, revision: u64) -> ResponseHeader {
-        let (cluster_id, member_id) = self.identity();
-        let raft_term = self.consensus().term();
-        ResponseHeader { cluster_id, member_id, revision: signed(revision), raft_term }
-    }
-
-    /// The header of an answer at the store's present revision.
-    pub(crate) fn header(&self) -> ResponseHeader {
-        self.header_at(self.revision())
-    }
-
-    /// The store's present revision.
-    pub(crate) fn revision(&self) -> u64 {
-        self.applied.borrow().revision
-    }
-
-    /// Cluster and member.
-    pub(crate) fn identity(&self) -> (u64, u64) {
-        let cluster_id = self.cluster_id.load(Ordering::Acquire);
-        if cluster_id != 0 {
-            return (cluster_id, self.member_id.load(Ordering::Acquire));
-        }
-        let status = self.consensus().status();
-        // The id is assigned when the cluster is created, and never changes after that.
-        self.member_id.store(status.node_id, Ordering::Release);
-        self.cluster_id.store(status.cluster_id, Ordering::Release);
-        (status.cluster_id, status.node_id)
-    }
-
-    /// Waits until this node has applied everything that was committed before the call.
-    pub(crate) async fn catch_up(&self, context: &RequestContext) -> Result<(), Status> {
-        let caught_up = self.consensus().read_index(context.deadline).await;
-        caught_up.map_err(|error| error::of_door(error.into()))
-    }
-
-    /// Checks that the client may have `access`; for calls that do not go through an operation of the
-    /// door.
-    pub(crate) async fn require(
-        &self,
-        context: &RequestContext,
-        operation: &'static str,
-        access: Access<'_>,
-    ) -> Result<(), Status> {
-        let allowed = self.door.require(context, operation, access).await;
-        allowed.map_err(|denied| error::of_denied(&denied))
-    }
-
-    /// Signals when the API stops.
-    pub(crate) fn stopping(&self) -> watch::Receiver<bool> {
-        self.stopping.subscribe()
-    }
-}
-
-/// Converts a number to the signed type of etcd's protocol; numbers of the store never overflow it.
-pub(crate) const fn signed(number: u64) -> i64 {
-    number.cast_signed()
 }

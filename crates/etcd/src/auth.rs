@@ -28,7 +28,7 @@ use mainstay_kv::{
 use mainstay_service::{Access, RequestContext};
 use tonic::{Code, Status};
 
-use crate::{api::Shared, error, key_range::key_range};
+use crate::{error, key_range::key_range, shared::Shared};
 
 /// The length of a bcrypt hash as text.
 const BCRYPT_LEN: usize = 60;

@@ -13,7 +13,7 @@ use mainstay_etcd_protocol::etcdserverpb::{
 use mainstay_service::{Access, MembersError, RequestContext};
 use tonic::Status;
 
-use crate::{api::Shared, error};
+use crate::{error, shared::Shared};
 
 /// The URL schemes of peer addresses.
 const SCHEMES: [&str; 2] = ["http://", "https://"];

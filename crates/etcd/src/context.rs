@@ -10,7 +10,7 @@ use mainstay_service::{Identity, Listener, Priority, RequestContext};
 use mainstay_world::Instant;
 use tonic::Status;
 
-use crate::{api::Shared, deadline::timeout, error};
+use crate::{deadline::timeout, error, shared::Shared};
 
 /// The longest that a request runs, as in etcd with its own election timeout.
 const REQUEST_MAX: Duration = Duration::from_secs(7);

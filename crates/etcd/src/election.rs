@@ -13,10 +13,10 @@ use mainstay_service::{RequestContext, Watch, WatchMessage};
 use tonic::Status;
 
 use crate::{
-    api::{Shared, signed},
     key_range::prefix,
     pair::pair,
     queue::{Client, of_ended},
+    shared::{Shared, signed},
     stop::{Answers, until_stopped},
 };
 

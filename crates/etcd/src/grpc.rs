@@ -23,10 +23,10 @@ use tonic::{
 use tower::service_fn;
 
 use crate::{
-    api::{MESSAGE_BYTES_MAX, Shared},
     context::requires_leader,
     error,
     reply::Reply,
+    shared::{MESSAGE_BYTES_MAX, Shared},
     stop::Answers,
 };
 

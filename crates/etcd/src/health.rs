@@ -20,7 +20,7 @@ use mainstay_etcd_protocol::{
 use mainstay_service::RequestContext;
 use tonic::Status;
 
-use crate::{api::Shared, context::leader, stop::Answers};
+use crate::{context::leader, shared::Shared, stop::Answers};
 
 /// The interval at which watches check for a change.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);

@@ -17,9 +17,13 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use tonic::{Status, body::Body};
 
-use crate::{api::GRPC_ENCODING, error, frames::only_message};
+use crate::{error, frames::only_message};
 
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+
+/// The compression of the messages of a request, and the ones that the client accepts in the
+/// answer.
+pub(crate) const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// Whether a call has a fast path and is not compressed.
 pub(crate) fn is_hot<B>(request: &Request<B>) -> bool {

@@ -17,12 +17,12 @@ use tonic::Status;
 
 use crate::{
     alarm::{Write, is_alarm},
-    api::{Shared, signed},
     context::next_step,
     error,
     grpc::Requests,
     reply::Reply,
     sabotage,
+    shared::{Shared, signed},
     stop::{Answers, until_stopped},
 };
 

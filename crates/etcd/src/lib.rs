@@ -40,17 +40,17 @@ mod lease;
 mod lock;
 mod maintenance;
 mod methods;
+mod operations;
 mod pair;
 mod queue;
 mod range_stream;
 mod reply;
 mod sabotage;
 mod saved_database;
-mod saved_users;
 mod services;
+mod shared;
 mod snapshot_stream;
 mod stop;
-mod stream_end;
 mod txn;
 mod version;
 mod watch_stream;
@@ -59,7 +59,9 @@ mod watchers;
 pub use api::EtcdApi;
 pub use hot_calls::AnswerBody;
 pub use mainstay_bbolt::Source as DatabaseSource;
-pub use saved_database::{SavedDatabase, SavedDatabaseError};
-pub use saved_users::{SavedRole, SavedUser, SavedUsers};
+pub use saved_database::{
+    SavedDatabase, SavedDatabaseError,
+    users::{SavedRole, SavedUser, SavedUsers},
+};
 pub use services::CallCounts;
 pub use version::{ETCD_VERSION, STORAGE_VERSION};

@@ -8,7 +8,7 @@ use mainstay_kv::{Delete, KeyRange};
 use mainstay_service::RequestContext;
 use tonic::Status;
 
-use crate::{api::Shared, error, queue::Client};
+use crate::{error, queue::Client, shared::Shared};
 
 pub(crate) async fn lock(
     api: &Arc<Shared>,

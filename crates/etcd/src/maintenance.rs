@@ -16,10 +16,10 @@ use mainstay_service::{Access, RequestContext, TransferError};
 use tonic::Status;
 
 use crate::{
-    api::{Shared, signed},
     context::leader,
     error,
     key_hash::key_hash,
+    shared::{Shared, signed},
     snapshot_stream,
     stop::Answers,
     version::{ETCD_VERSION, STORAGE_VERSION},

@@ -3,7 +3,7 @@
 use mainstay_etcd_protocol::mvccpb;
 use mainstay_kv::{Event, EventKind, KeyValue};
 
-use crate::api::signed;
+use crate::shared::signed;
 
 /// Converts a pair.
 pub(crate) fn pair(pair: KeyValue) -> mvccpb::KeyValue {

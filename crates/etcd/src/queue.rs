@@ -18,7 +18,7 @@ use mainstay_service::{
 use tokio::sync::oneshot;
 use tonic::Status;
 
-use crate::{alarm::Write, api::Shared, context::next_step, error};
+use crate::{alarm::Write, context::next_step, error, shared::Shared};
 
 /// The time to live of the lease for a client without one, as in etcd's sessions.
 const LEASE_TTL_MS: u64 = 60_000;

@@ -13,10 +13,11 @@ use mainstay_service::{Consistency, PageBounds, RequestContext};
 use tonic::Status;
 
 use crate::{
-    api::{Shared, signed},
     context::next_step,
     error,
-    kv::{consistency, range_query, range_response},
+    kv::consistency,
+    operations::{range_query, range_response},
+    shared::{Shared, signed},
     stop::{Answers, until_stopped},
 };
 

@@ -24,7 +24,7 @@ use mainstay_kv::{
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use crate::saved_users::SavedUsers;
+use crate::saved_database::users::SavedUsers;
 
 /// A step ends with the revision that makes it this large.
 const STEP_BYTES: usize = 1024 * 1024;
@@ -340,3 +340,4 @@ fn version_of(key: &[u8]) -> Option<(u64, bool)> {
 
 #[cfg(test)]
 mod tests;
+pub(crate) mod users;

@@ -4,6 +4,8 @@
 //! when its request arrives and as handled when its answer ends, which for a stream may be weeks
 //! later.
 
+mod stream_end;
+
 use std::{
     future::ready,
     net::SocketAddr,
@@ -22,12 +24,12 @@ use mainstay_world::Instant;
 use tonic::{Code, Status, body::Body};
 
 use crate::{
-    api::Shared,
     deadline::{timeout, within},
     error,
     grpc::Handler,
     methods::handler,
-    stream_end::StreamEnd,
+    services::stream_end::StreamEnd,
+    shared::Shared,
 };
 
 /// The number of status codes, which start at 0.

@@ -17,9 +17,9 @@ use tonic::Status;
 use tracing::debug;
 
 use crate::{
-    api::Shared,
     database::{DatabasePlanner, DatabaseWriter, Frame},
     error,
+    shared::Shared,
     stop::{Answers, until_stopped},
     version::SNAPSHOT_VERSION,
 };

@@ -5,18 +5,20 @@
 
 use mainstay_etcd_protocol::etcdserverpb::{
     self as proto, DeleteRangeResponse, PutResponse, RangeResponse, RequestOp, ResponseHeader,
-    ResponseOp, TxnRequest, TxnResponse, compare, compare::TargetUnion, request_op::Request,
+    ResponseOp, TxnRequest, TxnResponse,
+    compare::{self, TargetUnion},
+    request_op::Request,
     response_op::Response,
 };
 use mainstay_kv::{Compare, Operand, Operation, OperationOutcome, Relation, Txn, TxnOutcome};
 use tonic::Status;
 
 use crate::{
-    api::signed,
     error,
     key_range::key_range,
-    kv::{delete_command, put_command, range_query, range_response},
+    operations::{delete_command, put_command, range_query, range_response},
     pair::{pair, pairs},
+    shared::signed,
 };
 
 /// Converts a transaction with at most `operations_max` operations.

@@ -29,12 +29,12 @@ use tokio::time::Sleep;
 use tonic::Status;
 
 use crate::{
-    api::{MESSAGE_BYTES_MAX, Shared, signed},
     error,
     grpc::Requests,
     key_range::key_range,
     reply::{Reply, WatchAnswer, encoded_event},
     sabotage,
+    shared::{MESSAGE_BYTES_MAX, Shared, signed},
     stop::{Answers, until_stopped},
     watchers::{Input, Manner, Watchers},
 };

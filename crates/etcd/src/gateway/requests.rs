@@ -11,7 +11,7 @@ use serde_json::error::Category;
 use tonic::{Status, body::Body};
 
 use super::from_json;
-use crate::{api::MESSAGE_BYTES_MAX, arriving::Share, error, frames::frame_for};
+use crate::{arriving::Share, error, frames::frame_for, shared::MESSAGE_BYTES_MAX};
 
 /// The largest document: a message in base64, with room for the names of fields.
 const DOCUMENT_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 3 * 4 + 64 * 1024;
