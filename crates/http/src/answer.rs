@@ -6,13 +6,13 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header::CONTENT_TYPE};
 use serde::Serialize;
 
-use crate::{body::Body, json};
+use crate::{body::Body, json_writer};
 
 const REPEATED: HeaderName = HeaderName::from_static("mainstay-repeated");
 
 /// An answer in JSON.
 pub fn json(headers: HeaderMap, answer: &impl Serialize) -> Response<Body> {
-    bytes(headers, "application/json", json::to_bytes(answer))
+    bytes(headers, "application/json", json_writer::to_bytes(answer))
 }
 
 /// An answer with a body of the given content type.

@@ -1,10 +1,6 @@
-//! Reading and writing JSON; `mainstay_api` defines what is read and written.
+//! Parses the JSON of requests; `mainstay_api` defines what is read.
 
-use std::io;
-
-use bytes::Bytes;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::ser::{CharEscape, Formatter};
+use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::problem::Problem;
 
@@ -61,76 +57,9 @@ pub fn parse_nothing(body: &[u8]) -> Result<(), Problem> {
     parse(body).map(|Nothing {}| ())
 }
 
-/// The JSON of an answer.
-pub fn to_bytes(answer: &impl Serialize) -> Bytes {
-    let mut bytes = Vec::with_capacity(256);
-    append(&mut bytes, answer);
-    Bytes::from(bytes)
-}
-
-/// Appends the JSON of an answer.
-pub(crate) fn append(bytes: &mut Vec<u8>, answer: &impl Serialize) {
-    let mut serializer = serde_json::Serializer::with_formatter(bytes, ForTerminals);
-    answer.serialize(&mut serializer).expect("answers have string keys and memory takes them");
-}
-
-/// Compact JSON that can be printed: control characters are escaped, including those above ASCII,
-/// which some terminals execute, and fractions have at most three digits.
-struct ForTerminals;
-
-impl Formatter for ForTerminals {
-    fn write_f64<W: ?Sized + io::Write>(&mut self, writer: &mut W, number: f64) -> io::Result<()> {
-        let thousandths = (number * 1_000.0).round() / 1_000.0;
-        if thousandths.is_finite() {
-            write!(writer, "{thousandths}")
-        } else {
-            self.write_null(writer)
-        }
-    }
-
-    fn write_string_fragment<W: ?Sized + io::Write>(
-        &mut self,
-        writer: &mut W,
-        fragment: &str,
-    ) -> io::Result<()> {
-        // DEL, or the first byte of U+0080 to U+00BF. Looks at every byte, because the compiler
-        // vectorises that, and values can be large.
-        let may_have = |found, byte: &u8| found | (*byte == 0x7f) | (*byte == 0xc2);
-        if !fragment.as_bytes().iter().fold(false, may_have) {
-            return writer.write_all(fragment.as_bytes());
-        }
-        for character in fragment.chars() {
-            if character.is_control() {
-                write!(writer, "\\u{:04x}", u32::from(character))?;
-            } else {
-                write!(writer, "{character}")?;
-            }
-        }
-        Ok(())
-    }
-
-    fn write_char_escape<W: ?Sized + io::Write>(
-        &mut self,
-        writer: &mut W,
-        escape: CharEscape,
-    ) -> io::Result<()> {
-        let byte = match escape {
-            CharEscape::Quote => return writer.write_all(b"\\\""),
-            CharEscape::ReverseSolidus => return writer.write_all(b"\\\\"),
-            CharEscape::Solidus => return writer.write_all(b"/"),
-            CharEscape::Backspace => 0x08,
-            CharEscape::FormFeed => 0x0c,
-            CharEscape::LineFeed => b'\n',
-            CharEscape::CarriageReturn => b'\r',
-            CharEscape::Tab => b'\t',
-            CharEscape::AsciiControl(byte) => byte,
-        };
-        write!(writer, "\\u{byte:04x}")
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use mainstay_api::{As, Base64, Decimal};
 
     use super::*;
@@ -156,27 +85,6 @@ mod tests {
         for nothing in [&b""[..], BYTE_ORDER_MARK] {
             assert!(parse::<Wanted>(nothing).is_ok());
         }
-    }
-
-    #[test]
-    fn fractions_have_three_digits_and_what_is_no_number_is_null() {
-        for (number, written) in [
-            (8.0, "8"),
-            (8.254_6, "8.255"),
-            (0.000_4, "0"),
-            (300.0, "300"),
-            (f64::INFINITY, "null"),
-            (f64::NAN, "null"),
-        ] {
-            assert_eq!(to_bytes(&number), written);
-        }
-    }
-
-    #[test]
-    fn control_characters_are_escaped_by_their_number() {
-        let text = "\"a\\b\"/\n\t\u{8}\u{1b}[1m\u{7f}\u{9b}\u{b5}ü𝄞";
-        let written = r#""\"a\\b\"/\u000a\u0009\u0008\u001b[1m\u007f\u009bµü𝄞""#;
-        assert_eq!(to_bytes(&text), written);
     }
 
     #[test]

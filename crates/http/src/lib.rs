@@ -1,7 +1,7 @@
 //! The client port of a node: connections, routing, and the native API of the store.
 //!
 //! ```text
-//!   server --> front --+--> store::keys                        single keys
+//!   server -> dispatch-+--> store::keys                        single keys
 //!                      +--> mainstay_etcd                      gRPC and its JSON gateway
 //!                      +--> router --+--> store                listings, transactions, leases, watches
 //!                                    +--> routes of the node   administration, health, console
@@ -14,13 +14,15 @@
 //! Everything that a request to the store passes is here or in lower crates. This crate makes no
 //! decisions about the store: it calls `mainstay_service`.
 //!
-//! Start reading at [`Front`].
+//! Start reading at `dispatch.rs`.
 
 pub mod answer;
 mod body;
 pub mod context;
+mod dispatch;
 mod front;
 pub mod json;
+pub mod json_writer;
 mod problem;
 mod query;
 mod request_body;

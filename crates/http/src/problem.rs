@@ -15,7 +15,7 @@ use mainstay_kv::{AuthRefusal, ImportRefusal, QueryError, Refusal};
 use mainstay_service::{Denied, DoorError, Limit};
 use mainstay_world::whole_ms;
 
-use crate::{answer, body::Body, json, route::Route};
+use crate::{answer, body::Body, json_writer, route::Route};
 
 /// The answer to a failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -199,7 +199,7 @@ impl Problem {
         if let Some(allow) = allow {
             headers.insert(ALLOW, HeaderValue::from_static(allow));
         }
-        let mut response = Response::new(Body::full(json::to_bytes(&document)));
+        let mut response = Response::new(Body::full(json_writer::to_bytes(&document)));
         *response.status_mut() =
             StatusCode::from_u16(document.status).expect("it was made from a status code");
         *response.headers_mut() = headers;

@@ -1,14 +1,18 @@
-//! Wires the archive: opens its object store, and starts archiving.
+//! Wires the archive: opens its object store, starts archiving, and reports how it goes.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use mainstay_api::{Backup, BackupPoint};
 use mainstay_consensus::{ArchiveFloor, Consensus};
-use mainstay_disaster_recovery::{Archiver, ArchiverTask};
+use mainstay_disaster_recovery::{ArchiveStatus, Archiver, ArchiverTask, Point};
 use mainstay_object_store::{Environment, OpenError, open};
 use mainstay_world::{ObjectStore, World};
 use tracing::info;
 
 use crate::config::Config;
+
+/// A write that waits longer than this for the archive makes the node's health degraded.
+const LAG_MAX: Duration = Duration::from_secs(60);
 
 /// Opens the object store that `config` names, with the credentials that this process has. Makes no
 /// call, so a store that cannot be reached keeps no node from starting.
@@ -41,4 +45,45 @@ pub(crate) fn start(
         retention: archive.retention,
         buggify: world.buggify.clone(),
     }))
+}
+
+/// The archive as this node sees it.
+pub(crate) fn report(archiver: Option<&Archiver>, consensus: &Consensus) -> Backup {
+    let status = archiver.map(Archiver::status).unwrap_or_default();
+    let ArchiveStatus { newest, oldest, newest_base, .. } = status;
+    let home = consensus.site().chain.home;
+    Backup {
+        archive: archiver.map(|archiver| archiver.place().to_owned()),
+        cluster_id: if home == 0 { consensus.status().cluster_id } else { home },
+        archives: status.archives,
+        oldest: oldest.map(point),
+        newest: newest.map(point),
+        newest_base: newest_base.map(point),
+        lag_ms: status.lag().as_secs_f64() * 1000.0,
+        log_bytes: archiver.map_or(0, Archiver::unarchived_bytes),
+        log_bytes_max: archiver.map_or(0, |archiver| archiver.log_bytes_max()),
+        failures: status.failures,
+        gaps: status.gaps,
+        trouble: status.trouble,
+        successor: status.end.map(|end| end.successor),
+    }
+}
+
+pub(crate) fn point(point: Point) -> BackupPoint {
+    BackupPoint {
+        time_ms: point.wall_ms,
+        revision: point.state.map(|state| state.revision),
+        sequence: point.sequence,
+        log_index: point.position.index,
+    }
+}
+
+/// What is wrong with the archive, as a sentence for health checks.
+pub(crate) fn trouble(archiver: &Archiver) -> Option<String> {
+    let status = archiver.status();
+    let lag = status.lag();
+    let why = status.trouble.unwrap_or_else(|| "it is slow".to_owned());
+    (lag > LAG_MAX).then(|| {
+        format!("writes have not been archived for {} s: {why}; see mainstay backup", lag.as_secs())
+    })
 }

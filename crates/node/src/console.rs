@@ -37,7 +37,6 @@ use self::{html::Html, samples::Samples};
 use crate::{
     config::Security,
     doctor::{Examined, examine},
-    http::backup,
     running_node::RunningNode,
     sites,
 };
@@ -64,17 +63,23 @@ static FILES: [(&str, &str, &str); 4] = [
 
 /// The state of the console of one node.
 pub(crate) struct Console {
+    node: Arc<RunningNode>,
     /// For questions to all members, beginning with this node.
     client: Client,
     examined: Mutex<Option<(Instant, Arc<Examined>)>>,
-    pub(crate) samples: Samples,
+    samples: Samples,
     /// Whether commands are carried out, or only their dry runs.
     administers: bool,
 }
 
 impl Console {
     /// The console of a node that clients reach at `urls`.
-    pub(crate) fn new(net: Arc<dyn Net>, urls: &[String], security: &Security) -> Self {
+    pub(crate) fn new(
+        node: Arc<RunningNode>,
+        net: Arc<dyn Net>,
+        urls: &[String],
+        security: &Security,
+    ) -> Arc<Self> {
         let url = urls.first().map_or("", String::as_str);
         // The default port of this machine, if the URL is none.
         let own = url.parse().or_else(|_invalid| "127.0.0.1".parse()).expect("is an address");
@@ -84,12 +89,18 @@ impl Console {
             unreachable_patience: Duration::ZERO,
             ..ClientOptions::new(vec![own])
         };
-        Self {
+        Arc::new(Self {
+            node,
             client: Client::new(net, options),
             examined: Mutex::new(None),
             samples: Samples::default(),
             administers: security.console_administers,
-        }
+        })
+    }
+
+    /// Takes a sample for the charts.
+    pub(crate) fn sample(&self) {
+        self.samples.look(self.node.door.consensus(), &self.node.metrics);
     }
 
     /// The answers of this node and all `members`, at most [`FRESH`] old.
@@ -119,53 +130,59 @@ impl Console {
 }
 
 /// `GET /`.
-pub(crate) async fn page(node: Arc<RunningNode>, request: Asked) -> Answered {
-    let state = state_of(&node, request).await?;
+pub(crate) async fn page(console: Arc<Console>, request: Asked) -> Answered {
+    let state = state_of(&console, request).await?;
     let mut html = Html::new();
     html.raw(overview::BEGIN).append(state).raw(overview::END);
-    Ok(respond(&node, HTML, html.finish()))
+    Ok(respond(&console.node, HTML, html.finish()))
 }
 
 /// `GET /console/{file}`: the content of the page alone, the other pages, and the files.
-pub(crate) async fn file(node: Arc<RunningNode>, request: Asked) -> Answered {
+pub(crate) async fn file(console: Arc<Console>, request: Asked) -> Answered {
     let path = request.uri().path().to_owned();
     let name = path.trim_start_matches("/console/");
     match name {
         "state" => {
-            let state = state_of(&node, request).await?;
-            return Ok(respond(&node, HTML, state.finish()));
+            let state = state_of(&console, request).await?;
+            return Ok(respond(&console.node, HTML, state.finish()));
         }
-        "admin" => return admin::page(&node, request).await,
-        "keys" => return Ok(respond(&node, HTML, include_str!("console/keys.html").into())),
+        "admin" => return admin::page(&console, request).await,
+        "keys" => {
+            return Ok(respond(&console.node, HTML, include_str!("console/keys.html").into()));
+        }
         _ => {}
     }
     if let Some((_name, content_type, content)) = FILES.iter().find(|(file, ..)| *file == name) {
-        return Ok(respond(&node, content_type, Bytes::from_static(content.as_bytes())));
+        return Ok(respond(&console.node, content_type, Bytes::from_static(content.as_bytes())));
     }
     match runbook::page(name) {
-        Some(page) => Ok(respond(&node, HTML, page.finish())),
+        Some(page) => Ok(respond(&console.node, HTML, page.finish())),
         None => Err(Problem::unknown_route(&path)),
     }
 }
 
 /// `POST /console/{file}`: carries out a command.
-pub(crate) async fn post(node: Arc<RunningNode>, request: Asked) -> Answered {
+pub(crate) async fn post(console: Arc<Console>, request: Asked) -> Answered {
     if request.uri().path() != "/console/admin" {
         return Err(Problem::method_not_allowed("POST", Some("GET, HEAD, OPTIONS")));
     }
-    admin::page(&node, request).await
+    admin::page(&console, request).await
 }
 
 /// The state of the cluster, for every user. The other members are asked as the same user.
-async fn state_of(node: &Arc<RunningNode>, mut request: Asked) -> Result<Html, Problem> {
+async fn state_of(console: &Console, mut request: Asked) -> Result<Html, Problem> {
+    let node = &console.node;
     let context = context::take(&mut request);
     let token = node.door.delegate(&context, "console").await?;
     let bearer = |token: Bytes| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok();
     let credentials = token.and_then(bearer).map(Credentials::of_header);
     let status = node.door.consensus().status();
-    let examined = node.console.examined(&status.members, credentials).await;
-    let (backup, drills) = (backup::report(node), node.reliability.drills.newest(1));
-    let samples = node.console.samples.all();
+    let examined = console.examined(&status.members, credentials).await;
+    let (backup, drills) = (
+        crate::archive::report(node.archiver(), node.door.consensus()),
+        node.reliability.drills.newest(1),
+    );
+    let samples = console.samples.all();
     let report = node.reliability.report();
     let site = node.sites.as_ref().map(sites::status::of);
     Ok(overview::state(
@@ -179,7 +196,7 @@ async fn state_of(node: &Arc<RunningNode>, mut request: Asked) -> Result<Html, P
     ))
 }
 
-fn respond(node: &Arc<RunningNode>, content_type: &'static str, content: Bytes) -> Response<Body> {
+fn respond(node: &RunningNode, content_type: &'static str, content: Bytes) -> Response<Body> {
     let mut response = answer::bytes(node.front.stamp.now(), content_type, content);
     *response.status_mut() = StatusCode::OK;
     let headers: [(HeaderName, &'static str); 4] = [

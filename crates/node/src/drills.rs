@@ -9,6 +9,7 @@
 //! node on its own; if they disagree for a moment, two drills or none take place.
 
 mod log;
+mod promotion;
 mod trial;
 
 use std::{convert::Infallible, path::PathBuf, str::FromStr as _, sync::Arc, time::Duration};
@@ -20,16 +21,13 @@ use mainstay_consensus::{Consensus, Status};
 use mainstay_disaster_recovery::{Point, Sites};
 use mainstay_world::{free_bytes, memory_bytes_max, random_u64, wall_clock_ms};
 use tracing::{info, warn};
+use trial::Trial;
 
 use crate::{
-    config::Config,
-    process::resident_bytes,
-    sites::{drills::record_promotion, status},
+    config::Config, drills::promotion::record_promotion, process::resident_bytes, sites::status,
 };
 
 pub(crate) use log::DrillLog;
-
-use trial::Trial;
 
 /// A schedule is looked at at least this often, since clocks may be set.
 const LOOK_INTERVAL: Duration = Duration::from_secs(60);

@@ -3,16 +3,16 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use crate::{read_only::Announcer, running_node::RunningNode};
+use crate::{console::Console, read_only::Announcer, running_node::RunningNode};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Never returns.
-pub(crate) async fn look_after(node: &RunningNode) -> Infallible {
+pub(crate) async fn look_after(node: &RunningNode, console: &Console) -> Infallible {
     let mut announcer = Announcer::default();
     loop {
         mainstay_world::sleep(SECOND).await;
         announcer.look(&node.door);
-        node.console.samples.look(node.door.consensus(), &node.metrics);
+        console.sample();
     }
 }

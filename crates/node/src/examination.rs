@@ -10,8 +10,9 @@ use mainstay_consensus::Survivor;
 use mainstay_storage::{FolderReading, LogPosition};
 use mainstay_world::{FolderError, FolderLock};
 
-use crate::recovery::{
-    FolderFinding, Progress, RecoveryError, finding_of, read_only, readable_bytes,
+use crate::{
+    offline::{Progress, readable_bytes},
+    recovery::{FolderFinding, RecoveryError, disk_of, finding_of},
 };
 
 /// The result of the check of a valid data folder.
@@ -60,7 +61,7 @@ impl Examination {
     pub async fn of(path: &Path, progress: &Arc<dyn Progress>) -> Result<Self, ExaminationError> {
         let _lock = FolderLock::take_existing(path).map_err(RecoveryError::from)?;
         progress.begin(format!("checking the log of {}", path.display()), readable_bytes(path));
-        let reading = FolderReading::open(read_only(path, progress)?).await;
+        let reading = FolderReading::open(disk_of(path, progress)?).await;
         progress.end();
         let owned = || path.to_path_buf();
         let reading =

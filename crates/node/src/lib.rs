@@ -22,9 +22,11 @@ mod examination;
 mod http;
 mod joining;
 mod life;
+mod listeners;
 mod member_names;
 mod metrics;
 mod new_folder;
+mod offline;
 mod outbound;
 mod process;
 mod read_only;
@@ -32,10 +34,13 @@ pub mod recovery;
 mod reliability;
 mod removed_folder;
 pub mod restoring;
+mod run_error;
 mod running_node;
 mod sites;
 mod supervisor;
+mod switchover_drills;
 mod tls;
+mod version;
 
 pub use config::{
     ArchiveConfig, AuditDetail, AuditLog, CLIENT_ADDR_DEFAULT, CertAuth, Config, ConfigError,
@@ -45,7 +50,9 @@ pub use config::{
 };
 pub use examination::{Examination, ExaminationError};
 pub use joining::JoinError;
-pub use life::{ExitReason, Life, Listeners, RunError, run, run_in, run_observed, runtime};
+pub use life::{ExitReason, Life, run, run_in, run_observed, runtime};
+pub use listeners::Listeners;
 pub use mainstay_service::{AUDIT_TARGET, Protection};
 pub use mainstay_storage::{LogPosition, StorageOptions};
-pub use reliability::ReceiverError;
+pub use outbound::ReceiverError;
+pub use run_error::RunError;

@@ -8,21 +8,20 @@
 use std::{
     future::Future,
     io,
-    path::{Path, PathBuf},
+    path::Path,
     pin::Pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use mainstay_consensus::{Birth, Consensus, StartError};
+use mainstay_consensus::{Birth, Consensus};
 use mainstay_etcd::EtcdApi;
 use mainstay_http::{Connections, Front, Server, WebPages, answer_meanwhile};
-use mainstay_service::{Door, Limits, ProtectionError};
+use mainstay_service::{Door, Limits};
 use mainstay_storage::StorageOptions;
-use mainstay_tls::TlsError;
 use mainstay_world::{
-    Buggify, Disk, FileHistory, FolderError, FolderLock, History, Instant, Listener, MemoryHistory,
-    Net, RealDisk, RealNet, Scope, World,
+    Buggify, Disk, FileHistory, FolderLock, History, Instant, Listener, MemoryHistory, Net,
+    RealDisk, RealNet, Scope, World,
 };
 use tokio::runtime::{Builder, Runtime};
 use tracing::{error, info, warn};
@@ -33,18 +32,18 @@ use crate::{
     console::Console,
     drills, each_second,
     http::router::router,
-    joining::{JoinError, join, scaling_down},
+    joining::{join, scaling_down},
+    listeners::Listeners,
     metrics::Metrics,
     process::default_quota_bytes,
-    reliability::{ReceiverError, Reliability, monitor},
+    reliability::{Reliability, monitor},
     removed_folder::begin_anew_if_removed,
+    run_error::RunError,
     running_node::RunningNode,
-    sites, supervisor,
+    sites, supervisor, switchover_drills,
     tls::{NodeTls, client_net},
+    version::VERSION,
 };
-
-/// The program's version, as reported to peers and clients.
-pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The time limit for running requests to finish after the node was told to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
@@ -76,119 +75,6 @@ impl ExitReason {
             Self::StorageFailed { .. } => 74,
         }
     }
-}
-
-/// The node could not start and has not served any request.
-#[derive(Debug, thiserror::Error)]
-pub enum RunError {
-    /// The data folder cannot be locked or used.
-    #[error("the data folder cannot be used")]
-    Folder(#[from] FolderError),
-    /// The disk thread could not be started.
-    #[error("the disk thread of {folder} could not be started")]
-    Disk {
-        /// The data folder.
-        folder: String,
-        /// The error of the OS.
-        #[source]
-        source: io::Error,
-    },
-    /// The files of a removed node could not be set aside.
-    #[error(
-        "the cluster removed this node, and the files in {folder} could not be set aside; move them \
-         away, and start the node again"
-    )]
-    SetAside {
-        /// The data folder.
-        folder: String,
-        /// The error of the OS.
-        #[source]
-        source: io::Error,
-    },
-    /// The object store of the archive cannot be opened.
-    #[error("the archive cannot be used")]
-    Archive(#[from] mainstay_object_store::OpenError),
-    /// An address is in use.
-    #[error(
-        "{address} is in use by another process; stop that process, or choose another {option}"
-    )]
-    AddressInUse {
-        /// The option that contains the address.
-        option: &'static str,
-        /// The address.
-        address: String,
-    },
-    /// The node cannot listen on an address.
-    #[error("cannot listen on {address} (option {option})")]
-    Bind {
-        /// The option that contains the address.
-        option: &'static str,
-        /// The address.
-        address: String,
-        /// The error of the OS.
-        #[source]
-        source: io::Error,
-    },
-    /// The files for TLS cannot be used.
-    #[error("TLS cannot be served")]
-    Tls(#[from] TlsError),
-    /// A webhook or the collector of traces cannot be set up.
-    #[error(transparent)]
-    Receiver(#[from] ReceiverError),
-    /// The limits in the configuration contradict each other.
-    #[error(transparent)]
-    Protection(#[from] ProtectionError),
-    /// The user for the witness cannot be read.
-    #[error("{} (option witness_user_file) cannot be used: {why}", path.display())]
-    WitnessUser {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        why: String,
-    },
-    /// Consensus could not start.
-    #[error("the node cannot start")]
-    Start(#[from] StartError),
-    /// The node could not join the cluster.
-    #[error("the node cannot join")]
-    Join(#[from] JoinError),
-}
-
-/// The bound sockets of a node.
-pub struct Listeners {
-    /// For clients.
-    pub client: Box<dyn Listener>,
-    /// For peers.
-    pub peer: Box<dyn Listener>,
-}
-
-impl Listeners {
-    /// Binds both addresses of `config`. With port 0 the OS picks a free port, which
-    /// [`Listener::local_addr`] returns.
-    ///
-    /// # Errors
-    /// [`RunError::AddressInUse`] or [`RunError::Bind`], with the option that contains the address.
-    pub async fn bind(net: &dyn Net, config: &Config) -> Result<Self, RunError> {
-        Ok(Self {
-            client: bind(net, "client_addr", &config.client_addr).await?,
-            peer: bind(net, "peer_addr", &config.peer_addr).await?,
-        })
-    }
-}
-
-async fn bind(
-    net: &dyn Net,
-    option: &'static str,
-    address: &str,
-) -> Result<Box<dyn Listener>, RunError> {
-    net.bind(address).await.map_err(|source| {
-        let address = address.to_owned();
-        if source.kind() == io::ErrorKind::AddrInUse {
-            RunError::AddressInUse { option, address }
-        } else {
-            RunError::Bind { option, address, source }
-        }
-    })
 }
 
 /// Builds the tokio runtime for a process that runs one node.
@@ -353,14 +239,14 @@ async fn live(
         front: Arc::clone(&front),
         metrics: Metrics::new(&front, sites.clone(), &connections, &reliability, started, tls),
         metrics_access: config.security.metrics_access,
-        console: Console::new(Arc::clone(&world.net), &urls, &config.security),
         reliability,
         sites,
         changing_protection: Mutex::new(()),
     });
+    let console = Console::new(Arc::clone(&node), Arc::clone(&world.net), &urls, &config.security);
     let allowed = &config.security.allowed_hosts;
     let web_pages = WebPages::new(&config.client_addr, &config.advertise_client_urls, allowed);
-    let server = Server::start(client, front, router(&node), connections, web_pages);
+    let server = Server::start(client, front, router(&node, &console), connections, web_pages);
     let status = consensus.status();
     info!(
         name = config.name,
@@ -389,16 +275,16 @@ async fn live(
         reason = until_the_end(&consensus, shutdown) => Ok(reason),
         Err(error) = joining => Err(RunError::Join(error)),
         never = scaling_down::look_after(&consensus, &config.birth) => match never {},
-        never = Box::pin(sites::drills::switch_on_schedule(&node, &config)) => match never {},
-        never = each_second::look_after(&node) => match never {},
-        never = Box::pin(monitor::run(&node)) => match never {},
+        never = Box::pin(switchover_drills::switch_on_schedule(&node, &config)) => match never {},
+        never = each_second::look_after(&node, &console) => match never {},
+        never = Box::pin(monitor::run(node.observed())) => match never {},
     };
     info!(?reason, "the node is stopping");
     let (unfinished, ()) = tokio::join!(server.stop(DRAIN_MAX), consensus.step_down());
     if unfinished > 0 {
         warn!(unfinished, "requests were left unfinished after the time to finish them");
     }
-    monitor::finish(&node);
+    monitor::finish(node.observed());
     if let Some(archiver) = archiver {
         archiver.stop().await;
     }

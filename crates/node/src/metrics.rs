@@ -19,7 +19,7 @@ mod sources;
 use std::{fmt, sync::Arc};
 
 use mainstay_disaster_recovery::Sites;
-use mainstay_http::{Connections, Front, RequestTotals, Requests, Route};
+use mainstay_http::{Connections, Front, RequestTotals, Requests};
 use mainstay_world::Instant;
 use prometheus_client::{encoding::text::encode, registry::Registry};
 
@@ -70,12 +70,6 @@ impl Metrics {
     /// The answered requests by duration.
     pub(crate) fn request_totals(&self) -> RequestTotals {
         self.requests.totals()
-    }
-
-    /// The status codes of the answers on the routes whose label `counts`, with their numbers.
-    pub(crate) fn statuses(&self, counts: fn(&str) -> bool) -> impl Iterator<Item = (u16, u64)> {
-        let routes = Route::all().filter(move |route| counts(route.label()));
-        routes.flat_map(|route| self.requests.statuses(route))
     }
 
     /// All metrics in the Prometheus text format.

@@ -16,7 +16,7 @@ use mainstay_consensus::{MemberRecord, NewCluster, NewClusterError, Seed, Surviv
 use mainstay_storage::{FolderReading, StorageOptions};
 use mainstay_world::{Disk, FolderError, FolderLock, RealDisk, Scope, free_bytes};
 
-use crate::recovery::{Progress, read_only, readable_bytes};
+use crate::offline::{Progress, read_only, readable_bytes};
 
 /// The suffix of the new folder's name until it is complete.
 const UNFINISHED: &str = ".unfinished";

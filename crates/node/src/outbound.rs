@@ -14,4 +14,5 @@ pub(crate) use dependency::{Dependency, Switch};
 pub(crate) use guarded_store::guard;
 pub(crate) use outbox::Outbox;
 pub(crate) use receiver::Receiver;
+pub use receiver::ReceiverError;
 pub(crate) use url::HttpUrl;

@@ -10,38 +10,29 @@
 
 use std::{
     collections::BTreeSet,
-    fs, io,
+    io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
-pub use mainstay_consensus::{MemberRecord, NewCluster};
 use mainstay_consensus::{PeerAnswer, Seed, Survivor, SurvivorError, ask_peer, completeness};
 use mainstay_kv::{EPOCH_JUMP, Reached};
 use mainstay_storage::{FolderReading, FolderReadingError, LogPosition};
-use mainstay_world::{Disk, FolderError, FolderLock, Net, ReadOnlyDisk};
+use mainstay_world::{Disk, FolderError, FolderLock, Net};
 
-pub use crate::new_folder::NewFolderError;
 use crate::{
     config::{ConfigError, check_name},
     new_folder,
+    offline::{read_only, readable_bytes},
 };
+
+pub use mainstay_consensus::{MemberRecord, NewCluster};
+
+pub use crate::{new_folder::NewFolderError, offline::Progress};
 
 /// The timeout for the answer of a member.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
-
-/// Receives the progress of long offline operations.
-pub trait Progress: Send + Sync {
-    /// An operation on approximately this many bytes starts.
-    fn begin(&self, what: String, bytes: u64);
-    /// An operation of this many steps starts.
-    fn begin_steps(&self, what: String, steps: u64);
-    /// This many more bytes or steps are processed.
-    fn advance(&self, bytes: u64);
-    /// The operation has ended.
-    fn end(&self);
-}
 
 /// The data folders of stopped nodes, and the state of the cluster according to the most complete
 /// one.
@@ -345,7 +336,7 @@ async fn read_folder(
 ) -> Result<SurveyedFolder, RecoveryError> {
     let lock = FolderLock::take_existing(path)?;
     progress.begin(format!("reading {}", path.display()), readable_bytes(path));
-    let reading = FolderReading::open(read_only(path, progress)?).await;
+    let reading = FolderReading::open(disk_of(path, progress)?).await;
     progress.end();
     let reading =
         reading.map_err(|source| RecoveryError::Unreadable { path: path.to_path_buf(), source })?;
@@ -378,20 +369,10 @@ fn check_they_go_together(
 }
 
 /// Opens the folder read-only.
-pub(crate) fn read_only(
+pub(crate) fn disk_of(
     path: &Path,
     progress: &Arc<dyn Progress>,
 ) -> Result<Arc<dyn Disk>, RecoveryError> {
-    let progress = Arc::clone(progress);
-    let on_read = Arc::new(move |bytes| progress.advance(bytes));
-    let disk = ReadOnlyDisk::start(path, "folder-reading", on_read)
-        .map_err(|source| RecoveryError::Thread { path: path.to_path_buf(), source })?;
-    Ok(Arc::new(disk))
-}
-
-/// The total length of the folder's files, without those that cannot be read.
-pub(crate) fn readable_bytes(path: &Path) -> u64 {
-    let Ok(entries) = fs::read_dir(path) else { return 0 };
-    let files = entries.flatten().filter_map(|entry| entry.metadata().ok());
-    files.filter(fs::Metadata::is_file).map(|file| file.len()).sum()
+    read_only(path, progress)
+        .map_err(|source| RecoveryError::Thread { path: path.to_path_buf(), source })
 }

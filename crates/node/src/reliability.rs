@@ -17,14 +17,14 @@ mod traces;
 mod webhooks;
 
 use std::{
-    io,
-    path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor};
-use mainstay_tls::TlsError;
+use mainstay_disaster_recovery::Sites;
+use mainstay_http::Front;
+use mainstay_service::Door;
 use mainstay_world::{World, wall_clock_ms};
 
 use self::{
@@ -38,31 +38,8 @@ use self::{
 use crate::{
     config::{Config, ReliabilityConfig},
     drills::DrillLog,
-    outbound::{Dependency, Receiver, guard},
+    outbound::{Dependency, Receiver, ReceiverError, guard},
 };
-
-/// A webhook or the collector of traces cannot be set up.
-#[derive(Debug, thiserror::Error)]
-pub enum ReceiverError {
-    /// The secret of the webhooks is missing or malformed.
-    #[error("{} (option webhook_secret_file) cannot be used", path.display())]
-    Secret {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        #[source]
-        source: io::Error,
-    },
-    /// The machine has no certificate authorities.
-    #[error("{url} cannot be verified; the variable SSL_CERT_FILE can name its authority")]
-    Tls {
-        /// Scheme, host and port.
-        url: String,
-        /// The cause.
-        #[source]
-        source: TlsError,
-    },
-}
 
 /// See the module comment.
 pub(crate) struct Reliability {
@@ -73,6 +50,15 @@ pub(crate) struct Reliability {
     webhooks: Vec<Webhook>,
     exporter: Option<Exporter>,
     state: Mutex<State>,
+}
+
+/// The parts of a node that the monitor reads.
+#[derive(Clone, Copy)]
+pub(crate) struct Observed<'a> {
+    pub(crate) reliability: &'a Reliability,
+    pub(crate) door: &'a Door,
+    pub(crate) front: &'a Front,
+    pub(crate) sites: Option<&'a Sites>,
 }
 
 struct State {

@@ -17,7 +17,7 @@ use mainstay_storage::Folder;
 use mainstay_world::Disk;
 use tracing::warn;
 
-use crate::life::RunError;
+use crate::run_error::RunError;
 
 /// The beginning of the names of folders with the files of removed nodes.
 const ASIDE: &str = "removed-";

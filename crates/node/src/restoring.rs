@@ -17,21 +17,22 @@ use std::{
 };
 
 use mainstay_consensus::{MemberRecord, NewCluster, Seed};
-pub use mainstay_disaster_recovery::{Archive, RestoreFailure, Restored, Target, Verification};
 use mainstay_disaster_recovery::{ArchiveError, Progress as Step, restore, verify};
-pub use mainstay_etcd::{DatabaseSource, SavedRole, SavedUser, SavedUsers};
 use mainstay_kv::{EPOCH_JUMP, Reached, Store};
 use mainstay_storage::LogPosition;
 use mainstay_world::{Scope, wall_clock_ms};
 
-pub use saved_file::{SavedFileError, SavedFileKind, SnapshotStatus, snapshot_status};
-pub use source::{Source, SourceError};
-
 use crate::{
     config::{ConfigError, check_name},
     new_folder::{self, NewFolderError},
-    recovery::Progress,
+    offline::Progress,
 };
+
+pub use mainstay_disaster_recovery::{Archive, RestoreFailure, Restored, Target, Verification};
+pub use mainstay_etcd::{DatabaseSource, SavedRole, SavedUser, SavedUsers};
+
+pub use saved_file::{SavedFileError, SavedFileKind, SnapshotStatus, snapshot_status};
+pub use source::{Source, SourceError};
 
 /// The age of a state that does not say when it was written: a year.
 const UNKNOWN_AGE_MS: u64 = 365 * 24 * 3_600 * 1_000;

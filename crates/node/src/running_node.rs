@@ -6,7 +6,11 @@ use mainstay_disaster_recovery::{Archiver, Sites};
 use mainstay_http::Front;
 use mainstay_service::Door;
 
-use crate::{config::MetricsAccess, console::Console, metrics::Metrics, reliability::Reliability};
+use crate::{
+    config::MetricsAccess,
+    metrics::Metrics,
+    reliability::{Observed, Reliability},
+};
 
 /// A running node.
 pub(crate) struct RunningNode {
@@ -14,7 +18,6 @@ pub(crate) struct RunningNode {
     pub(crate) front: Arc<Front>,
     pub(crate) metrics: Metrics,
     pub(crate) metrics_access: MetricsAccess,
-    pub(crate) console: Console,
     pub(crate) reliability: Arc<Reliability>,
     /// The site and its archive, if this node has one.
     pub(crate) sites: Option<Sites>,
@@ -23,6 +26,11 @@ pub(crate) struct RunningNode {
 }
 
 impl RunningNode {
+    pub(crate) fn observed(&self) -> Observed<'_> {
+        let Self { reliability, door, front, sites, .. } = self;
+        Observed { reliability, door, front, sites: sites.as_ref() }
+    }
+
     pub(crate) fn archiver(&self) -> Option<&Archiver> {
         self.sites.as_ref().map(Sites::archiver)
     }

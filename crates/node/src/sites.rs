@@ -1,6 +1,5 @@
 //! Wires a node into its pair of sites: the client of the witness, drills, and the status for people.
 
-pub(crate) mod drills;
 pub(crate) mod status;
 mod witness;
 
@@ -10,10 +9,9 @@ use mainstay_client::Credentials;
 use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{Archiver, Sites, SitesTask};
 use mainstay_world::World;
-
-use crate::{config::Config, joining::read_user, life::RunError};
-
 use witness::WitnessClient;
+
+use crate::{config::Config, joining::read_user, run_error::RunError};
 
 /// The user for the witness, if one is configured.
 pub(crate) fn witness_user(config: &Config) -> Result<Option<Credentials>, RunError> {

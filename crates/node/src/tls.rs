@@ -11,7 +11,7 @@ use mainstay_tls::{
 };
 use mainstay_world::{Net, World, whole_ms};
 
-use crate::{config::Config, life::Listeners};
+use crate::{config::Config, listeners::Listeners};
 
 /// The answer to plain HTTP where TLS is required. The connection ends after it.
 const TLS_REQUIRED: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\

@@ -19,7 +19,7 @@ use crate::{
     body::Body,
     context,
     front::SharedFront,
-    json,
+    json_writer,
     problem::Problem,
     query::Query,
     router::{Answered, Asked},
@@ -153,6 +153,6 @@ fn write_event(piece: &mut Vec<u8>, name: &str, id: Option<u64>, data: &impl Ser
         piece.extend_from_slice(format!("id: {id}\n").as_bytes());
     }
     piece.extend_from_slice(b"data: ");
-    json::append(piece, data);
+    json_writer::append(piece, data);
     piece.extend_from_slice(b"\n\n");
 }

@@ -4,15 +4,13 @@
 //! option `console_access` allows that. A form of another site is refused by its `Origin` before it
 //! arrives here.
 
-use std::sync::Arc;
-
 use http::{Method, StatusCode};
 use mainstay_consensus::MemberStatus;
 use mainstay_http::{Answered, Asked, Problem, context};
 use mainstay_service::{Access, Door, RequestContext};
 
 use super::{HTML, command::Command, html::Html, respond};
-use crate::running_node::RunningNode;
+use crate::console::Console;
 
 const BEGIN: &str = r#"<!doctype html>
 <html lang="en">
@@ -30,11 +28,12 @@ const BEGIN: &str = r#"<!doctype html>
 const END_OF_FORM: &str = "<button>Dry run</button></form>\n";
 
 /// `GET` and `POST /console/admin`.
-pub(super) async fn page(node: &Arc<RunningNode>, mut request: Asked) -> Answered {
+pub(super) async fn page(console: &Console, mut request: Asked) -> Answered {
+    let node = &console.node;
     let context = context::take(&mut request);
     node.door.require(&context, "console_admin", Access::Administer).await?;
     let is_confirmed = request.method() == Method::POST;
-    if is_confirmed && !node.console.administers {
+    if is_confirmed && !console.administers {
         let detail = "this console only reads, and nothing was done; use the command line, or start \
             the node with --console-access administer";
         return Err(Problem::new(StatusCode::FORBIDDEN, "not_permitted", "Not permitted", detail));
@@ -47,7 +46,7 @@ pub(super) async fn page(node: &Arc<RunningNode>, mut request: Asked) -> Answere
             Ok(effect) => verdict(&mut html, "ok", "Done", effect),
             Err(why) => verdict(&mut html, "fail", "The command failed", why),
         },
-        Some(command) => dry_run(&mut html, node, command, &context).await,
+        Some(command) => dry_run(&mut html, console, command, &context).await,
         None => {}
     }
     forms(&mut html, &node.door);
@@ -55,12 +54,12 @@ pub(super) async fn page(node: &Arc<RunningNode>, mut request: Asked) -> Answere
     Ok(respond(node, HTML, html.finish()))
 }
 
-async fn dry_run(html: &mut Html, node: &RunningNode, command: Command, context: &RequestContext) {
-    match command.dry_run(&node.door, context).await {
+async fn dry_run(html: &mut Html, console: &Console, command: Command, context: &RequestContext) {
+    match command.dry_run(&console.node.door, context).await {
         Ok(effect) => verdict(html, "warn", "Dry run: nothing was changed", effect),
         Err(why) => return verdict(html, "fail", "This would be refused", why),
     }
-    html.raw(if node.console.administers {
+    html.raw(if console.administers {
         "<form method=\"post\"><button id=\"confirm\">Carry it out</button></form><p>The same in a shell:</p>"
     } else {
         "<h2>This console only reads</h2><p>The option <code>console_access</code> changes that. \

@@ -67,7 +67,7 @@ mod tests {
     use mainstay_consensus::AutopilotAction;
 
     use super::*;
-    use mainstay_http::json;
+    use mainstay_http::json_writer;
 
     #[test]
     fn what_is_done_and_what_was_decided_is_told_with_the_reason() {
@@ -92,7 +92,7 @@ mod tests {
             decisions: vec![decision],
         };
         assert_eq!(
-            json::to_bytes(&report(state, &names)),
+            json_writer::to_bytes(&report(state, &names)),
             r#"{"enabled":true,"leader":"11","leader_name":"n1","advice":[{"action":"replace","id":"14","name":"n3","replaces":"13","why":"it keeps up"}],"decisions":[{"at_ms":5,"term":"2","action":"replace","id":"14","name":"n3","replaces":"13","why":"it keeps up","error":"busy"}]}"#
         );
     }

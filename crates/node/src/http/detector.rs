@@ -145,11 +145,11 @@ const fn reason_word(reason: Reason) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use mainstay_http::json;
+    use mainstay_http::json_writer;
 
     fn told(election: &Election) -> serde_json::Value {
         let names = MemberNames::for_tests(&[(11, "n1"), (12, "n2")]);
-        let written = json::to_bytes(&super::election(election, &names));
+        let written = json_writer::to_bytes(&super::election(election, &names));
         serde_json::from_slice(&written).expect("is JSON")
     }
 

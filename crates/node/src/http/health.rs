@@ -15,7 +15,7 @@ use mainstay_consensus::{ReadOnlyReason, Role, Status};
 use mainstay_etcd::{ETCD_VERSION, STORAGE_VERSION};
 use mainstay_http::{Answered, Asked, Body, Problem, Query, answer};
 
-use crate::{http::backup, life::VERSION, running_node::RunningNode, sites::status};
+use crate::{archive, running_node::RunningNode, sites::status, version::VERSION};
 
 /// The number of checks.
 const CHECK_COUNT: usize = 9;
@@ -82,7 +82,7 @@ impl Health {
                 operator,
                 failure,
                 stopping: node.front.is_stopping(),
-                archive: node.archiver().and_then(backup::trouble),
+                archive: node.archiver().and_then(archive::trouble),
                 site: node
                     .sites
                     .as_ref()

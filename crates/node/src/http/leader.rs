@@ -123,6 +123,8 @@ fn transfer_problem(error: &HandOverError, names: &MemberNames) -> Problem {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_http::json_writer;
+
     use super::*;
 
     #[test]
@@ -131,7 +133,7 @@ mod tests {
         let took = Duration::from_micros(12_700);
         let done = HandOver { from: 11, leader: 13, term: 5, took, wanted: 12 };
         assert_eq!(
-            json::to_bytes(&answer(&done, true, &names)),
+            json_writer::to_bytes(&answer(&done, true, &names)),
             r#"{"changed":true,"from":"11","from_name":"n1","leader":"13","leader_name":"n3","term":"5","took_ms":12,"wanted":"12","wanted_name":"n2"}"#
         );
     }

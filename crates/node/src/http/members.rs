@@ -146,6 +146,8 @@ pub(crate) fn membership_problem(error: &MembershipError) -> Problem {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_http::json_writer;
+
     use std::time::Duration;
 
     use mainstay_consensus::MemberChangeKind;
@@ -179,7 +181,7 @@ mod tests {
             took: Duration::from_millis(12),
         };
         assert_eq!(
-            json::to_bytes(&answer(change)),
+            json_writer::to_bytes(&answer(change)),
             r#"{"change":"replaced","id":"14","name":"n3","replaces":"13","dry_run":false,"failures_tolerated_before":0,"failures_tolerated_after":1,"cluster_id":"7","epoch":"1","took_ms":12}"#
         );
     }

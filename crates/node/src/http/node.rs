@@ -18,7 +18,7 @@ use mainstay_kv::Store;
 use mainstay_service::Access;
 use mainstay_storage::Storage;
 
-use crate::{life::VERSION, member_names::MemberNames, running_node::RunningNode};
+use crate::{member_names::MemberNames, running_node::RunningNode, version::VERSION};
 
 /// `GET /v1/node`.
 pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {

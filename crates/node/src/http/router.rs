@@ -7,7 +7,7 @@ use mainstay_disaster_recovery::Order;
 use mainstay_http::Router;
 
 use crate::{
-    console,
+    console::{self, Console},
     http::{
         auth, autopilot, backup, capacity, cluster, detector, drills, health, key_use, leader,
         members, metrics_page, node, openapi, protection, reliability, saved_state, sites,
@@ -16,14 +16,16 @@ use crate::{
 };
 
 /// The router with these routes; the server adds those of the store.
-pub(crate) fn router(state: &Arc<RunningNode>) -> Router {
+pub(crate) fn router(state: &Arc<RunningNode>, console: &Arc<Console>) -> Router {
     let order = |order| move |state, request| sites::order(state, request, order);
     let mut router = Router::default();
     router
-        .with(state)
+        .with(console)
         .on(Method::GET, "/", console::page)
         .on(Method::GET, "/console/{file}", console::file)
-        .on(Method::POST, "/console/{file}", console::post)
+        .on(Method::POST, "/console/{file}", console::post);
+    router
+        .with(state)
         .on(Method::GET, "/v1/key-use", key_use::get)
         .on(Method::GET, "/v1/cluster", cluster::get)
         .on(Method::PUT, "/v1/cluster/settings", cluster::put_settings)

@@ -13,7 +13,7 @@ use mainstay_consensus::{PeerAnswer, ask_peer};
 use mainstay_world::{self as world, Net, with_causes};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::life::VERSION;
+use crate::version::VERSION;
 
 /// The timeouts for connecting to an unidentified server and for its answer, each.
 const FIRST_WORDS: Duration = Duration::from_millis(500);

@@ -13,7 +13,7 @@ use mainstay_world::Instant;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
 
 use super::page::{Histogram, Page};
-use crate::{life::VERSION, process, reliability::Reliability, tls::NodeTls};
+use crate::{process, reliability::Reliability, tls::NodeTls, version::VERSION};
 
 /// The sources of all metrics.
 pub(super) struct Sources {

@@ -3,7 +3,7 @@
 //! Each attempt has a connection of its own: messages are rare or batched, and no idle connection can
 //! go stale. Redirects are not followed, and the body of an answer is not read.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{io, path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{
@@ -29,6 +29,29 @@ const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_sec
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
 const AGENT: &str = concat!("mainstay/", env!("CARGO_PKG_VERSION"));
+
+/// A webhook or the collector of traces cannot be set up.
+#[derive(Debug, thiserror::Error)]
+pub enum ReceiverError {
+    /// The secret of the webhooks is missing or malformed.
+    #[error("{} (option webhook_secret_file) cannot be used", path.display())]
+    Secret {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        #[source]
+        source: io::Error,
+    },
+    /// The machine has no certificate authorities.
+    #[error("{url} cannot be verified; the variable SSL_CERT_FILE can name its authority")]
+    Tls {
+        /// Scheme, host and port.
+        url: String,
+        /// The cause.
+        #[source]
+        source: TlsError,
+    },
+}
 
 /// A server that gets messages, one at a time.
 pub(crate) struct Receiver {

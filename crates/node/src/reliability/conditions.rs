@@ -4,10 +4,15 @@ use std::time::Duration;
 
 use mainstay_api::{CircuitBreaker, Drill, ErrorBudget, SiteHistoryEvent, SiteStatus};
 use mainstay_consensus::{ReadOnlyReason, Role, Status};
+use mainstay_disaster_recovery::Sites;
 use mainstay_world::wall_clock_ms;
 
-use super::alerts::Condition;
-use crate::{http::backup, member_names::MemberNames, running_node::RunningNode, sites::status};
+use crate::{
+    archive,
+    member_names::MemberNames,
+    reliability::{Observed, alerts::Condition},
+    sites::status,
+};
 
 /// Longer than the restart of a member.
 const MEMBER_HOLD: Duration = Duration::from_secs(120);
@@ -19,10 +24,10 @@ const SITE_HOLD: Duration = Duration::from_secs(15);
 const FAILOVER_SHOWN_MS: u64 = 10 * 60 * 1_000;
 
 /// All conditions that hold now.
-pub(super) fn present(node: &RunningNode) -> Vec<Condition> {
+pub(super) fn present(node: Observed<'_>) -> Vec<Condition> {
     let mut conditions = of_members(&node.door.consensus().status());
     conditions.extend(node.door.write_mode().reason().and_then(of_read_only));
-    let archive = node.archiver().and_then(backup::trouble);
+    let archive = node.sites.map(Sites::archiver).and_then(archive::trouble);
     conditions.extend(archive.map(|why| Condition::new("archive_behind", "", why)));
     conditions.extend(node.sites.iter().flat_map(|sites| of_site(&status::of(sites))));
     conditions.extend(of_drills(&node.reliability.drills.newest(2)));

@@ -8,14 +8,13 @@ use mainstay_consensus::ReadOnlyReason;
 use mainstay_world::{Instant, sleep, sleep_until, wall_clock_ms};
 use tracing::{info, warn};
 
-use super::{
-    conditions,
+use crate::reliability::{
+    Observed, conditions,
     ledger::{Event, Requests},
     outcomes::Outcomes,
     wall_clock,
     webhooks::Webhook,
 };
-use crate::running_node::RunningNode;
 
 const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -23,8 +22,8 @@ const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_MAX: Duration = Duration::from_secs(5);
 
 /// Checks, collects, alerts and exports. Never returns.
-pub(crate) async fn run(node: &RunningNode) -> Infallible {
-    let reliability = &node.reliability;
+pub(crate) async fn run(node: Observed<'_>) -> Infallible {
+    let reliability = node.reliability;
     node.door.time_writes(true);
     let export = reliability.exporter.as_ref().map(|exporter| {
         node.door.trace_writes(Some(reliability.config.trace_sample.millionths()));
@@ -35,11 +34,11 @@ pub(crate) async fn run(node: &RunningNode) -> Infallible {
 }
 
 /// Records the requests since the last check, at the end of the node.
-pub(crate) fn finish(node: &RunningNode) {
+pub(crate) fn finish(node: Observed<'_>) {
     record(node, Event::Stopped);
 }
 
-async fn check(node: &RunningNode) -> Infallible {
+async fn check(node: Observed<'_>) -> Infallible {
     let interval = node.reliability.config.check_interval;
     node.reliability.state().ledger.note_start(interval, wall_clock());
     let mut started = Instant::now();
@@ -54,7 +53,7 @@ async fn check(node: &RunningNode) -> Infallible {
 
 /// Why a client would not be served now. The read index proves a leader, its quorum, and that this
 /// node applies what is committed.
-async fn failure(node: &RunningNode, deadline: Instant) -> Option<String> {
+async fn failure(node: Observed<'_>, deadline: Instant) -> Option<String> {
     use ReadOnlyReason::{DisasterRecovery, Import, Operator};
     if let Err(error) = node.door.consensus().read_index(deadline).await {
         return Some(format!("a linearizable read failed: {error}"));
@@ -64,8 +63,8 @@ async fn failure(node: &RunningNode, deadline: Instant) -> Option<String> {
     (!is_intended).then(|| format!("writes are refused: {}", reason.why()))
 }
 
-fn record(node: &RunningNode, event: Event) {
-    let outcomes = Outcomes::of(node);
+fn record(node: Observed<'_>, event: Event) {
+    let outcomes = Outcomes::of(node.front);
     let mut state = node.reliability.state();
     let mut availability = state.intervals.end(outcomes);
     let consensus = node.door.consensus();
@@ -80,7 +79,7 @@ fn record(node: &RunningNode, event: Event) {
     state.ledger.record(event, requests, wall_clock());
 }
 
-async fn collect(node: &RunningNode) -> Infallible {
+async fn collect(node: Observed<'_>) -> Infallible {
     loop {
         sleep(COLLECT_INTERVAL).await;
         node.reliability.state().latency.record(&node.door.take_timings());
@@ -92,8 +91,8 @@ async fn collect(node: &RunningNode) -> Infallible {
 }
 
 /// Logs the alerts that begin or end, and queues them for the webhooks.
-fn announce(node: &RunningNode) {
-    let (reliability, conditions) = (&node.reliability, conditions::present(node));
+fn announce(node: Observed<'_>) {
+    let (reliability, conditions) = (node.reliability, conditions::present(node));
     let changes = reliability.state().alerts.update(conditions, wall_clock_ms());
     for change in changes {
         let Alert { name, subject, summary, .. } = &change.alert;

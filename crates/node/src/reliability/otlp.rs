@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use mainstay_api::{As, Decimal};
-use mainstay_http::json;
+use mainstay_http::json_writer;
 use serde::{Serialize, Serializer};
 
-use crate::life::VERSION;
+use crate::version::VERSION;
 
 const KIND_INTERNAL: u8 = 1;
 const KIND_SERVER: u8 = 2;
@@ -47,7 +47,7 @@ pub(super) fn encode(source: &Source<'_>, spans: &[mainstay_service::Span]) -> B
     });
     let scope_spans = [ScopeSpans { scope: Scope { name: "mainstay" }, spans: spans.collect() }];
     let resource_spans = [ResourceSpans { resource: Resource { attributes }, scope_spans }];
-    json::to_bytes(&Request { resource_spans })
+    json_writer::to_bytes(&Request { resource_spans })
 }
 
 #[derive(Serialize)]

@@ -4,9 +4,8 @@
 //! whenever their client likes. A request that is shed counts as failed, or shedding would hide its
 //! cost. One that exceeds a configured rate does not count, so one client cannot spend the budget.
 
+use mainstay_http::{Front, Route};
 use mainstay_resilience::Counts;
-
-use crate::running_node::RunningNode;
 
 /// The beginnings of the routes that count.
 const ROUTES: [&str; 4] = ["/v1/kv", "/v1/txn", "/v1/leases", "/v1/sessions"];
@@ -27,17 +26,18 @@ pub(super) struct Outcomes {
 }
 
 impl Outcomes {
-    pub(super) fn of(node: &RunningNode) -> Self {
+    pub(super) fn of(front: &Front) -> Self {
         let mut outcomes = Self::default();
-        let counts = |route: &str| ROUTES.iter().any(|prefix| route.starts_with(prefix));
-        for (status, count) in node.metrics.statuses(counts) {
+        let counts = |route: &Route| ROUTES.iter().any(|prefix| route.label().starts_with(prefix));
+        let routes = Route::all().filter(counts);
+        for (status, count) in routes.flat_map(|route| front.requests.statuses(route)) {
             match status {
                 429 => outcomes.limited += count,
                 500.. => outcomes.failed += count,
                 _ => outcomes.served += count,
             }
         }
-        let calls = node.front.etcd.call_counts().into_iter();
+        let calls = front.etcd.call_counts().into_iter();
         let calls =
             calls.filter(|it| it.kind == "unary" && SERVICES.contains(&it.service.as_str()));
         for (code, count) in calls.flat_map(|call| call.handled) {
@@ -51,7 +51,7 @@ impl Outcomes {
                 _ => outcomes.served += count,
             }
         }
-        let rates = node.door.load().limits.into_iter().filter(|it| it.limit.ends_with("_rate"));
+        let rates = front.door.load().limits.into_iter().filter(|it| it.limit.ends_with("_rate"));
         Self { throttled: rates.map(|rate| rate.refused).sum(), ..outcomes }
     }
 }

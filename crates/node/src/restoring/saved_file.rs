@@ -17,7 +17,7 @@ use mainstay_etcd::{DatabaseSource, SavedDatabase, SavedDatabaseError};
 use mainstay_kv::{RestoreError, StatedPosition, Store, StoreRestore};
 use mainstay_storage::LogPosition;
 
-use crate::recovery::Progress;
+use crate::offline::Progress;
 
 /// The file is read in pieces of this size.
 const PIECE_BYTES: usize = 1024 * 1024;

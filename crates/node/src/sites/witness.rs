@@ -15,7 +15,7 @@ use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{
     PERMIT_TTL, Permit, SiteReport, Witness, WitnessError, WitnessState,
 };
-use mainstay_http::json::to_bytes;
+use mainstay_http::json_writer::to_bytes;
 use mainstay_kv::{Compare, KeyRange, KeyValue, Operand, Operation, Put, Relation, Txn};
 use mainstay_world::{BoxFuture, Net, with_causes};
 use serde::de::DeserializeOwned;

@@ -1,15 +1,13 @@
-//! Drills of a pair of sites, whose results are in the history of the site.
+//! The switchover drill of a pair of sites, whose results are in the history of the site.
 //!
-//! A switchover drill hands over and back, on its own schedule. It interrupts writes twice, so it is
-//! left out while the error budget is nearly spent. A promotion drill is the restore drill of the
-//! standby: it makes a cluster of the newest point in isolation, which no client notices.
+//! It hands over and back, on its own schedule. It interrupts writes twice, so it is left out while
+//! the error budget is nearly spent.
 
 use std::convert::Infallible;
 
-use mainstay_api::Drill;
 use mainstay_consensus::Role;
 use mainstay_disaster_recovery::{Order, Sites};
-use mainstay_kv::{SiteEvent, SiteEventKind, SiteRole};
+use mainstay_kv::SiteEventKind;
 use mainstay_world::wall_clock_ms;
 use tracing::warn;
 
@@ -56,25 +54,4 @@ async fn switch(sites: &Sites, budget_left: f64) -> Result<(), String> {
     }
     let plan = sites.plan(Order::Drill).await.map_err(|why| why.to_string())?;
     sites.carry_out(&plan).await.map_err(|why| why.to_string())
-}
-
-/// Records a restore of the newest point as a promotion drill, if this is a standby. `lag_ms` is its
-/// lag when the drill began.
-pub(crate) async fn record_promotion(sites: &Sites, drill: &Drill, lag_ms: Option<u64>) {
-    if sites.consensus().site().role != SiteRole::Standby {
-        return;
-    }
-    let event = match &drill.error {
-        Some(error) => sites.event(SiteEventKind::DrillMissed, error.clone()),
-        None => SiteEvent {
-            revision: drill.revision,
-            rto_ms: Some(drill.restore_ms),
-            rpo_ms: lag_ms,
-            ..sites.event(
-                SiteEventKind::PromotionDrill,
-                "made a cluster of an isolated copy".to_owned(),
-            )
-        },
-    };
-    sites.record(event).await;
 }

@@ -1,0 +1,31 @@
+//! Reads data folders without a running node, and reports the progress.
+
+use std::{fs, io, path::Path, sync::Arc};
+
+use mainstay_world::{Disk, ReadOnlyDisk};
+
+/// Receives the progress of long offline operations.
+pub trait Progress: Send + Sync {
+    /// An operation on approximately this many bytes starts.
+    fn begin(&self, what: String, bytes: u64);
+    /// An operation of this many steps starts.
+    fn begin_steps(&self, what: String, steps: u64);
+    /// This many more bytes or steps are processed.
+    fn advance(&self, bytes: u64);
+    /// The operation has ended.
+    fn end(&self);
+}
+
+/// Opens the folder read-only.
+pub(crate) fn read_only(path: &Path, progress: &Arc<dyn Progress>) -> io::Result<Arc<dyn Disk>> {
+    let progress = Arc::clone(progress);
+    let on_read = Arc::new(move |bytes| progress.advance(bytes));
+    Ok(Arc::new(ReadOnlyDisk::start(path, "folder-reading", on_read)?))
+}
+
+/// The total length of the folder's files, without those that cannot be read.
+pub(crate) fn readable_bytes(path: &Path) -> u64 {
+    let Ok(entries) = fs::read_dir(path) else { return 0 };
+    let files = entries.flatten().filter_map(|entry| entry.metadata().ok());
+    files.filter(fs::Metadata::is_file).map(|file| file.len()).sum()
+}

@@ -1,0 +1,86 @@
+//! Why a node could not start.
+
+use std::{io, path::PathBuf};
+
+use mainstay_consensus::StartError;
+use mainstay_service::ProtectionError;
+use mainstay_tls::TlsError;
+use mainstay_world::FolderError;
+
+use crate::{joining::JoinError, outbound::ReceiverError};
+
+/// The node could not start and has not served any request.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// The data folder cannot be locked or used.
+    #[error("the data folder cannot be used")]
+    Folder(#[from] FolderError),
+    /// The disk thread could not be started.
+    #[error("the disk thread of {folder} could not be started")]
+    Disk {
+        /// The data folder.
+        folder: String,
+        /// The error of the OS.
+        #[source]
+        source: io::Error,
+    },
+    /// The files of a removed node could not be set aside.
+    #[error(
+        "the cluster removed this node, and the files in {folder} could not be set aside; move them \
+         away, and start the node again"
+    )]
+    SetAside {
+        /// The data folder.
+        folder: String,
+        /// The error of the OS.
+        #[source]
+        source: io::Error,
+    },
+    /// The object store of the archive cannot be opened.
+    #[error("the archive cannot be used")]
+    Archive(#[from] mainstay_object_store::OpenError),
+    /// An address is in use.
+    #[error(
+        "{address} is in use by another process; stop that process, or choose another {option}"
+    )]
+    AddressInUse {
+        /// The option that contains the address.
+        option: &'static str,
+        /// The address.
+        address: String,
+    },
+    /// The node cannot listen on an address.
+    #[error("cannot listen on {address} (option {option})")]
+    Bind {
+        /// The option that contains the address.
+        option: &'static str,
+        /// The address.
+        address: String,
+        /// The error of the OS.
+        #[source]
+        source: io::Error,
+    },
+    /// The files for TLS cannot be used.
+    #[error("TLS cannot be served")]
+    Tls(#[from] TlsError),
+    /// A webhook or the collector of traces cannot be set up.
+    #[error(transparent)]
+    Receiver(#[from] ReceiverError),
+    /// The limits in the configuration contradict each other.
+    #[error(transparent)]
+    Protection(#[from] ProtectionError),
+    /// The user for the witness cannot be read.
+    #[error("{} (option witness_user_file) cannot be used: {why}", path.display())]
+    WitnessUser {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        why: String,
+    },
+    /// Consensus could not start.
+    #[error("the node cannot start")]
+    Start(#[from] StartError),
+    /// The node could not join the cluster.
+    #[error("the node cannot join")]
+    Join(#[from] JoinError),
+}
