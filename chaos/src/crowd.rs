@@ -12,7 +12,7 @@ use std::{
 use mainstay_client::{CallError, Client, ClientOptions, PageRequest, PutRequest};
 use mainstay_world::{self as world, Buggify, Instant, Listener, Net, NetFuture, Stream, whole_ms};
 
-use crate::cluster::{client_address, client_url};
+use crate::hosts::{client_address, client_url};
 
 /// The time to live of the lease that a crowd keeps.
 const LEASE_TTL: Duration = Duration::from_secs(3);

@@ -11,9 +11,8 @@ use std::{
 use mainstay_client::Credentials;
 
 use crate::{
-    checkers::{self, Configuration, Evidence, NodeEvent, NodeState, Violation},
+    checkers::{self, Configuration, Evidence, NodeEvent, NodeState, Violation, sites::Ledger},
     history::{Answer, Call, History, OperationId, Outcome},
-    sites::ledger::Ledger,
     timeline::{EventKind, Timeline, Voter},
 };
 

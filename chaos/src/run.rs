@@ -13,13 +13,13 @@ use mainstay_node::Profile;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    checkers::{self, Bounds, Coverage, Rule, Violation, durability::Loss},
+    checkers::{
+        self, Bounds, Coverage, Rule, Violation, durability::Loss, recovery_time::Recovery,
+    },
     cluster::{Cluster, Shape},
     dice::Dice,
     history::History,
     record::SharedRecord,
-    recovery_time::Recovery,
-    report,
     scenarios::Scenario,
     sites::{clients, pair::Pair},
     story::{Story, Stuck},
@@ -122,23 +122,6 @@ impl RunReport {
             violations: self.violations.iter().map(ToString::to_string).collect(),
             coverage: self.coverage.iter().map(|(name, count)| (name.to_owned(), count)).collect(),
             longest_recovery_ms: alone.filter_map(Recovery::took_us).max().map(|us| us / 1_000),
-        }
-    }
-
-    /// Converts the result for the HTML report.
-    #[must_use]
-    pub fn into_page(self) -> report::Run {
-        report::Run {
-            scenario: self.scenario.to_owned(),
-            seed: self.seed,
-            planted: self.planted.map(str::to_owned),
-            trace_hash: self.trace_hash,
-            simulated_ms: self.simulated_ms,
-            violations: self.violations,
-            coverage: self.coverage,
-            recoveries: self.recoveries,
-            loss: self.loss,
-            timeline: Some(self.timeline),
         }
     }
 }

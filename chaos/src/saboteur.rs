@@ -12,7 +12,7 @@ use std::{
 
 use mainstay_world::{Buggify, Saboteur};
 
-use crate::{cluster::Processor, dice::Dice};
+use crate::{dice::Dice, processor::Processor};
 
 /// How long a task blocks at a crash point: longer than any scenario lasts.
 const TRAPPED: Duration = Duration::from_secs(3600);

@@ -8,8 +8,8 @@ use super::{
     watches,
 };
 use crate::{
+    checkers::recovery_time::{self, Recovery},
     history::History,
-    recovery_time::{self, Recovery},
     timeline::Timeline,
 };
 

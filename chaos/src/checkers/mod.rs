@@ -19,7 +19,9 @@ pub mod leases;
 pub mod linearizability;
 pub mod liveness;
 mod observation;
+pub mod recovery_time;
 pub mod revisions;
+pub(crate) mod sites;
 pub mod staleness;
 #[cfg(test)]
 mod story;

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use mainstay_world::{Buggify, NodeClock, Saboteur, Scope};
 
-use super::{Cluster, EPOCH_MS};
+use super::Cluster;
 use crate::{
     crowd::{Crowd, Tally},
+    hosts::EPOCH_MS,
     network::SimulatedNet,
 };
 

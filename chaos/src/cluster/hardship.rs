@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{CLIENTS, Cluster, at, host_name};
+use super::{CLIENTS, Cluster, at};
 use crate::{
     checkers::NodeEvent,
     disk::Hardship,
+    hosts::host_name,
     timeline::{EventKind, Fault, FaultKind},
 };
 

@@ -6,8 +6,8 @@
 
 use mainstay_consensus::{Birth, MemberStatus};
 
-use super::{Cluster, at, client_url};
-use crate::checkers::Configuration;
+use super::{Cluster, at};
+use crate::{checkers::Configuration, hosts::client_url};
 
 impl Cluster {
     /// The node id in the data folder, as reported by the node's process.

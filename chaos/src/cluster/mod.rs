@@ -9,7 +9,6 @@ mod hardship;
 mod members;
 mod observation;
 mod processes;
-mod processor;
 mod seat;
 mod shape;
 mod task_ids;
@@ -28,9 +27,6 @@ use mainstay_kv::{
 };
 use turmoil::Sim;
 
-pub use self::hardship::FaultId;
-pub(crate) use self::processor::Processor;
-pub use self::shape::Shape;
 use self::{
     hardship::{Links, OpenFaults},
     observation::{Observation, Seen},
@@ -42,17 +38,16 @@ use crate::{
     dice::Dice,
     disk::DiskCounters,
     history::Found,
+    hosts::{EPOCH_MS, host_name},
     plants,
     record::SharedRecord,
     timeline::{EventKind, Role},
     trace::Trace,
 };
 
-/// The wall clock at the start of every run: 2026-01-01, in milliseconds since 1970.
-pub(crate) const EPOCH_MS: u64 = 1_767_225_600_000;
-
-const CLIENT_PORT: u16 = 2379;
-const PEER_PORT: u16 = 2380;
+pub use self::hardship::FaultId;
+pub(crate) use self::shape::WITNESS;
+pub use self::shape::{Shape, SitesShape};
 
 /// The host name of all clients.
 pub(crate) const CLIENTS: &str = "clients";
@@ -444,26 +439,6 @@ impl Cluster {
             })
         })
     }
-}
-
-/// The client URL of the node.
-#[must_use]
-pub fn client_url(node: u32) -> String {
-    format!("http://{}", client_address(node))
-}
-
-/// The client address of the node.
-pub(crate) fn client_address(node: u32) -> String {
-    format!("{}:{CLIENT_PORT}", host_name(node))
-}
-
-/// The peer address of the node.
-pub(crate) fn peer_address(node: u32) -> String {
-    format!("{}:{PEER_PORT}", host_name(node))
-}
-
-fn host_name(node: u32) -> String {
-    format!("n{node}")
 }
 
 fn at(node: u32) -> usize {

@@ -1,7 +1,7 @@
 //! Starts and ends the process of a simulated node: kills, power loss, lost disks.
 
-use super::{CLIENTS, Cluster, at, host_name};
-use crate::{checkers::NodeEvent, timeline::EventKind};
+use super::{CLIENTS, Cluster, at};
+use crate::{checkers::NodeEvent, hosts::host_name, timeline::EventKind};
 
 impl Cluster {
     /// Starts the process of a node that is down.

@@ -16,14 +16,15 @@ use tokio::sync::{mpsc, oneshot};
 use crate::{
     bucket::SimulatedBucket,
     cluster::{
-        EPOCH_MS, Shape,
-        processor::Processor,
+        Shape,
         shape::{config, storage_options},
     },
     dice::Dice,
     disk::SimulatedDisk,
+    hosts::EPOCH_MS,
     network::SimulatedNet,
     plants,
+    processor::Processor,
     saboteur::NodeSaboteur,
     trace::Trace,
 };

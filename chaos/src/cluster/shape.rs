@@ -1,6 +1,6 @@
 //! The parameters of a cluster, and the configuration of its nodes.
 
-use mainstay_consensus::{Birth, BootstrapPeer, Versions};
+use mainstay_consensus::{ArchiveAck, Birth, BootstrapPeer, Versions};
 use mainstay_disaster_recovery::{FailoverMode, RetentionRule};
 use mainstay_node::{
     ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Profile, Protection,
@@ -8,8 +8,10 @@ use mainstay_node::{
     WATCH_PROGRESS_INTERVAL_DEFAULT,
 };
 
-use super::{client_address, client_url, host_name, peer_address};
-use crate::sites::{SitesShape, WITNESS};
+use crate::hosts::{client_address, client_url, host_name, peer_address};
+
+/// The number of the witness among the clusters; the sites are 0 and 1.
+pub(crate) const WITNESS: u32 = 2;
 
 /// The parameters of a cluster.
 #[derive(Debug, Clone)]
@@ -135,5 +137,30 @@ pub(super) fn storage_options(shape: &Shape) -> StorageOptions {
         snapshot_sync_bytes: 16 * 1024,
         log_bytes_min: shape.log_bytes_min,
         ..StorageOptions::default()
+    }
+}
+
+/// The parameters of a pair of sites.
+#[derive(Debug, Clone, Copy)]
+pub struct SitesShape {
+    /// The nodes of each site and of the witness: 1 or 3.
+    pub nodes_each: u32,
+    /// When writes are acknowledged.
+    pub ack: ArchiveAck,
+}
+
+impl SitesShape {
+    /// The hosts of a site, or of the witness.
+    pub(crate) fn cluster(self, number: u32) -> Vec<u32> {
+        (number * self.nodes_each..(number + 1) * self.nodes_each).collect()
+    }
+
+    /// The hosts in a place: a site and its node of the witness, or the rest of the witness.
+    pub(crate) fn place(self, number: u32) -> Vec<u32> {
+        if number == WITNESS {
+            return vec![3 * self.nodes_each - 1];
+        }
+        let witness = (self.nodes_each > 1).then_some(WITNESS * self.nodes_each + number);
+        self.cluster(number).into_iter().chain(witness).collect()
     }
 }

@@ -91,7 +91,7 @@ fn one_by_one(agenda: &Agenda, progress: &ProgressBar, page: &mut Report) -> Vec
         let started = Instant::now();
         let report = carry_out(plan);
         cases.push(tell(&plan, report.to_json(), started.elapsed(), progress));
-        page.add(report.into_page());
+        page.add(report.into());
     }
     cases
 }

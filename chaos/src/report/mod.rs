@@ -20,9 +20,8 @@ use std::{
 };
 
 use crate::{
-    checkers::{Coverage, Violation, durability::Loss},
-    recovery_time::Recovery,
-    run::replay_command,
+    checkers::{Coverage, Violation, durability::Loss, recovery_time::Recovery},
+    run::{RunReport, replay_command},
     timeline::Timeline,
 };
 
@@ -219,6 +218,23 @@ fn picture_title(run: &Run) -> String {
 
 fn eventfulness(run: &Run) -> u64 {
     3 * run.coverage.get("elections") + run.coverage.get("faults") + run.coverage.get("restarts")
+}
+
+impl From<RunReport> for Run {
+    fn from(run: RunReport) -> Self {
+        Self {
+            scenario: run.scenario.to_owned(),
+            seed: run.seed,
+            planted: run.planted.map(str::to_owned),
+            trace_hash: run.trace_hash,
+            simulated_ms: run.simulated_ms,
+            violations: run.violations,
+            coverage: run.coverage,
+            recoveries: run.recoveries,
+            loss: run.loss,
+            timeline: Some(run.timeline),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use super::{
     Provenance, Run,
     html::{Escaped, duration, grouped},
 };
-use crate::recovery_time::Distribution;
+use crate::checkers::recovery_time::Distribution;
 
 pub(super) fn head(provenance: &Provenance, runs: &[Run]) -> String {
     let failing = runs.iter().filter(|run| !run.violations.is_empty()).count();
@@ -59,7 +59,7 @@ fn tiles(runs: &[Run]) -> Vec<(&'static str, String, String)> {
         .iter()
         .flat_map(|run| &run.recoveries)
         .filter(|recovery| recovery.alone && recovery.blow.leader)
-        .filter_map(crate::recovery_time::Recovery::took_us);
+        .filter_map(crate::checkers::recovery_time::Recovery::took_us);
     let leader_times = Distribution::new(leader_times.collect());
     let percentile = |percent| leader_times.percentile_us(percent).map_or("–".to_owned(), duration);
     vec![

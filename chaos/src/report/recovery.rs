@@ -7,7 +7,7 @@ use super::{
     html::{Escaped, Section, Table, duration, grouped},
     overview::counted,
 };
-use crate::recovery_time::{Blow, Distribution, distributions};
+use crate::checkers::recovery_time::{Blow, Distribution, distributions};
 
 /// The maximum number of points drawn in a row; more would overlap.
 const POINTS_MAX: usize = 400;

@@ -55,7 +55,7 @@ pub(super) fn section(runs: &[Run]) -> String {
 /// The longest recovery from a single fault.
 fn longest_recovery_us(run: &Run) -> Option<u64> {
     let alone = run.recoveries.iter().filter(|recovery| recovery.alone);
-    alone.filter_map(crate::recovery_time::Recovery::took_us).max()
+    alone.filter_map(crate::checkers::recovery_time::Recovery::took_us).max()
 }
 
 fn every_run(runs: &[Run]) -> String {

@@ -51,7 +51,7 @@ fn run(seed: u64, violations: Vec<Violation>) -> Run {
         simulated_ms: 4_000,
         violations,
         coverage: Coverage::of(&timeline, &History::default(), &elections),
-        recoveries: crate::recovery_time::recoveries(&timeline),
+        recoveries: crate::checkers::recovery_time::recoveries(&timeline),
         loss: Loss { acknowledged: 101, lost: 0, lost_span_us: 0 },
         timeline: Some(timeline),
     }

@@ -6,11 +6,10 @@ use mainstay_node::Profile;
 use super::{Scenario, usual};
 use crate::{
     bucket::BucketHardship,
-    cluster::Shape,
+    cluster::{Shape, SitesShape},
     dice::Dice,
     history::Call,
     sites::{
-        SitesShape,
         episodes::{self, Episode},
         pair::Pair,
     },

@@ -9,14 +9,12 @@ use mainstay_client::{
 use mainstay_world::{self as world, Net, NodeClock, Scope};
 
 use crate::{
-    cluster::{EPOCH_MS, client_url},
+    checkers::sites::{Answered, HeldLock},
+    cluster::SitesShape,
     dice::Dice,
+    hosts::{EPOCH_MS, client_url},
     network::SimulatedNet,
     record::SharedRecord,
-    sites::{
-        SitesShape,
-        ledger::{Answered, HeldLock},
-    },
     timeline::EventKind,
     trace::Trace,
     workload::{CLIENTS_IN_TRACE, Orders},

@@ -3,9 +3,7 @@
 use mainstay_consensus::ArchiveAck;
 
 use crate::{
-    bucket::BucketHardship,
-    checkers::Rule,
-    sites::{WITNESS, pair::Pair},
+    bucket::BucketHardship, checkers::Rule, cluster::WITNESS, sites::pair::Pair,
     timeline::FaultKind,
 };
 

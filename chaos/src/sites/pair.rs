@@ -12,12 +12,12 @@ use mainstay_kv::{KeyRange, RangeQuery, Site, SiteEventKind, SiteRole, Store};
 use crate::{
     archive_check::on_the_side,
     bucket::BucketHardship,
-    checkers::Rule,
-    recovery_time::{Blow, Recovery},
-    sites::{
-        SitesShape,
-        ledger::{Ledger, NOTICE_US, Opening},
+    checkers::{
+        Rule,
+        recovery_time::{Blow, Recovery},
+        sites::{Ledger, NOTICE_US, Opening},
     },
+    cluster::SitesShape,
     story::{Story, Stuck},
     timeline::FaultKind,
 };

@@ -12,11 +12,11 @@ use mainstay_client::{
 use mainstay_world::Net;
 
 use crate::{
-    cluster::client_url,
     dice::Dice,
     history::{
         Answer, Call, Consistency, Expected, Found, OperationId, Origin, Outcome, Staleness,
     },
+    hosts::client_url,
     record::SharedRecord,
     workload::etcd::EtcdCalls,
 };

@@ -27,15 +27,16 @@ use std::{
 use mainstay_client::Credentials;
 use mainstay_world::{self as world, Net, NodeClock, Scope};
 
-pub use self::operator::{Errand, ErrandId, ErrandOutcome};
 use self::{
     caller::Caller,
     operator::{Errands, Operator},
     revoker::Revoker,
 };
 use crate::{
-    cluster::EPOCH_MS, dice::Dice, network::SimulatedNet, record::SharedRecord, trace::Trace,
+    dice::Dice, hosts::EPOCH_MS, network::SimulatedNet, record::SharedRecord, trace::Trace,
 };
+
+pub use self::operator::{Errand, ErrandId, ErrandOutcome};
 
 /// The number of the clients' host in the trace.
 pub(crate) const CLIENTS_IN_TRACE: u32 = 1000;

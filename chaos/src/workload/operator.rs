@@ -13,7 +13,7 @@ use mainstay_client::{Answer, CallError, Client, MemberChange, NewMember, TookEf
 use mainstay_world::Net;
 
 use super::{Orders, bulk, caller};
-use crate::{cluster::peer_address, record::SharedRecord};
+use crate::{hosts::peer_address, record::SharedRecord};
 
 /// The timeout of one attempt. It is longer than a leadership transfer may take, because its
 /// outcome would be unknown otherwise.

@@ -16,7 +16,7 @@ use mainstay_world::{self as world, Net};
 use super::{Orders, caller::now_us};
 use crate::{
     checkers::{Rule, Violation},
-    cluster::client_url,
+    hosts::client_url,
     record::SharedRecord,
 };
 

@@ -7,10 +7,9 @@ use mainstay_client::{CallError, Failure, ReadOnly, TookEffect, WatchError};
 use serde::Serialize;
 
 use crate::{
-    arguments::Output,
-    commands::{leader::LeaderUnknown, member::MembersUnknown},
     encoding::legible,
-    exit::{DoneUnseen, UsageError},
+    exit::{DoneUnseen, LeaderUnknown, MembersUnknown, UsageError},
+    output::Output,
     screen,
 };
 

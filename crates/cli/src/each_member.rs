@@ -1,5 +1,7 @@
 //! Makes one call on each member, for what every node keeps by itself.
 
+use std::time::Duration;
+
 use anyhow::bail;
 use futures_util::future::join_all;
 use mainstay_client::{CallError, Client, ClientOptions};
@@ -8,10 +10,12 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
-    commands::doctor::MEMBER_TIMEOUT,
     exit::{Exit, UsageError},
     screen::note,
 };
+
+/// The timeout for one member.
+pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The results of a call on each member.
 pub(crate) struct EachMember<T> {

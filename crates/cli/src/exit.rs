@@ -130,6 +130,18 @@ pub(crate) struct DoneUnseen;
 #[error("{0}")]
 pub(crate) struct Unavailable(pub(crate) String);
 
+/// It is unknown whether the leadership was transferred. The advice for this differs from that for
+/// a write.
+#[derive(Debug, thiserror::Error)]
+#[error("it is unknown who leads now")]
+pub(crate) struct LeaderUnknown;
+
+/// It is unknown whether the membership was changed. The advice for this differs from that for a
+/// write.
+#[derive(Debug, thiserror::Error)]
+#[error("it is unknown who is a member now")]
+pub(crate) struct MembersUnknown;
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;

@@ -13,13 +13,16 @@
 
 mod arguments;
 mod certificates;
+mod cluster_arguments;
 mod commands;
 mod complaint;
 mod credentials;
+mod dispatch;
 mod each_member;
 mod encoding;
 mod exit;
 mod log;
+mod output;
 mod point_in_time;
 mod screen;
 mod table;
@@ -49,7 +52,7 @@ pub fn main() -> ExitCode {
     }
     let output = arguments.cluster.output;
     let changes = arguments.command.changes_something();
-    let exit = match commands::run(arguments) {
+    let exit = match dispatch::run(arguments) {
         Ok(exit) => exit,
         Err(error) if screen::is_closed_pipe(&error) => Exit::Done,
         Err(error) if changes && screen::is_unwritten(&error) => {

@@ -17,7 +17,7 @@ use std::{
 use mainstay_process::{BackgroundWriter, TellLost};
 use serde::Serialize;
 
-use crate::arguments::Output;
+use crate::output::Output;
 
 /// Set for processes that must not block on their output.
 static OUTPUT: OnceLock<BackgroundWriter> = OnceLock::new();

@@ -1,6 +1,11 @@
 //! Tests of which command lines are accepted and which are refused.
 
+use std::time::Duration;
+
+use mainstay_client::Endpoint;
+
 use super::*;
+use crate::output::Output;
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
     let words = std::iter::once("mainstay").chain(line.split_whitespace());

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use clap::{Args, Subcommand};
 use mainstay_client::{AuthChange, Client};
 
-use crate::{arguments::Output, exit::Exit, screen::Screen};
+use crate::{exit::Exit, output::Output, screen::Screen};
 
 #[derive(Debug, Args)]
 #[command(

@@ -17,10 +17,10 @@ use mainstay_node::{
 use serde_json::json;
 
 use crate::{
-    arguments::Output,
     commands::recover::Bar,
     encoding::{show_ms, show_time},
     exit::{Exit, Refusal, UsageError},
+    output::Output,
     screen::{Screen, line},
     table::Table,
 };

@@ -9,10 +9,11 @@ use mainstay_bench::{
 };
 
 use crate::{
-    arguments::{ClusterArguments, Output},
+    cluster_arguments::ClusterArguments,
     complaint::note,
     encoding::parse_duration,
     exit::{Exit, UsageError},
+    output::Output,
 };
 
 /// The default number of keys for `--mode cas`: few, so that the clients conflict.

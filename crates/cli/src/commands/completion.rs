@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Args;
 use clap_complete::Shell;
 
-use crate::{arguments::command_line, exit::Exit, screen::Screen};
+use crate::{exit::Exit, screen::Screen};
 
 #[derive(Debug, Args)]
 pub(crate) struct CompletionArguments {
@@ -13,9 +13,9 @@ pub(crate) struct CompletionArguments {
     shell: Shell,
 }
 
-pub(crate) fn run(arguments: &CompletionArguments) -> anyhow::Result<Exit> {
+pub(crate) fn run(arguments: &CompletionArguments, mut all: clap::Command) -> anyhow::Result<Exit> {
     let mut script = Vec::new();
-    clap_complete::generate(arguments.shell, &mut command_line(), "mainstay", &mut script);
+    clap_complete::generate(arguments.shell, &mut all, "mainstay", &mut script);
     let mut screen = Screen::new();
     screen.write_all(&script)?;
     screen.finish()?;

@@ -7,7 +7,6 @@ use clap::{Args, Subcommand};
 use mainstay_node::{Config, Options};
 
 use crate::{
-    arguments::command_line,
     exit::{Exit, UsageError},
     screen::{self, Screen},
 };
@@ -29,11 +28,11 @@ enum ConfigCommand {
     },
 }
 
-pub(crate) fn run(arguments: &ConfigArguments) -> anyhow::Result<Exit> {
+pub(crate) fn run(arguments: &ConfigArguments, all: &clap::Command) -> anyhow::Result<Exit> {
     match &arguments.command {
         ConfigCommand::Init => {
             let mut screen = Screen::new();
-            screen.write_all(template().as_bytes())?;
+            screen.write_all(template(all).as_bytes())?;
             screen.finish()?;
         }
         ConfigCommand::Check { file } => {
@@ -66,8 +65,7 @@ const EXAMPLES: [(&str, &str); 6] = [
 ];
 
 /// All options with the help of their flags. Those without an example are commented out.
-fn template() -> String {
-    let all = command_line();
+fn template(all: &clap::Command) -> String {
     let serve = all.find_subcommand("serve").expect("the command exists");
     let mut text = String::from(
         "# A node of Mainstay: mainstay serve --config FILE\n# The other nodes have another name, \
@@ -92,7 +90,7 @@ mod tests {
 
     #[test]
     fn the_template_is_a_valid_file_with_every_option() {
-        let text = template();
+        let text = template(&crate::arguments::command_line());
         for name in Options::NAMES {
             assert!(
                 text.contains(&format!("\n{name} =")) || text.contains(&format!("\n#{name} ="))

@@ -12,9 +12,9 @@ use mainstay_client::{
 };
 
 use crate::{
-    arguments::Output,
     commands::put::RepeatArguments,
     exit::{Exit, UsageError},
+    output::Output,
     screen::Screen,
     table::Table,
 };

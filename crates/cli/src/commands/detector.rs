@@ -6,7 +6,7 @@ use std::{fmt::Write as _, io::Write as _};
 use clap::Args;
 use mainstay_client::{Client, Election, ElectionPhases, FailureDetector, OwnReading, PeerReading};
 
-use crate::{arguments::Output, encoding::show_time, exit::Exit, screen::Screen, table::Table};
+use crate::{encoding::show_time, exit::Exit, output::Output, screen::Screen, table::Table};
 
 #[derive(Debug, Args)]
 pub(crate) struct DetectorArguments {

@@ -9,16 +9,15 @@ mod capacity;
 mod folder;
 mod report;
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use clap::Args;
 use mainstay_client::{Client, ClientOptions};
 use mainstay_node::doctor::{Finding, Verdict, examine};
 
-use crate::{arguments::Output, encoding::legible, exit::Exit, screen::Screen};
-
-/// The timeout for one member.
-pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::{
+    each_member::MEMBER_TIMEOUT, encoding::legible, exit::Exit, output::Output, screen::Screen,
+};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Exit code 1 says that something failed. docs/operations.md has the \

@@ -11,10 +11,10 @@ use mainstay_client::{Client, ClientOptions, SiteOrder, SitePlan, SiteRequest, S
 use serde_json::json;
 
 use crate::{
-    arguments::Output,
     commands::recover::is_confirmed,
     encoding::{legible_line, show_ms, show_time},
     exit::{Exit, Refusal},
+    output::Output,
     screen::{line, note},
     table::Table,
 };

@@ -10,10 +10,10 @@ use mainstay_client::{Client, GetRequest, KeyValue, Lease, pair_json};
 
 use self::usage::Usage;
 use crate::{
-    arguments::Output,
     commands::get::EncodingArguments,
     encoding::{Encoding, show_ms},
     exit::Exit,
+    output::Output,
     screen::Screen,
     table::cut,
 };

@@ -11,10 +11,10 @@ use mainstay_client::{
 };
 
 use crate::{
-    arguments::Output,
     complaint::note,
     encoding::{Encoding, legible},
     exit::{Exit, UsageError},
+    output::Output,
     screen::Screen,
     table::Table,
 };

@@ -7,7 +7,7 @@ use mainstay_client::{Client, Endpoint, Failure, Health};
 use mainstay_world::{Instant, spawn, whole_ms};
 
 use crate::{
-    arguments::Output, complaint::note, encoding::legible_line, exit::Exit, screen::Screen,
+    complaint::note, encoding::legible_line, exit::Exit, output::Output, screen::Screen,
     table::Table,
 };
 

@@ -25,10 +25,10 @@ use tokio::{
 };
 
 use crate::{
-    arguments::Output,
     complaint::note,
     encoding::{escaped, parse_duration},
     exit::{Exit, Interrupted},
+    output::Output,
     screen::{self, Screen},
 };
 

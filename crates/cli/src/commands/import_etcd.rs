@@ -20,26 +20,26 @@ use std::{collections::BTreeSet, path::PathBuf};
 
 use anyhow::Context;
 use clap::Args;
+use destination::Destination;
+use etcd::{Etcd, EtcdError, Lease};
 use indicatif::{ProgressBar, ProgressStyle};
+use interruption::Interruption;
 use mainstay_client::{AuthChange, Client, Import, ImportedLease};
 use mainstay_node::restoring::SavedUsers;
 use mainstay_tls::Protocol;
-
-use crate::{
-    arguments::{ClusterArguments, EndpointList, Output},
-    certificates::CertificateArguments,
-    complaint::note,
-    credentials::UserArgument,
-    exit::{Exit, Refusal, Unavailable},
-    screen::{Screen, line},
-};
-
-use destination::Destination;
-use etcd::{Etcd, EtcdError, Lease};
-use interruption::Interruption;
 use report::{Report, Side};
 use spool::{Filling, Fingerprint, Spool};
 use survey::Survey;
+
+use crate::{
+    certificates::CertificateArguments,
+    cluster_arguments::{ClusterArguments, EndpointList},
+    complaint::note,
+    credentials::UserArgument,
+    exit::{Exit, Refusal, Unavailable},
+    output::Output,
+    screen::{Screen, line},
+};
 
 /// How often the source is read before giving up. A reading fails if etcd compacts its revision in
 /// the meantime.

@@ -4,7 +4,12 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use mainstay_client::{Client, LeaderChange, TookEffect};
 
-use crate::{arguments::Output, exit::Exit, screen, table::Table};
+use crate::{
+    exit::{Exit, LeaderUnknown},
+    output::Output,
+    screen,
+    table::Table,
+};
 
 #[derive(Debug, Args)]
 pub(crate) struct LeaderArguments {
@@ -20,12 +25,6 @@ enum LeaderCommand {
         node: Option<String>,
     },
 }
-
-/// It is unknown whether the leadership was transferred. The advice for this differs from that for
-/// a write.
-#[derive(Debug, thiserror::Error)]
-#[error("it is unknown who leads now")]
-pub(crate) struct LeaderUnknown;
 
 pub(crate) async fn run(
     arguments: &LeaderArguments,
@@ -46,7 +45,7 @@ pub(crate) async fn run(
 
 /// The exit code. Done means that the named node is the leader, or, if none was named, that the
 /// leader has changed.
-fn exit(change: &LeaderChange, named: bool) -> Exit {
+pub(crate) fn exit(change: &LeaderChange, named: bool) -> Exit {
     let is_done = if named { change.leader == change.wanted } else { change.leader != change.from };
     // It is also done if the named node was the leader already.
     if is_done || !change.changed { Exit::Done } else { Exit::NotHeld }

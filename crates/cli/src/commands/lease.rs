@@ -7,9 +7,9 @@ use mainstay_client::{Client, Lease, LeaseGranted};
 use mainstay_world::{sleep, whole_ms};
 
 use crate::{
-    arguments::Output,
     encoding::{escaped, parse_duration, show_ms},
     exit::Exit,
+    output::Output,
     screen::Screen,
     table::Table,
 };

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::Args;
 
-use crate::{arguments::command_line, exit::Exit};
+use crate::exit::Exit;
 
 #[derive(Debug, Args)]
 pub(crate) struct ManArguments {
@@ -13,8 +13,8 @@ pub(crate) struct ManArguments {
     folder: PathBuf,
 }
 
-pub(crate) fn run(arguments: &ManArguments) -> anyhow::Result<Exit> {
-    clap_mangen::generate_to(command_line(), &arguments.folder)
+pub(crate) fn run(arguments: &ManArguments, all: clap::Command) -> anyhow::Result<Exit> {
+    clap_mangen::generate_to(all, &arguments.folder)
         .with_context(|| format!("write manual pages to {}", arguments.folder.display()))?;
     Ok(Exit::Done)
 }

@@ -7,8 +7,8 @@ use clap::{Args, Subcommand};
 use mainstay_client::{Client, Cluster, Endpoint, Member, MemberChange, NewMember, TookEffect};
 
 use crate::{
-    arguments::Output,
-    exit::Exit,
+    exit::{Exit, MembersUnknown},
+    output::Output,
     screen::{self, Screen},
     table::Table,
 };
@@ -84,12 +84,6 @@ impl MemberArguments {
         }
     }
 }
-
-/// It is unknown whether the membership was changed. The advice for this differs from that for a
-/// write.
-#[derive(Debug, thiserror::Error)]
-#[error("it is unknown who is a member now")]
-pub(crate) struct MembersUnknown;
 
 pub(crate) async fn run(
     arguments: &MemberArguments,

@@ -6,9 +6,9 @@ use clap::Args;
 use mainstay_client::{Client, Protection, ProtectionChange};
 
 use crate::{
-    arguments::Output,
     each_member::EachMember,
     exit::Exit,
+    output::Output,
     screen::{self, note},
     table::Table,
 };

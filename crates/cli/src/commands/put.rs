@@ -8,9 +8,9 @@ use clap::Args;
 use mainstay_client::{Client, Condition, Origin, PutRequest};
 
 use crate::{
-    arguments::Output,
     complaint::note,
     exit::{Exit, UsageError},
+    output::Output,
     screen::Screen,
     table::Table,
 };

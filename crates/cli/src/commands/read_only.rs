@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::{Args, ValueEnum};
 use mainstay_client::Client;
 
-use crate::{arguments::Output, exit::Exit, screen::Screen, table::Table};
+use crate::{exit::Exit, output::Output, screen::Screen, table::Table};
 
 #[derive(Debug, Args)]
 pub(crate) struct ReadOnlyArguments {

@@ -24,8 +24,9 @@ use mainstay_node::recovery::{Answering, Findings, Progress, Survey};
 use mainstay_world::Net;
 
 use crate::{
-    arguments::{ClusterArguments, Output},
+    cluster_arguments::ClusterArguments,
     exit::{Exit, Refusal, UsageError},
+    output::Output,
     screen::{Screen, line, note},
 };
 

@@ -4,10 +4,10 @@ use clap::{Args, Subcommand, ValueEnum};
 use mainstay_client::{CircuitBreaker, Client, ForcedState, Reliability};
 
 use crate::{
-    arguments::Output,
     each_member::EachMember,
     encoding::{legible_line, show_time},
     exit::Exit,
+    output::Output,
     screen,
     table::Table,
 };

@@ -15,9 +15,9 @@ use mainstay_node::{
 };
 
 use crate::{
-    arguments::Output,
     commands::recover::{Bar, is_confirmed},
     exit::{Exit, Refusal, UsageError},
+    output::Output,
     point_in_time::parse_point_in_time,
     screen::{Screen, line},
 };

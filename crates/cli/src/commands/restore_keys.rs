@@ -11,6 +11,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use clap::Args;
+use difference::{Change, Difference};
 use mainstay_client::{
     CallError, Client, Failure, KeyValue, PageRequest, RangeQuery, TxnRequest, command::KeyRange,
 };
@@ -18,7 +19,6 @@ use mainstay_node::{recovery::Progress, restoring::Restoration};
 use serde_json::json;
 
 use crate::{
-    arguments::Output,
     commands::{
         backup::archive_of,
         recover::{Bar, is_confirmed},
@@ -27,11 +27,10 @@ use crate::{
     complaint::note,
     encoding::escaped,
     exit::{Exit, Refusal, UsageError},
+    output::Output,
     point_in_time::parse_point_in_time,
     screen::{Screen, line},
 };
-
-use difference::{Change, Difference};
 
 /// The most changes that are listed.
 const LISTED_MAX: usize = 20;

@@ -10,7 +10,7 @@ use mainstay_client::{
 };
 
 use crate::{
-    arguments::Output, commands::auth::change_auth, exit::Exit, screen::Screen, table::Table,
+    commands::auth::change_auth, exit::Exit, output::Output, screen::Screen, table::Table,
 };
 
 #[derive(Debug, Args)]

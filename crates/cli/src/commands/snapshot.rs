@@ -17,10 +17,10 @@ use mainstay_node::restoring::{SnapshotStatus, snapshot_status};
 use serde_json::json;
 
 use crate::{
-    arguments::Output,
     commands::get::ConsistencyArgument,
     encoding::show_time,
     exit::{Exit, Refusal},
+    output::Output,
     screen::{Screen, line},
     table::Table,
 };

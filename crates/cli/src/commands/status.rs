@@ -12,7 +12,7 @@ use mainstay_client::{
 };
 use mainstay_world::{Instant, spawn, timeout, wall_clock_ms};
 
-use crate::{arguments::Output, encoding::legible, exit::Exit, screen::Screen, table::Table};
+use crate::{encoding::legible, exit::Exit, output::Output, screen::Screen, table::Table};
 
 /// A certificate with fewer days left is mentioned.
 const CERTIFICATE_DAYS_WARN: u64 = 30;

@@ -6,7 +6,11 @@
 
 mod sentence;
 
-use std::{fs::File, io, io::Write, path::PathBuf};
+use std::{
+    fs::File,
+    io::{self, Write},
+    path::PathBuf,
+};
 
 use anyhow::bail;
 use clap::Args;
@@ -18,13 +22,13 @@ use mainstay_client::{
 };
 
 use crate::{
-    arguments::Output,
     commands::{
         get::ConsistencyArgument,
         put::{RepeatArguments, read_input},
     },
     encoding::escaped,
     exit::{Exit, UsageError},
+    output::Output,
     screen::Screen,
 };
 

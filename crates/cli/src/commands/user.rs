@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use mainstay_client::{AuthChange, Client, Password, User};
 
 use crate::{
-    arguments::Output, commands::auth::change_auth, credentials::UserArgument, exit::Exit,
+    commands::auth::change_auth, credentials::UserArgument, exit::Exit, output::Output,
     screen::Screen, table::Table,
 };
 

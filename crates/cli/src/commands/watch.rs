@@ -9,10 +9,10 @@ use mainstay_client::{
 };
 
 use crate::{
-    arguments::Output,
     commands::get::EncodingArguments,
     encoding::Encoding,
     exit::{Exit, UsageError},
+    output::Output,
     screen::Screen,
     table::cut,
 };

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use mainstay_node::restoring::Archive;
 use serde_json::json;
 
-use crate::{arguments::Output, encoding::show_time, screen::Screen, table::Table};
+use crate::{encoding::show_time, output::Output, screen::Screen, table::Table};
 
 /// Prints the bases, the oldest first.
 pub(super) async fn show(archive: &Archive, output: Output) -> anyhow::Result<()> {

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use mainstay_consensus::{ARCHIVE_LAG_MAX, ArchiveAck};
 
 use crate::{
-    checkers::{Judgement, Rule, durability::Loss},
-    recovery_time::Recovery,
+    checkers::{Judgement, Rule, durability::Loss, recovery_time::Recovery},
     timeline::{EventKind, Role, Seconds, Timeline},
 };
 

@@ -1,0 +1,28 @@
+//! The names and addresses of simulated hosts, and the time at which their clocks start.
+
+/// The wall clock at the start of every run: 2026-01-01, in milliseconds since 1970.
+pub(crate) const EPOCH_MS: u64 = 1_767_225_600_000;
+
+pub(crate) const CLIENT_PORT: u16 = 2379;
+
+pub(crate) const PEER_PORT: u16 = 2380;
+
+/// The client URL of the node.
+#[must_use]
+pub fn client_url(node: u32) -> String {
+    format!("http://{}", client_address(node))
+}
+
+/// The client address of the node.
+pub(crate) fn client_address(node: u32) -> String {
+    format!("{}:{CLIENT_PORT}", host_name(node))
+}
+
+/// The peer address of the node.
+pub(crate) fn peer_address(node: u32) -> String {
+    format!("{}:{PEER_PORT}", host_name(node))
+}
+
+pub(crate) fn host_name(node: u32) -> String {
+    format!("n{node}")
+}

@@ -1,0 +1,95 @@
+//! Runs the command that the arguments name, on the runtime that suits it.
+
+use std::future::Future;
+
+use anyhow::Context as _;
+use tokio::runtime::Builder;
+
+use crate::{
+    arguments::{Arguments, Command, command_line},
+    cluster_arguments::ClusterArguments,
+    commands::{
+        auth, backup, bench, compact, completion, config, del, detector, dev, doctor, dr, explain,
+        get, health, holding, import_etcd, leader, lease, man, member, protection, put, read_only,
+        recover, reliability, restore, restore_keys, role, serve, snapshot, status, tls, txn, user,
+        watch,
+    },
+    exit::Exit,
+};
+
+/// Runs the command of the command line.
+pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
+    let cluster = arguments.cluster;
+    match arguments.command {
+        Command::Dev(dev) => on_one_thread(dev::run(dev, cluster.credentials()?)),
+        Command::Serve(serve) => serve::run(*serve),
+        Command::Completion(completion) => completion::run(&completion, command_line()),
+        Command::Config(config) => config::run(&config, &command_line()),
+        Command::Man(man) => man::run(&man, command_line()),
+        Command::Recover(recover) => on_one_thread(recover::run(recover, &cluster)),
+        Command::Restore(restore) => on_all_cores(restore::run(restore, cluster.output)),
+        Command::RestoreKeys(restore) => {
+            on_all_cores(restore_keys::run(restore, &cluster.client()?, cluster.output))
+        }
+        Command::Backup(backup) => {
+            on_all_cores(backup::run(backup, &cluster.client()?, cluster.output))
+        }
+        Command::Tls(arguments) => tls::run(&arguments),
+        command => on_one_thread(run_client(command, cluster)),
+    }
+}
+
+async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Result<Exit> {
+    let client = cluster.client()?;
+    let output = cluster.output;
+    match command {
+        Command::Get(get) => get::run(get, &client, output).await,
+        Command::Put(put) => put::run(put, &client, output).await,
+        Command::Del(del) => del::run(del, &client, output).await,
+        Command::Txn(txn) => txn::run(txn, &client, output).await,
+        Command::Watch(watch) => watch::run(watch, &client, output).await,
+        Command::Explain(explain) => explain::run(explain, &client, output).await,
+        Command::Lock(lock) => holding::lock(lock, &client, output).await,
+        Command::Elect(elect) => holding::elect(elect, &client, output).await,
+        Command::Lease(lease) => lease::run(lease, &client, output).await,
+        Command::Compact(compact) => compact::run(&compact, &client, output).await,
+        Command::ReadOnly(read_only) => read_only::run(&read_only, &client, output).await,
+        Command::Snapshot(snapshot) => snapshot::run(snapshot, &client, output).await,
+        Command::Dr(dr) => Box::pin(dr::run(dr, &client, output)).await,
+        Command::Status => status::run(&client, output).await,
+        Command::Member(member) => member::run(&member, &client, output).await,
+        Command::Auth(auth) => auth::run(&auth, &client, output).await,
+        Command::User(user) => user::run(user, &client, output).await,
+        Command::Role(role) => role::run(role, &client, output).await,
+        Command::Leader(leader) => leader::run(&leader, &client, output).await,
+        Command::Detector(detector) => detector::run(&detector, &client, output).await,
+        Command::Reliability(arguments) => reliability::run(&arguments, &client, output).await,
+        Command::Protection(arguments) => protection::run(&arguments, &client, output).await,
+        Command::Health(health) => health::run(&health, &client, output).await,
+        Command::Doctor(doctor) => doctor::run(doctor, &client, output).await,
+        Command::ImportEtcd(import) => Box::pin(import_etcd::run(import, &cluster)).await,
+        Command::Bench(bench) => Box::pin(bench::run(bench, &cluster)).await,
+        Command::Dev(_)
+        | Command::Serve(_)
+        | Command::Completion(_)
+        | Command::Config(_)
+        | Command::Man(_)
+        | Command::Recover(_)
+        | Command::Restore(_)
+        | Command::RestoreKeys(_)
+        | Command::Tls(_)
+        | Command::Backup(_) => unreachable!("these commands have runtimes of their own"),
+    }
+}
+
+/// A restore reads and decodes while it applies entries.
+fn on_all_cores<T>(future: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    let runtime =
+        Builder::new_multi_thread().enable_all().build().context("start the event loop")?;
+    mainstay_process::block_on(&runtime, future)
+}
+
+/// Client commands mostly wait for the network, so one thread is enough.
+fn on_one_thread<T>(future: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    mainstay_process::on_one_thread(future).context("start the event loop")?
+}
