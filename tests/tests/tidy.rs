@@ -1,8 +1,11 @@
 //! Checks the rules that apply to the whole repository.
 //!
-//! Crates depend only on lower ones, and so do the layers of `consensus`; openraft and bincode are
+//! Crates depend only on lower ones, and so do their modules; openraft and bincode are
 //! each used by one crate only; every crate inherits the lints; every file starts with a description;
 //! no unfinished work is left; and links in the documentation are valid.
+
+#[path = "tidy/imports.rs"]
+mod imports;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -67,30 +70,6 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The layers of `consensus`, lowest first: a module imports from its own layer and those before it.
-/// Modules that are not listed are above all layers.
-const LAYERS: &[&[&str]] = &[
-    &[
-        "durations",
-        "entry",
-        "error",
-        "leader",
-        "quorum",
-        "runtime",
-        "sabotage",
-        "stages",
-        "status",
-        "told",
-        "type_config",
-        "versions",
-    ],
-    &["state_machine"],
-    &["peer"],
-    &["log"],
-    &["leadership"],
-    &["members"],
-];
-
 /// Crates without I/O, clock, threads, async code or logging.
 const PURE: &[&str] = &["api", "bbolt", "codec", "kv", "failure-detector", "resilience"];
 
@@ -114,26 +93,6 @@ fn crates_depend_downwards_only() {
             assert!(may.contains(dependency), "{name} may not depend on {dependency}");
         }
     }
-}
-
-#[test]
-fn the_layers_of_consensus_import_downwards_only() {
-    let folder = root().join("crates/consensus/src");
-    let level = |module: &str| LAYERS.iter().position(|layer| layer.contains(&module));
-    let mut found = BTreeSet::new();
-    for file in walk(&folder) {
-        let path = file.strip_prefix(&folder).expect("it lies in the folder").to_string_lossy();
-        let module = path.split(['/', '.']).next().unwrap_or_default();
-        let Some(own) = level(module) else { continue };
-        found.insert(module.to_owned());
-        let text = read(&file);
-        let code: Vec<&str> = code_lines(&text).into_iter().map(|(_number, line)| line).collect();
-        for imported in modules_named(&code.join(" ")) {
-            let may = level(&imported).is_some_and(|level| level <= own);
-            assert!(may, "{path} may not import {imported}, which stands above {module}");
-        }
-    }
-    assert_eq!(found.len(), LAYERS.concat().len(), "a layer is gone: {found:?}");
 }
 
 #[test]
@@ -404,33 +363,6 @@ fn code_lines(text: &str) -> Vec<(usize, &str)> {
         .filter(|(_number, line)| !line.trim_start().starts_with("//"))
         .map(|(number, line)| (number + 1, line))
         .collect()
-}
-
-/// The modules at the root of a crate that its code names: `a` and `d` for `crate::{a::{b, c}, d}`.
-fn modules_named(code: &str) -> BTreeSet<String> {
-    let first_word = |text: &str| {
-        let is_end = |character: char| !character.is_alphanumeric() && character != '_';
-        text.trim_start().split(is_end).next().unwrap_or_default().to_owned()
-    };
-    let mut named = BTreeSet::new();
-    for path in code.split("crate::").skip(1) {
-        let Some(list) = path.strip_prefix('{') else {
-            named.insert(first_word(path));
-            continue;
-        };
-        let mut depth = 1;
-        for item in list.split_inclusive(['{', '}', ',']) {
-            if depth == 1 {
-                named.insert(first_word(item));
-            }
-            depth += i32::from(item.ends_with('{')) - i32::from(item.ends_with('}'));
-            if depth == 0 {
-                break;
-            }
-        }
-    }
-    named.remove("");
-    named
 }
 
 /// The targets of Markdown links outside code blocks.
