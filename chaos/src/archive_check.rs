@@ -12,18 +12,18 @@ use mainstay_world::{MemoryObjects, ObjectStore};
 
 use crate::dice::Dice;
 
-/// The revisions of a run that the product restores.
+/// The maximum number of random revisions per run that are checked with the product's restore.
 const RANDOM_POINTS: usize = 50;
 
 /// All pairs of the store, by revision.
 type States = BTreeMap<u64, Vec<KeyValue>>;
 
-/// What an archive holds.
+/// The result of checking an archive.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Held {
     /// The highest revision that can be restored.
     pub(crate) revision: u64,
-    /// Points whose state was compared.
+    /// The number of points whose state was compared.
     pub(crate) points: u64,
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn restore_all(objects: Arc<MemoryObjects>) -> Result<Held, String> {
 
 /// Reads an archive between two steps of a simulation.
 pub(crate) fn on_the_side<T>(reading: impl Future<Output = T>) -> T {
-    // The objects are in memory, so nothing waits; the runtime is for the time limits of the calls.
+    // The objects are in memory, so nothing blocks; the runtime only provides timers for timeouts.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     runtime.expect("a runtime without I/O needs nothing that could fail").block_on(reading)
 }

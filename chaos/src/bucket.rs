@@ -1,8 +1,8 @@
-//! The simulated object store of the archive: it is slow, loses answers, lets puts take effect late,
-//! and is away for a while.
+//! The simulated object store of the archive. Its faults are slow calls, lost answers, puts that
+//! take effect late, and outages.
 //!
-//! It is no host of the simulated network: a node that is cut off from all others may still reach
-//! it, which is the hard case.
+//! It is not a host of the simulated network: a node that is cut off from all others may still
+//! reach it, which is the hard case.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -23,11 +23,11 @@ const LATE_MS_MAX: u64 = 15_000;
 /// How the store behaves.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct BucketHardship {
-    /// Whether it serves no call.
+    /// Whether the store is unavailable, so that every call fails.
     pub is_away: bool,
-    /// The shortest a call takes in milliseconds.
+    /// The minimum duration of a call in milliseconds.
     pub least_ms: u64,
-    /// The longest a call takes in milliseconds.
+    /// The maximum duration of a call in milliseconds.
     pub slow_ms: u64,
     /// Puts that take effect and whose answer is lost, in percent.
     pub lost_answers: u64,
@@ -58,7 +58,7 @@ struct LatePut {
     bytes: Bytes,
 }
 
-/// What becomes of a put.
+/// The outcome of a put.
 enum Fate {
     Answered,
     AnswerLost,
@@ -77,7 +77,7 @@ impl SimulatedBucket {
         Self { objects: Arc::default(), state: Arc::new(Mutex::new(state)), host: None }
     }
 
-    /// The store as one host reaches it.
+    /// A clone for the calls of `host`, which fail while that host is cut off from the store.
     pub(crate) fn seen_from(&self, host: u32) -> Self {
         Self { host: Some(host), ..self.clone() }
     }
@@ -92,7 +92,7 @@ impl SimulatedBucket {
         self.state().hardship = hardship;
     }
 
-    /// What is in the store, without its faults.
+    /// Direct access to the stored objects, without injected faults.
     #[must_use]
     pub fn objects(&self) -> Arc<MemoryObjects> {
         Arc::clone(&self.objects)
@@ -102,7 +102,8 @@ impl SimulatedBucket {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes as long as a call does. Then late puts that are due have taken effect.
+    /// Simulates the latency of a call, then applies the late puts that are due. Fails if the store
+    /// is unreachable.
     async fn pass(&self) -> Result<(), ObjectError> {
         let ms = {
             let mut state = self.state();
@@ -116,7 +117,7 @@ impl SimulatedBucket {
         state.late = late;
         let due: Vec<LatePut> = due;
         for put in due {
-            // Whoever was first stays.
+            // If the object already exists, the late put has no effect.
             let _taken = self.objects.create_now(&put.name, put.bytes);
         }
         if state.hardship.is_away || self.host.is_some_and(|host| state.cut_off.contains(&host)) {

@@ -1,7 +1,8 @@
-//! Crowds: programs that call at a fixed rate through the Rust client, whether answers come or not.
+//! Crowds: open-loop load generators, which call at a fixed rate through the Rust client without
+//! waiting for answers.
 //!
-//! A crowd has a host of its own, so nodes treat it as one client beside those of the workload. Its
-//! calls are too many for the history; they are only counted, and use keys that nobody else does.
+//! A crowd has its own host, so nodes treat it as one client, separate from those of the workload.
+//! Its calls are too many for the history; they are only counted, and use separate keys.
 
 use std::{
     ops::Range,
@@ -17,7 +18,7 @@ use crate::hosts::{client_address, client_url};
 /// The time to live of the lease that a crowd keeps.
 const LEASE_TTL: Duration = Duration::from_secs(3);
 
-/// What a crowd does.
+/// The parameters of a crowd.
 #[derive(Debug, Clone)]
 pub struct Crowd {
     /// The nodes that it knows, in the order of preference.
@@ -26,7 +27,7 @@ pub struct Crowd {
     pub calls: u32,
     /// The time over which they are spread, in milliseconds.
     pub within_ms: u64,
-    /// What each call is.
+    /// The operation that each call performs.
     pub deed: Deed,
     /// The timeout of a call in milliseconds.
     pub timeout_ms: u64,
@@ -45,7 +46,7 @@ pub enum Deed {
     Return,
 }
 
-/// What became of the calls of a crowd; it fills while the simulation runs.
+/// The outcomes of a crowd's calls, updated while the simulation runs.
 #[derive(Debug, Clone, Default)]
 pub struct Tally(Arc<Mutex<Counted>>);
 

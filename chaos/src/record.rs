@@ -52,7 +52,7 @@ pub struct Record {
     pub members: BTreeMap<u64, u32>,
     /// The nodes that the operator runs.
     pub in_use: Vec<u32>,
-    /// Whom the clients log in as; `None` if authentication stays disabled.
+    /// The credentials of the clients; `None` if authentication stays disabled.
     pub credentials: Option<Credentials>,
     acknowledged: u64,
     newest_revision: u64,
@@ -89,7 +89,7 @@ impl Record {
         configurations.into_iter().cloned().collect()
     }
 
-    /// Ends a simulation step, after the news of all nodes were recorded.
+    /// Ends a simulation step, after the events and states of all nodes were recorded.
     pub fn step_ended(&mut self, at_us: u64) {
         let Some(consensus) = &mut self.consensus else { return };
         for (node, revision) in self.fresh.drain(..) {

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn order_time_place_and_bytes_all_count() {
+    fn the_hash_depends_on_order_time_host_and_payload() {
         let hash = |time, place, bytes: &[u8]| {
             let trace = Trace::default();
             trace.set_now_us(time);

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clocks_may_run_wrong_by_the_stated_part() {
+    fn time_bounds_allow_for_the_clock_rate_error() {
         let exact = Bounds::default();
         assert_eq!((exact.shortest_us(10), exact.longest_us(10)), (10_000, 10_000));
         let wrong = Bounds { clock_error_per_mille: 250, ..exact };

@@ -157,7 +157,7 @@ mod tests {
     use crate::checkers::story::{created, get, history, nothing, put};
 
     #[test]
-    fn what_happened_is_counted_and_what_did_not_is_zero() {
+    fn events_are_counted_and_absent_ones_count_as_zero() {
         let mut timeline = Timeline::default();
         timeline.record(1, Some(0), EventKind::Started { incarnation: 0 });
         timeline.record(2, Some(0), EventKind::Started { incarnation: 1 });

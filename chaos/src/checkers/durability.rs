@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_is_there_if_it_or_a_later_one_shows() {
+    fn a_write_is_kept_if_the_replica_has_it_or_a_later_one() {
         let (loss, violations) = check(&written(), &[replica(5, &[("a", "2", 3)])]);
         assert_eq!(violations, []);
         assert_eq!(loss, Loss { acknowledged: 4, lost: 0, lost_span_us: 0 });

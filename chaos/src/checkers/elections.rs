@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hardship_does_not_excuse_an_election() {
+    fn a_slow_disk_does_not_excuse_an_election() {
         let mut timeline = Timeline::default();
         lead(&mut timeline, S, 0, 1);
         timeline.record(10 * S, None, began(0, FaultKind::SlowDisk));
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_excuses_the_loss_of_the_title_for_whoever_has_it() {
+    fn a_full_disk_excuses_an_election_only_if_it_is_the_leaders() {
         let needless = |leader| {
             let mut timeline = Timeline::default();
             lead(&mut timeline, S, leader, 1);

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_of_the_clients_says_nothing() {
+    fn a_node_is_not_checked_unless_a_client_waited_for_it() {
         let killed = timeline(FaultKind::ProcessKill, &[10]);
         assert_eq!(rules(&killed, Vec::new()), []);
         let refused = Outcome::Refused { code: "no_leader".to_owned() };
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_single_fault_of_something_that_fails_is_judged() {
+    fn overlapping_faults_and_degraded_links_are_not_checked() {
         let late = || write(14 * S);
         assert_eq!(rules(&timeline(FaultKind::ProcessKill, &[8, 10]), late()), []);
         assert_eq!(rules(&timeline(FaultKind::ProcessKill, &[10, 11]), late()), []);

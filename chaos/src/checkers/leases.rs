@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_goes_before_its_lease_is_found() {
+    fn a_key_deleted_before_its_lease_ends_is_found() {
         let calls = vec![grant(0), (10 * MS, 15 * MS, leased("a", "1", 7), created(2))];
         let seen = |calls: Vec<Told>, at_ms: u64| {
             let mut history = history(calls);
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_that_is_taken_from_a_living_holder_is_found() {
+    fn a_lock_acquired_while_its_holders_lease_is_valid_is_found() {
         let stolen = vec![grant(0), take(10, "1", 7, 2), take(500, "2", 8, 3)];
         assert_eq!(broken(stolen, &[]), [Rule::TwoHolders]);
         let later = vec![grant(0), take(10, "1", 7, 2), take(1_000, "2", 8, 3)];

@@ -162,7 +162,7 @@ mod tests {
         &[(0, Role::Leader, 3), (1, Role::Follower, 3), (2, Role::Follower, 3)];
 
     #[test]
-    fn a_cluster_that_is_well_again_holds() {
+    fn a_recovered_cluster_has_no_violations() {
         let replicas = [replica(0, 5, 1), replica(1, 5, 1)];
         assert_eq!(rules(&timeline(WELL), &served(1_100_000), &replicas), []);
         // A deposed leader that has not seen the new term does not count as a second one.

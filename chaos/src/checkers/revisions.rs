@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_or_read_behind_an_earlier_answer_is_found() {
+    fn a_revision_lower_than_that_of_an_earlier_answer_is_found() {
         let first = (0, 1, put("a", "1"), created(5));
         let write = (2, 3, put("b", "2"), created(4));
         assert_eq!(broken(vec![first.clone(), write]), [Rule::Revisions]);
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leased_write_of_unknown_outcome_may_take_the_key_with_it() {
+    fn a_key_may_vanish_after_a_leased_write_of_unknown_outcome() {
         let calls = vec![
             (0, 1, put("a", "1"), created(2)),
             (2, 3, leased("a", "2", 7), Outcome::Unknown),
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_write_that_shows_is_found() {
+    fn a_refused_write_that_is_visible_is_found() {
         let calls = vec![(0, 1, put("a", "1"), refused()), (2, 3, get("a"), found(2, "1", 2))];
         assert_eq!(broken(calls), [Rule::RefusedHadNoEffect]);
     }

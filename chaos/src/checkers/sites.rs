@@ -1,4 +1,5 @@
-//! What the clients of two sites were told, when which site opened, and the rules for both.
+//! The record of a run with two sites, and its checks: the answers that clients received, and when
+//! each site opened as the primary.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +10,13 @@ use crate::{
     timeline::{EventKind, Role, Seconds, Timeline},
 };
 
-/// An opening is noticed this much later at most, in microseconds.
+/// The maximum delay until the scenario detects an opening, in microseconds.
 pub(crate) const NOTICE_US: u64 = 5_000;
 
 /// The record of a run with two sites.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
-    /// In the order of the answers.
+    /// The successful calls, in the order of their answers.
     pub(crate) answers: Vec<Answered>,
     /// The changes of the primary, in order.
     pub(crate) openings: Vec<Opening>,
@@ -23,7 +24,7 @@ pub(crate) struct Ledger {
     pub(crate) locks: [Option<HeldLock>; 2],
     /// Locks that were granted while another client held them.
     pub(crate) shared_locks: Vec<String>,
-    /// The site that the operator is to tell to switch over.
+    /// The site to which the operator must send a switchover request.
     pub(crate) switchover_at: Option<u32>,
     /// The number of episodes; each counts as one fault.
     pub(crate) episodes: u64,
@@ -49,11 +50,11 @@ pub(crate) struct Opening {
     pub(crate) epoch: u64,
     pub(crate) at_us: u64,
     pub(crate) is_failover: bool,
-    /// The last revision of its predecessor that it says it has.
+    /// The last revision of the previous primary that the new one reports to have.
     pub(crate) kept_revision: u64,
 }
 
-/// A lock that its holder counts on.
+/// A lock, and the time until which its holder considers it valid.
 #[derive(Debug, Clone)]
 pub(crate) struct HeldLock {
     pub(crate) key: String,
@@ -61,7 +62,7 @@ pub(crate) struct HeldLock {
 }
 
 impl Ledger {
-    /// The first write that `site` acknowledged of those sent after `since_us`.
+    /// The first write that was sent after `since_us` and acknowledged by `site`.
     pub(crate) fn first_write(&self, site: u32, since_us: u64) -> Option<&Answered> {
         let earlier = self.answers.partition_point(|answer| answer.answered_us < since_us);
         let is_wanted = |answer: &&Answered| {
@@ -70,8 +71,8 @@ impl Ledger {
         self.answers[earlier..].iter().find(is_wanted)
     }
 
-    /// How many sites had opened when `answer` was given; `None` if its site was not the newest of them
-    /// at any time of the call.
+    /// The number of openings before `answer` was given; `None` if its site was not the most
+    /// recently opened one at any time during the call.
     fn tenure(&self, answer: &Answered) -> Option<usize> {
         let opened = |by_us| self.openings.partition_point(|opening| opening.at_us <= by_us);
         let site = |tenure: usize| tenure.checked_sub(1).map_or(0, |last| self.openings[last].site);
@@ -79,7 +80,7 @@ impl Ledger {
             .find(|tenure| site(*tenure) == answer.site)
     }
 
-    /// The first violation of each rule that needs no store.
+    /// The first violation of each rule that can be checked without reading the store.
     pub(crate) fn check_answers(&self) -> Vec<(Rule, String)> {
         let overlap =
             self.answers.iter().find(|answer| self.tenure(answer).is_none()).map(|answer| {

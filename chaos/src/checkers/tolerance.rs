@@ -173,14 +173,14 @@ mod tests {
     }
 
     #[test]
-    fn the_removal_of_a_voter_that_works_is_found_where_it_is_needed() {
+    fn removing_a_working_voter_is_found_if_it_reduces_fault_tolerance() {
         assert!(is_found(|_| {}, &[0, 1, 2], &[0, 1]));
         assert!(!is_found(|_| {}, &[0, 1, 2, 3], &[0, 1, 2]));
         assert!(!is_found(|_| {}, &[0, 1, 2], &[0, 1, 2, 3]));
     }
 
     #[test]
-    fn force_excuses_the_removal_of_the_one_it_names_and_of_nobody_else() {
+    fn force_excuses_only_the_removal_of_the_named_member() {
         let force = |timeline: &mut Timeline| {
             timeline.record(15 * S, Some(0), EventKind::RemovalForced { id: 102 });
         };
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_is_down_is_no_loss_and_one_that_takes_over_is_no_gain_if_it_is_down() {
+    fn a_stopped_voter_counts_as_working_neither_before_nor_after_a_change() {
         let stopped =
             |timeline: &mut Timeline| timeline.record(12 * S, Some(2), EventKind::Stopped);
         assert!(!is_found(stopped, &[0, 1, 2], &[0, 1]));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn another_folder_in_the_place_is_another_voter() {
+    fn a_voter_whose_host_has_a_new_data_folder_counts_as_down() {
         let replaced = |timeline: &mut Timeline| {
             timeline.record(12 * S, Some(2), EventKind::Stopped);
             timeline.record(13 * S, Some(2), EventKind::Started { incarnation: 1 });
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn trouble_excuses_what_the_leader_could_not_know() {
+    fn a_fault_shortly_before_a_change_counts_in_favour_of_the_change() {
         let cut = |timeline: &mut Timeline| fault(timeline, 19 * S, FaultKind::Partition, 2);
         assert!(!is_found(cut, &[0, 1, 2], &[0, 1]), "it does not answer");
         assert!(!is_found(cut, &[0, 1, 3], &[0, 1, 2]), "it answered a moment ago");

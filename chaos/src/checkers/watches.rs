@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_that_is_told_everything_once_holds() {
+    fn a_watch_that_receives_every_change_once_has_no_violations() {
         let mut history = written();
         watch(&mut history, 0, 10, 2, &[("a/1", Some("x"))]);
         watch(&mut history, 0, 11, 4, &[("a/1", Some("z"))]);
@@ -220,14 +220,14 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_behind_a_progress_is_found() {
+    fn a_gap_covered_by_a_progress_notification_is_found() {
         let mut history = written();
         note(&mut history, 12, None, WatchMessage::Progress { revision: 3 });
         assert_eq!(rules(&history), [Rule::WatchComplete]);
     }
 
     #[test]
-    fn what_has_not_come_yet_is_no_gap() {
+    fn changes_that_are_not_delivered_yet_are_not_a_gap() {
         let mut history = written();
         watch(&mut history, 0, 10, 2, &[("a/1", Some("x"))]);
         assert_eq!(rules(&history), []);
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_comes_twice_at_once_is_found() {
+    fn a_change_that_appears_twice_in_one_message_is_found() {
         let mut history = written();
         watch(&mut history, 0, 10, 2, &[("a/1", Some("x")), ("a/1", Some("x"))]);
         let violations = check(&history);
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resumed_watch_goes_on_where_it_asked() {
+    fn a_resumed_watch_continues_at_the_requested_revision() {
         let resumed = |from, revision, key: &str, value: &str| {
             let mut history = written();
             watch(&mut history, 0, 10, 2, &[("a/1", Some("x"))]);

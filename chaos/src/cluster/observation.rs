@@ -29,7 +29,7 @@ pub(crate) struct Observation {
     storage_failed: bool,
 }
 
-/// The news of one step.
+/// The observations of one step.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
     /// The events, each with its order among the events of all nodes.
@@ -63,7 +63,7 @@ impl Observation {
         self.identity
     }
 
-    /// Collects the news of the process `incarnation` after a step.
+    /// Collects the events and the state of the process `incarnation` after a step.
     pub(crate) fn look(
         &mut self,
         incarnation: u32,

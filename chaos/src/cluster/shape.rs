@@ -40,7 +40,7 @@ pub struct Shape {
     pub versions: Versions,
     /// Whether the cluster has an archive.
     pub is_archived: bool,
-    /// Makes two sites and a witness of the nodes, instead of one cluster.
+    /// If set, the nodes form two sites and a witness instead of one cluster.
     pub sites: Option<SitesShape>,
     /// The planted bug, if any.
     pub planted: Option<&'static str>,
@@ -155,7 +155,7 @@ impl SitesShape {
         (number * self.nodes_each..(number + 1) * self.nodes_each).collect()
     }
 
-    /// The hosts in a place: a site and its node of the witness, or the rest of the witness.
+    /// The hosts at a location: a site and its node of the witness, or the rest of the witness.
     pub(crate) fn place(self, number: u32) -> Vec<u32> {
         if number == WITNESS {
             return vec![3 * self.nodes_each - 1];

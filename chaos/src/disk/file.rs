@@ -201,14 +201,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back_at_once() {
+    fn a_write_is_readable_immediately() {
         let file = written();
         assert_eq!(file.read(999, 2), &[1, 2][..]);
         assert_eq!((file.len(), file.read(2999, 10).len()), (3000, 1));
     }
 
     #[test]
-    fn synced_bytes_survive_every_loss_of_power_and_un_synced_ones_every_fate() {
+    fn a_power_loss_keeps_synced_bytes_and_keeps_drops_or_tears_unsynced_ones() {
         let mut fates = std::collections::BTreeSet::new();
         for seed in 0..200 {
             let mut file = written();
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_failed_sync_gave_up_is_readable_and_no_later_sync_saves_it() {
+    fn a_write_dropped_by_a_failed_sync_is_readable_but_never_persisted() {
         let lost = (0..50).any(|seed| {
             let mut file = written();
             file.fail_sync(2, &mut Dice::new(seed));

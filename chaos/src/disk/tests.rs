@@ -36,7 +36,7 @@ async fn a_killed_process_leaves_its_page_cache_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_synced_survives_the_loss_of_power() {
+async fn synced_data_survives_a_power_loss() {
     let disk = disk();
     write_synced(&disk.lane(), "a", b"durable").await;
     disk.lose_power();
@@ -108,7 +108,7 @@ async fn errors_are_those_of_the_operating_system() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn errors_that_pass_are_told_from_a_dead_disk_unless_that_bug_is_planted() {
+async fn transient_errors_differ_from_permanent_ones_unless_that_bug_is_planted() {
     let disk = disk();
     let lane = disk.lane();
     write_synced(&lane, "a", b"1234").await;
@@ -126,7 +126,7 @@ async fn errors_that_pass_are_told_from_a_dead_disk_unless_that_bug_is_planted()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sync_takes_as_long_as_what_was_written_before_it() {
+async fn the_duration_of_a_sync_depends_on_the_bytes_written_before_it() {
     let disk = disk();
     let lane = disk.lane();
     disk.set(|hardship| hardship.bytes_per_s = 1_000);
@@ -139,7 +139,7 @@ async fn a_sync_takes_as_long_as_what_was_written_before_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_refuses_what_grows_it_and_takes_it_when_there_is_room() {
+async fn a_full_disk_refuses_writes_that_need_space_until_there_is_room() {
     let disk = disk();
     let lane = disk.lane();
     write_synced(&lane, "a", b"1234").await;
@@ -154,7 +154,7 @@ async fn a_full_disk_refuses_what_grows_it_and_takes_it_when_there_is_room() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_disk_is_empty_and_rot_stays() {
+async fn a_lost_disk_is_empty_and_bit_rot_persists() {
     let disk = disk();
     write_synced(&disk.lane(), "a", b"sound").await;
     let rot = disk.rot().expect("there is something to rot");

@@ -1,6 +1,6 @@
 //! The cluster is archived while its leaders change and the object store misbehaves.
 //!
-//! Whatever happens to the store must not be noticed by clients, and in the end the archive has every
+//! Faults of the object store must not affect clients, and in the end the archive must have every
 //! acknowledged write.
 
 use super::{Scenario, usual};
@@ -24,7 +24,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 /// The time limit for the archive to have every acknowledged write, in milliseconds.
 const CATCH_UP_MS: u64 = 60_000;
 
-/// Small logs, so that they are purged as soon as they may be.
+/// Small logs, so that entries are purged as early as allowed.
 fn shape(_dice: &mut Dice) -> Shape {
     Shape { log_bytes_min: 16 * 1024, is_archived: true, ..Shape::default() }
 }
@@ -40,7 +40,8 @@ fn story(story: &mut Story) -> Result<(), Stuck> {
     };
     story.bucket().set(hard);
     story.run_ms(4_000);
-    // A leader without followers still reaches the store, and for a while only it does.
+    // The leader is cut off from its followers but still reaches the object store; for a while it
+    // is the only node that does.
     let leader = story.wait_for_leader()?;
     let cut = story.partition(&[leader]);
     let others: Vec<u32> = story.nodes().filter(|node| *node != leader).collect();

@@ -45,8 +45,8 @@ pub(super) const RETURNING_CLIENTS: Scenario = Scenario {
     story: returning_clients,
 };
 
-/// Simulated work takes no time. So the capacity of a node comes from few places and a constant
-/// time for a commit.
+/// Simulated work takes no time, so a node's capacity is determined by a low concurrency limit and
+/// a constant commit latency.
 fn distant(dice: &mut Dice) -> Shape {
     Shape { link_ms_min: 8, link_ms_max: 8, ..five_nodes(dice) }
 }
@@ -63,7 +63,7 @@ fn stack_under_load(story: &mut Story) -> Result<(), Stuck> {
     let title = story.title()?;
     let failing = story.another(title.leader);
     let loaded = [story.another(failing)];
-    // A backlog that lasts for the measurement, and whose calls have all the time they need.
+    // Measures the capacity with a backlog that outlasts the measurement and never times out.
     let backlog = Crowd { calls: 900, timeout_ms: 30_000, ..Crowd::writing(&loaded, 0, 1_000) };
     let began_ms = now_ms(story);
     let served = run(story, backlog)?.served(began_ms + 500..began_ms + 2_500);
@@ -100,7 +100,7 @@ fn failing_dependencies(story: &mut Story) -> Result<(), Stuck> {
     let crowd = story.gather(Crowd { deed: Deed::Scan, timeout_ms: 600, ..reads });
     story.bucket().set(BucketHardship { is_away: true, ..BucketHardship::default() });
     story.run_ms(500);
-    // It still answers the client, with errors, so the client keeps looking for another node.
+    // The partitioned node still answers with errors, so the client keeps trying other nodes.
     let cut = story.partition(&[cut_off]);
     story.run_ms(500);
     story.kill_process(dead);
@@ -118,7 +118,7 @@ fn failing_dependencies(story: &mut Story) -> Result<(), Stuck> {
     story.note(format!(
         "{dialled} attempts at the dead node, {retries} retries, served after {served:?} ms"
     ));
-    // What is saved, ten a second, and one for five calls.
+    // The retry budget: a reserve of 50, ten per second, and one for every five calls.
     story.demand(retries <= 50 + 10 * 10 + calls / 5, Rule::RetriesBounded, || {
         format!("{calls} calls in ten seconds were retried {retries} times")
     });

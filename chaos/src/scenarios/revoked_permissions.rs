@@ -22,7 +22,7 @@ fn guarded(dice: &mut Dice) -> Workload {
 fn story(story: &mut Story) -> Result<(), Stuck> {
     for _round in 0..4 {
         let leader = story.begin()?;
-        // A follower that hears late of everything.
+        // A follower that lags because its links are slow.
         let late = story.another(leader);
         let slow = story.slow_links(&[late], 30);
         story.run_ms(2_000);

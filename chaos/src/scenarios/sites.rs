@@ -1,4 +1,5 @@
-//! A primary, a standby, a witness and an object store; and one cluster over three places.
+//! Scenarios with a primary site, a standby site, a witness and an object store, and with a single
+//! cluster that spans three locations.
 
 use mainstay_consensus::ArchiveAck;
 use mainstay_node::Profile;
@@ -91,7 +92,7 @@ fn any_ack(dice: &mut Dice) -> ArchiveAck {
     *dice.pick(&[ArchiveAck::Before, ArchiveAck::Before, ArchiveAck::Bounded, ArchiveAck::After])
 }
 
-/// Plays `count` different ones of the episodes.
+/// Runs `count` distinct episodes, chosen at random.
 fn play(story: &mut Story, episodes: &[Episode], count: usize) -> Result<(), Stuck> {
     let (mut pair, mut episodes) = (Pair::of(story), episodes.to_vec());
     pair.dice().shuffle(&mut episodes);
@@ -157,7 +158,7 @@ fn stretch(story: &mut Story) -> Result<(), Stuck> {
     Ok(())
 }
 
-/// The median and the longest of times in microseconds.
+/// Formats the median and the maximum of times given in microseconds.
 fn latency(times_us: impl Iterator<Item = u64>) -> String {
     let mut times_ms: Vec<u64> = times_us.map(|us| us / 1_000).collect();
     times_ms.sort_unstable();

@@ -1,5 +1,5 @@
-//! The clients of two sites. Each stays with its site whatever its role, and reaches it in every fault,
-//! so a site that answers when it must not is found out.
+//! The clients of two sites. Each always uses the same site, whatever its role, and reaches it
+//! during every fault, so a site that answers when it must not is detected.
 
 use std::{sync::Arc, time::Duration};
 
@@ -143,7 +143,7 @@ impl Caller {
     async fn operate(self) {
         while let Some((_node, client)) = self.next(200).await.cloned() {
             if self.record.lock().sites.switchover_at.take_if(|site| *site == self.site).is_some() {
-                // The scenario looks at what comes of it.
+                // The answer is ignored: the scenario checks the effect of the switchover.
                 world::spawn(async move {
                     drop(client.order_site(SiteOrder::Switchover, SiteRequest::default()).await)
                 });

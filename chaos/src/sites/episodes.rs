@@ -1,4 +1,4 @@
-//! What can happen to a pair of sites. Each episode begins with a healthy pair and leaves its faults on.
+//! The episodes for a pair of sites. Each begins with a healthy pair and leaves its faults active.
 
 use mainstay_consensus::ArchiveAck;
 
@@ -7,7 +7,7 @@ use crate::{
     timeline::FaultKind,
 };
 
-/// An episode, which is given the site that is the primary.
+/// An episode; its second argument is the number of the primary site.
 pub(crate) type Episode = fn(&mut Pair<'_>, u32);
 
 /// The time limit from the loss of a site to a write at the other, in milliseconds.
@@ -16,7 +16,7 @@ const RTO_MS: u64 = 15_000;
 /// The same for a switchover.
 const SWITCHOVER_MS: u64 = 2_000;
 
-/// All machines in the place of the primary lose power, or all its processes are killed.
+/// All machines at the primary's location lose power, or all their processes are killed.
 pub(crate) fn lose_the_site(pair: &mut Pair<'_>, primary: u32) {
     let (is_killed, since_us, promised) =
         (pair.dice().percent(50), pair.now_us(), pair.revision(1 - primary));
@@ -99,7 +99,8 @@ pub(crate) fn lose_the_witness(pair: &mut Pair<'_>, primary: u32) {
     }
 }
 
-/// The primary cannot archive and is then lost. If it went on, the standby must not take over.
+/// The primary cannot archive and is then lost. If it kept acknowledging writes, the standby must
+/// not take over.
 pub(crate) fn lose_the_store(pair: &mut Pair<'_>, primary: u32) {
     pair.bucket().cut_off(&pair.sites.cluster(primary));
     pair.pass(8_000);
@@ -112,7 +113,7 @@ pub(crate) fn lose_the_store(pair: &mut Pair<'_>, primary: u32) {
     pair.pass(13_000);
 }
 
-/// Any directions between the three places are cut, and any site from the store.
+/// Cuts random one-way links between the three locations, and a random site from the object store.
 pub(crate) fn cut_at_random(pair: &mut Pair<'_>, _primary: u32) {
     for (from, to) in [(0, 1), (1, 0), (0, WITNESS), (WITNESS, 0), (1, WITNESS), (WITNESS, 1)] {
         if pair.dice().percent(40) {
@@ -128,7 +129,8 @@ pub(crate) fn cut_at_random(pair: &mut Pair<'_>, _primary: u32) {
     }
 }
 
-/// The primary loses the witness and goes on through the chain, while the standby ends that.
+/// The primary loses the witness and stays open by appending to the archive's chain, while the
+/// standby races to fence it by ending the chain.
 pub(crate) fn race_for_the_chain(pair: &mut Pair<'_>, primary: u32) {
     let place = pair.sites.place(primary);
     let _until_healed = pair.partition(&place);
@@ -158,12 +160,12 @@ pub(crate) fn interrupt_a_failover(pair: &mut Pair<'_>, primary: u32) {
     unreliable_store(pair);
     pair.until(RTO_MS, |pair| pair.running(1 - primary).any(|node| node.site().takeover.is_some()));
     kill_repeatedly(pair, &[1 - primary]);
-    // The old primary comes back in the middle of it, and is killed while it refills.
+    // The old primary returns during the failover, and is killed while it resynchronizes.
     pair.heal();
     kill_repeatedly(pair, &[0, 1]);
 }
 
-/// Returns when the primary has closed.
+/// Requests a switchover and waits until the primary has closed.
 fn order_switchover(pair: &mut Pair<'_>, primary: u32) {
     pair.ledger(|ledger| ledger.switchover_at = Some(primary));
     pair.until(10_000, |pair| pair.running(primary).any(|node| !node.site().is_primary()));

@@ -1,4 +1,4 @@
-//! Two sites as a scenario sees them: it waits for their roles, and has their rules checked.
+//! The interface for scenarios with two sites: waits for the sites' roles and checks their rules.
 
 use std::{
     ops::{Deref, DerefMut},
@@ -121,7 +121,7 @@ impl<'a> Pair<'a> {
     }
 
     /// Ends all faults, waits for a primary with the permit and an eligible standby that has its
-    /// writes, and checks everything that the clients were told so far.
+    /// writes, and checks all answers that the clients have received so far.
     pub(crate) fn settle(&mut self) -> Result<(), Stuck> {
         self.heal();
         self.bucket().set(BucketHardship::default());
@@ -156,7 +156,7 @@ impl<'a> Pair<'a> {
         for (rule, what) in &broken {
             self.demand(false, *rule, || what.clone());
         }
-        // So that the end of the run is reported after its cause.
+        // Advances the time, so that the end of the run is reported after the violation causing it.
         self.run_ms(1);
         let is_well = broken.is_empty() && has_settled;
         is_well.then_some(()).ok_or(Stuck { what: "healthy pair of sites", ms: SETTLING_MS })
@@ -195,7 +195,7 @@ impl<'a> Pair<'a> {
                 .map(|restored| restored.store.revision())
                 .map_err(|failure| failure.to_string())
         };
-        // The first base of the newest chain may still be on its way.
+        // The first base of the newest chain may not be uploaded yet.
         for _second in 0..SETTLING_MS / 1_000 {
             if restored().is_ok_and(|revision| revision >= followed) {
                 return Ok(());

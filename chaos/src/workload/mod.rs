@@ -68,7 +68,7 @@ pub struct Workload {
     pub past_readers: u32,
     /// The duration of the occasional pauses in reading of an etcd watcher, in milliseconds.
     pub naps_ms: RangeInclusive<u64>,
-    /// Whether authentication is enabled and a permission comes and goes.
+    /// Whether authentication is enabled and a permission is repeatedly granted and revoked.
     pub is_guarded: bool,
 }
 

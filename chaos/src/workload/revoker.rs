@@ -20,7 +20,7 @@ use crate::{
     record::SharedRecord,
 };
 
-/// The name and the password of the user that all other clients are.
+/// Both the user name and the password with which all other clients log in.
 pub(super) const ROOT: &str = "root";
 
 const USER: &str = "ann";
@@ -77,7 +77,7 @@ impl Revoker {
         self.enable().await;
         while !self.orders.is_stopped() {
             self.change(self.permission(true)).await;
-            // The permission works, so its absence shows something.
+            // Waits until the permission works, so that later refusals are due to the revocation.
             while !self.orders.is_stopped() && !self.attempts().await.contains(&true) {
                 world::sleep(PAUSE).await;
             }
@@ -147,7 +147,8 @@ impl Revoker {
         }
     }
 
-    /// Writes and reads the key through every node at once; whether one of both succeeded.
+    /// Writes and reads the key through all nodes at once. Returns for each node whether either
+    /// call succeeded.
     async fn attempts(&self) -> Vec<bool> {
         let key = Bytes::from_static(KEY);
         join_all(self.user.iter().map(|client| async {

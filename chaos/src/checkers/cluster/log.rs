@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_on_a_taken_place_replaces_what_follows() {
+    fn appending_at_an_existing_index_replaces_the_tail() {
         let mut log = log(0..6);
         assert!(!log.append(mark(3)));
         assert_eq!(log.next(), 4);

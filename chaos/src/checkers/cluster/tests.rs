@@ -141,7 +141,7 @@ fn two_committed_entries_at_an_index_are_found() {
 }
 
 #[test]
-fn a_log_that_a_snapshot_is_about_to_replace_says_nothing_of_what_is_committed() {
+fn a_log_being_replaced_by_a_snapshot_is_not_compared_with_committed_entries() {
     let installs = |snapshot, applied| {
         let mut told = Told::settled();
         told.replicated(&[2], &[mark(0, 1), EntryMark { term: 0, ..mark(1, 1) }]);
@@ -154,7 +154,7 @@ fn a_log_that_a_snapshot_is_about_to_replace_says_nothing_of_what_is_committed()
 }
 
 #[test]
-fn a_committed_entry_that_is_cut_off_is_found() {
+fn a_truncated_committed_entry_is_found() {
     let mut told = Told::settled();
     told.happened(1, NodeEvent::Truncated { from: 3 });
     assert_eq!(told.rules(), [Rule::OneEntryPerIndex]);
@@ -184,7 +184,7 @@ fn an_entry_committed_without_a_majority_of_disks_is_found() {
 }
 
 #[test]
-fn an_acknowledgement_of_nothing_is_found() {
+fn an_acknowledged_revision_without_an_entry_is_found() {
     let mut told = Told::settled();
     told.cluster.acknowledged(9, 0, 99);
     assert_eq!(told.rules(), [Rule::DurableOnMajority]);
@@ -200,7 +200,7 @@ fn a_lost_disk_does_not_make_an_acknowledgement_wrong() {
 }
 
 #[test]
-fn rot_may_take_what_was_promised_and_no_more() {
+fn bit_rot_excuses_the_loss_of_flushed_entries_only_once() {
     let mut told = Told::settled();
     told.happened(1, NodeEvent::DiskRotted);
     told.happened(1, NodeEvent::Stopped);
@@ -213,7 +213,7 @@ fn rot_may_take_what_was_promised_and_no_more() {
 }
 
 #[test]
-fn a_promise_before_the_disk_has_it_is_found() {
+fn a_flush_reported_before_the_entry_is_durable_is_found() {
     let mut told = Told::settled();
     told.happened(0, NodeEvent::Appended(vec![mark(4, 1)]));
     told.happened(0, NodeEvent::Flushed { through: 4 });
@@ -221,7 +221,7 @@ fn a_promise_before_the_disk_has_it_is_found() {
 }
 
 #[test]
-fn a_promised_entry_that_is_gone_after_a_start_is_found() {
+fn a_flushed_entry_that_is_missing_after_a_restart_is_found() {
     for evidence in [Evidence::Disks, Evidence::Promises] {
         let mut told = Told::new(evidence);
         told.replicated(&[0], &[mark(0, 1), mark(1, 1)]);
@@ -232,7 +232,7 @@ fn a_promised_entry_that_is_gone_after_a_start_is_found() {
 }
 
 #[test]
-fn an_entry_that_was_not_promised_may_be_gone_after_a_start() {
+fn an_unflushed_entry_may_be_missing_after_a_restart() {
     let mut told = Told::new(Evidence::Promises);
     told.replicated(&[0], &[mark(0, 1)]);
     told.happened(0, NodeEvent::Appended(vec![mark(1, 1)]));
@@ -373,7 +373,7 @@ fn positions_out_of_order_are_found() {
 }
 
 #[test]
-fn a_snapshot_past_the_store_is_one_that_was_sent_and_is_committed() {
+fn a_snapshot_may_be_ahead_of_the_store_only_on_a_non_leader_and_if_committed() {
     for (role, snapshot, rules) in [
         (Role::Follower, 3, &[][..]),
         (Role::Leader, 3, &[Rule::PositionOrder]),
@@ -388,7 +388,7 @@ fn a_snapshot_past_the_store_is_one_that_was_sent_and_is_committed() {
 }
 
 #[test]
-fn a_saved_vote_may_be_ahead_of_where_the_node_stands() {
+fn a_saved_vote_may_be_ahead_of_the_reported_term() {
     let mut told = Told::settled();
     told.happened(0, NodeEvent::VoteSaved(Ballot { term: 2, voted_for: None }));
     told.stands(0, state(Role::Follower, 1, 3));
@@ -433,7 +433,7 @@ fn a_node_id_that_comes_back_without_its_disk_is_found() {
 }
 
 #[test]
-fn a_run_that_goes_wrong_throughout_does_not_fill_the_memory() {
+fn the_number_of_reported_violations_is_bounded() {
     let mut told = Told::settled();
     for _ in 0..1_000 {
         told.cluster.acknowledged(9, 0, 99);

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_compacted_is_refused_and_nothing_else() {
+    fn only_reads_of_compacted_revisions_are_refused() {
         assert_eq!(read(30, 2, refused(COMPACTED)), []);
         assert_eq!(read(15, 2, refused(COMPACTED)), []);
         assert_eq!(read(15, 2, got()), []);
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_is_not_of_the_future() {
+    fn an_acknowledged_revision_must_not_be_refused_as_a_future_one() {
         assert_eq!(read(30, 4, refused(FUTURE)), []);
         assert_eq!(read(30, 3, refused(FUTURE))[0].rule, Rule::Compaction);
     }
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watcher_below_the_compaction_is_told_so() {
+    fn only_a_watcher_below_the_compaction_revision_may_be_cancelled_as_compacted() {
         let compacted = |compact_revision| StreamMessage::Compacted { compact_revision };
         assert_eq!(watched(2, compacted(3)), []);
         assert_eq!(watched(3, compacted(3))[0].rule, Rule::Compaction);

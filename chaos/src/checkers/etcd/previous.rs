@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_there_before_is_the_write_before() {
+    fn the_previous_value_is_the_preceding_write_or_absent() {
         assert_eq!(told(pair("3", 4, 3), Some(pair("2", 3, 2))), []);
         assert_eq!(told(pair("3", 4, 3), None), []);
         assert_eq!(told(pair("1", 2, 1), None), []);

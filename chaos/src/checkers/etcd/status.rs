@@ -36,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_passes_is_unavailable_and_never_unknown() {
+    fn a_transient_error_may_be_unavailable_but_not_unknown_or_internal() {
         assert_eq!(refused_as("Unavailable"), []);
         assert_eq!(refused_as("OutOfRange"), []);
         assert_eq!(refused_as("Unknown")[0].rule, Rule::EtcdStatus);

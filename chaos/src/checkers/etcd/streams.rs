@@ -164,13 +164,13 @@ mod tests {
     }
 
     #[test]
-    fn old_events_for_a_watcher_of_the_future_are_found() {
+    fn events_below_the_start_revision_of_a_watcher_are_found() {
         let told = said(vec![(Some(1), 5, created(9)), (Some(1), 6, events(&[6]))]);
         assert_eq!(told, ["stream 4 told watcher 1 of revision 6 when 9 was to come"]);
     }
 
     #[test]
-    fn a_watcher_that_is_not_there_is_told_nothing() {
+    fn events_for_an_unknown_or_cancelled_watcher_are_found() {
         let unknown = said(vec![(Some(1), 5, events(&[5]))]);
         assert_eq!(unknown, ["stream 4 told of events of watcher 1, which was not there"]);
         let ended = said(vec![

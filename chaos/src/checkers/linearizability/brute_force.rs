@@ -250,7 +250,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
     #[test]
-    fn what_really_happened_is_explained(steps in steps()) {
+    fn a_history_from_a_sequential_execution_is_linearizable(steps in steps()) {
         let mut calls = history(steps);
         prop_assert!(found_by_search(&calls));
         rank(&mut calls);

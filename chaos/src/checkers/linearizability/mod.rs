@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_write_must_not_show() {
+    fn a_refused_write_must_not_be_visible() {
         assert!(!holds(
             vec![(0, 1, put("k", "a"), refused()), (2, 3, get("k"), found(2, "a", 2)),]
         ));
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_swap_may_rest_on_a_write_of_unknown_outcome() {
+    fn a_swap_may_depend_on_a_write_of_unknown_outcome() {
         assert!(holds(vec![
             (0, 1, put("k", "a"), Outcome::Unknown),
             (2, 3, swap("k", Expected::ModRevision(2), "b"), compared(3, true)),
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repetition_answers_what_the_first_one_did() {
+    fn a_repeated_write_gets_the_answer_of_the_first_one() {
         assert!(holds(vec![
             (0, 1, keyed("k", "a", "x"), Outcome::Unknown),
             (2, 3, put("k", "b"), overwritten(3)),
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repetition_that_happens_again_is_found() {
+    fn a_repeated_write_that_is_applied_twice_is_found() {
         assert!(!holds(vec![
             (0, 1, keyed("k", "a", "x"), created(2)),
             (2, 3, put("k", "b"), overwritten(3)),
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_goes_with_its_lease_and_not_before() {
+    fn a_key_may_disappear_when_its_lease_ends_and_not_before() {
         let calls = |at_us| {
             vec![
                 (0, 1, leased("k", "a", 7), created(2)),

@@ -44,7 +44,7 @@ fn both_majorities_decide_while_the_voters_change() {
 }
 
 #[test]
-fn what_a_later_configuration_decides_on_may_stand_in_front_of_it() {
+fn an_entry_may_be_committed_by_the_majority_of_a_later_configuration() {
     let mut told = Told::settled();
     joined(&mut told, 3, 4);
     known(&mut told, &[3]);
@@ -74,7 +74,7 @@ fn a_change_of_voters_in_one_step_is_found() {
 }
 
 #[test]
-fn a_change_before_the_one_in_front_of_it_is_committed_is_found() {
+fn a_change_proposed_before_the_previous_one_is_committed_is_found() {
     let mut told = Told::settled();
     changed(&mut told, &[0], 4, &[&[0, 1, 2], &[0, 1]], &[]);
     told.cluster.step_ended(told.at_us);
@@ -97,7 +97,7 @@ fn an_id_that_was_removed_and_comes_back_is_found() {
 }
 
 #[test]
-fn a_vote_for_a_node_that_lags_or_has_just_come_is_found() {
+fn the_promotion_of_a_lagging_or_newly_added_learner_is_found() {
     let promoted = |has: u64, after_s: u64| {
         let mut told = Told::settled();
         told.cluster.step_ended(told.at_us);
@@ -130,7 +130,7 @@ fn a_leader_without_the_votes_of_a_majority_is_found() {
 }
 
 #[test]
-fn a_leader_that_has_no_vote_is_found() {
+fn a_leader_that_is_not_a_voter_is_found() {
     let mut told = Told::settled();
     joined(&mut told, 3, 4);
     told.stands(3, state(Role::Leader, 2, 3));
@@ -138,7 +138,7 @@ fn a_leader_that_has_no_vote_is_found() {
 }
 
 #[test]
-fn the_vote_of_a_node_whose_disk_was_lost_is_not_that_of_the_one_in_its_place() {
+fn the_vote_of_a_wiped_node_does_not_count_for_its_old_id() {
     let mut told = Told::settled();
     told.happened(1, NodeEvent::Stopped);
     told.happened(1, NodeEvent::DiskLost);
@@ -153,7 +153,7 @@ fn the_vote_of_a_node_whose_disk_was_lost_is_not_that_of_the_one_in_its_place() 
 }
 
 #[test]
-fn changes_of_voters_are_told_with_both_sides() {
+fn changes_of_voters_are_reported_with_the_old_and_the_new_set() {
     let mut told = Told::settled();
     changed(&mut told, &[0, 1], 4, &[&[0, 1, 2]], &[9]);
     committed(&mut told, 4);
