@@ -14,7 +14,7 @@ const DRIVER: &str = "chromedriver";
 /// The longest time for one command.
 const COMMAND_MAX: Duration = Duration::from_secs(30);
 
-/// A browser with one tab. It ends with this value, because the pipe to it closes.
+/// A browser with one tab. It exits when this value is dropped, because the pipe to it closes.
 #[derive(Debug)]
 pub struct Browser {
     driver: Client,
@@ -24,7 +24,7 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Opens a browser without a window. `None` if there is no chromedriver on this machine.
+    /// Opens a headless browser. `None` if chromedriver is not installed.
     ///
     /// # Panics
     /// If the browser does not start.
@@ -132,7 +132,7 @@ impl Browser {
         entries.map(|entry| entry["message"].as_str().unwrap_or_default().to_owned()).collect()
     }
 
-    /// Writes a picture of the window as PNG.
+    /// Saves a screenshot of the window as PNG.
     ///
     /// # Panics
     /// If it cannot be written.

@@ -32,7 +32,7 @@ pub struct Operator {
     ports: BTreeMap<String, u16>,
     /// The `export` commands of the present page so far.
     exports: String,
-    /// How many of the nodes commands are sent to.
+    /// The number of nodes that commands use as endpoints.
     endpoints: usize,
     _place: Place,
 }
@@ -59,8 +59,8 @@ impl Operator {
         operator
     }
 
-    /// Starts three clusters of one node, each with its options: two sites, which commands are sent to,
-    /// and a witness.
+    /// Starts three clusters of one node, each with its own options: two sites, which are the
+    /// endpoints of commands, and a witness.
     pub async fn sites(program: &str, options: [&str; 3]) -> Self {
         Self::set_up(program, options, true).await
     }
@@ -130,7 +130,7 @@ impl Operator {
         Client::new(&format!("http://127.0.0.1:{}", self.ports[name]))
     }
 
-    /// Replaces `there`, which stands in the pages for something that differs in each case.
+    /// Replaces the placeholder `there` in the commands of the pages with `here`.
     pub fn replace(&mut self, there: &str, here: &str) {
         self.places.push((there.to_owned(), here.to_owned()));
     }

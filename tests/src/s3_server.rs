@@ -27,7 +27,7 @@ impl S3Server {
     /// Starts a server with an empty bucket. Its output goes to a file in `folder`.
     ///
     /// # Errors
-    /// Why there is none on this machine, as a sentence.
+    /// The reason why the server is not available, as a sentence.
     ///
     /// # Panics
     /// If the server is installed and does not start.

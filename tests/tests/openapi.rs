@@ -12,7 +12,7 @@ fn the_committed_document_is_generated_from_the_present_code() {
 }
 
 #[test]
-fn every_reference_in_the_document_leads_somewhere() {
+fn every_reference_in_the_document_resolves() {
     fn check(value: &Value, document: &Value, found: &mut usize) {
         match value {
             Value::Object(members) => {

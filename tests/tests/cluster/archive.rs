@@ -1,5 +1,5 @@
-//! Tests for the archive: every acknowledged write gets there, whoever leads and whatever happens
-//! to the store.
+//! Tests for the archive: every acknowledged write is archived despite leader changes and faults of
+//! the object store.
 
 use std::{fs, path::Path};
 
@@ -60,7 +60,7 @@ fn segments(archive: &Path) -> Vec<u64> {
         let above = number(&folder) * 10_000;
         for file in fs::read_dir(&folder).expect("a folder") {
             let file = file.expect("it can be listed");
-            // An object that is being written, or was when its node was killed.
+            // Skips temporary files: objects being written, or left incomplete by a killed node.
             if !file.file_name().as_encoded_bytes().starts_with(b".") {
                 numbers.push(above + number(&file.path()));
             }
@@ -93,7 +93,7 @@ async fn every_write_is_archived_while_leaders_are_killed() {
 }
 
 #[tokio::test]
-async fn an_archive_that_is_away_is_told_and_caught_up_with() {
+async fn an_unavailable_archive_is_reported_and_catches_up_afterwards() {
     let mut cluster = archived(1, |folder| folder.join("archive").display().to_string()).await;
     let archive = cluster.folder().join("archive");
     // A file where the folder should be.

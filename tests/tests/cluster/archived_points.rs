@@ -1,5 +1,5 @@
-//! Tests restores from an archive with real processes: any point answers as the cluster did then,
-//! and drills do the same by themselves.
+//! Tests restores from an archive with real processes: a cluster restored to any point answers as
+//! the original did at that point, and drills restore the archive automatically.
 
 use std::path::Path;
 
@@ -35,7 +35,7 @@ async fn record(cluster: &Cluster) -> Vec<Recorded> {
     let client = cluster[0].client();
     let mut recorded = Vec::new();
     for step in 1..=(POINTS as u64 * STEP) {
-        // Spreads over the keys without repeating an order.
+        // A prime multiplier scatters the writes over the keys.
         let key = format!("key/{}", step * 7_919 % 61);
         let written = if step % 5 == 0 {
             client.delete(&key).answer().await
@@ -61,7 +61,7 @@ async fn twenty_points_of_an_archive_answer_byte_for_byte_as_the_cluster_did() {
     let archive = cluster.folder().join("archive");
     cluster.start_all();
     cluster.serves().await;
-    // What is written before the first base cannot be restored.
+    // Points before the first base cannot be restored.
     wait_until_archived(&cluster).await;
     let recorded = record(&cluster).await;
     wait_until_archived(&cluster).await;
@@ -103,7 +103,7 @@ async fn twenty_points_of_an_archive_answer_byte_for_byte_as_the_cluster_did() {
 }
 
 #[tokio::test]
-async fn a_drill_restores_the_archive_and_remembers_it() {
+async fn a_drill_restores_the_archive_and_its_result_survives_a_restart() {
     let mut cluster = archived(1, |folder| text(&folder.join("archive")).to_owned()).await;
     cluster.start_all();
     cluster.serves().await;

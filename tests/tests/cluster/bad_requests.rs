@@ -318,7 +318,7 @@ async fn a_bad_request_gets_a_status_a_code_a_sentence_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn what_is_just_within_the_limits_is_taken() {
+async fn requests_just_within_the_limits_are_accepted() {
     let cluster = Cluster::three(PROGRAM).await;
     let client = cluster[0].client();
     let key = "k".repeat(KEY_MAX);

@@ -71,7 +71,7 @@ pub(crate) fn files_of_kind(folder: &Path, kind: &[u8; 4]) -> Vec<PathBuf> {
 }
 
 #[tokio::test]
-async fn a_wrong_configuration_file_is_told_with_line_and_key() {
+async fn an_invalid_configuration_file_is_reported_with_line_and_key() {
     let commands = CommandLine::new(PROGRAM);
     let file = commands.folder().join("mainstay.toml");
     let path = file.to_str().expect("a plain name").to_owned();
@@ -94,7 +94,7 @@ async fn a_wrong_configuration_file_is_told_with_line_and_key() {
 }
 
 #[tokio::test]
-async fn options_that_cannot_be_meant_are_refused_by_name() {
+async fn invalid_options_are_refused_by_name() {
     let commands = CommandLine::new(PROGRAM);
     let data_dir = commands.folder().join("data");
     for (more, words) in [
@@ -118,7 +118,7 @@ async fn options_that_cannot_be_meant_are_refused_by_name() {
 }
 
 #[tokio::test]
-async fn an_empty_folder_without_a_word_about_a_cluster_is_refused() {
+async fn an_empty_folder_without_bootstrap_or_join_is_refused() {
     let commands = CommandLine::new(PROGRAM);
     let data_dir = commands.folder().join("data");
     let finished = serve(&commands, "n1", &data_dir, &[]).await;
@@ -126,7 +126,7 @@ async fn an_empty_folder_without_a_word_about_a_cluster_is_refused() {
 }
 
 #[tokio::test]
-async fn a_port_in_use_is_told_with_the_option_to_change() {
+async fn a_port_in_use_is_reported_with_the_option_to_change() {
     let commands = CommandLine::new(PROGRAM);
     let data_dir = commands.folder().join("data");
     let taken = format!("127.0.0.1:{}", free_port());
@@ -254,7 +254,7 @@ async fn a_newer_format_is_refused_by_its_number_and_left_as_it_is() {
 }
 
 #[tokio::test]
-async fn a_corrupt_log_is_refused_with_its_place_and_the_others_go_on() {
+async fn a_corrupt_log_is_refused_with_the_location_and_the_other_nodes_continue() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let writer = Writer::start(&cluster.clients(), "load", 8);
     writer.acknowledges(500).await;

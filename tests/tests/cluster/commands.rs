@@ -48,7 +48,7 @@ impl Shell {
 }
 
 #[tokio::test]
-async fn keys_are_put_read_and_deleted_and_exit_codes_say_what_came_of_it() {
+async fn keys_are_put_read_and_deleted_and_exit_codes_report_the_outcome() {
     let shell = Shell::new().await;
     let put = shell.json(&["put", "k", "hello"]).await;
     assert_eq!(put["created"], true);
@@ -130,7 +130,7 @@ async fn transactions_leases_and_watches_work_from_the_command_line() {
 }
 
 #[tokio::test]
-async fn status_health_and_completion_tell_what_they_should() {
+async fn status_health_and_completion_print_the_expected_output() {
     let mut shell = Shell::new().await;
     // The nodes may not have received heartbeats from each other yet.
     let status = until("three healthy nodes", async || {
@@ -206,7 +206,7 @@ async fn leaders_are_changed_by_name_and_every_change_is_explained() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_unavailable_and_a_lost_answer_is_unknown() {
+async fn an_unreachable_endpoint_exits_as_unavailable_and_a_lost_answer_as_unknown() {
     let mut shell = Shell::new().await;
     let nobody = format!("http://127.0.0.1:{}", mainstay_tests::free_port());
     let words = ["put", "k", "v", "--endpoints", &nobody, "--timeout", "1s"];
@@ -239,7 +239,7 @@ async fn nobody_there_is_unavailable_and_a_lost_answer_is_unknown() {
 /// Uses `/dev/full`, on which every write fails as on a full disk.
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn a_write_whose_answer_cannot_be_shown_is_not_called_without_effect() {
+async fn a_write_whose_result_cannot_be_printed_is_reported_as_having_taken_effect() {
     use std::path::Path;
 
     use mainstay_tests::Process;

@@ -6,7 +6,7 @@ use mainstay_tests::{Browser, Cluster, Signal, until};
 
 use crate::PROGRAM;
 
-/// A key that would run a script if a page took it for markup.
+/// A key that would run a script if a page interpreted it as markup.
 const HOSTILE: &str = "<img src=x onerror=document.title='owned'>";
 
 const ADMINISTER: &str = "--console-access=administer";
@@ -35,7 +35,7 @@ async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
     shows(&browser, "#leader h2", &before).await;
     assert_eq!(browser.value("document.querySelectorAll('#members tbody tr').length").await, 3);
 
-    // The open page follows without being loaded again.
+    // The open page updates without a reload.
     cluster[leader].kill().await;
     until("the next leader on the page", async || {
         let leads = browser.text("#leader h2").await;
@@ -125,7 +125,7 @@ async fn shows(browser: &Browser, selector: &str, wanted: &str) {
     .await;
 }
 
-/// Keeps a picture for people, if they name a folder.
+/// Saves a screenshot if `MAINSTAY_TEST_PICTURES` names a folder.
 async fn photograph(browser: &Browser, name: &str) {
     if let Some(folder) = std::env::var_os("MAINSTAY_TEST_PICTURES") {
         browser.photograph(&PathBuf::from(folder).join(name)).await;

@@ -203,7 +203,7 @@ async fn a_second_run_on_the_same_folder_continues_the_same_cluster() {
 }
 
 #[tokio::test]
-async fn told_to_stop_it_ends_its_nodes_in_good_order_and_then_itself() {
+async fn stopping_dev_shuts_its_nodes_down_gracefully_before_it_exits() {
     let mut dev = Dev::start().await;
     writes(&dev.nodes[0].client(), "k", "v").await;
     dev.process.signal(Signal::Terminate);
@@ -227,7 +227,7 @@ async fn told_to_stop_it_ends_its_nodes_in_good_order_and_then_itself() {
 }
 
 #[tokio::test]
-async fn killed_it_takes_its_nodes_along() {
+async fn killing_dev_also_ends_its_nodes() {
     let mut dev = Dev::start().await;
     dev.process.signal(Signal::Kill);
     dev.process.end().await;
@@ -257,7 +257,7 @@ async fn a_node_that_dies_is_reported_and_not_started_again_and_the_rest_goes_on
 }
 
 #[tokio::test]
-async fn it_goes_on_when_nobody_reads_any_more_what_it_tells() {
+async fn dev_keeps_running_after_its_output_pipe_is_closed() {
     let folder = tempfile::tempdir().expect("the system has a temporary folder");
     let screen = LogPipe::make(&folder.path().join("screen"));
     let mut dev = Dev::start_by(|commands, base_port| {
@@ -277,7 +277,7 @@ async fn it_goes_on_when_nobody_reads_any_more_what_it_tells() {
 }
 
 #[tokio::test]
-async fn a_port_that_is_taken_is_named_with_the_way_out() {
+async fn a_port_in_use_is_reported_with_a_remedy() {
     let base_port = free_stretch(3, 10);
     let taken = base_port + 11;
     let _holder = std::net::TcpListener::bind(("127.0.0.1", taken)).expect("it was free");

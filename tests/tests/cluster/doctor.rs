@@ -31,7 +31,7 @@ fn assert_status(report: &Value, checks: &[&str], status: &str) {
 }
 
 #[tokio::test]
-async fn a_well_cluster_is_found_well_and_a_lost_node_is_named_with_a_remedy() {
+async fn a_healthy_cluster_passes_and_a_lost_node_is_reported_with_a_remedy() {
     let commands = CommandLine::new(PROGRAM);
     let mut cluster = Cluster::three(PROGRAM).await;
     let endpoints = cluster.endpoints();

@@ -171,7 +171,7 @@ async fn an_etcd_watch_of_a_follower_misses_nothing_while_the_leader_dies() {
 }
 
 #[tokio::test]
-async fn who_wants_a_leader_hears_that_there_is_none() {
+async fn calls_that_require_a_leader_fail_when_there_is_none() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let mut api = Api::of(&cluster, leader);

@@ -104,7 +104,7 @@ async fn a_session_write_repeated_across_a_leader_change_takes_effect_once() {
 }
 
 #[tokio::test]
-async fn what_was_refused_is_remembered_too_and_a_key_belongs_to_its_request() {
+async fn a_retry_gets_the_original_refusal_and_an_idempotency_key_cannot_be_reused() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();
     client.put("k", "1").answer().await.expect_status(200);

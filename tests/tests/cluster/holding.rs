@@ -62,7 +62,7 @@ async fn a_command_runs_while_its_lock_is_held_and_is_ended_when_that_is_lost() 
 }
 
 #[tokio::test]
-async fn who_listens_learns_who_is_elected() {
+async fn elect_with_listen_prints_each_change_of_the_leader() {
     let cluster = Cluster::one(PROGRAM).await;
     let commands = CommandLine::new(PROGRAM);
     let endpoints = cluster.endpoints();

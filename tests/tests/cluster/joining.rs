@@ -1,5 +1,5 @@
-//! Tests for joining through a URL at which no member can help: temporary obstacles are reported
-//! and retried, permanent ones are refused immediately, both with the reason and a remedy.
+//! Tests for joining through a URL at which no member answers: temporary obstacles are reported and
+//! retried, permanent ones are refused immediately, both with the reason and a remedy.
 
 use std::path::Path;
 
@@ -84,7 +84,7 @@ fn http(status: &str, body: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_dead_url_is_told_at_once_tried_for_a_while_and_given_up_with_the_reason() {
+async fn a_dead_url_is_reported_at_once_and_retried_until_the_join_timeout() {
     let commands = CommandLine::new(PROGRAM);
     let url = format!("http://127.0.0.1:{}", free_port());
     let finished = join(&commands, &url, &["--join-timeout-ms", "2500"]).await;
@@ -103,7 +103,7 @@ async fn a_dead_url_is_told_at_once_tried_for_a_while_and_given_up_with_the_reas
 }
 
 #[tokio::test]
-async fn who_is_silent_or_stands_before_nodes_that_are_away_is_waited_for() {
+async fn a_silent_server_or_a_proxy_without_backends_is_retried() {
     let commands = CommandLine::new(PROGRAM);
     let soon = &["--join-timeout-ms", "1500"];
     // The system accepts connections for this listener, but nobody reads from them.
@@ -122,7 +122,7 @@ async fn who_is_silent_or_stands_before_nodes_that_are_away_is_waited_for() {
 }
 
 #[tokio::test]
-async fn who_can_never_add_a_node_is_refused_at_once_and_called_what_it_is() {
+async fn a_server_that_can_never_add_a_node_is_refused_at_once_and_identified() {
     let commands = CommandLine::new(PROGRAM);
     let remedy = "with --join and the client URL of a member (mainstay member list";
     let etcd = r#"{"etcdserver":"3.6.0","etcdcluster":"3.6.0"}"#;
@@ -170,7 +170,7 @@ async fn who_can_never_add_a_node_is_refused_at_once_and_called_what_it_is() {
 }
 
 #[tokio::test]
-async fn a_url_that_no_node_can_have_is_a_mistake_in_the_command_line() {
+async fn an_invalid_join_url_is_a_usage_error() {
     let commands = CommandLine::new(PROGRAM);
     for (url, words) in [
         ("n1", "http://host:port"),

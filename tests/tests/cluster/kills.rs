@@ -87,7 +87,7 @@ async fn nodes_killed_and_started_in_turn_lose_nothing() {
 }
 
 #[tokio::test]
-async fn a_node_told_to_stop_under_load_ends_in_good_order() {
+async fn a_node_stopped_under_load_shuts_down_gracefully() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let writer = Writer::start(&cluster.clients(), "load", LOAD);
     writer.acknowledges(SOME).await;
@@ -110,7 +110,7 @@ async fn a_node_told_to_stop_under_load_ends_in_good_order() {
 }
 
 #[tokio::test]
-async fn a_paused_leader_that_wakes_neither_writes_nor_reads_from_the_past() {
+async fn a_paused_leader_that_resumes_serves_no_stale_reads() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let old = cluster[leader].client().clone();

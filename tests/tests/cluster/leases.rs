@@ -150,7 +150,7 @@ async fn keys_stay_while_their_lease_is_kept_alive_across_leader_changes() {
 }
 
 #[tokio::test]
-async fn an_outage_takes_nothing_from_a_lease_and_gives_it_nothing() {
+async fn an_outage_neither_expires_nor_extends_a_lease() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let id = cluster[0].client().grant_lease(4_000).await;
     put_leased(cluster[0].client(), "held", &id).await;

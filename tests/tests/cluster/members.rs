@@ -124,7 +124,7 @@ async fn a_fourth_node_joins_holds_every_key_gets_a_vote_by_itself_and_is_remove
 }
 
 #[tokio::test]
-async fn a_wiped_node_takes_its_own_place_with_one_command_and_no_write_is_lost() {
+async fn a_wiped_node_replaces_its_old_member_with_one_command_and_no_write_is_lost() {
     let mut cluster = Cluster::three(PROGRAM).await;
     cluster[0].client().configure(r#"{"learner_stable_ms":"100"}"#).await;
     let writer = Writer::start(&cluster.clients(), "load", LOAD);
@@ -165,7 +165,7 @@ async fn a_wiped_node_takes_its_own_place_with_one_command_and_no_write_is_lost(
 }
 
 #[tokio::test]
-async fn what_would_make_it_worse_is_refused_with_the_command_that_would_work() {
+async fn unsafe_or_invalid_membership_changes_are_refused_with_a_remedy() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let [one, other] = cluster.others(leader)[..] else { panic!("three nodes") };

@@ -7,7 +7,7 @@ use mainstay_tests::{Client, Cluster, until};
 use crate::PROGRAM;
 
 #[tokio::test]
-async fn every_metric_is_documented_with_what_is_normal() {
+async fn every_metric_is_documented_with_its_normal_values() {
     let cluster = Cluster::one(PROGRAM).await;
     let page = cluster[0].client().request("GET", "/metrics").answer().await;
     let page = page.expect_status(200).text();

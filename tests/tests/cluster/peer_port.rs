@@ -165,7 +165,7 @@ async fn a_stranger_that_poses_as_a_member_gets_no_further_than_the_greeting() {
     let greeting = greeting_to(&mut cluster, gone).await;
     let from_leader = greeting.windows(8).any(|eight| eight == leader_id);
     let asked = if from_leader { other } else { leader };
-    // What the member said, followed by a proof that is none and a call for another leader.
+    // Replays the member's greeting, followed by an invalid proof and a call for another leader.
     let [proof, call] = [frame(12, &[0; 32]), frame(3, &[0, 0, 0, 0, 0, 0, 0, 0, 6, 0])];
     let stranger = [greeting, proof, call].concat();
     let answer = answer_to(&cluster[asked].plan.peer_address(), &stranger).await;

@@ -1,5 +1,5 @@
-//! Who may call what: every method of the etcd API and every operation of the native API, called by
-//! four clients, compared with the table in the documentation.
+//! Tests authorization: four clients call every method of the etcd API and every operation of the
+//! native API, and the results are compared with the table in the documentation.
 //!
 //! A call without a row in the table fails the test, and so does a row without a call.
 
@@ -60,8 +60,8 @@ impl Tokens {
     }
 }
 
-/// The message of a call in protobuf's text format, where the empty one does not show whether the
-/// call is allowed. `KEY`, `LEASE`, `USER` and `ROLE` stand for something own or foreign.
+/// The request of a call in protobuf's text format; empty if that suffices to test the permission.
+/// `KEY`, `LEASE`, `USER` and `ROLE` are placeholders for the limited user's own or foreign ones.
 fn message(method: &MethodDescriptor) -> &'static str {
     match method.name() {
         _ if method.parent_service().name() == "Health" => "",
@@ -73,7 +73,7 @@ fn message(method: &MethodDescriptor) -> &'static str {
         "LeaseRevoke" | "LeaseKeepAlive" => "ID: LEASE",
         "LeaseTimeToLive" => "ID: LEASE keys: true",
         "Lock" => r#"name: "KEY""#,
-        // Locks and elections of one name wait for each other.
+        // A separate name, because a lock and an election with the same name block each other.
         "Campaign" | "Leader" | "Observe" => r#"name: "KEY-office""#,
         "Proclaim" | "Resign" => r#"leader { name: "KEY" key: "KEY" rev: 1 }"#,
         "Authenticate" => r#"name: "root" password: "root""#,
@@ -85,7 +85,7 @@ fn message(method: &MethodDescriptor) -> &'static str {
     }
 }
 
-/// Puts something own or foreign, different for each client, into a text.
+/// Replaces the placeholders in `text` with own or foreign values. Each client gets a distinct key.
 fn fill(text: &str, whose: &str, who: Who) -> String {
     let lease = LEASES.iter().find(|(known, _id)| *known == whose).expect("is one of both").1;
     let (user, role) = if whose == "own" { ("ann", "limited") } else { ("bob", "other") };
@@ -252,7 +252,7 @@ fn documented() -> BTreeMap<String, String> {
 }
 
 #[tokio::test]
-async fn every_call_is_allowed_to_whom_the_documentation_says() {
+async fn every_call_requires_the_documented_permissions() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client().clone();
     let mut tokens = guard(&client).await;

@@ -1,4 +1,4 @@
-//! The limits of real nodes as clients meet them, and stale reads as a fallback.
+//! Tests the resource limits of real nodes as seen by clients, and stale reads as a fallback.
 
 use std::{sync::Arc, time::Duration};
 

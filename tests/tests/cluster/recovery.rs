@@ -141,7 +141,7 @@ async fn a_lost_majority_comes_back_as_a_new_cluster() {
 }
 
 #[tokio::test]
-async fn the_folder_that_goes_furthest_is_used_whatever_the_order_they_are_given_in() {
+async fn the_most_up_to_date_folder_is_used_regardless_of_argument_order() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
     cluster[2].kill().await;
@@ -218,7 +218,7 @@ async fn a_cluster_of_which_a_node_answers_is_not_recovered() {
 }
 
 #[tokio::test]
-async fn nobody_is_recovered_in_silence() {
+async fn a_recovery_requires_confirmation() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
     lose(&mut cluster, &[1, 2]).await;
@@ -285,7 +285,7 @@ async fn folders_that_cannot_be_recovered_from_are_refused_with_the_reason() {
 }
 
 #[tokio::test]
-async fn a_recovery_that_was_broken_off_is_begun_anew() {
+async fn an_interrupted_recovery_starts_over() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, ledger) = written(3).await;
     lose(&mut cluster, &[1, 2]).await;

@@ -103,8 +103,8 @@ async fn assert_answers(client: &Client, answers: &Value, facts: &Value) {
     for name in ["cluster_id", "epoch"] {
         assert_eq!(cluster[name], answers["cluster"][name], "{name}");
     }
-    // There may be additional settings now, and the format may be newer after all members support
-    // it.
+    // The current version may have additional settings, and the format may be newer once all
+    // members support it.
     for (name, value) in answers["settings"].as_object().expect("settings have names") {
         assert!(name == "format" || cluster["settings"][name] == *value, "{name}: {cluster}");
     }
@@ -116,7 +116,7 @@ async fn assert_answers(client: &Client, answers: &Value, facts: &Value) {
 }
 
 #[tokio::test]
-async fn data_of_a_released_version_opens_whole_and_is_written_on() {
+async fn data_of_a_released_version_opens_intact_and_accepts_writes() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     unpack(ARCHIVE, cluster.folder());
     let answers = fs::read(cluster.folder().join("answers.json")).expect("it was unpacked");

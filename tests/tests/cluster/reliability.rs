@@ -1,4 +1,4 @@
-//! Tests what a node knows about its reliability, whom it tells, and what an operator can change.
+//! Tests a node's reliability report, its notifications, and the limits that operators can change.
 
 use std::fs;
 
@@ -69,7 +69,7 @@ async fn an_outage_is_announced_without_a_quorum_and_remembered_after_a_restart(
     cluster[1].kill().await;
     for _write in 0..12 {
         let status = client.put("key", "lost").timeout_ms(20).status().await;
-        // The leader sheds writes that wait behind those that it cannot commit.
+        // The leader sheds writes that are queued after those that it cannot commit.
         assert!(matches!(status, 429 | 503 | 504), "{status}");
     }
     notified(&webhook, "alert.firing", "leader_lost").await;
@@ -90,7 +90,7 @@ async fn an_outage_is_announced_without_a_quorum_and_remembered_after_a_restart(
 }
 
 #[tokio::test]
-async fn a_notification_waits_for_a_failing_webhook_and_the_others_do_not() {
+async fn a_failing_webhook_is_notified_later_and_does_not_delay_the_others() {
     let (failing, working) = (Receiver::start(503).await, Receiver::start(200).await);
     let urls = format!("{}/hunter2,{}", failing.url, working.url);
     let flags = format!("--breaker-failures 2 --breaker-open-ms 240000 --webhook-urls {urls}");
@@ -156,7 +156,7 @@ async fn the_doctor_finds_a_store_near_its_quota() {
         put.timeout_ms(30_000).answer().await.expect_status(200);
     }
     let expected = ["writes", "memory", "quota", "disk", "connections", "first"];
-    // A disk that is slow to tell its free space is left out.
+    // Retried, because the disk's finding is omitted if the query for free space is slow.
     let findings = until("findings for all resources", async || {
         let findings = run(&cluster, "doctor --capacity -o json").await.json()["findings"].take();
         let checks = findings.as_array().into_iter().flatten().map(|finding| &finding["check"]);

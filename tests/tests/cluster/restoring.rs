@@ -82,7 +82,7 @@ async fn a_saved_snapshot_becomes_a_cluster_whose_revisions_do_not_go_back() {
     let status = commands.run(&["snapshot", "status", text(&file), "-o", "json"]).await;
     let status = status.expect_exit(0).json();
     assert_eq!(status["revision"], keyed.revision().to_string(), "{status}");
-    // The old cluster goes on, so clients see revisions that the snapshot does not know.
+    // The old cluster continues, so clients see revisions newer than the snapshot.
     let late = client.put("late", "lost").answer().await.revision();
 
     let into = commands.folder().join("n1");
@@ -102,7 +102,7 @@ async fn a_saved_snapshot_becomes_a_cluster_whose_revisions_do_not_go_back() {
     assert_eq!(repeated.revision(), keyed.revision(), "the write is recognised");
     client.request("GET", &format!("/v1/leases/{lease}")).answer().await.expect_status(200);
 
-    // Whatever revision a watcher comes with, it is told that it has to read again.
+    // A watch from any old revision is reported as compacted, so that its client reads again.
     for from in [2, late, late + 1] {
         let mut watch = Watch::open(&client, &format!("prefix=load/&from_revision={from}"), None)
             .await
@@ -148,7 +148,7 @@ async fn a_database_file_of_etcd_becomes_a_cluster() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_restored_is_refused_with_one_sentence_and_leaves_nothing_behind() {
+async fn an_impossible_restore_is_refused_with_one_sentence_and_leaves_nothing_behind() {
     let commands = CommandLine::new(PROGRAM);
     let (cluster, _ledger) = written().await;
     let folder = commands.folder().to_owned();

@@ -83,7 +83,7 @@ async fn a_rolling_restart_loses_nothing_and_fails_no_request_of_the_client() {
 }
 
 #[tokio::test]
-async fn a_leader_that_stops_hands_over_before_it_has_finished_what_runs() {
+async fn a_stopping_leader_hands_over_before_its_running_requests_finish() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let others = cluster.others(leader);

@@ -85,7 +85,7 @@ async fn a_node_that_is_down_is_brought_back() {
 }
 
 #[tokio::test]
-async fn a_node_whose_data_is_lost_takes_its_place_again() {
+async fn a_node_whose_data_is_lost_rejoins_the_cluster() {
     let (mut operator, ledger) = written("").await;
     operator.kill("n3").await;
     operator.follow(&page("wiped-node.md")).await;
@@ -190,7 +190,7 @@ async fn a_whole_cluster_is_restored_from_its_archive() {
 }
 
 #[tokio::test]
-async fn an_archive_that_stays_away_is_replaced_by_another() {
+async fn an_archive_that_stays_unavailable_is_replaced_by_another() {
     let (mut operator, ledger) = written(ARCHIVED).await;
     let client = operator.client("n1");
     archived(&client).await;

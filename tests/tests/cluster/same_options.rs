@@ -25,7 +25,7 @@ async fn sees_voters(cluster: &Cluster, at: usize, wanted: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn a_lost_volume_heals_and_a_removed_node_begins_anew_without_another_option() {
+async fn a_wiped_node_and_a_removed_node_rejoin_with_unchanged_options() {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     let (first, second) = (cluster[0].plan.url(), cluster[1].plan.url());
     for (at, url) in [(0, &second), (1, &first), (2, &first)] {

@@ -1,5 +1,5 @@
-//! TLS on real clusters: moving one to it, replacing all certificates, and the commands that make
-//! them. No request fails.
+//! Tests TLS on real clusters: the migration to it, the rotation of all certificates, and the
+//! commands that issue them. No request may fail.
 
 use std::{path::Path, sync::Arc};
 
@@ -97,7 +97,7 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
     let secured = secured(&cluster, &folder, &client);
     let programs = Programs::start("secured/", vec![secured; PROGRAMS]);
     programs.write_more(SOME).await;
-    // The new authority signs in the same folder, whose files are replaced under the nodes.
+    // A new authority is created in the same folder, whose files are replaced while the nodes run.
     let both = [std::fs::read(&trusted), {
         std::fs::remove_file(folder.join("ca.crt")).expect("is there");
         std::fs::remove_file(folder.join("ca.key")).expect("is there");
@@ -116,7 +116,7 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
     let written = programs.stop().await;
     assert_holds(cluster[0].client(), "secured/", &written).await;
 
-    // The old authority is of no use any more, and everybody talks to everybody.
+    // After a restart, each node must connect to its peers without the old authority.
     for at in 0..3 {
         let log = cluster[at].log();
         assert!(log.contains("changed certificates are in use"), "{log}");
@@ -150,7 +150,7 @@ async fn a_development_cluster_with_tls_needs_only_its_authority() {
     get.extend(["--cert", &certificate, "--key", &key]);
     assert_eq!(commands.run(&get).await.expect_exit(0).stdout, "hello\n");
 
-    // Each end says what is wrong.
+    // Each TLS misconfiguration of the client is reported with its cause.
     for (words, exit, wanted) in [
         (&["get", "greeting", "--endpoints", &endpoint, "--cacert", &certificate][..], 4, "trust"),
         (

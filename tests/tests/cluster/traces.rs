@@ -23,7 +23,7 @@ fn spans(collector: &Receiver) -> Vec<Value> {
 async fn a_forwarded_write_continues_the_trace_of_its_client_without_key_or_value() {
     let collector = Receiver::start(200).await;
     let cluster = started(3, &format!("--trace-percent 0 --trace-url {}", collector.url)).await;
-    // Through every node, so through a follower whoever leads.
+    // Writes through every node, so that some writes are forwarded whichever node leads.
     for client in cluster.clients() {
         let unsampled = format!("00-{}-{PARENT}-00", "c".repeat(32));
         for header in [String::new(), unsampled, format!("00-{TRACE}-{PARENT}-01")] {

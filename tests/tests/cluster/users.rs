@@ -30,7 +30,7 @@ impl Shell {
     }
 }
 
-/// Waits until a new cluster has the format with users.
+/// Waits until a new cluster uses a format that supports users.
 async fn takes_users(client: &Client) {
     until("the format with users", async || {
         let view = client.request("GET", "/v1/cluster").answer().await.json();
@@ -105,7 +105,7 @@ async fn a_jwt_is_valid_on_every_node_until_it_expires_and_a_password_without_a_
     cluster[0].kill().await;
     gets("/v1/cluster", &format!("Basic {}", base64("root:top")), 200).await;
     gets("/v1/cluster", &format!("Basic {}", base64("root:wrong")), 401).await;
-    // With exactly etcd's text, its Go client would cancel its watches.
+    // The error text must differ from etcd's, on which etcd's Go client would cancel its watches.
     let login = json!({"name": "ann", "password": "secret"});
     until("a refused login", async || {
         let refused = second.post("/v3/auth/authenticate", &login).answer().await.text();
@@ -165,7 +165,7 @@ async fn a_user_may_do_what_its_roles_permit_until_they_are_revoked() {
     shell.run_as("ann:secret", &["put", "app/a", "3"]).await.expect_exit(FAILED);
     shell.administer(&["auth disable"]).await;
 
-    // A thread of its own writes the lines.
+    // A background thread writes the audit log, so the lines may appear later.
     let audit = until("the audit log", async || {
         let read = |path| std::fs::read_to_string(path).expect("the node writes it");
         let audit: String = audit_logs.iter().map(read).collect();

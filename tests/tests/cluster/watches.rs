@@ -70,7 +70,7 @@ async fn a_watch_goes_on_across_a_leader_change_without_gap_or_duplicate() {
 }
 
 #[tokio::test]
-async fn a_watch_of_a_node_that_stops_is_told_so_and_goes_on_elsewhere_by_its_last_id() {
+async fn a_watch_on_a_stopping_node_is_cancelled_and_resumes_elsewhere_by_its_last_id() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let client = cluster[0].client().clone();
     let mut watch = Watch::open(&client, "key=k&progress_ms=100", None).await.expect("opens");

@@ -36,8 +36,7 @@ const DONE: i32 = 0;
 const FAILED: i32 = 1;
 const UNAVAILABLE: i32 = 4;
 
-/// The harness allows only two clusters at a time, so two tests that each need two of them would
-/// deadlock.
+/// Serializes the import and snapshot tests, each of which runs several clusters.
 pub(crate) static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 
 type Channel = Client<HttpConnector, Body>;
@@ -260,12 +259,12 @@ async fn everything_comes_along(migration: &Migration) {
 }
 
 #[tokio::test]
-async fn everything_of_mainstay_comes_along_with_its_revisions() {
+async fn all_data_of_mainstay_is_imported_with_its_revisions() {
     everything_comes_along(&Migration::from_mainstay().await).await;
 }
 
 #[tokio::test]
-async fn everything_of_etcd_comes_along_with_its_revisions() {
+async fn all_data_of_etcd_is_imported_with_its_revisions() {
     match Etcd::find() {
         Ok(etcd) => {
             let alone = ONE_AT_A_TIME.lock().await;
@@ -277,7 +276,7 @@ async fn everything_of_etcd_comes_along_with_its_revisions() {
 }
 
 #[tokio::test]
-async fn users_come_along_with_their_passwords_and_permissions() {
+async fn users_are_imported_with_their_passwords_and_permissions() {
     let alone = ONE_AT_A_TIME.lock().await;
     let source = match Etcd::find() {
         Ok(etcd) => Side::etcd(&etcd).await,
@@ -328,7 +327,7 @@ async fn users_come_along_with_their_passwords_and_permissions() {
 }
 
 #[tokio::test]
-async fn a_source_that_is_written_meanwhile_gives_one_picture() {
+async fn an_import_during_writes_to_the_source_is_a_consistent_snapshot() {
     let migration = Migration::from_mainstay().await;
     migration.source().fill().await;
     let mut api = migration.source();
@@ -343,7 +342,7 @@ async fn a_source_that_is_written_meanwhile_gives_one_picture() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_imported_is_said_before_anything_is_written() {
+async fn an_impossible_import_is_refused_before_anything_is_written() {
     let migration = Migration::from_mainstay().await;
     let mut source = migration.source();
     source.put("small", "x", 0).await;
@@ -379,7 +378,7 @@ async fn what_cannot_be_imported_is_said_before_anything_is_written() {
 }
 
 #[tokio::test]
-async fn an_interrupted_import_is_seen_and_goes_on_with_what_the_source_has_then() {
+async fn an_interrupted_import_is_reported_and_resumes_with_the_sources_current_data() {
     let migration = Migration::from_mainstay().await;
     let mut source = migration.source();
     source.fill().await;

@@ -47,7 +47,7 @@ files! {
 }
 
 #[tokio::test]
-async fn etcdctl_says_what_it_says_of_etcd() {
+async fn etcdctl_prints_the_same_output_as_with_etcd() {
     match commands::etcdctl() {
         Ok(_program) => Comparison::start().await.hold(include_str!("cases/etcdctl.txt")).await,
         Err(why) => comparison::say(&format!("skipped: etcdctl ({why})")),
@@ -55,7 +55,7 @@ async fn etcdctl_says_what_it_says_of_etcd() {
 }
 
 #[tokio::test]
-async fn users_may_do_what_they_may_in_etcd() {
+async fn users_have_the_same_permissions_as_in_etcd() {
     match commands::etcdctl() {
         Ok(_program) => {
             let comparison = Comparison::start().await;
@@ -71,7 +71,7 @@ async fn users_may_do_what_they_may_in_etcd() {
 #[tokio::test]
 async fn with_authentication_the_answers_are_still_those_of_etcd() {
     let comparison = Comparison::start().await.with_authentication().await;
-    // Not `members`, which has the cases for authentication that is off.
+    // `members` is omitted, because it has the cases that need authentication to be disabled.
     for cases in [
         include_str!("cases/keys.txt"),
         include_str!("cases/ranges.txt"),
@@ -86,7 +86,7 @@ async fn with_authentication_the_answers_are_still_those_of_etcd() {
 }
 
 #[tokio::test]
-async fn what_patroni_does_over_json_works_as_on_etcd() {
+async fn patronis_json_requests_work_as_on_etcd() {
     match patroni::python() {
         Ok(python) => patroni::hold(&Comparison::start().await, &python).await,
         Err(why) => comparison::say(&format!("skipped: Patroni's calls ({why})")),

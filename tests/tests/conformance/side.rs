@@ -47,7 +47,8 @@ pub(crate) struct Etcd {
 pub(crate) struct Version(pub(crate) u32, pub(crate) u32, pub(crate) u32);
 
 impl Side {
-    /// Waits until the Auth service takes changes: a new cluster begins with a format without users.
+    /// Waits until the Auth service accepts changes: a new cluster starts in a format without
+    /// users.
     pub(crate) async fn takes_users(&self) {
         until("the format with users", async || {
             match self.nodes[0].call("Auth/RoleDelete", r#"role: "none""#, 0).await.pop() {

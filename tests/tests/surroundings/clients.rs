@@ -23,7 +23,7 @@ async fn gateway(client: &Client, path: &str, request: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn a_client_may_call_the_server_what_it_likes() {
+async fn a_grpc_request_may_have_any_authority() {
     let cluster = Cluster::one(PROGRAM).await;
     let address = address(&cluster);
     // Endpoints with a scheme, as sent by the Go client of etcd 3.4; an empty authority; the path

@@ -47,7 +47,7 @@ async fn a_node_goes_on_when_the_reader_of_its_log_has_gone() {
 }
 
 #[tokio::test]
-async fn a_log_that_nobody_reads_holds_nothing_up_and_is_whole_when_somebody_does() {
+async fn an_unread_log_pipe_does_not_block_the_node_and_loses_no_lines() {
     let folder = tempfile::tempdir().expect("the system has a temporary folder");
     let mut pipe = LogPipe::make(&folder.path().join("log"));
     let cluster = logging_to(pipe.path()).await;

@@ -66,7 +66,7 @@ async fn a_transaction_in_a_file_is_read_as_editors_and_programs_write_it() {
 }
 
 #[tokio::test]
-async fn a_value_that_would_be_taken_for_something_else_is_refused_with_what_to_write() {
+async fn a_value_that_would_be_misinterpreted_is_refused_with_the_correct_form() {
     let commands = CommandLine::new(PROGRAM);
     let file = commands.folder().join("mainstay.toml");
     let path = file.to_str().expect("a plain name");

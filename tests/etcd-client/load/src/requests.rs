@@ -10,7 +10,7 @@ use crate::{
     tally::{Clock, Tally},
 };
 
-/// What all clients do.
+/// The workload that all clients run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Work {
     mode: Mode,

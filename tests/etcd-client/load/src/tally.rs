@@ -1,4 +1,4 @@
-//! The answers that came, how long each took, and the CPU time of the generator.
+//! Counts the answers, and measures their latencies and the CPU time of the generator.
 
 use std::{
     fs, io,
@@ -12,7 +12,7 @@ use etcd_client::Error;
 pub(crate) struct Tally {
     latencies_us: Vec<u32>,
     pub(crate) failed: u64,
-    /// Events that did not come.
+    /// The number of expected events that were not received.
     pub(crate) missing: u64,
 }
 

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn the_committed_code_is_what_the_protocol_files_say() {
+    fn the_committed_code_matches_the_protocol_files() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         generate(folder.path()).expect("the protocol files compile");
         let (wanted, found) = (files(folder.path()), files(&protocol().join("src/generated")));

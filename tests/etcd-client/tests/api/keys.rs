@@ -125,7 +125,7 @@ async fn a_streamed_range_is_the_range_in_pieces() {
 }
 
 #[tokio::test]
-async fn a_delete_tells_what_was_there() {
+async fn a_delete_returns_the_previous_pairs() {
     let cluster = cluster().await;
     let mut client = client(&cluster).await;
     for key in ["k/1", "k/2", "k/3", "l"] {
@@ -144,7 +144,7 @@ async fn a_delete_tells_what_was_there() {
 }
 
 #[tokio::test]
-async fn what_was_compacted_is_refused_in_etcds_words() {
+async fn a_compacted_revision_is_refused_with_etcds_error_message() {
     let cluster = cluster().await;
     let mut client = client(&cluster).await;
     client.put("a", "1", None).await.expect("is written");

@@ -28,7 +28,7 @@ async fn a_lease_ends(client: &mut Client, key: &str) {
 }
 
 #[tokio::test]
-async fn a_lease_tells_its_time_and_its_keys_and_takes_them_along() {
+async fn a_lease_reports_its_ttl_and_keys_and_its_end_deletes_them() {
     let cluster = cluster().await;
     let mut client = client(&cluster).await;
     let granted = client.lease_grant(60, Some(LeaseGrantOptions::new().with_id(77))).await;

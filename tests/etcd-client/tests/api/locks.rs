@@ -59,7 +59,7 @@ async fn a_lock_has_one_holder_and_goes_to_the_next() {
 }
 
 #[tokio::test]
-async fn who_holds_the_lock_counts_alone() {
+async fn increments_of_a_counter_under_a_lock_are_not_lost() {
     const CLIENTS: usize = 4;
     const ROUNDS: usize = 10;
     let cluster = cluster().await;

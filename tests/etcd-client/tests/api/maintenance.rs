@@ -9,7 +9,7 @@ use tonic::Code;
 use crate::{client, client_of, cluster, refusal};
 
 #[tokio::test]
-async fn every_node_tells_the_same_of_the_cluster() {
+async fn every_node_reports_the_same_cluster_state() {
     let cluster = cluster().await;
     let put = client(&cluster).await.put("k", "v", None).await.expect("is written");
     let revision = put.header().expect("has a header").revision();

@@ -60,7 +60,7 @@ async fn a_transaction_does_one_branch_as_one_change() {
 }
 
 #[tokio::test]
-async fn of_two_who_compare_and_swap_one_wins() {
+async fn only_one_of_two_competing_compare_and_swaps_succeeds() {
     let cluster = cluster().await;
     let rounds = 20;
     let contender = async |name: &'static str| {

@@ -37,7 +37,7 @@ fn told(events: &[(i64, Event)], watch: i64) -> Vec<(EventType, &str, &str, Opti
 }
 
 #[tokio::test]
-async fn watches_on_one_stream_tell_what_each_was_made_for() {
+async fn each_watch_on_a_stream_delivers_the_events_that_it_requested() {
     let cluster = cluster().await;
     let mut client = client(&cluster).await;
     let first = client.put("k/1", "1", None).await.expect("is written");
@@ -79,7 +79,7 @@ async fn watches_on_one_stream_tell_what_each_was_made_for() {
 }
 
 #[tokio::test]
-async fn a_watch_from_what_was_compacted_is_told_where_to_begin() {
+async fn a_watch_from_a_compacted_revision_receives_the_compaction_revision() {
     let cluster = cluster().await;
     let mut client = client(&cluster).await;
     client.put("k", "1", None).await.expect("is written");
@@ -164,7 +164,7 @@ impl Watcher {
 }
 
 #[tokio::test]
-async fn watches_miss_nothing_and_tell_nothing_twice_while_leaders_die() {
+async fn watches_deliver_every_event_once_while_leaders_die() {
     let mut cluster = cluster().await;
     let leader = cluster.leader().await;
     let [one, other] = cluster.others(leader)[..] else { panic!("three nodes") };
