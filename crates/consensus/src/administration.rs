@@ -129,8 +129,8 @@ impl Consensus {
         })
     }
 
-    /// Sends a request to the leader behind `link`, and awaits the answer until shortly after that
-    /// node is deposed.
+    /// Sends a request to the leader at the other end of `link`, and awaits the answer until
+    /// shortly after that node is deposed.
     async fn ask_leader(
         &self,
         link: &Link,

@@ -22,7 +22,7 @@ use crate::{
 const HAND_OVER_DEADLINE: Duration = Duration::from_secs(2);
 
 impl Running {
-    /// Works on a call of `peer`.
+    /// Handles a call from `peer`.
     pub(crate) async fn answer(&self, peer: u64, call: Call) -> Answer {
         match call {
             Call::Append(request) => {
@@ -91,7 +91,7 @@ impl Running {
         }
     }
 
-    /// Takes in a beat of a peer.
+    /// Processes a heartbeat from a peer.
     fn hear(&self, peer: u64, beat: Beat, troubles: Troubles) {
         self.detector.hear(peer, &beat, troubles);
         if let Some(election) = beat.election {
@@ -99,7 +99,7 @@ impl Running {
         }
     }
 
-    /// Takes in a leader's report of members that do not answer, or a reminder to a new leader.
+    /// Processes a leader's report of members that do not answer, or a reminder to a new leader.
     fn note_silences(&self, report: &SilenceReport) {
         let leadership = *self.leadership.borrow();
         self.autopilot.told_of_silence(report, leadership, &self.detector);
@@ -112,13 +112,13 @@ impl Running {
         }
     }
 
-    /// Hands over from this node, as an operator wishes.
+    /// Hands leadership over from this node, at an operator's request.
     async fn hand_over_here(&self, to: Option<u64>) -> Result<HandOver, HandOverError> {
         let deadline = Instant::now() + HAND_OVER_DEADLINE;
         self.hand_overs.run(to, ElectionCause::Operator, deadline).await
     }
 
-    /// Changes the members from this node, as another one was asked to.
+    /// Changes the members from this node, for a request that another node forwarded.
     async fn change_members_here(
         &self,
         request: &MemberRequest,
@@ -126,7 +126,7 @@ impl Running {
         self.member_changes.run(request, Instant::now() + HAND_OVER_DEADLINE).await
     }
 
-    /// What this node, if it leads, makes of the members.
+    /// The state of autopilot, if this node is the leader.
     pub(crate) fn autopilot_here(&self, limit: usize) -> Result<AutopilotState, MembershipError> {
         if !self.leadership.borrow().leads {
             return Err(MembershipError::NoLeader);
@@ -135,7 +135,7 @@ impl Running {
         Ok(self.autopilot.tell(enabled, self.peers.node_id, limit))
     }
 
-    /// How this node is.
+    /// This node's state, as the answer to a ping or a heartbeat.
     pub(crate) fn pong(&self) -> Pong {
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow_watched();

@@ -56,7 +56,8 @@ impl Consensus {
     }
 }
 
-/// Members mean nothing outside their cluster, and their addresses are nobody's business there.
+/// Strips a membership entry's payload: members are meaningless outside their cluster, and their
+/// addresses must not leak.
 fn without_membership(entry: LogEntry) -> LogEntry {
     if is_envelope(&entry) { entry } else { LogEntry { payload: Bytes::new(), ..entry } }
 }

@@ -42,8 +42,8 @@ const LOOKS_BEFORE_TROUBLE: u32 = 20;
 
 /// Refuses a folder of another cluster than the one that the listed nodes are in.
 ///
-/// Members come and go while a list stays as it was: it is wrong only if one of its nodes is in
-/// another cluster and none is in this one. Nodes that do not answer prove nothing.
+/// The membership changes while the list stays the same, so the list is wrong only if one of its
+/// nodes is in another cluster and none is in this one. Nodes that do not answer prove nothing.
 pub(crate) async fn check_cluster(
     core: &Arc<Core>,
     list: &[BootstrapPeer],

@@ -328,7 +328,7 @@ fn introduction(options: &Options, folder: &Folder, format: FormatInForce) -> In
     }
 }
 
-/// The storage of a node in a cluster, as an `io` result for callers without it.
+/// The `io` error for a call that needs storage on a node that is not in a cluster yet.
 pub(crate) fn not_in_a_cluster() -> io::Error {
     io::Error::other("this node is not in a cluster yet")
 }

@@ -48,7 +48,7 @@ pub(crate) fn is_envelope(entry: &LogEntry) -> bool {
     !entry.payload.is_empty() && !entry.payload.starts_with(&MEMBERSHIP_TAG)
 }
 
-/// The entry of a stored one.
+/// Converts a stored entry to openraft's form.
 pub(crate) fn entry_of(stored: LogEntry) -> io::Result<Entry> {
     let payload = if stored.payload.is_empty() {
         EntryPayload::Blank

@@ -20,7 +20,7 @@ pub(crate) struct Leadership {
     pub(crate) leads: bool,
     /// Whether this node is the only voter.
     pub(crate) alone: bool,
-    /// What this node is.
+    /// This node's role.
     pub(crate) role: Role,
     /// The number of leader changes since the start.
     pub(crate) changes: u64,

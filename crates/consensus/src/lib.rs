@@ -1,7 +1,7 @@
 //! Consensus: openraft bound to `storage`, `kv` and the peer protocol.
 //!
-//! The only crate that names openraft. It takes encoded proposals and gives back what the store
-//! made of them, brings a node's store up to date for linearizable reads, and says who leads.
+//! The only crate that names openraft. It takes encoded proposals and returns the store's outcomes,
+//! brings a node's store up to date for linearizable reads, and reports the leader.
 //!
 //! It is layered; a module imports only from its own layer and those below:
 //!
@@ -108,7 +108,7 @@ use crate::{core::Core, leader::Leadership, peer::message::BirthNotice};
 /// The pause before a proposal without a leader is tried again, unless the leader changes sooner.
 const PAUSE: Duration = Duration::from_millis(25);
 
-/// How long the disk may take to say how much room it has.
+/// The time limit for querying the disk's free space.
 const FREE_BYTES_DEADLINE: Duration = Duration::from_secs(1);
 
 /// A node's part in its cluster; cheap to clone.
@@ -193,7 +193,7 @@ impl Consensus {
         self.core.store.read(read)
     }
 
-    /// Who wrote a revision and when, if this node has applied it recently.
+    /// The author and time of a revision, if this node has applied it recently.
     #[must_use]
     pub fn author(&self, revision: u64) -> Option<Author> {
         self.read(|store| {
@@ -221,8 +221,8 @@ impl Consensus {
         self.core.store.settings()
     }
 
-    /// Pins this moment of the store as this node has it, to read its whole history. What
-    /// compaction frees is kept until the answer is dropped, so have few at a time.
+    /// Pins the current state of this node's store, to read its whole history. Versions that
+    /// compaction frees are kept until the returned value is dropped, so hold few at a time.
     #[must_use]
     pub fn pin_history(&self) -> PinnedHistory {
         PinnedHistory::begin(self.core.store.clone())
@@ -242,7 +242,7 @@ impl Consensus {
         self.read(|store| self.core.store.feed().follow_changes(store))
     }
 
-    /// The term, without anything else: cheap enough for every answer.
+    /// The current term alone: cheap enough to call for every response.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.core.signals.leadership.borrow().term
@@ -254,13 +254,13 @@ impl Consensus {
         StatusChanges(self.core.signals.leadership.subscribe())
     }
 
-    /// What this node speaks and applies.
+    /// The peer protocols and replicated formats that this node supports.
     #[must_use]
     pub fn versions(&self) -> Versions {
         self.core.options().versions
     }
 
-    /// The newest format that this node knows, if it leads and a member holds that up.
+    /// The newest format that this node supports, if it leads and a member blocks the switch to it.
     #[must_use]
     pub fn held_up_format(&self) -> Option<HeldUp> {
         self.core.running()?.format.held_up()
@@ -282,7 +282,7 @@ impl Consensus {
     /// nothing when it is in that cluster already.
     ///
     /// # Errors
-    /// A sentence: the folder is in another cluster, or its disk fails.
+    /// A message: the folder is in another cluster, or its disk fails.
     pub fn enter_cluster(&self, cluster_id: u64, epoch: u64) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let notice = BirthNotice { cluster_id, epoch, founders: BTreeMap::new() };
@@ -316,7 +316,8 @@ impl Consensus {
         self.core.running().map(|running| running.storage.clone())
     }
 
-    /// Bytes that can still be written beside the data folder; `None` if the disk does not say.
+    /// The free space of the data folder's file system in bytes; `None` if the disk does not report
+    /// it.
     pub fn free_bytes(&self) -> BoxFuture<'_, Option<u64>> {
         Box::pin(async move {
             let asked = self.core.world().snapshot_disk.free_bytes();
@@ -327,7 +328,7 @@ impl Consensus {
     /// Takes a snapshot of everything applied; its last log index.
     ///
     /// # Errors
-    /// What the disk says. Nothing is lost: the log is kept until a snapshot succeeds.
+    /// The error of the disk. Nothing is lost: the log is kept until a snapshot succeeds.
     pub fn take_snapshot(&self) -> BoxFuture<'_, std::io::Result<u64>> {
         Box::pin(async move {
             let running = self.core.running().ok_or_else(core::not_in_a_cluster)?;
@@ -379,7 +380,7 @@ impl StatusChanges {
     }
 }
 
-/// Waits for another leader or a little while; `false` when the deadline is here.
+/// Waits for a change of leadership, or for a short pause; `false` if the deadline is reached.
 async fn wait_for_change(leadership: &mut watch::Receiver<Leadership>, deadline: Instant) -> bool {
     let left = deadline.since(Instant::now());
     if left.is_zero() {

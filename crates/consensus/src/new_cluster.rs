@@ -75,18 +75,18 @@ pub enum NewClusterError {
     Write {
         /// What was being written.
         what: &'static str,
-        /// What the disk says.
+        /// The error of the disk.
         #[source]
         source: io::Error,
     },
-    /// The storage failed on the way.
+    /// The storage failed while the cluster was being written.
     #[error("the new folder cannot be written")]
     Storage(#[from] StorageFailure),
 }
 
 impl NewCluster {
-    /// Writes the folder behind `disk`, which must be empty. `on_written` hears of the bytes of
-    /// the store as they are written.
+    /// Writes the folder on `disk`, which must be empty. `on_written` is notified of the store's
+    /// bytes as they are written.
     ///
     /// Starts tasks in the caller's scope, which have ended on return.
     ///
@@ -141,7 +141,7 @@ impl NewCluster {
     }
 }
 
-/// What the snapshot says of itself: its position, and a membership of one.
+/// The snapshot's metadata: its position, and a membership of one.
 fn sole_member(last: LogPosition, node_id: u64, member: MemberRecord) -> SnapshotMark {
     let members = BTreeMap::from([(node_id, member)]);
     let voters = vec![members.keys().copied().collect()];

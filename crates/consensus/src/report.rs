@@ -63,7 +63,7 @@ impl Consensus {
                 status.trouble =
                     status.trouble.or_else(|| running.peers.links.announced().obstacle());
             }
-            // Before that, there was no time to hear them.
+            // Right after a leader change, there has not been enough time to hear from the voters.
             let has_listened = !leadership.changed_within(LISTENING);
             if status.read_only == Some(ReadOnlyReason::NoQuorum) && has_listened {
                 let voters = status.members.values().filter(|member| member.voter);
@@ -222,7 +222,7 @@ impl Consensus {
         if self.refuses_for_room(leadership, running) {
             return Some(ReadOnlyReason::DiskReserve);
         }
-        // An election is too short to be a reason.
+        // A brief election does not make the node read-only.
         let is_electing = !leadership.leads && leadership.changed_within(self.lease());
         (!is_electing && !self.has_quorum(leadership, running)).then_some(ReadOnlyReason::NoQuorum)
     }
@@ -301,7 +301,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_hears_nobody_is_told_apart_from_a_cluster_that_lacks_voters() {
+    fn an_isolated_node_is_distinguished_from_a_cluster_that_lacks_voters() {
         let told = |voters: &[(u64, bool)]| {
             isolation(voters.iter().copied(), 1).expect("there are other voters")
         };

@@ -83,7 +83,7 @@ impl Consensus {
                 .try_propose(&Proposal::by_system(command), &Handling::default(), deadline)
                 .await?;
             if self.gate().rules().ack == ArchiveAck::After {
-                // Spares further reads of this state their barriers.
+                // Later reads of this state then need no barrier.
                 let sequence = applied.sequence;
                 self.gate().note(epoch, |facts| facts.archived = facts.archived.max(sequence));
             }

@@ -155,7 +155,7 @@ impl Recorder {
         self.traces.load(Relaxed).then(|| self.stopwatch(Some(request), [0; 8]))
     }
 
-    /// Sets whether somebody takes the spans of writes that other nodes forward.
+    /// Sets whether spans are recorded for writes that other nodes forward.
     pub fn set_tracing(&self, traces: bool) {
         self.traces.store(traces, Relaxed);
     }
@@ -166,7 +166,7 @@ impl Recorder {
         std::mem::take(&mut lock(&self.recorded).spans)
     }
 
-    /// The number of spans that found the buffer full.
+    /// The number of spans dropped because the buffer was full.
     #[must_use]
     pub fn spans_dropped(&self) -> u64 {
         lock(&self.recorded).spans_dropped

@@ -234,7 +234,7 @@ pub struct Counters {
     pub read_indexes_failed: u64,
     /// Batches whose apply took longer than 100 ms.
     pub slow_applies: u64,
-    /// The number of entries in the newest batch, and the number of batches.
+    /// The number of batches.
     pub batches: u64,
     /// Entries in all batches.
     pub batched_entries: u64,

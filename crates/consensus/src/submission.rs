@@ -37,8 +37,8 @@ const PROPOSAL_BYTES_MAX: usize = ENVELOPE_BYTES_MAX - 4096;
 const WRAPPING_BYTES_MAX: usize = 1024;
 
 impl Consensus {
-    /// Has `proposal` committed and applied, through the leader if that is another node, and
-    /// answers with what the store made of it on the node that led.
+    /// Commits and applies `proposal`, through the leader if that is another node, and returns the
+    /// outcome from the leader's store.
     ///
     /// While there is no leader it waits for one, as long as nothing has been appended anywhere.
     ///
@@ -185,7 +185,7 @@ impl Consensus {
         }
     }
 
-    /// Why no leader was found until the deadline: an election that takes its time, or more.
+    /// Why no leader was found before the deadline: a slow election, or a lasting problem.
     fn why_nobody_led(&self) -> NotTaken {
         let reason = self.read_only_reason();
         reason.map_or(NotTaken::NoLeader, |reason| NotTaken::ReadOnly { reason })

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_that_goes_furthest_is_told_by_term_first() {
+    fn logs_are_compared_by_last_term_first() {
         let at = |index, term| Some(LogPosition { index, term });
         assert!(completeness(at(3, 5)) > completeness(at(900, 4)));
         assert!(completeness(at(4, 5)) > completeness(at(3, 5)));

@@ -55,7 +55,7 @@ const RANK_DELAY: Duration = Duration::from_millis(50);
 const CAMPAIGN_PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// The detector may object to an election for this long after the last append, or for two leader
-/// leases if that is longer. For the same time a node that is unwell leaves campaigning to others.
+/// leases if that is longer. For the same time an unhealthy node leaves campaigning to others.
 const OBJECTION_MAX: Duration = Duration::from_secs(2);
 
 /// A leader that took over from one in trouble does not hand over for at least this long, so that
@@ -74,7 +74,7 @@ const HAND_OVER_DEADLINE: Duration = Duration::from_secs(2);
 /// After this time an election is written to the history, even if some facts are missing.
 const SETTLED_AFTER: Duration = Duration::from_secs(3);
 
-/// What the task works with.
+/// The task's dependencies.
 pub(crate) struct CampaignTask {
     pub(crate) peers: Peers,
     pub(crate) raft: RaftHandle,
@@ -129,7 +129,7 @@ impl Drop for Backstop {
 }
 
 impl CampaignTask {
-    /// Checks for as long as the node runs.
+    /// Runs the periodic checks until the node stops.
     pub(crate) async fn run(self) {
         let _backstop = Backstop(self.raft.clone());
         let now = Instant::now();

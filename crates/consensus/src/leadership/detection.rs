@@ -248,7 +248,7 @@ impl Detector {
         self.lock().own
     }
 
-    /// The state of the detector, for people.
+    /// A snapshot of the detector's state, for display.
     pub(crate) fn tell(&self, stall_budget: Duration) -> Detection {
         let state = self.lock();
         Detection {

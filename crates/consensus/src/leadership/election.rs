@@ -284,7 +284,7 @@ mod tests {
         ];
         assert_eq!(causes.map(|cause| cause.as_str()), ElectionCause::WORDS);
         assert_eq!(causes[1].to_string(), "the leader was silent (phi 8.2 of 8.0)");
-        // A peer of an older version could not decode the newest one.
+        // A peer of an older version could not decode the newest cause.
         assert_eq!(ElectionCause::DiskFull.told_to(false), ElectionCause::Untold);
         assert_eq!(ElectionCause::DiskFull.told_to(true), ElectionCause::DiskFull);
     }

@@ -45,7 +45,7 @@ const LAG_ENTRIES_MAX: u64 = 10_000;
 #[derive(Clone)]
 pub(crate) struct HandOvers(Arc<Shared>);
 
-/// What a hand-over works with.
+/// The dependencies of a hand-over.
 pub(crate) struct HandOverContext {
     pub(crate) peers: Peers,
     pub(crate) raft: RaftHandle,

@@ -32,7 +32,7 @@ const ANSWER_DEADLINE: Duration = Duration::from_millis(500);
 /// For how long after an election its winner reports the cause.
 const TELLING: Duration = Duration::from_secs(2);
 
-/// What the task works with.
+/// The task's dependencies.
 pub(crate) struct Heartbeats {
     pub(crate) peers: Peers,
     pub(crate) raft: RaftHandle,

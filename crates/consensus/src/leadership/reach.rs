@@ -9,8 +9,8 @@
 
 use std::time::Duration;
 
-/// How long this must last, or a leader lease if that is longer: all nodes detect a dead voter, but
-/// not at the same time.
+/// How long another voter must hear more voters than the leader (at least one leader lease): all
+/// nodes detect a dead voter, but not at the same time.
 const LASTING_MIN: Duration = Duration::from_millis(400);
 
 /// Since when the leader hears fewer voters than another one.

@@ -20,7 +20,8 @@ const HOLD_MAX: Duration = Duration::from_secs(6);
 
 /// The outcomes of one batch that wait. Each keeps its share of the proposal queue.
 pub(crate) struct Acknowledging {
-    /// The gate and the epoch; `None` if it was closed, and so the batch has nothing of clients.
+    /// The gate and the epoch; `None` if the gate was closed, so that the batch has no client
+    /// proposals.
     gate: Option<(WriteGate, u64)>,
     term: u64,
     buggify: Buggify,

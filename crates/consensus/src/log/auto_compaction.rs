@@ -21,7 +21,7 @@ use crate::{leader::Leadership, log::proposals::Proposals, state_machine::Shared
 /// How often the task checks.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Notes of revisions that are kept: one for each tenth of the age, and some for the ends.
+/// The number of revision records kept: one for each tenth of the age, plus a margin.
 const NOTES_MAX: usize = 16;
 
 /// The longest wait for a compaction to be applied.
@@ -35,7 +35,7 @@ pub(crate) struct AutoCompaction {
 }
 
 impl AutoCompaction {
-    /// Checks for as long as the node runs.
+    /// Runs the periodic checks until the node stops.
     pub(crate) async fn run(self) {
         let mut ages = RevisionAges::default();
         loop {
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wanted_number_of_revisions_stays_and_a_tenth_more_may_gather() {
+    fn the_configured_number_of_revisions_is_kept_with_up_to_a_tenth_more() {
         for (revision, compacted, expected) in [
             (50, 0, None),
             (109, 0, None),
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_stays_for_its_age_and_goes_within_a_tenth_more() {
+    fn a_revision_is_kept_for_the_configured_age_and_at_most_a_tenth_longer() {
         let age = Duration::from_secs(100);
         let start = Instant::now();
         let mut ages = RevisionAges::default();
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn an_age_that_is_taken_away_leaves_no_notes() {
+    fn setting_the_age_to_zero_clears_the_revision_records() {
         let mut ages = RevisionAges::default();
         let now = Instant::now();
         ages.note(now, 1, Duration::from_secs(1));

@@ -40,7 +40,7 @@ pub(crate) enum Intake {
 /// How much of a node's reserve is left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reserve {
-    /// It is whole.
+    /// The reserve is unused.
     Whole,
     /// It is being used.
     InUse,
@@ -68,7 +68,7 @@ struct Shared {
     storage: Storage,
     space: watch::Receiver<SpaceState>,
     intake: watch::Sender<Intake>,
-    /// The first log index that was written from the reserve; `None` while it is whole.
+    /// The first log index that was written from the reserve; `None` while the reserve is unused.
     used_since: Mutex<Option<u64>>,
 }
 
@@ -89,8 +89,8 @@ impl DiskSpace {
         self.0.intake.subscribe()
     }
 
-    /// Checks the disk; `has_quorum_with_space` says whether a quorum has space. Returns what the
-    /// other nodes are told.
+    /// Checks the disk; `has_quorum_with_space` says whether a quorum has space. Returns the
+    /// shortage to report to the other nodes.
     pub(crate) fn look(&self, leads: bool, has_quorum_with_space: bool) -> Shortage {
         let is_short = self.is_short();
         let reserve = self.reserve(is_short);
@@ -158,21 +158,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_that_alone_is_short_of_space_goes_on_until_its_share_of_the_reserve_is_spent() {
+    fn if_only_the_leader_is_short_of_space_it_accepts_writes_until_its_reserve_is_spent() {
         assert_eq!(Intake::of(Reserve::Whole, true), Intake::All);
         assert_eq!(Intake::of(Reserve::InUse, true), Intake::All);
         assert_eq!(Intake::of(Reserve::Spent, true), Intake::Successor);
     }
 
     #[test]
-    fn without_room_on_a_quorum_only_relief_is_taken_and_that_has_an_end() {
+    fn without_space_on_a_quorum_only_relief_is_accepted_until_the_reserve_is_spent() {
         assert_eq!(Intake::of(Reserve::Whole, false), Intake::Relief);
         assert_eq!(Intake::of(Reserve::InUse, false), Intake::Relief);
         assert_eq!(Intake::of(Reserve::Spent, false), Intake::Nothing);
     }
 
     #[test]
-    fn deletes_are_relief_and_a_transaction_that_could_put_is_none() {
+    fn deletes_are_accepted_from_the_reserve_but_a_transaction_that_could_put_is_not() {
         let delete = Delete { range: KeyRange::all(), want_previous: false };
         let put = Put {
             key: Bytes::from_static(b"k"),

@@ -37,7 +37,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60 * 60);
 pub struct HeldUp {
     /// The newest format that this node knows.
     pub format: u64,
-    /// For how long this node has led without being able to go over to it.
+    /// For how long this node has led without being able to switch to it.
     pub since: Duration,
     /// The members that hold it up.
     pub by: BTreeSet<u64>,
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_format_is_common_when_everybody_has_said_so() {
+    fn a_format_is_common_once_every_member_has_announced_it() {
         let knows = |newest| Some(PeerVersions { protocol: 1, formats: (1, newest) });
         let common = |others: &[(u64, Option<PeerVersions>)]| {
             let (common, by) = common_format(3, 1, others.iter().copied());

@@ -66,11 +66,11 @@ pub(crate) struct Forwarding {
     pub(crate) delay: QueueDelay,
 }
 
-/// What the task works with.
+/// The task's dependencies.
 pub(crate) struct ForwardingTask {
     pub(crate) links: Arc<Links>,
     pub(crate) leadership: watch::Receiver<Leadership>,
-    /// For how long a deposed leader may still say what became of a batch.
+    /// How long to wait for a deposed leader to report the outcome of a batch.
     pub(crate) last_word: Duration,
     pub(crate) buggify: Buggify,
 }

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 /// The longest time span of acknowledged writes that the chain may lack.
 pub const ARCHIVE_LAG_MAX: Duration = Duration::from_secs(5);
 
-/// For how long a look at the chain that found no END keeps the gate open.
+/// How long a check of the chain that found no END keeps the gate open.
 const CONTACT_VALID: Duration = Duration::from_secs(5);
 
 /// When a write is acknowledged, relative to archiving it.
@@ -64,7 +64,8 @@ pub struct GateFacts {
     pub archived_until: Option<(u64, Instant)>,
     /// The term in which this node, as the leader, told the witness that the lag is unbounded.
     pub unbounded_in: Option<u64>,
-    /// At a standby: the primary's wall clock when it had no more than this node has.
+    /// On a standby: the primary's wall clock at a time when it had no entries that this node
+    /// lacks.
     pub current_as_of_ms: u64,
 }
 
@@ -126,7 +127,7 @@ impl WriteGate {
         self.facts.subscribe()
     }
 
-    /// Whether the gate depends on looks at the chain now, or soon will.
+    /// Whether the gate depends on checks of the chain now, or soon will.
     #[must_use]
     pub fn needs_contact(&self, epoch: u64) -> bool {
         let facts = self.facts(epoch);
@@ -257,7 +258,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_default_goes_beyond_the_bound_and_never_beyond_the_permit() {
+    async fn only_the_default_mode_acknowledges_beyond_the_lag_bound_and_only_with_the_permit() {
         let now = Instant::now();
         let facts = GateFacts { unbounded_in: Some(WRITE.term), ..healthy(now) };
         let may = |ack, seconds| rules(ack).may_acknowledge(&facts, WRITE, now + SECOND * seconds);

@@ -1,7 +1,7 @@
-//! The two lanes of the queues on a proposal's way, and the delay in the ordinary one.
+//! The two lanes of the proposal queues, and the queueing delay in the ordinary lane.
 //!
 //! A lease must not expire because its renewal waits behind ten thousand puts. So the leader's
-//! queue and the forwarding to the leader each have a second lane with room of its own. The caller
+//! queue and the forwarding to the leader each have a second lane with its own capacity. The caller
 //! decides what is urgent.
 
 use std::{
@@ -16,7 +16,7 @@ use mainstay_world::Instant;
 
 use crate::stages::{Stage, Stopwatch};
 
-/// How a proposal is treated on its way.
+/// How a proposal is queued and timed.
 #[derive(Debug, Clone, Default)]
 pub struct Handling {
     /// Whether it takes the urgent lane.
@@ -26,7 +26,8 @@ pub struct Handling {
 }
 
 impl Handling {
-    /// Whether a proposal may wait for others to join its batch. A large one is worth a batch.
+    /// Whether a proposal may wait for others to join its batch. A large one justifies a batch of
+    /// its own.
     pub(super) const fn may_linger(&self, body: &[u8]) -> bool {
         !self.is_urgent && body.len() <= 4 * 1024
     }

@@ -47,7 +47,7 @@ impl Linger {
             };
             let _filled = world::timeout(LINGER_MAX, filling).await;
         }
-        // Lets requests join that have arrived at a socket.
+        // Yields, so that requests that have already arrived at a socket can join the batch.
         tokio::task::yield_now().await;
         let size = batch.len() + queue.len();
         if size >= LARGE.max(largest) {
@@ -61,7 +61,7 @@ impl Linger {
 mod tests {
     use super::*;
 
-    /// How long the next batch waits with `size` requests, none of which is followed by more.
+    /// How long the next batch waits if `size` requests are queued and no more arrive.
     async fn wait_of(linger: &mut Linger, size: usize, may_wait: bool) -> Duration {
         let (sender, mut queue) = mpsc::channel(size);
         (1..size).for_each(|_| sender.try_send(may_wait).expect("has room"));

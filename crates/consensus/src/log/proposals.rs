@@ -70,17 +70,17 @@ const CLOCK_INTERVAL: Duration = Duration::from_millis(50);
 /// new leader continues from the store's clock, so an election can prolong a lease by this much.
 const CLOCK_LAG_MAX: Duration = Duration::from_secs(1);
 
-/// Where the outcome of one proposal goes.
+/// The sender for the outcome of one proposal.
 pub(crate) type Reply = oneshot::Sender<Result<Applied, Unapplied>>;
 
-/// Where the outcome of one proposal comes from.
+/// The receiver for the outcome of one proposal.
 type Outcome = oneshot::Receiver<Result<Applied, Unapplied>>;
 
 /// A proposal that was queued.
 pub(crate) struct Submitted {
     /// Its outcome.
     pub(crate) outcome: Outcome,
-    /// To give it up with.
+    /// Lets the caller revoke the proposal before it is sent.
     pub(crate) ticket: Ticket,
 }
 
@@ -172,7 +172,7 @@ impl BatchCounters {
     }
 }
 
-/// What the task works with.
+/// The task's dependencies.
 pub(crate) struct BatchingTask {
     pub(crate) raft: RaftHandle,
     pub(crate) store: SharedStore,
@@ -186,7 +186,7 @@ pub(crate) struct BatchingTask {
 }
 
 impl BatchingTask {
-    /// Starts the task; it ends with the last handle. `intake` says what is taken.
+    /// Starts the task; it ends with the last handle. `intake` says which proposals are accepted.
     pub(crate) fn start(self, intake: watch::Receiver<Intake>) -> Proposals {
         let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
         let (ordinary, waiting) = mpsc::channel(WAITING_MAX);

@@ -73,7 +73,7 @@ pub(crate) struct Reads {
     task: Arc<ReadTask>,
 }
 
-/// Who waits for the next round.
+/// A request that waits for the next round.
 enum Waiting {
     /// A reader on this node.
     Reader(Reader),
@@ -84,7 +84,7 @@ enum Waiting {
 /// Receives an answer when this node's store is up to date.
 type Reader = oneshot::Sender<Result<(), ReadIndexError>>;
 
-/// What the task works with.
+/// The task's dependencies.
 pub(crate) struct ReadTask {
     pub(crate) raft: RaftHandle,
     pub(crate) node_id: u64,
@@ -105,7 +105,7 @@ impl Reads {
     }
 
     /// Returns when the local store holds all that was committed when this was called. The caller
-    /// brings the deadline.
+    /// sets the deadline.
     pub(crate) async fn catch_up(&self) -> Result<(), ReadIndexError> {
         let (answer, outcome) = oneshot::channel();
         let queued = self.queue.try_send(Waiting::Reader(answer));
@@ -116,7 +116,7 @@ impl Reads {
     /// The index that a linearizable read of a follower must see; `None` if this node cannot
     /// confirm that it leads.
     pub(crate) async fn index(&self) -> Option<u64> {
-        // The queue of a node without a leader may stand still.
+        // The queue of a node without a leader may be stalled.
         if !self.task.leadership.borrow().leads {
             return None;
         }
@@ -268,7 +268,7 @@ impl ReadTask {
             () = self.confirmed(began, &read) => return Some(read.index),
             _all = asked => {}
         }
-        // The last answer may have made the quorum.
+        // The last answer may have completed the quorum.
         match self.confirmed(began, &read).now_or_never() {
             Some(()) => Some(read.index),
             None => self.index_by_heartbeats(began).await,
@@ -299,7 +299,7 @@ impl ReadTask {
         self.links.contact.quorum_since(began, read.term, self.node_id, voters).await;
     }
 
-    /// What openraft, leading, has committed.
+    /// openraft's commit index, if this node leads.
     async fn read(&self, policy: ReadPolicy) -> Option<LeaderRead> {
         let linearizer = match self.raft.get_read_linearizer(policy).await {
             Ok(linearizer) => linearizer,
@@ -331,7 +331,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_and_who_follows_it_are_a_quorum_of_three_voters_and_of_no_more() {
+    fn a_leader_and_one_follower_are_a_quorum_of_three_voters_but_not_of_more() {
         let here = Following { term: 7, leader: 1 };
         let is_quorum = |follower, sets: &[&[u64]]| {
             let sets: Vec<BTreeSet<u64>> =
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_comes_while_a_round_is_on_its_way_shares_the_next_one() {
+    async fn readers_that_arrive_while_a_round_is_in_flight_share_the_next_one() {
         let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
         let (queue, mut waiting) = mpsc::channel(8);
         let mut linger = Linger::default();
@@ -359,7 +359,7 @@ mod tests {
         put(&[1, 2]);
         let (first, round) = next().await;
         assert_eq!((round, began.elapsed()), (vec![1, 2], Duration::ZERO));
-        // The first is slow: the next waits for it no longer than a moment.
+        // The first round is slow: the next one waits for it no longer than `STAGGER`.
         put(&[3, 4]);
         let (second, round) = next().await;
         assert_eq!((round, began.elapsed()), (vec![3, 4], STAGGER));
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn no_more_rounds_than_may_be_are_on_their_way() {
+    async fn the_number_of_rounds_in_flight_is_limited() {
         let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
         let (queue, mut waiting) = mpsc::channel(64);
         let mut linger = Linger::default();

@@ -6,7 +6,7 @@
 //! is not counted, so an outage expires no lease, and a leader that lost its quorum cannot run
 //! ahead. Counting too little is always safe: leases then live longer.
 //!
-//! Pure: the caller brings the time.
+//! Pure: the caller supplies the time.
 
 use std::time::Duration;
 
@@ -21,9 +21,9 @@ pub(crate) struct ReplicatedClock {
     base_ms: u64,
     /// Time that was covered since.
     covered: Duration,
-    /// Up to here time was decided on, counted or not.
+    /// The time up to which the clock has been evaluated, whether that time counted or not.
     seen_until: Instant,
-    /// Up to here the acknowledgements seen so far cover time.
+    /// The end of the time that the acknowledgements seen so far cover.
     covered_until: Instant,
 }
 
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn covered_time_counts_and_goes_on_from_the_store() {
+    async fn time_covered_by_a_quorum_is_added_to_the_stores_clock() {
         let start = Instant::now();
         let mut clock = ReplicatedClock::take_over(3, 1_000, start);
         clock.observe(start, start, LEASE);

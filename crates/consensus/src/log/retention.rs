@@ -58,7 +58,7 @@ const SHORT_BYTES_MIN: u64 = 4 * 1024 * 1024;
 /// The longest wait until openraft reports the snapshot.
 const NOTICE_DEADLINE: Duration = Duration::from_secs(30);
 
-/// What the policy works with.
+/// The policy's dependencies.
 pub(crate) struct RetentionTask {
     pub(crate) raft: RaftHandle,
     pub(crate) storage: Storage,
@@ -92,7 +92,7 @@ impl Retention {
         retention
     }
 
-    /// Checks for as long as the node runs.
+    /// Runs the periodic checks until the node stops.
     async fn run(self: Arc<Self>) {
         loop {
             world::sleep(INTERVAL).await;
@@ -109,7 +109,7 @@ impl Retention {
     /// Takes a snapshot of everything applied; its last log index.
     ///
     /// # Errors
-    /// What the disk says, or that the node is stopping.
+    /// The error of the disk, or the node is stopping.
     pub(crate) async fn take_snapshot(&self) -> io::Result<u64> {
         let _turn = self.one_at_a_time.lock().await;
         let state_bytes = self.task.store.read(|store| store.space().bytes);
@@ -170,7 +170,7 @@ impl Retention {
         matched.chain(self.task.links.snapshots_under_way()).min()
     }
 
-    /// Entries up to this index are not kept for the archive in any case.
+    /// Entries up to this index are never kept for the archive: they exceed its byte limit.
     fn longest_for_archive(&self) -> u64 {
         let kept = self.task.archive_floor.bytes_max();
         let kept = if self.task.disk_space.is_short() { kept.min(SHORT_BYTES_MIN) } else { kept };
@@ -211,8 +211,8 @@ fn gives_room(log_bytes: u64, before: u64, state_bytes: u64) -> bool {
         >= SHORT_BYTES_MIN.max(state_bytes / 16)
 }
 
-/// The last index to purge: `upto` by size, but nothing after `needed`, which members or the archive
-/// still need, unless that would keep more than is kept for them, which begins after `longest`.
+/// The last index to purge. `upto` is the limit by size. Entries after `needed` are kept for
+/// members or the archive, but only those after `longest`, which bounds how much is kept for them.
 fn purge_upto(upto: u64, needed: Option<u64>, longest: u64) -> u64 {
     match needed {
         Some(needed) if needed < upto => needed.max(longest.min(upto)),
@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn on_a_full_disk_a_snapshot_is_taken_for_what_it_gives_back_and_not_again_for_nothing() {
+    fn on_a_full_disk_a_snapshot_is_taken_only_if_it_frees_enough_space() {
         const MIB: u64 = 1024 * 1024;
         assert!(gives_room(8 * MIB, 50 * MIB, 50 * MIB), "the log goes");
         assert!(gives_room(0, 50 * MIB, 40 * MIB), "the next snapshot is smaller");
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_slow_member_needs_is_kept_up_to_a_bound() {
+    fn entries_that_a_slow_member_needs_are_kept_up_to_a_bound() {
         for (needed, longest, purged) in [
             (None, 0, 100),
             (Some(150), 0, 100),

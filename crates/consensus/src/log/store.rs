@@ -182,7 +182,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             entries,
             Box::new(move |outcome| {
                 if outcome.is_ok() {
-                    // Notes the last index that openraft may take for durable.
+                    // Notes the last index that openraft may treat as durable.
                     buggify.note("log.flushed", || [last]);
                     recorder.reached(Milestone::Synced, last);
                 }
@@ -193,13 +193,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
-        // Notes the first index that goes.
+        // Notes the first index that is truncated.
         self.buggify.note("log.truncated", || [last.as_ref().map_or(0, |last| last.index + 1)]);
         self.storage.truncate_after(last.map(|last| last.index)).await.map_err(failure)
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
-        // Notes the last index that goes.
+        // Notes the last index that is purged.
         self.buggify.note("log.purged", || [upto.index]);
         self.storage.purge(position(&upto));
         Ok(())
@@ -275,7 +275,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn purged_entries_are_missing_and_no_error() {
+    async fn reading_purged_entries_omits_them_without_an_error() {
         let folder = tempfile::tempdir().expect("a folder");
         let disk: Arc<dyn Disk> =
             Arc::new(RealDisk::start(folder.path(), "log").expect("a thread"));

@@ -65,7 +65,7 @@ pub(crate) struct Autopilot {
 }
 
 impl Autopilot {
-    /// Checks for as long as the node runs.
+    /// Runs the periodic checks until the node stops.
     pub(crate) async fn run(self) {
         let mut leadership = self.leadership.clone();
         let mut next_advice = Instant::now();

@@ -64,7 +64,7 @@ const TELLINGS_MAX: u32 = 40;
 #[derive(Clone)]
 pub(crate) struct MemberChanges(Arc<Shared>);
 
-/// What a change of members works with.
+/// The dependencies of a membership change.
 pub(crate) struct ChangeContext {
     pub(crate) peers: Peers,
     pub(crate) raft: RaftHandle,

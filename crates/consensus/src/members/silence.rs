@@ -118,7 +118,8 @@ impl Silences {
         }
         let step = before.map_or(Duration::ZERO, |before| now.saturating_sub(before).min(STEP_MAX));
         for id in silent {
-            // A member that did not answer for the first time answered the previous check.
+            // A member that is silent for the first time starts at zero: it answered the previous
+            // check.
             self.lasted.entry(*id).and_modify(|lasted| *lasted += step).or_default();
         }
         self.looked = Some(now);

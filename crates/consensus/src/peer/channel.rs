@@ -437,7 +437,7 @@ mod tests {
         }
     }
 
-    /// What a call without an answer comes to, and after what time.
+    /// The error of a call that gets no answer, and the time until it fails.
     async fn unanswered(answer_pings: bool) -> (CallError, Duration) {
         let route = Route {
             net: Arc::new(Greeters { answer_pings }),

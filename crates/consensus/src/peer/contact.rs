@@ -62,13 +62,13 @@ impl Contact {
     ) {
         let mut answers = self.0.subscribe();
         let proved = |answers: &Answers| answers.prove(number, term, own, voters);
-        // It ends with the sender, which is this.
+        // The wait fails only if the sender is dropped, and `self` owns the sender.
         let _proof = answers.wait_for(proved).await;
     }
 }
 
 impl Answers {
-    /// Whether it says something new.
+    /// Records an answer; returns whether it changed the state.
     fn note(&mut self, member: u64, term: u64, number: u64) -> bool {
         if term < self.term {
             return false;
@@ -114,7 +114,7 @@ mod tests {
         contact.answered(2, 7, late);
         assert!(proved(&contact, round, 7, &[&[1, 2, 3]]));
         assert!(!proved(&contact, round, 7, &[&[1, 2, 3, 4, 5]]));
-        // What was answered stays answered when an older answer comes late.
+        // A late answer to an older message does not undo a newer confirmation.
         contact.answered(2, 7, early);
         assert!(proved(&contact, round, 7, &[&[1, 2, 3]]));
     }

@@ -100,7 +100,7 @@ pub(crate) struct Introduction {
     pub(crate) heartbeat_ms: u64,
     pub(crate) election_timeout_ms_min: u64,
     pub(crate) election_timeout_ms_max: u64,
-    /// What the members of its cluster prove to each other.
+    /// The secret that the members of its cluster prove knowledge of.
     pub(crate) secret: ClusterSecret,
 }
 

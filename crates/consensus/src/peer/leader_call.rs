@@ -2,7 +2,7 @@
 //!
 //! A leader that is cut off answers nothing while its connection stays open, so its callers would
 //! wait until the deadline although another node has long been leading. The call does not end at
-//! once, because a leader that handed over in order still reports the outcome.
+//! once, because a leader that handed over gracefully still reports the outcome.
 
 use std::{future::Future, pin::pin, time::Duration};
 

@@ -2,7 +2,7 @@
 //!
 //! One task takes requests from openraft and writes them as fast as the window allows; answers are
 //! read in the order of the requests. The window is limited by bytes and by count, so a slow
-//! follower delays only its own stream. When the stream ends in order, the connection is kept for
+//! follower delays only its own stream. When the stream ends cleanly, the connection is kept for
 //! the next one; otherwise it is dropped.
 //!
 //! openraft purges no entry that a stream may still send, and a stream to a follower that answers
@@ -64,7 +64,7 @@ pub(crate) struct Terms {
     pub(crate) let_go: watch::Receiver<u64>,
 }
 
-/// The writer's end gives the writer back when the requests end.
+/// A running stream. Its writing task returns the frame writer when the requests end.
 struct Session<'a> {
     home: &'a mut Option<LogConnection>,
     reader: FrameReader,

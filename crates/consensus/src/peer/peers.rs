@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use crate::{peer::link::Links, type_config::StoredMembership};
 
-/// Who is in the cluster, and the links to those who are not this node; cheap to clone.
+/// The membership, and the links to the other members; cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Peers {
     /// This node.

@@ -66,7 +66,7 @@ pub(crate) async fn prove(
     Ok(())
 }
 
-/// Demands a proof of the caller `theirs`; whether it may go on.
+/// Demands a proof from the caller `theirs`; returns whether the connection may proceed.
 pub(crate) async fn demand(
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
@@ -85,8 +85,8 @@ pub(crate) async fn demand(
     Ok(!ours.secret.is_in_force() || ours.secret.verify(&message, &frame.body))
 }
 
-/// What is authenticated: the challenge, and for whom it was made, so that a proof for one node is
-/// of no use at another.
+/// The authenticated message: the challenge and the parties of the connection, so that a proof for
+/// one node cannot be replayed to another.
 fn message(
     challenge: &[u8],
     introduction: &Introduction,

@@ -19,7 +19,7 @@ use tracing::warn;
 
 use crate::peer::message::{SecretAnswer, SecretCall};
 
-/// What [`SecretCall::Enforce`] identifies a secret by.
+/// The message whose MAC identifies a secret in [`SecretCall::Enforce`].
 const MARK: &[u8] = b"mainstay: this secret is in force";
 
 /// The bytes of a secret; its `Debug` form does not show them.
@@ -83,7 +83,7 @@ impl ClusterSecret {
             .is_some_and(|(_term, secret)| code(&secret, challenge).verify_slice(proof).is_ok())
     }
 
-    /// What identifies the accepted secret to others that have it.
+    /// A fingerprint of the accepted secret, which other nodes that have it can recognise.
     pub(crate) fn mark(&self) -> Option<[u8; 32]> {
         self.prove(MARK)
     }
@@ -152,7 +152,7 @@ fn step(record: &mut PeerSecret, call: SecretCall) -> SecretAnswer {
     }
 }
 
-/// The message authentication code (RFC 2104) of `message`, before its last step.
+/// The HMAC (RFC 2104) of `message`, not yet finalised.
 fn code(secret: &SecretBytes, message: &[u8]) -> Hmac<Sha256> {
     let mut code = Hmac::<Sha256>::new_from_slice(&secret.0).expect("a key may have any length");
     code.update(message);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_leader_finds_what_an_earlier_one_proposed_and_shuts_it_out() {
+    fn a_later_leader_finds_an_earlier_proposal_and_fences_off_the_earlier_leader() {
         let mut member = PeerSecret::default();
         let promised = step(&mut member, SecretCall::Prepare { term: 3 });
         assert_eq!(promised, SecretAnswer::Promised(None));
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_in_force_stays() {
+    fn a_secret_in_force_is_never_replaced() {
         let mut member = PeerSecret::default();
         let enforce = |byte| SecretCall::Enforce { mark: knowing(byte).mark().expect("is known") };
         assert_eq!(step(&mut member, enforce(1)), SecretAnswer::Taken(false));

@@ -25,11 +25,11 @@ use crate::{
     type_config::{SnapshotMeta, TypeConfig, Vote, position},
 };
 
-/// Chunks on their way before the sender waits for an answer.
+/// Chunks in flight before the sender waits for an answer.
 const CHUNKS_UNDER_WAY_MAX: usize = 8;
 
-/// A sender rests for [`REST`] whenever it was busy for this long, and its receiver with it: a
-/// snapshot is seldom urgent, and writes should hardly feel it.
+/// The sender, and thus its receiver, pauses for [`REST`] after being busy for this long: a
+/// snapshot is seldom urgent, and should hardly slow down writes.
 const WORK: Duration = Duration::from_millis(2);
 
 /// See [`WORK`].

@@ -1,4 +1,4 @@
-//! Counts the bytes exchanged with each member, from the end of the greeting.
+//! Counts the bytes exchanged with each member, after the handshake.
 
 use std::{
     collections::BTreeMap,
@@ -25,7 +25,8 @@ pub(crate) struct PeerTraffic {
 }
 
 impl Traffic {
-    /// The counters of a member. Those of too many are counted for nobody.
+    /// The counters of a member. Beyond `MEMBERS_MAX` members, new ones get counters that are not
+    /// reported.
     pub(crate) fn of(&self, node_id: u64) -> Arc<PeerTraffic> {
         let mut members = self.lock();
         if members.len() >= MEMBERS_MAX && !members.contains_key(&node_id) {
@@ -71,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_of_a_member_share_its_counters_and_strangers_do_not_add_up() {
+    fn connections_of_a_member_share_its_counters_and_the_number_of_members_is_bounded() {
         let traffic = Traffic::default();
         traffic.of(1).received(5);
         traffic.of(1).sent(7);

@@ -29,7 +29,7 @@ const PREPARED_IS_FASTER: u64 = 10;
 /// Keys processed in one step of a preparation: about a millisecond of work.
 const STEP_KEYS: usize = 4 * 1_024;
 
-/// Whom openraft answers once an entry is applied.
+/// The handle through which openraft answers the proposer once an entry is applied.
 pub(super) type Responder = ApplyResponder<TypeConfig>;
 
 /// Applies committed entries; nothing else changes the store.
@@ -54,10 +54,10 @@ impl Default for TurnLimits {
     }
 }
 
-/// A committed entry, read.
+/// A decoded committed entry.
 pub(super) struct Committed {
     pub(super) log_id: LogId,
-    /// Nothing for the entries that are Raft's own.
+    /// `None` for Raft's own entries.
     pub(super) envelope: Option<Envelope>,
     /// Receives the outcome, if the proposer waits on this node.
     pub(super) responder: Option<Responder>,
@@ -71,7 +71,7 @@ impl Committed {
     }
 }
 
-/// What came of a turn.
+/// The result of a turn.
 #[derive(Default)]
 struct Turn {
     last: Option<LogId>,
@@ -83,7 +83,7 @@ struct Turn {
 }
 
 impl Applier {
-    /// Applies what was read.
+    /// Applies the decoded entries.
     pub(super) async fn apply(&self, mut commands: VecDeque<Committed>) {
         let mut preparation = None;
         while !commands.is_empty() {
@@ -285,7 +285,8 @@ mod tests {
         Put { key, value: Some(Bytes::new()), lease: Some(0), want_previous: false }
     }
 
-    /// Applies entries while somebody else reads whenever there is a turn; what that one read.
+    /// Applies entries while a concurrent reader reads at every yield; returns the values that it
+    /// read.
     async fn apply_beside_a_reader<T>(
         applier: &Applier,
         entries: VecDeque<Committed>,
@@ -304,7 +305,7 @@ mod tests {
             applier.apply(entries).await;
             is_done.set(true);
         };
-        // In the same order whenever they have their turn.
+        // `join` always polls the two in the same order.
         futures_util::future::join(apply, reader).await.1
     }
 
@@ -314,7 +315,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn while_many_keys_are_deleted_others_have_their_turn_and_see_all_or_none() {
+    async fn readers_run_during_a_large_deletion_and_see_all_keys_or_none() {
         let applier = applier();
         applier.apply(entries(1, (0..KEYS).map(|number| Command::Put(put(number))))).await;
         assert_eq!(applier.store.read(Store::key_count), KEYS);
@@ -329,7 +330,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn others_have_their_turn_while_many_large_transactions_are_applied() {
+    async fn readers_run_while_many_large_transactions_are_applied() {
         const WRITES: u64 = 100;
         let applier = applier();
         let success = || (0..WRITES).map(|number| Operation::Put(put(number))).collect();

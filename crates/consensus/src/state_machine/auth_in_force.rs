@@ -1,6 +1,6 @@
 //! The auth revision of the applied state, readable without the store's lock.
 //!
-//! Every request looks whether permissions have to be checked. While authentication is disabled,
+//! Every request tests whether permissions have to be checked. While authentication is disabled,
 //! this costs one atomic load.
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,7 +25,7 @@ impl AuthInForce {
         self.changes.subscribe()
     }
 
-    /// Takes over the present state, before it is published as applied.
+    /// Copies the value from the store, before that state is published as applied.
     pub(crate) fn note(&self, store: &Store) {
         let auth = store.auth();
         let next = if auth.is_enabled() { auth.revision() } else { 0 };

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_records_make_room() {
+    fn the_oldest_records_are_evicted() {
         let mut authors = Authors::default();
         for revision in 0..=RECORDS_MAX as u64 {
             authors.note(revision, "ann", revision * 1_000);

@@ -1,4 +1,4 @@
-//! The feed of applied entries: what each turn of applying did, for those who follow the store.
+//! The feed of applied entries: what each turn of applying did, for subscribers.
 //!
 //! After each turn the feed publishes the turn's last entry, the state after it and, if a reader
 //! wants them, the changes of keys. Each reader has a bounded queue, so that none holds up applying
@@ -212,7 +212,7 @@ pub struct AppliedTurns {
 }
 
 impl AppliedTurns {
-    /// The next turn, if one waits. Its entries begin behind the previous turn's `index`, unless
+    /// The next turn, if one waits. Its entries begin after the previous turn's `index`, unless
     /// this reader fell behind.
     #[must_use]
     pub fn take(&self) -> Option<AppliedTurn> {
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_collected_from_the_moment_on_that_a_reader_wants_them() {
+    fn changes_are_collected_from_the_moment_a_reader_asks_for_them() {
         let (mut store, feed) = (Store::new(), Feed::default());
         put(&mut store, &feed, Bytes::from_static(b"1"));
         assert!(!feed.wants_changes());

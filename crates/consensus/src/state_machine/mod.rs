@@ -144,7 +144,7 @@ impl StateMachine {
         ))
     }
 
-    /// Takes in a membership entry. Nodes that were members before it and are not after it are
+    /// Applies a membership entry. Nodes that were members before it and are not after it are
     /// removed for ever; every replica derives the same from the same entries.
     fn take_membership(&mut self, next: StoredMembership) {
         let gone: Vec<u64> = self

@@ -8,17 +8,17 @@ use mainstay_kv::{HistoryLost, HistoryVersion, HistoryWalk};
 
 use crate::state_machine::{pace::Pace, shared_store::SharedStore};
 
-/// Logical bytes that may be kept for readers, however small the store; of a large one it is
-/// [half](RETAINED_PART) of it.
+/// The minimum limit on the logical bytes kept for readers; for a large store the limit is
+/// [half](RETAINED_PART) its size.
 const RETAINED_BYTES_MIN: u64 = 256 * 1024 * 1024;
 
 /// See [`RETAINED_BYTES_MIN`].
 const RETAINED_PART: u64 = 2;
 
-/// The history of one moment; ends with this value.
+/// The store's history as of one moment; pinned until this value is dropped.
 pub struct PinnedHistory {
     store: SharedStore,
-    /// There until this is dropped.
+    /// `Some` until this value is dropped.
     walk: Option<HistoryWalk>,
     applied_index: u64,
     applied_term: u64,
@@ -51,10 +51,10 @@ impl PinnedHistory {
         Self { store, walk, applied_index, applied_term, pace: Pace::default() }
     }
 
-    /// The pinned moment, with what is known of it without reading.
+    /// The pinned moment, with the metadata that is available without reading the history.
     ///
     /// # Panics
-    /// Never: the walk is there as long as this is.
+    /// Never: the walk exists until this value is dropped.
     #[must_use]
     pub fn moment(&self) -> &HistoryWalk {
         self.walk.as_ref().expect("taken only by drop")

@@ -88,7 +88,7 @@ mod tests {
 
     async fn open(disk: &Arc<dyn Disk>) -> Storage {
         let identity = Identity { cluster_id: 1, node_id: 1, epoch: 1 };
-        // Nothing is kept in memory, as of a log that is larger than what would be.
+        // No entries are cached, as with a log that is larger than the cache.
         let options = StorageOptions { cache_bytes: 0, copy_bytes_max: 0, ..Default::default() };
         let (log, side) = (Arc::clone(disk), Arc::clone(disk));
         let opened = Storage::open(log, side, identity, options, Buggify::none());

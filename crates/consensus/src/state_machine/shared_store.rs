@@ -88,7 +88,7 @@ impl SharedStore {
         read(&self.lock())
     }
 
-    /// Pins the store for a walk through everything of this moment.
+    /// Pins the store for a walk over its whole history as of now.
     pub(crate) fn begin_history(&self) -> HistoryWalk {
         self.lock_mut().history_begin()
     }
@@ -96,7 +96,7 @@ impl SharedStore {
     /// Ends such a walk.
     pub(crate) fn end_history(&self, walk: HistoryWalk) {
         let released = self.lock_mut().history_end(walk);
-        // Not under the lock: it may be much.
+        // Freed outside the lock, because it may be large.
         drop(released);
     }
 
@@ -206,13 +206,13 @@ impl SharedStore {
         self.inner.authors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What is applied, for its followers.
+    /// The feed of applied entries.
     pub(crate) fn feed(&self) -> &Feed {
         &self.inner.feed
     }
 
-    /// Makes it known that everything up to `log_id` is applied, `replaced` if by a snapshot.
-    /// Returns what the feed is to publish.
+    /// Publishes that everything up to `log_id` is applied; `replaced` means by a snapshot. Returns
+    /// the turn for the feed to publish.
     pub(super) fn publish(&self, log_id: &LogId, replaced: bool) -> AppliedTurn {
         let mut turn = self.read(|store| {
             self.inner.format.note(store);

@@ -112,7 +112,7 @@ impl SnapshotWork {
     /// Writes the snapshot file; its last log index.
     ///
     /// # Errors
-    /// What the disk says. Nothing is left behind but a file that the next start removes.
+    /// The error of the disk. Nothing is left behind but a file that the next start removes.
     pub(crate) async fn write(mut self) -> io::Result<u64> {
         let last = self.mark.last.as_ref().map(position);
         let mut writer = self.storage.snapshot_writer(last, self.mark.to_bytes()?).await?;
@@ -145,7 +145,7 @@ impl Drop for SnapshotWork {
     fn drop(&mut self) {
         if let Some(walk) = self.walk.take() {
             let released = self.store.lock_mut().snapshot_end(walk);
-            // Not under the lock: it may be much.
+            // Freed outside the lock, because it may be large.
             drop(released);
         }
     }
@@ -226,10 +226,10 @@ mod tests {
     }
 
     #[test]
-    fn what_a_snapshot_says_of_itself_has_golden_bytes_and_comes_back() {
+    fn snapshot_metadata_has_golden_bytes_and_round_trips() {
         let bytes = mark().to_bytes().expect("encodes");
         // Format; the last entry's term and index; the entry of the members, a set of one voter,
-        // and one record of id, name, folder, address and four empty texts; who was removed.
+        // and one record of id, name, folder, address and four empty texts; the removed nodes.
         let golden = [
             &[1][..],
             &[1, 3, 9],
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_of_a_later_format_or_cut_short_is_refused_with_a_sentence() {
+    fn metadata_that_is_truncated_or_of_a_later_format_is_refused_with_an_explanation() {
         let later = SnapshotMark { format: SNAPSHOT_MARK_FORMAT + 1, ..mark() };
         let bytes = later.to_bytes().expect("encodes");
         let refusal = SnapshotMark::from_bytes(&bytes).expect_err("unknown").to_string();

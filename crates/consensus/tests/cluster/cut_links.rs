@@ -1,4 +1,4 @@
-//! Links that swallow what is sent over them, one pair of nodes at a time.
+//! Links that silently drop all traffic, one pair of nodes at a time.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ impl Default for Cuts {
 }
 
 impl Cuts {
-    /// Cuts the way to `address`. Nothing is closed: what is sent there is lost.
+    /// Cuts the link to `address`. Nothing is closed: what is sent there is lost.
     pub(crate) fn cut(&self, address: &str) {
         self.0.send_modify(|cuts| {
             cuts.insert(address.to_owned());
@@ -47,7 +47,7 @@ impl Net for Cuts {
                     _ended = copy_bidirectional(&mut middle, &mut far) => return,
                     () = is_cut => {}
                 }
-                // Both ends stay open and hear nothing.
+                // Both ends stay open and receive nothing.
                 drop(cuts.wait_for(|cuts| !cuts.contains(&address)).await);
             });
             Ok(Box::new(near) as Stream)

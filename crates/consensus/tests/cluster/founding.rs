@@ -1,4 +1,4 @@
-//! How a cluster comes to be, and who is kept out of it.
+//! Creating a cluster, and the nodes that are refused.
 
 use mainstay_consensus::{Role, StartError};
 
@@ -23,7 +23,7 @@ fn three_nodes_with_the_same_list_become_one_cluster() {
 }
 
 #[test]
-fn a_wiped_node_says_so_and_changes_nothing() {
+fn a_wiped_node_reports_its_empty_folder_and_changes_nothing() {
     let mut cluster = Cluster::three();
     let leader = cluster.leader();
     cluster.put(leader, "k", "before").expect("is written");

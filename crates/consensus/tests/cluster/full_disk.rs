@@ -1,4 +1,4 @@
-//! Disks that are nearly full: of the leader alone, and of everybody.
+//! Nearly full disks: on the leader only, and on all nodes.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -13,8 +13,8 @@ use tokio::sync::watch;
 
 use crate::node::{Cluster, DEADLINE, block_on, put, wait_for};
 
-/// Whether a disk says that it has no room left; shared by a test and the disk. What is written
-/// comes out of the reserve.
+/// Whether a disk reports no free space; shared by a test and the disk. What is written comes out
+/// of the reserve.
 #[derive(Clone)]
 pub(crate) struct Filling(watch::Sender<bool>);
 
@@ -29,7 +29,7 @@ impl Filling {
         self.0.send_replace(is_full);
     }
 
-    /// `disk`, which has no room while this is set.
+    /// Wraps `disk` so that it reports no free space while this is set.
     pub(crate) fn of(&self, disk: Arc<dyn Disk>) -> InterposedDisk<Self> {
         InterposedDisk::new(disk, self.clone())
     }
@@ -78,7 +78,7 @@ fn a_leader_whose_disk_alone_is_full_hands_over_and_every_node_takes_writes() {
 }
 
 #[test]
-fn on_full_disks_deletes_are_taken_and_puts_wait_for_room() {
+fn on_full_disks_deletes_are_accepted_and_puts_are_refused_until_there_is_space() {
     let cluster = Cluster::three();
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let revision = cluster.put(leader, "old", "v").expect("is written").revision;

@@ -1,4 +1,4 @@
-//! Leadership that is given away: by an operator, by a leader that cannot write, at a shutdown.
+//! Leadership transfers: by an operator, by a leader that cannot write, at a shutdown.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -72,7 +72,7 @@ fn a_hand_over_to_an_unsuitable_node_is_refused_and_the_leader_stays() {
     };
     assert_eq!(ask(leader_id), HandOverError::AlreadyLeads { id: leader_id });
     assert_eq!(ask(7), HandOverError::UnknownMember { id: 7 });
-    // Right after its death it is still taken for alive: then it is asked, and does not answer.
+    // Right after it is killed it still counts as alive, so it is pinged and does not answer.
     let refusal = ask(dead_id);
     assert!(matches!(refusal, HandOverError::NotHealthy { .. }), "{refusal}");
     wait_for("the dead node to be suspected", || {

@@ -1,4 +1,4 @@
-//! Leaders that die, come back, and what openraft is relied on for.
+//! Leaders that die and return, and the behaviour of openraft that this crate relies on.
 
 use std::time::Duration;
 
@@ -41,14 +41,14 @@ fn a_leader_that_vanishes_without_closing_its_connections_blocks_no_follower() {
     }
     let old_id = cluster.node(old).status().node_id;
     let frozen = cluster.process(old).freeze();
-    // Writes and reads are on their way to it all the while, in as many batches as may be.
+    // Meanwhile the followers keep forwarding writes to it, up to the limit of batches in flight.
     wait_for("another leader that both followers know", || {
         followers.iter().for_each(|at| cluster.process(*at).begin_put("into the void"));
         let leaders = followers.iter().map(|at| cluster.node(*at).status().leader);
         leaders.into_iter().all(|leader| leader.is_some_and(|id| id != old_id)).then_some(())
     });
     for at in followers {
-        // A tenth of what a batch without an answer was waited for.
+        // Far shorter than the deadline of a batch that gets no answer.
         let soon = Instant::now() + Duration::from_secs(1);
         let written = block_on(cluster.node(at).propose(&put("after", "v"), soon));
         written.expect("a follower takes writes as soon as there is a leader");

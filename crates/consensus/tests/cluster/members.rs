@@ -1,4 +1,5 @@
-//! Members that come, go and move: what is left of them, and what survives snapshots and restarts.
+//! Members that join, leave and move, and the membership state that survives snapshots and
+//! restarts.
 
 use mainstay_consensus::{
     MemberChange, MemberChangeKind, MemberRequest, MemberWish, MembershipError, StartError,
@@ -8,7 +9,7 @@ use mainstay_world::Instant;
 
 use crate::node::{Cluster, DEADLINE, Node, block_on, wait_for};
 
-/// Asks node `at` for a change; one that is under way is waited for.
+/// Asks node `at` for a change; waits if another one is in progress.
 fn change(
     cluster: &Cluster,
     at: usize,
@@ -24,7 +25,7 @@ fn change(
     })
 }
 
-/// Has learners promoted as soon as they keep up.
+/// Configures the cluster to promote learners as soon as they keep up.
 fn promote_at_once(cluster: &Cluster, at: usize) {
     let settings = Settings { learner_stable_ms: 1, ..Settings::default() };
     let configure = Proposal::unattributed(Command::Configure(settings));
@@ -65,7 +66,7 @@ fn a_node_that_was_removed_stays_out_over_snapshots_and_restarts() {
     let started = Node::start(cluster.folders[fourth].path(), "n4", &cluster.list);
     assert!(matches!(started, Err(StartError::Removed)), "its folder is of no use any more");
 
-    // Who was removed is in the snapshots, and in the log after them.
+    // The removed nodes are recorded in the snapshots, and in the log after them.
     for at in 0..3 {
         block_on(cluster.node(at).take_snapshot()).expect("a snapshot is taken");
     }
@@ -98,7 +99,7 @@ fn a_member_with_a_new_address_is_reached_there() {
     let leader = cluster.leader();
     let moved = cluster.follower();
     let id = cluster.node(moved).status().node_id;
-    // A node that was killed before its first entry arrived knows no members whom it could tell.
+    // A node that was killed before its first entry arrived knows no members to notify.
     cluster.put(leader, "before it moves", "v").expect("all three run");
     assert_eq!(cluster.get(moved, "before it moves").as_deref(), Some("v"));
     cluster.kill(moved);

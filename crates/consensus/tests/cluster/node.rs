@@ -34,7 +34,7 @@ use crate::{
     stalling_disk::{Stall, Syncs},
 };
 
-/// How long a test waits for what must come.
+/// How long a test waits for an expected condition.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The deadline of one request.
@@ -111,12 +111,12 @@ impl Node {
         }
     }
 
-    /// Has the node stand still, as a host does that vanished: its connections stay open, and nothing
-    /// is answered or begun. It goes on when what is returned is dropped.
+    /// Freezes the node like a vanished host: its connections stay open, but it neither answers nor
+    /// sends anything. It resumes when the returned value is dropped.
     pub(crate) fn freeze(&self) -> Frozen {
         let (thaw, frozen) = mpsc::channel::<()>();
         let runtime = self.runtime.as_ref().expect("the node runs");
-        // The runtime has one thread, and this takes it.
+        // The runtime has one thread, and this blocks it.
         runtime.spawn(async move { frozen.recv() });
         Frozen { _thaw: thaw }
     }
@@ -148,7 +148,7 @@ impl Drop for Node {
     }
 }
 
-/// A node that stands still until this is dropped.
+/// Keeps a node frozen until it is dropped.
 pub(crate) struct Frozen {
     _thaw: mpsc::Sender<()>,
 }
@@ -158,7 +158,7 @@ pub(crate) struct Cluster {
     pub(crate) folders: Vec<tempfile::TempDir>,
     pub(crate) list: Vec<BootstrapPeer>,
     pub(crate) nodes: Vec<Option<Node>>,
-    /// What each node speaks and applies from its next start on.
+    /// The protocols and formats that each node supports from its next start on.
     pub(crate) versions: Vec<Versions>,
 }
 
@@ -188,7 +188,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts one more node that waits to be added; its place.
+    /// Starts one more node that waits to be added; returns its index.
     pub(crate) fn start_waiting(&mut self, name: &str) -> usize {
         self.start_waiting_as(name, steady())
     }
@@ -239,7 +239,7 @@ impl Cluster {
         self.nodes[at].as_ref().expect("the node runs")
     }
 
-    /// Has two nodes neither reach each other nor notice that a connection ended.
+    /// Cuts the link between two nodes, without either of them seeing a connection close.
     pub(crate) fn cut(&self, one: usize, other: usize) {
         self.process(one).cuts.cut(&self.list[other].peer_address);
         self.process(other).cuts.cut(&self.list[one].peer_address);
@@ -250,7 +250,7 @@ impl Cluster {
         self.set_syncs(at, if stalled { Syncs::Hanging } else { Syncs::Untouched });
     }
 
-    /// Has the syncs of node `at` be so.
+    /// Sets how the syncs of node `at` behave.
     pub(crate) fn set_syncs(&self, at: usize, syncs: Syncs) {
         self.process(at).stall.set(syncs);
     }
@@ -260,7 +260,7 @@ impl Cluster {
         self.nodes.iter().flatten().map(|node| &node.consensus)
     }
 
-    /// Waits until all running nodes follow one leader that runs; its place.
+    /// Waits until all running nodes follow one running leader; returns its index.
     pub(crate) fn leader(&self) -> usize {
         wait_for("one leader that all running nodes follow", || {
             let leads = |consensus: &Consensus| {
@@ -302,14 +302,14 @@ impl Cluster {
     }
 }
 
-/// What the node's own store has.
+/// A stale read from the node's own store.
 pub(crate) fn stale(node: &Consensus, key: &str) -> Option<String> {
     let query = RangeQuery::new(KeyRange::key(Bytes::copy_from_slice(key.as_bytes())));
     let answer = node.read(|store| store.range(&query)).expect("the present is readable");
     answer.pairs.first().map(|pair| String::from_utf8_lossy(&pair.value).into_owned())
 }
 
-/// A put of nobody in particular.
+/// A put without a principal.
 pub(crate) fn put(key: &str, value: &str) -> Proposal {
     Proposal::unattributed(Command::Put(Put {
         key: Bytes::copy_from_slice(key.as_bytes()),
@@ -354,7 +354,7 @@ fn free_ports(count: usize) -> Vec<u16> {
     ports
 }
 
-/// Little log is kept and little is written at once, so that a test soon has more than enough of it.
+/// Small limits for the retained log and for writes, so that a test exceeds them quickly.
 fn small_logs() -> StorageOptions {
     StorageOptions {
         log_bytes_min: 256 * 1024,
@@ -365,7 +365,7 @@ fn small_logs() -> StorageOptions {
 }
 
 /// This program at its oldest format and no other, so that nobody writes an entry, or takes a
-/// snapshot, that a test did not ask for; `versions.rs` has the tests of going further.
+/// snapshot, that a test did not ask for; `versions.rs` has the tests of format upgrades.
 pub(crate) fn steady() -> Versions {
     let versions = Versions::default();
     let oldest = versions.formats.0;

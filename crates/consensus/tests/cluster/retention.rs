@@ -15,7 +15,7 @@ use crate::{
     stalling_disk::Syncs,
 };
 
-/// Writes of 16 KiB each at once; all but the newest are forgotten afterwards.
+/// Sends concurrent writes of 16 KiB each, then compacts all but the newest.
 fn write_much(cluster: &Cluster, through: usize) {
     let node = cluster.node(through);
     let propose = |command| async {

@@ -5,18 +5,18 @@ use std::{sync::Arc, time::Duration};
 use mainstay_world::{Disk, DiskCall, InterposedDisk, Interposer, Intervention, sleep};
 use tokio::sync::watch;
 
-/// How the syncs of a disk are.
+/// How the syncs of a disk behave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Syncs {
-    /// As they are.
+    /// They pass through unchanged.
     Untouched,
     /// Each takes this much longer.
     Slow(Duration),
-    /// None ends before this is over.
+    /// They hang until the setting changes.
     Hanging,
 }
 
-/// How the syncs of a disk are; shared by a test and the disk.
+/// How the syncs of a disk behave; shared by a test and the disk.
 #[derive(Clone)]
 pub(crate) struct Stall(watch::Sender<Syncs>);
 
@@ -31,7 +31,7 @@ impl Stall {
         self.0.send_replace(syncs);
     }
 
-    /// `disk`, whose syncs of data are as this says.
+    /// Wraps `disk` so that its data syncs follow this setting.
     pub(crate) fn of(&self, disk: Arc<dyn Disk>) -> InterposedDisk<Self> {
         InterposedDisk::new(disk, self.clone())
     }

@@ -1,4 +1,4 @@
-//! What a stopped node's folder amounts to, and a new cluster made of it.
+//! Reading the store from a stopped node's folder, and creating a new cluster from it.
 
 use std::{path::Path, sync::Arc};
 
@@ -130,7 +130,7 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
     assert_eq!(status.members.keys().collect::<Vec<_>>(), [&new.node_id]);
     assert!(status.term > term + EPOCH_JUMP, "no token of the old cluster is higher");
 
-    // Whoever asks the address learns who is there.
+    // An inquiry at the peer address identifies the node.
     let net: Arc<dyn Net> = Arc::new(RealNet);
     match block_on(ask_peer(&net, &address, PATIENCE)) {
         PeerAnswer::Node { node_id, cluster_id, epoch, name } => {

@@ -14,7 +14,7 @@ use mainstay_world::{Buggify, Disk, Instant, RealDisk, Scope};
 
 use crate::node::{Cluster, DEADLINE, block_on, put, wait_for};
 
-/// A program that speaks and applies what is given, oldest and newest of each.
+/// A program that supports the given ranges (oldest, newest) of protocols and formats.
 const fn program(protocols: (u16, u16), formats: (u64, u64)) -> Versions {
     Versions { protocols, formats }
 }
@@ -40,8 +40,8 @@ fn protocols(cluster: &Cluster, at: usize) -> Vec<u16> {
     cluster.node(at).counters().peer_versions.values().map(|told| told.protocol).collect()
 }
 
-/// Adds the node at place `at`, through a node that does not lead: what the leader goes on doing
-/// afterwards must not end with the caller.
+/// Adds the node with index `at` through a follower: the leader's follow-up work must outlive the
+/// forwarded call.
 fn add(cluster: &Cluster, at: usize) -> Result<(), MembershipError> {
     let peer_address = cluster.list[at].peer_address.clone();
     let wish = MemberWish::Add { peer_address, id: None };
@@ -73,7 +73,7 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
         write(&cluster, &format!("with {} upgraded", at + 1));
         assert!((0..3).all(|at| format_at(&cluster, at) == 1), "one node cannot follow yet");
     }
-    // An upgraded leader says who holds the new format up.
+    // An upgraded leader reports which member blocks the new format.
     let old = cluster.node(2).status().node_id;
     let to = Some(cluster.node(0).status().node_id);
     let through = cluster.node(2);
@@ -98,7 +98,7 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
         assert_eq!(cluster.get(leader, key).as_deref(), Some("v"), "{key}");
     }
 
-    // There is no way back for a node, with the raise in its log or in its snapshot.
+    // A node cannot be downgraded once the format change is in its log or in its snapshot.
     for snapshot in [false, true] {
         if snapshot {
             cluster.start(2);
@@ -113,7 +113,8 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
         assert!(sentence.contains("start this node with the version"), "{sentence}");
         cluster.versions[2] = NEXT;
     }
-    // The one after can come, when the log of the old rules is gone: it still speaks what is spoken and applies what is in force.
+    // The version after next can start once the entries of the old format are purged: it still
+    // supports the protocol in use and the format in force.
     cluster.versions[2] = AFTER_NEXT;
     cluster.start(2);
     cluster.leader();
@@ -121,14 +122,14 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
     assert_eq!(format_at(&cluster, 2), 2, "the others cannot follow further");
 }
 
-/// Starts node `at`, which cannot go on; what it says about that, and that others stay.
+/// Starts node `at`, which must fail at or after its start; returns its error message.
 fn why_it_stops(cluster: &Cluster, at: usize) -> String {
     match cluster.try_start(at) {
         Err(error) => {
             assert!(matches!(error, StartError::Unusable { .. }), "{error:?}");
             error.to_string()
         }
-        // The raise is in its log, and it does not know yet that it is committed.
+        // The format change is in its log, and it does not know yet that it is committed.
         Ok(node) => {
             let mut failure = node.consensus.storage_failure();
             let told = wait_for("a node that says why it stops", || {
@@ -165,7 +166,7 @@ fn nodes_without_a_common_protocol_refuse_each_other_and_the_others_continue() {
     cluster.leader();
     assert_eq!(cluster.get(2, "k").as_deref(), Some("w"));
 
-    // One that has forgotten the rules of its own log says so.
+    // A program that does not support the format of its own log reports that.
     cluster.kill(2);
     cluster.versions[2] = program((2, 2), (2, 3));
     let error = cluster.try_start(2).err().expect("the log begins with format 1").to_string();
@@ -187,7 +188,7 @@ fn a_node_can_join_only_if_it_supports_the_format_in_force() {
         assert!(refusal.contains(said), "{refusal}");
         cluster.kill(at);
     }
-    // What is sent to a newer one must not begin with rules that it does not know any more.
+    // The log sent to a newer node must not begin with a format that this node has dropped.
     let purged = |cluster: &Cluster| {
         let status = cluster.node(0).status();
         let leader = (0..3).find(|at| status.leader == Some(cluster.node(*at).status().node_id))?;
@@ -254,7 +255,7 @@ async fn append(folder: &Path, payload: Bytes, committed: bool) -> u64 {
 
 #[test]
 fn an_entry_of_a_newer_program_stops_the_node_with_an_explanation() {
-    // Of rules that nobody knows: the node's own, and those of the reader of a stopped node's folder.
+    // An entry with an unknown format, for both the node and the reader of a stopped node's folder.
     let newer = Versions::default().formats.1 + 1;
     let proposal = Proposal::unattributed(Command::RaiseFormat { format: newer });
     let body = proposal.to_bytes().expect("encodes");

@@ -1,4 +1,4 @@
-//! The rules by table, and by random clusters and wishes.
+//! Table-driven tests of the rules, and property tests with random clusters and requests.
 
 use proptest::prelude::*;
 
@@ -62,7 +62,7 @@ fn the_failures_tolerated_are_the_voters_that_answer_minus_a_quorum() {
         let view = cluster(voters, dead, 0);
         assert_eq!(view.failures_tolerated(), tolerated, "{voters} voters, {dead:?} dead");
     }
-    // In a joint configuration the worse half counts, and learners count for nothing.
+    // In a joint configuration the worse voter set counts, and learners are ignored.
     let mut joint = cluster(5, &[5], 2);
     joint.voters = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 5])];
     assert_eq!(joint.failures_tolerated(), 0);
@@ -72,7 +72,7 @@ fn the_failures_tolerated_are_the_voters_that_answer_minus_a_quorum() {
 #[test]
 fn a_removal_is_granted_if_it_tolerates_no_fewer_failures_than_before() {
     for (voters, dead, id, expected) in [
-        // A spare one goes, or one that is dead anyway.
+        // Removing a surplus voter, or one that is dead anyway.
         (4, &[][..], 4, Ok((1, 1))),
         (3, &[3], 3, Ok((0, 0))),
         (4, &[4], 4, Ok((0, 1))),
@@ -82,7 +82,7 @@ fn a_removal_is_granted_if_it_tolerates_no_fewer_failures_than_before() {
         (3, &[], 3, Err("lowers_failures_tolerated")),
         (5, &[], 5, Err("lowers_failures_tolerated")),
         (5, &[5], 4, Err("lowers_failures_tolerated")),
-        // Two of five are dead: without a third one nobody is a quorum.
+        // One of three is dead: removing a live voter would leave no quorum.
         (3, &[3], 2, Err("breaks_quorum")),
         (2, &[2], 2, Err("no_quorum")),
         (1, &[], 1, Err("last_voter")),
@@ -152,13 +152,14 @@ fn a_node_with_the_name_of_a_dead_member_replaces_it_in_one_change() {
     assert_eq!(decision.plan, Plan::Promote { id: 20, replaces: Some(3) });
     assert_eq!((decision.before, decision.after), (0, 1));
     assert_eq!(view.voters_after(&decision.plan), BTreeSet::from([1, 2, 20]));
-    // Its own disk is lost too before that: a third one takes its place as a learner.
+    // The replacement loses its disk too before it is promoted: a third node replaces it as a
+    // learner.
     view.members.get_mut(&20).expect("there is one").answers = false;
     let third = candidate(21, "n3", "h3:1");
     let decision = decide(&view, &Wish::Add(third.clone()), false).expect("it is granted");
     let (record, instead_of) = (third.record, BTreeSet::from([20]));
     assert_eq!(decision.plan, Plan::Add { record, instead_of, replaces: Some(3) });
-    // Should the old one come back after all, nobody takes its place.
+    // If the old voter comes back after all, it is not replaced.
     view.members.get_mut(&20).expect("there is one").answers = true;
     view.members.get_mut(&3).expect("there is one").answers = true;
     assert_eq!(refusal(&view, &Wish::Promote(20), true), "name_taken");
@@ -282,14 +283,15 @@ proptest! {
             prop_assert!(force || after >= before, "{} to {}: {:?}", before, after, decision);
             prop_assert!(after >= 0, "no quorum is left: {:?}", decision);
             prop_assert!(!next.voters[0].is_empty());
-            // While both configurations are in force, nothing is tolerated that either forbids.
+            // During the joint configuration, the smaller of the two numbers of failures is
+            // tolerated.
             let joint = [view.voters[0].clone(), next.voters[0].clone()];
             let meanwhile = failures_tolerated(&joint, |id| view.answers(id));
             prop_assert_eq!(meanwhile, before.min(after));
             // Old and new voters differ by one, or by one out and one in.
             prop_assert!(view.voters[0].difference(&next.voters[0]).count() <= 1);
             prop_assert!(next.voters[0].difference(&view.voters[0]).count() <= 1);
-            // Of those who answer, no two have a name, and no two names have an address.
+            // No two voters have the same name.
             let voters_named = |name: &str| {
                 next.voters[0].iter().filter(|id| next.members[*id].record.name == name).count()
             };

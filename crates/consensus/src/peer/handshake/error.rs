@@ -56,11 +56,11 @@ pub(crate) enum HandshakeRefusal {
         Span(theirs.0, theirs.1), following(*theirs_now), Span(ours.0, ours.1), following(*ours_now)
     )]
     Format {
-        /// What the answering node applies.
+        /// The formats that the answering node supports.
         ours: (u64, u64),
         /// The format that its store follows, 0 while that is empty.
         ours_now: u64,
-        /// What the calling node applies.
+        /// The formats that the calling node supports.
         theirs: (u64, u64),
         /// The format that its store follows, 0 while that is empty.
         theirs_now: u64,

@@ -49,7 +49,7 @@ pub(crate) fn take_append(mut body: Bytes) -> io::Result<AppendEntriesRequest<Ty
     let leader_commit = take_log_id(&mut body)?;
     let count = need(&mut body, 4)?.get_u32_le();
     let first = need(&mut body, 8)?.get_u64_le();
-    // Each entry has at least twelve bytes: an absurd count allocates nothing absurd.
+    // Each entry has at least twelve bytes: a bogus count cannot cause a huge allocation.
     let mut entries = Vec::with_capacity((count as usize).min(body.len() / 12 + 1));
     for offset in 0..u64::from(count) {
         let mut head = need(&mut body, 12)?;
@@ -65,7 +65,7 @@ pub(crate) fn take_append(mut body: Bytes) -> io::Result<AppendEntriesRequest<Ty
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-/// What comes of one append of a stream.
+/// The outcome of one append of a stream.
 pub(crate) type AppendOutcome = Result<Option<LogId>, StreamAppendError<TypeConfig>>;
 
 /// Appends the answer to an append.

@@ -9,7 +9,7 @@ pub struct AutopilotState {
     pub enabled: bool,
     /// The leader, whose view this is.
     pub leader: u64,
-    /// What there is to do or to wait for.
+    /// The recommended actions, including waiting.
     pub advice: Vec<Advice>,
     /// What that node decided as a leader, newest first.
     pub decisions: Vec<AutopilotDecision>,
@@ -24,7 +24,7 @@ pub struct AutopilotDecision {
     pub term: u64,
     /// What was to be done, and why.
     pub advice: Advice,
-    /// What came of it: failures tolerated before and after, or why it was not done.
+    /// The outcome: failures tolerated before and after, or why it was not done.
     pub outcome: Result<(i64, i64), String>,
 }
 
@@ -39,7 +39,7 @@ pub struct Advice {
     pub name: String,
     /// The member whose place it takes.
     pub replaces: Option<u64>,
-    /// Why, as a sentence without its end.
+    /// The reason, as a sentence without the final full stop.
     pub why: String,
 }
 
@@ -52,7 +52,7 @@ pub enum AutopilotAction {
     Replace,
     /// Gives a learner a vote.
     Promote,
-    /// Lets a dead voter go.
+    /// Removes a dead voter.
     Remove,
     /// Nothing yet.
     Wait,
@@ -75,10 +75,10 @@ impl AutopilotAction {
 /// The members that do not answer, as reported by a leader, or to the next one as a reminder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SilenceReport {
-    /// The term of the leader that found it so.
+    /// The term of the leader that made the observation.
     pub(crate) term: u64,
-    /// Milliseconds since then.
+    /// The age of the observation in milliseconds.
     pub(crate) age_ms: u64,
-    /// The members that do not answer, with the milliseconds since they did.
+    /// The members that do not answer, each with the duration of its silence in milliseconds.
     pub(crate) members: Vec<(u64, u64)>,
 }

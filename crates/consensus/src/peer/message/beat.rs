@@ -1,10 +1,10 @@
-//! What a node says of itself with each heartbeat.
+//! The state that a node reports with each heartbeat.
 
 use serde::{Deserialize, Serialize};
 
 use super::election::Election;
 
-/// What a node says of itself at each beat.
+/// The state that a node reports with each heartbeat.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Beat {
     /// Which run of the process this is.

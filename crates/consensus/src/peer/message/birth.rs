@@ -22,11 +22,11 @@ pub(crate) struct BirthState {
     pub(crate) node_id: u64,
     /// Its cluster, 0 for none.
     pub(crate) cluster_id: u64,
-    /// What it would be recorded as.
+    /// The member record that the cluster would store for it.
     pub(crate) record: MemberRecord,
     /// The list it was started with; empty if without one.
     pub(crate) list: Vec<BootstrapPeer>,
-    /// The oldest and the newest format of rules that it knows.
+    /// The oldest and the newest replicated format that it supports.
     pub(crate) formats: (u64, u64),
     /// Whether its log has entries: its cluster was initialised.
     pub(crate) initialised: bool,

@@ -13,7 +13,7 @@ pub struct Election {
     pub wall_ms: u64,
     /// The term that began.
     pub term: u64,
-    /// Who leads in it.
+    /// The leader of that term.
     pub leader: u64,
     /// The leader before, as far as the reporting node knew.
     pub previous: Option<u64>,
@@ -55,12 +55,12 @@ pub enum ElectionCause {
     /// No quorum answered the leader in time, over links that were slow to it alone, and it handed
     /// over.
     NoQuorum {
-        /// Since when no quorum had confirmed it, in milliseconds.
+        /// The time since a quorum last confirmed it, in milliseconds.
         quorum_age_ms: u64,
     },
     /// An operator asked for another leader.
     Operator,
-    /// The leader shut down in good order and handed over.
+    /// The leader shut down gracefully and handed over.
     Shutdown,
     /// Another node won, and has not reported the cause.
     Untold,
@@ -82,7 +82,7 @@ pub struct ElectionPhases {
     pub pre_vote_ms: Option<u64>,
     /// From there to the votes of a quorum.
     pub vote_ms: Option<u64>,
-    /// From there to the first entry of the term applied: from then on writes are taken.
+    /// From there to the first entry of the term applied: from then on writes are accepted.
     pub ready_ms: Option<u64>,
 }
 
@@ -129,7 +129,7 @@ impl ElectionCause {
         )
     }
 
-    /// Every word that [`Self::as_str`] can answer.
+    /// Every name that [`Self::as_str`] can return.
     pub const WORDS: [&'static str; 12] = [
         "no_leader",
         "silence",

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// A hand-over that came to an end.
+/// A completed hand-over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandOver {
-    /// Who led.
+    /// The previous leader.
     pub from: u64,
-    /// Who was to lead.
+    /// The intended new leader.
     pub wanted: u64,
     /// The new leader; not the wanted one if that died after the trigger.
     pub leader: u64,
@@ -24,7 +24,7 @@ pub struct HandOver {
 /// Unless it says otherwise nothing has changed: the leader carries on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum HandOverError {
-    /// Nobody leads, or the leader cannot be reached.
+    /// There is no leader, or the leader cannot be reached.
     #[error("there is no leader right now")]
     NoLeader,
     /// This node is not in a cluster.

@@ -1,4 +1,4 @@
-//! Changes of members, as they are asked of the leader and answered.
+//! Requests to the leader for membership changes, and their answers.
 
 use std::time::Duration;
 
@@ -6,18 +6,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::status::MemberRecord;
 
-/// A wish about the members, and how it is meant.
+/// A requested membership change, with its options.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRequest {
-    /// What is wanted.
+    /// The requested change.
     pub wish: MemberWish,
     /// Whether fewer failures may be tolerated afterwards.
     pub force: bool,
-    /// Whether only to say what would be done.
+    /// Whether to return the plan without executing it.
     pub dry_run: bool,
 }
 
-/// What can be wanted.
+/// The membership changes that can be requested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberWish {
     /// The node at a peer address is to become a learner; it replaces the member of its name that
@@ -28,17 +28,17 @@ pub enum MemberWish {
         /// The node that must answer there, if it is known.
         id: Option<u64>,
     },
-    /// A learner is to get a vote.
+    /// Promotes a learner to a voter.
     Promote {
         /// The learner.
         id: u64,
     },
-    /// A member is to go; its id is never admitted again.
+    /// Removes a member; its id is never admitted again.
     Remove {
         /// The member.
         id: u64,
     },
-    /// A member says where and what it is now.
+    /// Updates a member's record: its address and other attributes.
     Describe(MemberRecord),
 }
 
@@ -70,7 +70,7 @@ pub struct MemberChange {
 /// What a change of members did.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberChangeKind {
-    /// Nothing: it was so already.
+    /// Nothing: the request was already fulfilled.
     Unchanged,
     /// A learner was added.
     Added,

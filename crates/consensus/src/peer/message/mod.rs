@@ -86,9 +86,9 @@ pub(crate) enum Call {
     Forward(Vec<Bytes>),
     /// Up to which index must a linearizable read see the log?
     ReadIndex,
-    /// The members are to be changed; only the leader does.
+    /// A membership change; only the leader executes it.
     ChangeMembers(MemberRequest),
-    /// What autopilot, on the leader, advises and has decided; with at most so many decisions.
+    /// Autopilot's advice and decisions on the leader, with at most this many decisions.
     Autopilot(u64),
     /// The members that do not answer: from the leader to the others, or back to a new leader as a
     /// reminder.
@@ -111,7 +111,7 @@ pub(crate) enum Call {
 pub(crate) struct Marks {
     /// Whether all of them take the urgent lane.
     pub(crate) is_urgent: bool,
-    /// The requests' spans of those that are traced, by ascending position in the batch.
+    /// The request spans of the traced proposals, by ascending position in the batch.
     pub(crate) traced: Vec<(u32, SpanContext)>,
 }
 
@@ -161,14 +161,14 @@ pub(crate) enum Answer {
     Secret(SecretAnswer),
 }
 
-/// How a node is.
+/// A node's state, as the answer to a ping or a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pong {
     /// The node's term.
     pub(crate) term: u64,
     /// Whether it leads.
     pub(crate) leads: bool,
-    /// Its committed index; of a leader, up to where entries may be committed at most.
+    /// Its commit index; for a leader, an upper bound of the commit index.
     pub(crate) committed_index: u64,
     /// Milliseconds since a quorum last acknowledged it as leader.
     pub(crate) quorum_age_ms: Option<u64>,

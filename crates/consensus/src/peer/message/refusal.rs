@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// Unless it says otherwise nothing has changed. Members are called by their names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum MembershipError {
-    /// Nobody leads, or the leader cannot be reached.
+    /// There is no leader, or the leader cannot be reached.
     #[error("there is no leader that could change the members; nothing was done")]
     NoLeader,
     /// The asked node is in no cluster.
@@ -49,7 +49,7 @@ pub enum MembershipError {
         /// The member.
         name: String,
     },
-    /// The voters that would be left and answer are no quorum.
+    /// The remaining voters that answer would not be a quorum.
     #[error(
         "without {name} the voters that answer would be {healthy}, and a quorum is {quorum}: \
          nothing could be written any more, not even by force; bring the silent voters back, or \
@@ -134,14 +134,14 @@ pub enum MembershipError {
         /// What happened, as a clause.
         why: String,
     },
-    /// Another node answers at the address than was meant.
+    /// The node that answers at the address is not the expected one.
     #[error(
         "at {address} answers node {found} ({name}), not node {wanted}; check --advertise-peer-addr"
     )]
     OtherNode {
         /// The address.
         address: String,
-        /// The node that was meant.
+        /// The expected node.
         wanted: u64,
         /// The node that answers.
         found: u64,
@@ -161,7 +161,7 @@ pub enum MembershipError {
         /// Its cluster.
         theirs: u64,
     },
-    /// The node does not know the rules that the cluster follows.
+    /// The node does not support the cluster's replicated format.
     #[error(
         "the cluster follows format {ours}, and {name} knows {oldest} to {newest}; run a version of \
          mainstay on it that knows {ours}"
@@ -181,16 +181,16 @@ pub enum MembershipError {
     Protocol {
         /// Where it answers.
         address: String,
-        /// What both speak, and what to do.
+        /// The protocols that each side supports, and the remedy.
         why: String,
     },
-    /// There are as many members as there may be.
+    /// The cluster has the maximum number of members.
     #[error("a cluster has at most {max} members; remove one first: mainstay member remove NAME")]
     TooMany {
         /// Members allowed.
         max: usize,
     },
-    /// The leader had to hand over before, and could not.
+    /// The leader had to hand over first, and could not.
     #[error("{name} leads, and nobody can take over from it now: {why}; nothing was done")]
     NotHandedOver {
         /// The leader.
@@ -198,7 +198,7 @@ pub enum MembershipError {
         /// Why, as a clause.
         why: String,
     },
-    /// It was begun, and it is not known how it ended.
+    /// The change was started, and its outcome is unknown.
     #[error(
         "the change was begun and its outcome is unknown; the leader completes what is half done, \
          mainstay member list tells"
@@ -237,7 +237,7 @@ impl MembershipError {
         }
     }
 
-    /// Whether the same request may well be granted a little later, without anybody doing anything.
+    /// Whether the refusal is transient: a later retry may succeed without any intervention.
     #[must_use]
     pub const fn passes(&self) -> bool {
         matches!(

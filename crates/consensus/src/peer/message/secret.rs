@@ -7,7 +7,7 @@ use crate::peer::secret::SecretBytes;
 /// From a leader to a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum SecretCall {
-    /// Follow no leader of an earlier term in this, and say which secret was accepted.
+    /// Promise to ignore proposals of earlier terms, and report the accepted secret.
     Prepare {
         /// The term of the leader.
         term: u64,
@@ -21,7 +21,7 @@ pub(crate) enum SecretCall {
     },
     /// All members have accepted the secret with this mark: demand it from now on.
     Enforce {
-        /// What identifies the secret.
+        /// The fingerprint that identifies the secret.
         mark: [u8; 32],
     },
     /// The secret in force, for a member that does not know it.
