@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_fill_the_page_behind_a_frame_but_never_go_past_the_file() {
+    fn zeros_fill_the_page_after_a_frame_but_never_go_past_the_file() {
         for (file_len, written) in [(1 << 20, 4096 - 1024), (2048, 1024), (1536, 512)] {
             let sealed = sealed(b"abc", file_len);
             assert_eq!((sealed.bytes.len(), sealed.len), (written, 512));

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_from_before_the_cluster_was_born_is_ours() {
+    fn a_file_written_before_the_cluster_was_created_is_accepted() {
         assert_eq!(check(Identity { cluster_id: 0, epoch: 0, ..OURS }), Ok(()));
     }
 }

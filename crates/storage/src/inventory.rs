@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_told_apart_by_name_and_foreign_ones_left_alone() {
+    fn files_are_classified_by_name_and_foreign_ones_are_ignored() {
         let names = [
             "LOCK",
             "folder",

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recorded_end_before_the_first_segment_left_moves_the_beginning() {
+    fn replaying_a_truncation_before_the_purge_point_moves_the_purge_point_back() {
         let mut log = Outline::starting_after(Some(at(100, 2)));
         log.truncate_to(Some(at(50, 1)));
         log.append(at(51, 3)).expect("follows");

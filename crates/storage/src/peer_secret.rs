@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_or_foreign_file_counts_as_none() {
+    fn a_damaged_or_foreign_file_is_treated_as_missing() {
         let bytes = secret().to_bytes(&IDENTITY);
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.to_vec();

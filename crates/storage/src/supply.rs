@@ -140,8 +140,8 @@ impl Supply {
         Ok(Spare { id, file, len, seed })
     }
 
-    /// The end of the next write of zeros, at most `end`: a piece after a pause while the spare
-    /// segment is ahead of the log, or else what it is behind.
+    /// The end offset of the next write of zeros, at most `end`. While the spare segment is ahead
+    /// of the log, this pauses and advances by one piece; otherwise it advances enough to catch up.
     async fn next_piece(&self, filled: u64, end: u64) -> u64 {
         let due = {
             let state = self.shared.state();

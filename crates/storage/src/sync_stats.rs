@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_histogram_is_cumulative_and_the_tail_is_the_recent_one() {
+    fn the_histogram_is_cumulative_and_the_p99_covers_only_recent_syncs() {
         let mut recorder = SyncRecorder::default();
         assert_eq!(recorder.stats().recent_p99, None);
         for _ in 0..2_000 {

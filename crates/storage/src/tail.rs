@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_stops_at_its_range_and_at_its_bytes_but_gives_at_least_one() {
+    fn a_read_stops_at_its_range_and_its_byte_limit_but_returns_at_least_one_entry() {
         let tail = tail(5..10);
         assert_eq!(indexes(tail.read(6..8, 1000)), Some(vec![6, 7]));
         assert_eq!(indexes(tail.read(6..99, 20)), Some(vec![6, 7]));

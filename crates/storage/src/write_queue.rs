@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_ends_at_its_bytes_but_holds_at_least_one_entry() {
+    fn a_batch_ends_at_its_byte_limit_but_holds_at_least_one_entry() {
         let mut queue = WriteQueue::default();
         (1..=3).for_each(|index| queue.push(entry(index)));
         queue.push(WriteItem::Synced(nobody()));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_alone_waits_until_there_is_something_else_or_the_end() {
+    fn a_purge_alone_waits_for_another_item_or_for_shutdown() {
         let mut queue = WriteQueue::default();
         for index in 1..=3 {
             queue.push(WriteItem::Purge(LogPosition { index, term: 1 }));

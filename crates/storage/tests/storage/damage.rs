@@ -40,7 +40,7 @@ fn every_prefix_of_a_log_recovers_to_a_prefix_of_its_batches() {
 }
 
 #[test]
-fn a_flipped_bit_before_the_last_batch_is_refused_and_in_it_never_served() {
+fn a_flipped_bit_is_refused_before_the_last_batch_and_never_served_from_the_last() {
     let (files, name, ends) = eight_batches();
     let last_batch_at = ends[ends.len() - 2];
     for byte in 0..*ends.last().expect("there are frames") {
@@ -134,7 +134,7 @@ fn a_lost_snapshot_is_refused_although_no_segment_is_gone() {
 }
 
 #[test]
-fn a_damaged_header_is_not_taken_for_a_file_of_somebody_else() {
+fn a_damaged_header_is_not_mistaken_for_a_foreign_file() {
     let (files, name, _ends) = eight_batches();
     let empty = with(&files, &name, Vec::clear);
     let flipped = with(&files, &name, |content| content[20] ^= 1);
@@ -186,7 +186,7 @@ fn a_missing_batch_before_a_segment_in_use_is_refused() {
 }
 
 #[test]
-fn a_torn_first_batch_of_a_segment_is_cut() {
+fn a_torn_first_batch_of_a_segment_is_discarded() {
     let (files, _name, _ends) = eight_batches();
     let spare = files.keys().rfind(|name| name.starts_with("log-")).expect("is there").clone();
     let torn = with(&files, &spare, |content| content[SECTOR_LEN..700].fill(0xaa));
@@ -196,7 +196,7 @@ fn a_torn_first_batch_of_a_segment_is_cut() {
 }
 
 #[test]
-fn a_torn_batch_is_cut_and_named() {
+fn a_torn_batch_is_discarded_and_reported() {
     let (files, name, ends) = eight_batches();
     let last_at = ends[ends.len() - 2];
     let torn = with(&files, &name, |content| content[last_at + 60..last_at + 200].fill(0xaa));

@@ -78,7 +78,7 @@ fn a_failed_write_ends_storage() {
 }
 
 #[test]
-fn a_failed_vote_is_no_vote() {
+fn a_vote_whose_sync_fails_does_not_take_effect() {
     let disk = FaultyDisk::new(1);
     life(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -94,7 +94,7 @@ fn a_failed_vote_is_no_vote() {
 }
 
 #[test]
-fn a_probe_finds_a_broken_disk_before_a_write_meets_it() {
+fn a_probe_detects_a_broken_disk_before_any_write_does() {
     let disk = FaultyDisk::new(1);
     life(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -110,7 +110,7 @@ fn a_probe_finds_a_broken_disk_before_a_write_meets_it() {
 }
 
 #[test]
-fn a_stalled_sync_shows_its_age_and_everything_goes_on_after_it() {
+fn a_stalled_sync_reports_its_age_and_storage_continues_after_it() {
     let disk = FaultyDisk::new(1);
     life(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -134,7 +134,7 @@ fn a_stalled_sync_shows_its_age_and_everything_goes_on_after_it() {
 }
 
 #[test]
-fn a_disk_that_hangs_while_it_makes_the_next_segment_is_seen_too() {
+fn a_disk_that_hangs_while_the_next_segment_is_created_is_detected() {
     let disk = FaultyDisk::new(1);
     life(async {
         disk.folder().stall_next_sync = Some("side");
@@ -167,7 +167,7 @@ fn an_idle_disk_that_hangs_is_seen_by_the_probe() {
 }
 
 #[test]
-fn damage_that_a_reader_meets_ends_storage() {
+fn damage_found_by_a_reader_ends_storage() {
     let disk = FaultyDisk::new(1);
     life(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -194,7 +194,7 @@ fn damage_that_a_reader_meets_ends_storage() {
 }
 
 #[test]
-fn a_full_disk_keeps_entries_waiting_and_goes_on_by_itself() {
+fn entries_wait_on_a_full_disk_and_are_written_once_there_is_space() {
     let disk = FaultyDisk::new(1);
     life(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -233,7 +233,7 @@ fn a_full_disk_keeps_entries_waiting_and_goes_on_by_itself() {
 }
 
 #[test]
-fn a_node_that_restarts_on_a_full_disk_has_the_room_of_its_spare_segment() {
+fn a_restart_on_a_full_disk_reuses_the_space_of_the_spare_segment() {
     let disk = FaultyDisk::new(1);
     let options =
         || StorageOptions { first_segment_bytes: 16 * 1024, segment_bytes: 64 * 1024, ..small() };
@@ -279,7 +279,7 @@ fn a_write_that_finds_no_room_goes_to_another_segment() {
 }
 
 #[test]
-fn shutdown_on_a_full_disk_gives_up_what_waits() {
+fn shutdown_on_a_full_disk_abandons_pending_writes() {
     let disk = FaultyDisk::new(1);
     life(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -318,7 +318,7 @@ fn an_entry_larger_than_a_segment_gets_one_of_its_own() {
 }
 
 #[test]
-fn nothing_is_taken_after_a_shutdown() {
+fn nothing_is_accepted_after_a_shutdown() {
     let disk = FaultyDisk::new(1);
     life(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");

@@ -305,13 +305,13 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn acknowledged_is_durable_whatever_happens_to_the_power(seed in any::<u64>()) {
+    fn acknowledged_data_survives_any_power_loss(seed in any::<u64>()) {
         history(seed, None);
     }
 }
 
 #[test]
-fn the_histories_meet_what_they_are_meant_to_meet() {
+fn the_histories_cover_every_intended_kind_of_event() {
     let mut sum = Coverage::default();
     for seed in 0..200 {
         let Coverage { lives, torn_tails, failed_starts, failures, full_disks, installed, purged } =

@@ -28,7 +28,7 @@ fn entries_are_read_back_from_memory_and_from_disk() {
 }
 
 #[test]
-fn what_waits_together_is_synced_together() {
+fn appends_that_are_queued_together_are_synced_together() {
     life(async {
         let disk = FaultyDisk::new(1);
         let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -64,7 +64,7 @@ fn a_truncated_log_goes_on_with_other_entries() {
 }
 
 #[test]
-fn what_is_cut_off_before_it_is_durable_never_counts_as_durable() {
+fn entries_truncated_before_they_are_synced_never_count_as_durable() {
     life(async {
         let disk = FaultyDisk::new(1);
         let (storage, _recovered) = open(&disk).await.expect("opens");

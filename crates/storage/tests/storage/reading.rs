@@ -61,7 +61,7 @@ fn folder_of(body: impl AsyncFnOnce(&Storage)) -> Files {
 }
 
 #[test]
-fn a_reading_finds_what_a_start_finds() {
+fn a_read_only_inspection_finds_the_same_content_as_a_start() {
     let vote = Vote { term: 4, node_id: 9, committed: true };
     let histories = [
         folder_of(async |_storage| {}),
@@ -135,7 +135,7 @@ fn damage_is_refused_where_a_start_refuses_it() {
 }
 
 #[test]
-fn a_folder_that_no_node_ever_ran_on_is_told_from_one_that_lost_its_record() {
+fn an_unused_folder_is_distinguished_from_one_that_lost_its_record() {
     let empty = read(&Files::new()).expect_err("is refused");
     assert!(matches!(empty, FolderReadingError::Empty), "{empty}");
     let lost = read(&folder_after(async |_storage| {})).expect_err("is refused");

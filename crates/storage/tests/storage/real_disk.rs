@@ -13,7 +13,7 @@ fn lanes(folder: &tempfile::TempDir) -> (Arc<dyn Disk>, Arc<dyn Disk>) {
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_is_there_after_a_restart() {
+async fn acknowledged_data_survives_a_restart() {
     let folder = tempfile::tempdir().expect("a folder");
     let vote = Vote { term: 4, node_id: 9, committed: true };
     {

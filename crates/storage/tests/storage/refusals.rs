@@ -44,7 +44,7 @@ fn a_newer_format_is_refused_by_name() {
 }
 
 #[test]
-fn a_folder_taken_into_a_cluster_keeps_what_it_had() {
+fn a_folder_keeps_its_content_when_it_joins_a_cluster() {
     let unborn = Identity { cluster_id: 0, epoch: 0, ..OURS };
     let disk = FaultyDisk::new(1);
     life(async {

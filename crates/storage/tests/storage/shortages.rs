@@ -145,7 +145,7 @@ fn a_vote_that_was_refused_is_saved_in_another_file() {
 }
 
 #[test]
-fn a_probe_that_was_refused_says_nothing_about_the_disk_and_the_next_one_does() {
+fn a_probe_tolerates_a_full_disk_and_still_detects_a_later_io_error() {
     let disk = FaultyDisk::new(1);
     life(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -162,7 +162,7 @@ fn a_probe_that_was_refused_says_nothing_about_the_disk_and_the_next_one_does() 
 }
 
 #[test]
-fn a_disk_that_is_full_inside_of_its_files_is_full_and_not_dead() {
+fn no_space_inside_a_preallocated_file_counts_as_a_full_disk_and_not_as_a_failure() {
     let disk = FaultyDisk::new(1);
     life(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");

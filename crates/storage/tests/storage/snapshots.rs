@@ -16,7 +16,7 @@ fn snapshot_files(disk: &FaultyDisk) -> Vec<String> {
 }
 
 #[test]
-fn a_snapshot_comes_back_with_its_meta_and_its_chunks() {
+fn a_snapshot_is_read_back_with_its_metadata_and_its_chunks() {
     let disk = FaultyDisk::new(1);
     life(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -37,7 +37,7 @@ fn a_snapshot_comes_back_with_its_meta_and_its_chunks() {
 }
 
 #[test]
-fn a_new_snapshot_replaces_the_old_one_but_not_under_its_reader() {
+fn a_replaced_snapshot_is_kept_while_it_is_being_read() {
     let disk = FaultyDisk::new(1);
     life(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -56,7 +56,7 @@ fn a_new_snapshot_replaces_the_old_one_but_not_under_its_reader() {
 }
 
 #[test]
-fn a_snapshot_given_up_leaves_nothing() {
+fn an_abandoned_snapshot_leaves_no_file() {
     let disk = FaultyDisk::new(1);
     life(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -140,7 +140,7 @@ fn an_installed_snapshot_decides_where_the_log_begins() {
 }
 
 #[test]
-fn the_log_goes_on_behind_an_installed_snapshot() {
+fn the_log_continues_after_an_installed_snapshot() {
     for last in [at(15, 1), at(50, 3), at(15, 2)] {
         let disk = FaultyDisk::new(1);
         let log = life(async {
