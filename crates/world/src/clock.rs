@@ -158,7 +158,7 @@ mod tests {
     use std::sync::Arc;
 
     #[tokio::test(start_paused = true)]
-    async fn a_fast_clock_waits_less_and_shows_what_it_waited() {
+    async fn a_fast_clock_sleeps_less_true_time_but_measures_the_full_duration() {
         let clock = Arc::new(NodeClock::simulated(1_000, 2.0));
         Scope::simulated(1, clock)
             .run(async {
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_change_of_rate_keeps_the_past() {
+    async fn a_change_of_rate_does_not_alter_the_time_already_elapsed() {
         let clock = Arc::new(NodeClock::simulated(0, 1.0));
         Scope::simulated(1, Arc::clone(&clock))
             .run(async move {
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_paused_node_stands_still_while_its_time_goes_on() {
+    async fn a_paused_node_runs_no_tasks_while_its_clock_advances() {
         let clock = Arc::new(NodeClock::simulated(0, 1.0));
         let node = tokio::spawn(Scope::simulated(1, Arc::clone(&clock)).run(async {
             let start = Instant::now();
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_timeout_ends_a_future_that_never_does() {
+    async fn a_timeout_ends_a_future_that_never_completes() {
         let outcome = timeout(Duration::from_millis(5), std::future::pending::<()>()).await;
         assert_eq!(outcome, Err(Elapsed));
     }

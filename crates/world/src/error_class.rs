@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_can_pass_is_told_from_what_cannot() {
+    fn temporary_errors_are_distinguished_from_permanent_ones() {
         let of = |errno: Errno| ErrorClass::of(&errno.into());
         for errno in [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::INTR, Errno::AGAIN] {
             assert_eq!(of(errno), ErrorClass::Transient, "{errno}");

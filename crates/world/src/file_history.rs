@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_failed_write_left_out_is_written_with_the_next_record() {
+    fn records_missed_by_a_failed_write_are_written_with_the_next_record() {
         let root = tempfile::tempdir().expect("a folder");
         let path = root.path().join("gone").join("elections.records");
         let record = |sequence| HistoryRecord { sequence, bytes: Bytes::from_static(b"abc") };

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn every_new_folder_is_entered_durably_in_the_one_around_it() {
+    fn the_parent_of_every_new_folder_is_synced() {
         let root = tempfile::tempdir().expect("a folder");
         let folder = root.path().join("var/mainstay/n1");
         let synced = RefCell::new(Vec::new());

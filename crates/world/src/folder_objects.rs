@@ -133,7 +133,7 @@ fn create(path: &Path, number: u64, bytes: &[u8]) -> Result<(), ObjectError> {
         let made = make_folder(parent).and_then(|()| write(&temporary, bytes));
         match made {
             Ok(()) => break,
-            // A deletion removed the folder as the last one in it was gone.
+            // A concurrent deletion removed the folder together with its last object.
             Err(error) if error.kind() == ErrorKind::NotFound && attempts < ATTEMPTS_MAX => {}
             Err(error) => {
                 let _ = fs::remove_file(&temporary);
@@ -213,8 +213,8 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// The name of a file, or of a folder with a `/` behind it, unless all of it is before the
-    /// wanted names.
+    /// The name of a file, or of a folder with a trailing `/`, unless all its objects sort before
+    /// the wanted names.
     fn name_of(&self, prefix: &str, entry: &DirEntry) -> io::Result<Option<String>> {
         let own = entry.file_name();
         let Some(own) = own.to_str().filter(|own| !own.starts_with(TEMPORARY_PREFIX)) else {

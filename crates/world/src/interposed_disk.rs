@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn calls_pass_fail_or_wait_as_whoever_stands_in_front_decides() {
+    async fn calls_pass_fail_or_wait_as_the_interposer_decides() {
         let folder = tempfile::tempdir().expect("a folder");
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(folder.path(), "disk").expect("starts"));
         let (go_on, waiting) = watch::channel(false);

@@ -20,7 +20,7 @@ pub struct MemoryObjects {
 }
 
 impl MemoryObjects {
-    /// Replaces or creates an object, as only a fault does.
+    /// Replaces or creates an object; only for fault injection.
     pub fn overwrite(&self, name: &str, bytes: Bytes) {
         self.lock().insert(name.to_owned(), bytes);
     }

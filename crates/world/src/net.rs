@@ -10,7 +10,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 /// The future of a network call.
 pub type NetFuture<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
-/// A connected, ordered stream of bytes. Whoever wrapped a stream can recognise it by its type.
+/// A connected, ordered stream of bytes. Code that wrapped a stream can recover its type by
+/// downcasting.
 pub trait Transport: AsyncRead + AsyncWrite + Any + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Any + Send + Sync + Unpin> Transport for T {}

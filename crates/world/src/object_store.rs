@@ -16,7 +16,7 @@ pub const OBJECT_PAGE_MAX: usize = 1000;
 ///
 /// Names are relative paths of ASCII letters, digits, `-`, `_`, `.` and `/`.
 pub trait ObjectStore: Send + Sync + 'static {
-    /// Where the objects are, for people; without credentials.
+    /// The location of the objects, for display; without credentials.
     fn place(&self) -> &str;
 
     /// Creates the object `name`. An existing one stays as it is.
@@ -67,7 +67,7 @@ pub struct ObjectEntry {
     pub bytes: u64,
 }
 
-/// A call to an object store that did not do what it was asked for.
+/// A failed call to an object store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
 pub struct ObjectError {
@@ -101,7 +101,7 @@ impl ObjectError {
         Self { kind, why: why.into() }
     }
 
-    /// Whether a repetition of the call may succeed without anybody's doing.
+    /// Whether a retry may succeed without any intervention.
     #[must_use]
     pub const fn may_pass(&self) -> bool {
         matches!(self.kind, ObjectErrorKind::Temporary | ObjectErrorKind::OutcomeUnknown)

@@ -1,4 +1,5 @@
-//! Runs computations that take milliseconds beside the tasks that must not wait for them.
+//! Runs computations that take milliseconds on another thread, so that they do not delay other
+//! tasks.
 
 use std::any::Any;
 

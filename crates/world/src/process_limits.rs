@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_get_what_the_node_itself_does_not_need() {
+    fn clients_get_the_descriptors_that_the_node_does_not_reserve() {
         assert_eq!(left_for_clients(65_536), 65_536 - 128);
         assert_eq!(left_for_clients(256), 128);
         assert_eq!(left_for_clients(100), 50);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_limit_of_all_groups_around_the_process_counts() {
+    fn the_lowest_limit_of_the_cgroup_and_its_ancestors_applies() {
         let root = machine(&[
             ("proc/self/cgroup", "0::/pod/node\n"),
             ("sys/fs/cgroup/pod/node/memory.max", "max\n"),
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_of_the_first_version_is_found_where_a_container_sees_it() {
+    fn a_cgroup_v1_limit_is_found_at_the_path_visible_in_a_container() {
         let root = machine(&[
             ("proc/self/cgroup", "5:cpu,cpuacct:/docker/1\n4:memory:/docker/1\n0::/\n"),
             ("sys/fs/cgroup/memory/memory.limit_in_bytes", "4096\n"),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_without_limits_says_what_it_has() {
+    fn a_machine_without_limits_reports_its_total_memory() {
         let root = machine(&[("proc/meminfo", "MemTotal:       2048 kB\nMemFree: 1 kB\n")]);
         assert_eq!(machine_memory(root.path()), Some(2 * 1024 * 1024));
         assert_eq!(control_group_memory(root.path()), None);

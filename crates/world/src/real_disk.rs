@@ -107,7 +107,7 @@ impl Disk for RealDisk {
         let name = name.to_owned();
         self.submit(move |folder| {
             let mut options = OpenOptions::new();
-            // Values and the secret of the cluster are for nobody else on this machine.
+            // Owner only: other users of the machine must not read values or the cluster's secret.
             options.read(true).write(true).create_new(true).mode(0o600);
             folder.open(&name, &options)
         })
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_written_is_read_back_and_reads_stop_at_the_end() {
+    async fn written_data_is_read_back_and_reads_stop_at_the_end() {
         let (_folder, disk) = disk();
         let file = disk.create("a").await.expect("creates");
         disk.write_at(file, 3, Bytes::from_static(b"abc")).await.expect("writes");

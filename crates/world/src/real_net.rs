@@ -72,7 +72,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[tokio::test]
-    async fn the_kernel_asks_silent_peers_whether_they_are_there() {
+    async fn tcp_keep_alive_is_enabled() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
         let address = listener.local_addr().expect("has an address");
         let (client, accepted) = tokio::join!(TcpStream::connect(address), listener.accept());

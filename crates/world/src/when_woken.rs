@@ -67,7 +67,7 @@ mod tests {
     use crate::spawn;
 
     #[tokio::test]
-    async fn it_is_polled_for_its_own_wake_up_and_for_a_new_task_only() {
+    async fn the_inner_future_is_polled_only_after_its_own_wake_up_or_a_change_of_task() {
         let (signal, mut signalled) = oneshot::channel();
         let mut polls = 0;
         let mut rare = WhenWoken::new(poll_fn(move |context| {
