@@ -122,13 +122,13 @@ mod tests {
     }
 
     #[test]
-    fn a_well_node_raises_nothing() {
+    fn a_healthy_node_does_not_raise_its_thresholds() {
         assert_eq!(adaptation(9, 49, 1, 2), Adaptation::WELL);
         assert_eq!(adaptation(0, 0, 0, 0), Adaptation::WELL);
     }
 
     #[test]
-    fn the_worst_of_its_troubles_decides_and_is_named() {
+    fn the_worst_health_problem_sets_the_score_and_is_reported_as_the_reason() {
         let lag = Adaptation { score: 3, reason: Reason::SchedulingLag };
         assert_eq!(adaptation(30, 100, 0, 4), lag);
         let sync = Adaptation { score: 6, reason: Reason::SyncAge };
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_hears_less_than_half_of_the_others_doubts_itself() {
+    fn a_node_that_hears_less_than_half_of_its_peers_raises_its_thresholds() {
         let alone = Adaptation { score: SCORE_ALONE, reason: Reason::Alone };
         assert_eq!(adaptation(0, 0, 2, 4), Adaptation::WELL);
         assert_eq!(adaptation(0, 0, 3, 4), alone);

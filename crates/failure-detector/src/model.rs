@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn the_greater_chance_is_within_log_two_of_the_sum_of_both() {
+    fn the_greater_probability_is_within_log_two_of_the_sum_of_both() {
         let model = model_of(&[[PERIOD; 19].as_slice(), &[2 * PERIOD]].concat().repeat(10), 0, 0);
         for silence in (0..20).map(|n| n * PERIOD / 2) {
             let excess = silence as f64 - model.expected() as f64;
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_heartbeats_lengthen_the_wait_and_one_of_them_does_so_less_than_ten() {
+    fn ten_lost_heartbeats_lengthen_the_timeout_more_than_one_does() {
         let clean = levels(&model_of(&[PERIOD; 200], 0, 0)).0;
         let one = levels(&model_of(&[[PERIOD; 199].as_slice(), &[2 * PERIOD]].concat(), 0, 0)).0;
         let ten = [[PERIOD; 19].as_slice(), &[2 * PERIOD]].concat().repeat(10);
@@ -312,7 +312,7 @@ mod tests {
         }
 
         #[test]
-        fn the_silence_of_a_phi_has_that_phi(
+        fn the_silence_computed_for_a_phi_yields_that_phi(
             intervals in proptest::collection::vec(0..PERIOD * 30, 0..400),
             jitter in 0..PERIOD * 3,
             phi in 1.0..256.0_f64,

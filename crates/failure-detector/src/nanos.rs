@@ -28,13 +28,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_duration_beyond_584_years_is_the_longest_time() {
+    fn a_duration_beyond_584_years_saturates() {
         assert_eq!(nanos(Duration::MAX), u64::MAX);
         assert_eq!(nanos(Duration::new(3, 7)), 3_000_000_007);
     }
 
     #[test]
-    fn no_float_is_too_odd_to_become_a_time() {
+    fn every_float_converts_to_nanoseconds_including_nan_and_infinity() {
         assert_eq!(whole_nanos(f64::NAN), 0);
         assert_eq!(whole_nanos(-1e300), 0);
         assert_eq!(whole_nanos(f64::INFINITY), u64::MAX);

@@ -193,7 +193,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_kept_between_heartbeats_is_what_would_be_computed_anew(
+        fn values_cached_between_heartbeats_equal_freshly_computed_ones(
             // Quiet periods, in which cached values are used, between others that recompute
             // everything.
             stretches in proptest::collection::vec(

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn phi_never_sinks_by_a_rounding_where_the_series_change() {
+    fn rounding_never_makes_phi_decrease_where_erfc_switches_approximations() {
         let mut last = 0.0;
         for step in -1_200_000..1_200_000_i32 {
             let phi = phi_of_deviations(f64::from(step) * 1e-5);

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_window_is_in_doubt_by_a_quarter_of_the_period() {
+    fn a_new_window_has_a_deviation_of_a_quarter_of_the_period() {
         let window = Window::new(PERIOD);
         assert_eq!(window.sum(), PERIOD * window.on_time());
         assert_eq!(window.spread(), u128::from(PERIOD / 4 * window.on_time()).pow(2));

@@ -87,7 +87,7 @@ fn a_seed_gives_the_same_trace_for_ever() {
 }
 
 #[test]
-fn the_table_fits_a_terminal_and_the_picture_is_whole() {
+fn the_table_fits_a_terminal_and_the_picture_is_complete() {
     let comparison = comparison();
     assert!(comparison.table().lines().all(|line| line.chars().count() <= 100));
     let svg = picture::draw(comparison);

@@ -83,7 +83,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn no_order_of_inputs_at_no_time_does_harm(
+    fn the_invariants_hold_for_any_inputs_in_any_order_at_any_time(
         inputs in proptest::collection::vec((input(), duration(), any::<bool>()), 0..200),
     ) {
         let mut detector = FailureDetector::new(Settings::default(), Duration::ZERO).unwrap();

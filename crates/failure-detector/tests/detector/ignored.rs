@@ -25,7 +25,7 @@ fn refused(pair: &mut Pair, heartbeat: Heartbeat) -> Ignored {
 }
 
 #[test]
-fn what_cannot_be_right_is_counted_and_changes_nothing() {
+fn invalid_heartbeats_are_counted_and_change_nothing() {
     let mut pair = Pair::new();
     pair.sent.incarnation = 5;
     pair.beats(250);
@@ -58,7 +58,7 @@ fn what_cannot_be_right_is_counted_and_changes_nothing() {
 }
 
 #[test]
-fn a_first_heartbeat_at_the_end_of_the_numbers_does_not_shut_out_those_that_follow() {
+fn a_first_heartbeat_with_a_huge_sequence_does_not_block_later_ones() {
     let mut pair = Pair::new();
     let last = Heartbeat { sequence: u64::MAX, ..pair.sent };
     let ignored = pair.detector.heartbeat(PEER, &last, pair.now).unwrap_err();
@@ -80,7 +80,7 @@ fn an_ignored_heartbeat_is_no_proof_of_life() {
 }
 
 #[test]
-fn a_heartbeat_of_a_peer_that_nobody_watches_is_counted_for_this_node() {
+fn a_heartbeat_of_an_unwatched_peer_is_counted_in_the_nodes_own_reading() {
     let mut pair = Pair::running();
     let ignored = pair.detector.heartbeat(99, &heartbeat(1, 1), pair.now).unwrap_err();
     assert_eq!(ignored, Ignored::UnknownPeer { peer: 99 });

@@ -7,7 +7,7 @@ use mainstay_failure_detector::{FailureDetector, Level, PEERS_MAX, Settings, Wat
 use crate::pair::{PEER, PERIOD, Pair, heartbeat, ms};
 
 #[test]
-fn a_silent_peer_is_suspected_and_fails_at_the_moments_told_in_advance() {
+fn a_silent_peer_is_suspected_and_fails_at_the_predicted_deadlines() {
     let mut pair = Pair::running();
     let deadlines = pair.deadlines();
     let changes = pair.pass(PERIOD * 30);
@@ -37,7 +37,7 @@ fn a_clean_network_needs_four_periods_to_suspect_and_seven_to_fail() {
 }
 
 #[test]
-fn asking_for_a_level_is_right_to_the_nanosecond() {
+fn a_queried_level_is_exact_to_the_nanosecond() {
     let pair = Pair::running();
     let deadlines = pair.deadlines();
     let level = |at| pair.detector.level(PEER, at);
@@ -111,7 +111,7 @@ fn a_peer_that_was_never_heard_is_judged_by_its_time_to_join() {
 }
 
 #[test]
-fn a_peer_that_nobody_asked_about_for_long_fails_in_one_step() {
+fn a_peer_goes_from_alive_to_failed_in_one_step_after_a_long_gap_between_polls() {
     // The pause is longer than both timeouts but is not late, since the detector asked for it.
     let settings = Settings { tick: Duration::from_secs(60), ..Settings::default() };
     let mut pair = Pair::with(settings);
@@ -160,7 +160,7 @@ fn a_reading_explains_the_judgement() {
 }
 
 #[test]
-fn as_many_peers_are_watched_as_there_can_be_and_no_more() {
+fn the_number_of_watched_peers_is_limited() {
     let now = Duration::ZERO;
     let mut detector = FailureDetector::new(Settings::default(), now).unwrap();
     for peer in 0..PEERS_MAX as u64 {
@@ -174,7 +174,7 @@ fn as_many_peers_are_watched_as_there_can_be_and_no_more() {
 }
 
 #[test]
-fn watching_again_forgets_nothing_and_forgetting_forgets_all() {
+fn watching_a_peer_again_keeps_its_state_and_forgetting_it_discards_the_state() {
     let mut pair = Pair::running();
     pair.detector.watch(PEER, pair.now).unwrap();
     assert_eq!(pair.reading().samples, 200);
@@ -186,7 +186,7 @@ fn watching_again_forgets_nothing_and_forgetting_forgets_all() {
 }
 
 #[test]
-fn several_peers_are_told_one_after_the_other() {
+fn changes_of_several_peers_are_reported_one_at_a_time() {
     let mut pair = Pair::running();
     pair.detector.watch(PEER + 1, pair.now).unwrap();
     pair.detector.heartbeat(PEER + 1, &heartbeat(1, 1), pair.now).unwrap();

@@ -11,7 +11,7 @@ fn lag(ms: u64) -> OwnHealth {
 }
 
 #[test]
-fn an_unwell_node_is_more_patient_says_why_and_recovers() {
+fn an_unhealthy_node_raises_its_thresholds_reports_why_and_recovers() {
     let mut pair = Pair::running();
     let well = pair.deadlines();
     pair.detector.own_health(lag(40), pair.now);
@@ -32,7 +32,7 @@ fn an_unwell_node_is_more_patient_says_why_and_recovers() {
 }
 
 #[test]
-fn a_change_tells_the_threshold_that_was_in_force_and_why() {
+fn a_change_reports_the_threshold_that_was_in_force_and_why() {
     let mut pair = Pair::running();
     pair.detector.own_health(lag(20), pair.now);
     let changes = pair.pass(PERIOD * 30);
@@ -42,7 +42,7 @@ fn a_change_tells_the_threshold_that_was_in_force_and_why() {
 }
 
 #[test]
-fn raised_thresholds_do_not_bring_back_who_was_suspected() {
+fn raised_thresholds_do_not_withdraw_a_reported_suspicion() {
     let mut pair = Pair::running();
     pair.pass(PERIOD * 4);
     assert_eq!(pair.level(), Level::Suspect);
@@ -53,7 +53,7 @@ fn raised_thresholds_do_not_bring_back_who_was_suspected() {
 }
 
 #[test]
-fn own_health_handed_in_before_the_poll_counts_for_what_was_not_told_yet() {
+fn own_health_updated_before_a_poll_applies_to_levels_not_yet_reported() {
     let mut pair = Pair::running();
     let suspect_at = pair.deadlines().suspect_at;
     pair.pass(suspect_at - pair.now - ms(1));
@@ -65,7 +65,7 @@ fn own_health_handed_in_before_the_poll_counts_for_what_was_not_told_yet() {
 }
 
 #[test]
-fn more_than_half_of_the_peers_silent_at_once_makes_a_node_doubt_itself() {
+fn a_node_raises_its_thresholds_when_more_than_half_of_its_peers_are_silent() {
     let mut pair = Pair::running();
     for peer in [20, 21, 22] {
         pair.detector.watch(peer, pair.now).unwrap();
@@ -106,7 +106,7 @@ fn a_pause_of_this_node_is_not_held_against_its_peers() {
 }
 
 #[test]
-fn a_pause_is_seen_by_whatever_comes_first_after_it() {
+fn a_pause_is_detected_by_whichever_call_comes_first_after_it() {
     let mut pair = Pair::running();
     pair.freeze(Duration::from_secs(2));
     let heard = pair.beat().unwrap();
@@ -123,7 +123,7 @@ fn a_dead_peer_is_still_found_after_a_pause() {
 }
 
 #[test]
-fn a_node_that_pauses_all_the_time_still_finds_out() {
+fn a_node_that_pauses_constantly_still_detects_a_dead_peer() {
     let mut pair = Pair::running();
     let mut told = Vec::new();
     for _pause in 0..40 {
@@ -134,7 +134,7 @@ fn a_node_that_pauses_all_the_time_still_finds_out() {
 }
 
 #[test]
-fn a_backlog_after_a_pause_does_not_wipe_what_was_learned() {
+fn a_backlog_after_a_pause_does_not_displace_the_statistics() {
     let mut pair = Pair::new();
     for beat in 0..250_u32 {
         pair.sent.sequence += u64::from(beat % 10 == 0);

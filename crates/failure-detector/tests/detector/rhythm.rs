@@ -7,7 +7,7 @@ use mainstay_failure_detector::Level;
 use crate::pair::{PEER, PERIOD, Pair, ms};
 
 #[test]
-fn a_new_peer_is_judged_with_doubt_that_fades() {
+fn a_new_peer_starts_with_a_longer_timeout_that_shrinks() {
     let mut pair = Pair::new();
     pair.beat().unwrap();
     let first = pair.wait();
@@ -23,7 +23,7 @@ fn a_new_peer_is_judged_with_doubt_that_fades() {
 }
 
 #[test]
-fn an_announced_period_is_believed_at_once() {
+fn an_announced_period_takes_effect_at_once() {
     let mut pair = Pair::running();
     pair.pass(PERIOD);
     pair.sent.period = PERIOD * 5;
@@ -54,7 +54,7 @@ fn a_rhythm_that_becomes_slower_unannounced_is_learned() {
 }
 
 #[test]
-fn an_outage_leaves_no_trace_of_its_length() {
+fn the_length_of_an_outage_does_not_affect_the_statistics() {
     let after = |outage: Duration| {
         let mut pair = Pair::running();
         pair.pass(outage);
@@ -68,7 +68,7 @@ fn an_outage_leaves_no_trace_of_its_length() {
 }
 
 #[test]
-fn lag_that_the_sender_announces_is_waited_for() {
+fn lag_that_the_sender_announces_extends_the_timeout() {
     let mut pair = Pair::running();
     let wait = pair.wait();
     pair.sent.scheduling_lag = PERIOD * 3 / 2;
@@ -96,7 +96,7 @@ fn jitter_is_compensated_within_a_few_heartbeats_and_forgotten_after() {
 }
 
 #[test]
-fn a_queue_that_empties_at_once_does_not_make_the_next_wait_short() {
+fn a_burst_of_queued_heartbeats_does_not_shorten_the_next_timeout() {
     let mut pair = Pair::running();
     let calm = pair.wait();
     for _beat in 0..100 {
