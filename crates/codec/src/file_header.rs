@@ -43,7 +43,7 @@ pub enum FileKind {
     SavedState,
     /// A segment of a cluster's archive.
     ArchiveSegment,
-    /// The list of what a base of a cluster's archive consists of.
+    /// The manifest of a base in a cluster's archive.
     ArchiveBase,
     /// The secret by which the members of a cluster recognise each other.
     PeerSecret,
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn another_kind_a_newer_format_and_a_short_file_are_named() {
+    fn another_kind_a_newer_format_and_a_short_file_each_have_their_own_error() {
         let bytes = HEADER.to_bytes();
         assert!(matches!(
             FileHeader::from_bytes(&bytes, FileKind::Vote, 1),
