@@ -1,7 +1,7 @@
 //! Walks the entries of a bucket in the order of their keys.
 //!
 //! The walk holds one page for each level of the tree. In a damaged file, pages can refer to each
-//! other in circles; so a walk ends with an error when it has read more pages than the file has, or
+//! other in cycles; so a walk ends with an error when it has read more pages than the file has, or
 //! when a key does not follow the one before.
 
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     reader::{FileReader, ReadError, Source},
 };
 
-/// The most levels of a tree; with two children a branch, this is more than any file has.
+/// The maximum height of a tree; even with only two children per branch, no file reaches it.
 const LEVELS_MAX: usize = 48;
 
 /// The length of a bucket's value before an inline page.

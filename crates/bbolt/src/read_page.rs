@@ -5,7 +5,7 @@ use crate::{
     page::{PAGE_HEADER_LEN, PageKind},
 };
 
-/// A page of a tree, with the pages that it covers.
+/// A page of a tree, including its overflow pages.
 #[derive(Debug)]
 pub(crate) struct ReadPage {
     bytes: Vec<u8>,

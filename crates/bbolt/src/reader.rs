@@ -109,7 +109,7 @@ impl<S: Source> FileReader<S> {
         self.meta.pages
     }
 
-    /// Reads a page of a tree, with the pages that it covers.
+    /// Reads a page of a tree, including its overflow pages.
     pub(crate) fn page(&mut self, id: u64) -> Result<ReadPage, ReadError<S::Error>> {
         let damaged = |what| ReadError::Damaged { page: id, what };
         let Meta { page_len, pages, .. } = self.meta;

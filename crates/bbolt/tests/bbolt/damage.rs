@@ -50,7 +50,7 @@ fn a_bucket_that_is_not_there_is_none() {
 }
 
 #[test]
-fn the_other_head_counts_when_one_is_damaged() {
+fn the_other_meta_page_is_used_when_one_is_damaged() {
     let buckets = some();
     let mut file = written(&buckets);
     for head in [0, PAGE_BYTES] {
@@ -64,7 +64,7 @@ fn the_other_head_counts_when_one_is_damaged() {
 }
 
 #[test]
-fn a_file_that_is_cut_short_or_something_else_is_refused() {
+fn a_truncated_or_foreign_file_is_refused() {
     let buckets = some();
     let file = written(&buckets);
     for len in [0, 79, 80, PAGE_BYTES, 3 * PAGE_BYTES, file.len() - 1] {
@@ -75,7 +75,7 @@ fn a_file_that_is_cut_short_or_something_else_is_refused() {
 }
 
 #[test]
-fn pages_that_refer_to_each_other_in_a_circle_end_the_walk() {
+fn a_cycle_of_pages_ends_the_walk() {
     let buckets = some();
     let mut file = written(&buckets);
     let pages = file.len() / PAGE_BYTES;

@@ -83,7 +83,7 @@ fn a_bucket_gets_a_page_when_it_is_longer_than_a_quarter_of_one() {
 }
 
 #[test]
-fn values_around_the_size_of_pages_are_whole() {
+fn values_around_the_page_size_are_read_back_intact() {
     for pages in 1..4 {
         let full = pages * PAGE_BYTES - 16 - 16 - 8;
         for value_len in [full - 1, full, full + 1] {
@@ -95,7 +95,7 @@ fn values_around_the_size_of_pages_are_whole() {
 }
 
 #[test]
-fn trees_of_every_number_of_pages_up_to_three_levels_are_whole() {
+fn trees_of_every_number_of_pages_up_to_three_levels_are_read_back_intact() {
     // One entry for each leaf, so that every number of leaves occurs, including exactly full
     // branches.
     let full = PAGE_BYTES - 16 - 16 - 8;
@@ -105,7 +105,7 @@ fn trees_of_every_number_of_pages_up_to_three_levels_are_whole() {
 }
 
 #[test]
-fn many_keys_make_several_levels_and_are_never_held_together() {
+fn many_keys_make_several_levels_and_are_never_all_held_in_memory() {
     let buckets = one(numbered(150_000, 40));
     let plan = plan(&buckets);
     let (file, most) = write(&buckets, plan).expect("as planned");
@@ -122,7 +122,7 @@ fn the_longest_keys_still_leave_branches_with_children() {
 }
 
 #[test]
-fn a_file_that_is_not_the_planned_one_is_said_to_be_none() {
+fn entries_that_differ_from_the_plan_are_reported_as_an_error() {
     let (planned, written) = (one(numbered(10, 4_000)), one(numbered(11, 4_000)));
     assert_eq!(write(&written, plan(&planned)), Err(Unplanned));
 }
@@ -137,7 +137,7 @@ fn keys_out_of_order_are_a_bug_of_the_caller() {
 }
 
 #[test]
-fn the_bytes_of_a_small_file_stay_what_they_are() {
+fn a_small_file_has_golden_bytes() {
     let buckets = vec![
         ("key".to_owned(), vec![(b"k".to_vec(), b"value".to_vec())]),
         ("meta".to_owned(), vec![]),
