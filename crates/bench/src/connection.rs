@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_answer_of_a_node_is_an_error() {
+    fn a_response_that_is_not_from_a_node_is_an_error() {
         for text in [
             "HTTP/2 200 OK\r\n\r\n",
             "HTTP/1.1 2x0 OK\r\n\r\n",

@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_done_in_the_measured_time_counts() {
+    fn only_operations_within_the_measured_time_count() {
         let shared = Shared::new(&plan(None));
         let at = |ms| shared.start + Duration::from_millis(ms);
         let counted = [499, 500, 1_499, 1_500].map(|ms| shared.counts(at(ms)));

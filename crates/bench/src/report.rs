@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn people_read_rate_latency_errors_and_cpu() {
+    fn the_text_report_has_rate_latency_errors_and_cpu() {
         let text = report().text();
         assert!(text.starts_with("cas: clients 8, endpoints 1, values of 256 B"), "{text}");
         assert!(text.contains("500 per second (1000 done, 1 failed)"), "{text}");
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_read_the_same() {
+    fn the_json_report_has_the_same_figures() {
         let json = report().json();
         assert_eq!(json["mode"], "cas");
         assert_eq!(json["operations"], 1000);

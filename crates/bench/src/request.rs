@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_ready_but_for_its_key() {
+    fn a_request_is_prebuilt_except_for_its_key() {
         let mut put = Request::put("a:1", b"value");
         let text =
             "PUT /v1/kv/bench/00012345 HTTP/1.1\r\nhost: a:1\r\ncontent-length: 5\r\n\r\nvalue";
