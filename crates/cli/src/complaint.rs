@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_get_the_same_as_json() {
+    fn the_json_error_has_the_same_content() {
         let complaint = Complaint::of(&refused("no_leader", TookEffect::No).into());
         let json = serde_json::to_value(&complaint).expect("writes");
         assert_eq!(json["code"], "no_leader");
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_done_and_cannot_be_shown_is_not_denied() {
+    fn a_write_whose_result_cannot_be_printed_is_reported_as_done() {
         let error = anyhow::Error::from(std::io::Error::other("no space")).context(DoneUnseen);
         let complaint = Complaint::of(&error);
         assert_eq!(complaint.took_effect, Some("yes"));
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn each_cause_is_said_once() {
+    fn each_cause_is_printed_once() {
         let error =
             Err::<(), _>(anyhow!("no such file")).context("no such file").context("read it");
         assert_eq!(chain(&error.expect_err("an error")), "read it: no such file");

@@ -21,7 +21,7 @@ pub(crate) struct UserArgument {
     password: Option<String>,
 }
 
-/// Accepts everything, because clap would repeat what it refuses.
+/// Never fails, because clap would echo a refused value, which may contain the password.
 impl FromStr for UserArgument {
     type Err = Infallible;
 

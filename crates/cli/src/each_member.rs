@@ -1,4 +1,4 @@
-//! Makes one call on each member, for what every node keeps by itself.
+//! Makes one call on each member, for state that is local to each node.
 
 use std::time::Duration;
 
@@ -35,7 +35,8 @@ impl<T> EachMember<T> {
         node: Option<&str>,
         call: impl AsyncFn(&Client) -> Result<T, CallError>,
     ) -> anyhow::Result<Self> {
-        // Without a cluster or a user, this fails as every other command does.
+        // If the cluster is unreachable or requires a login, this fails as every other command
+        // does.
         client.cluster().await?;
         let options = client.options().clone();
         let (timeout, endpoints) = (options.timeout.min(MEMBER_TIMEOUT), options.endpoints.clone());

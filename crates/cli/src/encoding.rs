@@ -178,7 +178,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn bytes_are_shown_on_one_line_and_told_apart() {
+    fn bytes_are_shown_on_one_line_and_unambiguously() {
         for (bytes, shown) in [
             (&b"config/a"[..], "config/a"),
             ("grün".as_bytes(), "grün"),
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_on_a_terminal_keeps_its_lines_and_steers_nothing() {
+    fn a_value_on_a_terminal_keeps_its_lines_and_has_control_characters_escaped() {
         let value = b"a: \\d\n\tb\r\n\x1b]0;title\x07\xff";
         assert_eq!(legible(value), "a: \\d\n\tb\\r\n\\x1b]0;title\\x07\\xff");
         assert_eq!(legible_line("n1\n\x1b[2J"), "n1\\n\\x1b[2J");

@@ -23,7 +23,7 @@ pub(crate) enum Exit {
     Unknown,
     /// The node's storage failed (`EX_IOERR` in sysexits.h); a supervisor should restart it.
     StorageFailed,
-    /// That of the command that was run, as shells report it.
+    /// The exit code of the child command, as shells report it.
     Command(u8),
 }
 
@@ -109,7 +109,7 @@ impl From<Exit> for ExitCode {
 #[error("{0}")]
 pub(crate) struct UsageError(pub(crate) String);
 
-/// A signal ended the command, with this number, while it waited. Nothing is left behind.
+/// The signal with this number ended the command while it waited. Nothing is left behind.
 #[derive(Debug, thiserror::Error)]
 #[error("interrupted while waiting")]
 pub(crate) struct Interrupted(pub(crate) i32);
@@ -183,14 +183,14 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_outcome_comes_before_every_other_reading() {
+    fn an_unknown_outcome_takes_precedence_over_other_exit_codes() {
         let error = refused(503, "no_leader", TookEffect::Unknown);
         assert_eq!(Exit::of(&error), Exit::Unknown);
         assert_eq!(Exit::of(&error.context("write the key")), Exit::Unknown);
     }
 
     #[test]
-    fn the_end_of_a_watch_tells_why() {
+    fn the_exit_code_of_a_watch_depends_on_why_it_ended() {
         let CallError { took_effect, attempts, failure } =
             refused(503, "no_leader", TookEffect::No).downcast().expect("a call error");
         let source = Box::new(CallError { took_effect, attempts, failure });
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_command_line_is_told_from_everything_else() {
+    fn a_usage_error_has_an_exit_code_of_its_own() {
         let usage = Err::<(), _>(UsageError("no".to_owned())).context("read the file");
         assert_eq!(Exit::of(&usage.expect_err("an error")), Exit::Usage);
         assert_eq!(Exit::of(&anyhow::anyhow!("anything")), Exit::Failed);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_could_not_join_in_time_may_be_started_again_and_one_that_was_refused_not() {
+    fn a_join_timeout_has_a_retryable_exit_code_and_a_refused_join_does_not() {
         let why = "nobody".to_owned();
         let timed_out = JoinError::TimedOut { waited: Duration::from_secs(1), why: why.clone() };
         assert_eq!(Exit::of(&RunError::Join(timed_out).into()), Exit::Unavailable);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_numbers_are_the_promised_ones() {
+    fn the_exit_codes_are_the_documented_ones() {
         let all = [
             Exit::Done,
             Exit::Failed,

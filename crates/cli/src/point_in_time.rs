@@ -1,8 +1,9 @@
 //! Parses points in time as people write them.
 //!
-//! Accepted are RFC 3339 with and without a zone, a blank instead of the `T`, times without seconds,
-//! and durations such as `10m ago`. Without a zone, the machine's is meant. A text with two readings
-//! is refused with both of them, because the difference may be the mistake that is to be undone.
+//! Accepted are RFC 3339 with and without a zone, a blank instead of the `T`, times without
+//! seconds, and durations such as `10m ago`. Without a zone, the machine's is meant. An ambiguous
+//! text is refused with both interpretations, because the mistake that is to be undone may lie
+//! between them.
 
 use chrono::{
     DateTime, Days, FixedOffset, Local, MappedLocalTime, NaiveDate, NaiveDateTime, NaiveTime,
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_taken_as_people_write_them() {
+    fn times_are_accepted_in_common_notations() {
         let now = NOW_MS.unsigned_abs();
         for (text, ago_ms) in [
             ("2026-12-19T17:30:00Z", 0),
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_with_two_readings_is_refused_with_both() {
+    fn an_ambiguous_time_is_refused_with_both_interpretations() {
         let twice = read("2026-10-25 02:30").expect_err("came twice");
         assert!(
             twice.contains("2026-10-25T02:30:00+02:00 or 2026-10-25T02:30:00+01:00"),
@@ -190,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn the_future_and_everything_else_are_refused_with_what_to_write() {
+    fn future_and_malformed_times_are_refused_with_a_hint() {
         let future = read("2026-12-19T17:32:00Z").expect_err("has not come");
         assert!(future.contains("it is 2026-12-19T17:30:00Z now"), "{future}");
         for text in [

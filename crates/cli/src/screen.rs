@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_standard_output_does_not_take_counts_as_unwritten() {
+    fn only_errors_of_standard_output_count_as_unwritten() {
         let of = |kind: ErrorKind| anyhow::Error::from(unwritten(kind.into()));
         assert!(is_unwritten(&of(ErrorKind::StorageFull)));
         assert!(!is_closed_pipe(&of(ErrorKind::StorageFull)));

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn the_widest_column_gives_way_until_the_line_fits() {
+    fn the_widest_column_is_shortened_until_the_line_fits() {
         let mut table = Table::new(&["KEY", "VALUE", "VERSION"]);
         table.row(["k".repeat(30), "v".repeat(500), "3".to_owned()]);
         let text = table.render();

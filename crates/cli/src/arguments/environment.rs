@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_is_found_behind_flags_and_their_values() {
+    fn the_command_is_found_after_flags_and_their_values() {
         let all = super::super::all_arguments();
         for (line, command) in [
             ("mainstay get dev", Some("get")),
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_is_passed_over_where_the_words_say_it_or_its_opposite() {
+    fn a_variable_is_ignored_if_the_command_line_sets_or_excludes_its_flag() {
         let names = |line: &str| -> Vec<String> {
             let all = heeding(super::super::all_arguments(), &words(line));
             let get = all.find_subcommand("get").expect("get").get_arguments();

@@ -32,7 +32,7 @@ fn the_version_names_the_commit_where_it_is_known() {
 }
 
 #[test]
-fn flags_of_the_cluster_stand_before_or_after_the_command() {
+fn cluster_flags_are_accepted_before_or_after_the_command() {
     for line in [
         "--endpoints http://a:1,b --output json --timeout 500ms get k",
         "get k --endpoints http://a:1,b --output json --timeout 500ms",
@@ -47,7 +47,7 @@ fn flags_of_the_cluster_stand_before_or_after_the_command() {
 }
 
 #[test]
-fn endpoints_are_listed_as_people_list_them() {
+fn endpoint_lists_are_accepted_in_common_notations() {
     for (list, wanted) in [
         ("a:1,b:2,", vec!["a:1", "b:2"]),
         (",a:1,,HTTP://b:2/", vec!["a:1", "b:2"]),
@@ -64,7 +64,7 @@ fn endpoints_are_listed_as_people_list_them() {
 }
 
 #[test]
-fn a_path_that_only_a_shell_understands_is_refused_with_the_way_out() {
+fn a_path_that_needs_shell_expansion_is_refused_with_a_remedy() {
     for line in [
         "dev --data-dir=~/data",
         "serve --data-dir=~/data",
@@ -100,7 +100,7 @@ fn help_offers_no_flag_that_the_command_refuses() {
         all.build();
         let help = all.find_subcommand_mut(name).expect(name).render_long_help().to_string();
         for flag in flags {
-            // With the blank, since --cert-file is another flag than --cert.
+            // The trailing space keeps --cert from matching --cert-file.
             assert!(!help.contains(&format!("--{flag} ")), "{name} --{flag}: {help}");
         }
     }
@@ -111,7 +111,7 @@ fn help_offers_no_flag_that_the_command_refuses() {
 }
 
 #[test]
-fn a_wrong_value_that_a_variable_holds_is_told_with_the_variable() {
+fn an_invalid_value_from_the_environment_is_reported_with_its_variable() {
     let variable = |line: &str, argument: &str, set: &str| {
         let words: Vec<_> = line.split_whitespace().map(str::to_owned).collect();
         let mut error = clap::Error::new(ErrorKind::ValueValidation);
@@ -215,7 +215,7 @@ fn every_documented_line_is_understood() {
 }
 
 #[test]
-fn nonsense_is_a_usage_error() {
+fn an_invalid_command_line_is_a_usage_error() {
     for line in [
         "",
         "fly",

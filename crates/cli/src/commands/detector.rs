@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn the_headline_says_who_leads_and_how_the_node_is_itself() {
+    fn the_headline_shows_the_leader_and_the_nodes_own_health() {
         let mut node = detector().node;
         assert_eq!(
             headline(&node),
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_lines_begin_with_what_they_are_about() {
+    fn plain_lines_begin_with_their_subject() {
         let mut detector = detector();
         detector.peers = vec![PeerReading { phi: None, ..peer(13, None) }];
         detector.elections = vec![Election { previous: None, ..election("operator", &[]) }];

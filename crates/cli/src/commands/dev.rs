@@ -229,7 +229,7 @@ async fn narrate(
     }
 }
 
-/// Stops the nodes in good order. Nodes that take too long are killed, as are all after a second
+/// Stops the nodes gracefully. Nodes that take too long are killed, as are all after a second
 /// signal.
 async fn end_all(nodes: &mut [Node], signals: &mut Signals) {
     for node in nodes.iter() {

@@ -90,7 +90,7 @@ pub(crate) async fn run(
             (SiteOrder::Failover, rehearsal, force, yes)
         }
     };
-    // If no site has the right role, the refusal of any says what to do.
+    // If no site has the required role, the first one is asked: its refusal says what to do.
     let is_meant =
         |site: &&Asked| (site.status.role == "primary") != (order == SiteOrder::Failover);
     let newest = sites.iter().filter(is_meant).max_by_key(|site| site.status.epoch);
@@ -107,7 +107,7 @@ pub(crate) async fn run(
     Ok(Exit::Done)
 }
 
-/// Each site among the endpoints, as its leader sees it if that answers; at least one.
+/// The status of each site among the endpoints, from its leader if that answers; never empty.
 async fn ask_all(client: &Client) -> anyhow::Result<Vec<Asked>> {
     let options = client.options();
     let ask = options.endpoints.iter().map(async |endpoint| {
@@ -122,7 +122,7 @@ async fn ask_all(client: &Client) -> anyhow::Result<Vec<Asked>> {
     });
     let mut answers: Vec<Asked> = join_all(ask).await.into_iter().flatten().collect();
     if answers.is_empty() {
-        // With the patience and the error of any other command.
+        // Retry with the regular client, for the same timeout and error as in any other command.
         answers.push(Asked { client: client.clone(), status: client.site().await?.value });
     }
     answers.sort_by_key(|asked| (asked.status.epoch, asked.status.leads, asked.status.revision));

@@ -76,7 +76,8 @@ pub(crate) async fn run(
     Ok(Exit::Done)
 }
 
-/// Reads the key and its versions, each below the revision of the one after it.
+/// Reads the key, then its earlier versions: each at the revision just before the next newer
+/// version.
 async fn explain(
     arguments: &ExplainArguments,
     client: &Client,
@@ -153,7 +154,7 @@ mod tests {
     use bytes::Bytes;
 
     #[test]
-    fn a_key_is_told_with_its_lease_and_its_versions() {
+    fn a_key_is_shown_with_its_lease_and_its_versions() {
         let version = |version: u64, value: &'static str| KeyValue {
             key: Bytes::from_static(b"k"),
             value: Bytes::from_static(value.as_bytes()),

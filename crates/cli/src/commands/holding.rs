@@ -94,7 +94,7 @@ struct TenureArguments {
     command: Vec<OsString>,
 }
 
-/// What this program holds.
+/// The lock or office that this program holds.
 enum Held {
     Lock(Lock),
     Office(Office),
@@ -256,7 +256,7 @@ async fn run(
     }
 }
 
-/// Prints what is held, and holds on until this program is interrupted or the lease is lost.
+/// Prints the lock or office, and holds it until this program is interrupted or the lease is lost.
 async fn stay(held: &Held, signals: &mut Signals, output: Output) -> anyhow::Result<Exit> {
     let (key, token) = (escaped(held.key()), held.token().to_string());
     match output {
@@ -302,7 +302,7 @@ fn code(status: ExitStatus) -> u8 {
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
 }
 
-/// The error of a request by itself, so that it is explained as for other commands.
+/// Unwraps the error of a request, so that it is explained as for other commands.
 fn explained(error: QueueError) -> anyhow::Error {
     match error {
         QueueError::Call(error) => error.into(),
@@ -339,7 +339,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_ends_as_a_shell_would_tell_it() {
+    fn the_exit_code_of_a_command_follows_the_shell_convention() {
         assert_eq!(code(ExitStatus::from_raw(3 << 8)), 3);
         assert_eq!(code(ExitStatus::from_raw(libc::SIGKILL)), 137);
     }

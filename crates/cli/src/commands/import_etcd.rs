@@ -148,7 +148,8 @@ pub(crate) async fn run(
         )?;
         report.note_existing(&existing);
         let verified = interruption.or(verify(&mut destination, &reading)).await;
-        // Last, because it locks this command out; and whatever the verification found.
+        // Authentication is enabled last, because it locks this command out, and even if the
+        // verification failed.
         if users.is_enabled {
             client.change_auth(&AuthChange::Enable {}).await.context(
                 "the import has ended, but the cluster may be open to everybody: run `mainstay auth \

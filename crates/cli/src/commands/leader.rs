@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn one_sentence_says_who_leads_and_whether_that_was_wanted() {
+    fn one_sentence_names_the_leader_and_whether_it_is_the_requested_one() {
         for (change, said) in [
             (change(2, 2), "n2 leads since term 5, after 12 ms; it was n1"),
             (
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn done_means_that_who_was_named_leads_or_that_somebody_else_does() {
+    fn a_transfer_is_done_if_the_named_node_leads_or_without_a_name_any_other() {
         assert_eq!(exit(&change(2, 2), true), Exit::Done);
         assert_eq!(exit(&change(3, 2), true), Exit::NotHeld);
         assert_eq!(exit(&change(3, 2), false), Exit::Done);

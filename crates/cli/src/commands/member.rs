@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn one_sentence_says_what_happened_and_what_is_tolerated_now() {
+    fn one_sentence_reports_the_change_and_the_failures_tolerated() {
         for (change, said) in [
             (
                 change("added", None),

@@ -31,7 +31,7 @@ impl ProtectionArguments {
     }
 }
 
-/// Accepts a key in the form in which refusals name it, too.
+/// Parses `KEY=VALUE`. The key may have the prefix `protection.`, as it has in error messages.
 fn setting(text: &str) -> Result<(String, String), &'static str> {
     let text = text.strip_prefix("protection.").unwrap_or(text);
     let (key, value) = text.rsplit_once('=').ok_or("write KEY=VALUE, as in client_rate=1000")?;

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_sentence_says_how_it_is_and_what_else_is_in_the_way() {
+    fn one_sentence_reports_the_mode_and_any_other_reason_to_refuse_writes() {
         assert!(sentence(true, None).starts_with("read-only:"));
         assert!(sentence(false, None).starts_with("writable"));
         assert!(sentence(false, Some("quota")).ends_with("refuses writes: quota"));

@@ -153,7 +153,7 @@ async fn answering_clients(findings: &Findings, net: &Arc<dyn Net>) -> Vec<Answe
             let Ok(endpoint) = url.parse::<Endpoint>() else { continue };
             let options =
                 ClientOptions { timeout: CLIENT_DEADLINE, ..ClientOptions::new(vec![endpoint]) };
-            // The version is told to everybody, also if the cluster has users.
+            // Requesting the version needs no login, even if authentication is enabled.
             let answer = Client::new(Arc::clone(net), options).version().await;
             if answer.is_ok_and(|answer| answer.header.cluster_id == findings.cluster_id) {
                 answering.push(Answering {
@@ -224,13 +224,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_new_folder_stands_beside_the_old_one() {
+    fn the_new_folder_is_next_to_the_old_one() {
         assert_eq!(recovered_beside(Path::new("/data/n1")), Path::new("/data/n1.recovered"));
         assert_eq!(recovered_beside(Path::new("n1.mainstay/")), Path::new("n1.mainstay.recovered"));
     }
 
     #[test]
-    fn whoever_answers_is_named_with_the_address() {
+    fn members_that_still_answer_are_named_with_their_addresses() {
         let answering = [
             Answering { name: "n1".to_owned(), address: "a:1".to_owned(), is_certain: true },
             Answering { name: "n2".to_owned(), address: "b:2".to_owned(), is_certain: false },

@@ -146,7 +146,7 @@ fn report(
     Ok(())
 }
 
-/// The pairs as they were, and their revision.
+/// The pairs to restore, and the revision at which they were read.
 async fn old_pairs(
     arguments: &RestoreKeysArguments,
     client: &Client,

@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_wins_over_the_environment_and_that_over_the_file() {
+    fn flags_override_the_environment_which_overrides_the_file() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = folder.path().join("mainstay.toml");
         let text = "name = \"of-file\"\nzone = \"of-file\"\nsite = \"of-file\"\n";
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_file_is_told_with_line_and_key() {
+    fn an_invalid_file_is_reported_with_line_and_key() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = folder.path().join("mainstay.toml");
         std::fs::write(&file, "name = \"n1\"\nnmae = \"n2\"\n").expect("written");

@@ -91,7 +91,7 @@ async fn save(
     drop(file);
     let status = snapshot_status(&unfinished.path)
         .context("the snapshot did not arrive completely; nothing was saved, try again")?;
-    // Unlike a rename, a link does not replace a file that came into being meanwhile.
+    // Unlike a rename, a link does not replace a file that was created in the meantime.
     match fs::hard_link(&unfinished.path, path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(taken(path).into()),
         // Some file systems have no links.

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_says_is_wrong_and_who_says_nothing_is_told_under_the_table() {
+    fn reported_problems_and_silent_members_are_listed_below_the_table() {
         let (id, mut node) = state(2, 7);
         node.read_only = Some("quota".to_owned());
         let states = BTreeMap::from([state(u64::MAX - 1, 7), (id, node)]);
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_leader_is_about_to_do_is_told_and_what_it_would_do_if_it_may_not() {
+    fn planned_autopilot_actions_are_shown_and_are_hypothetical_if_it_is_off() {
         let advice_of = |enabled| Autopilot {
             enabled,
             leader: 1,

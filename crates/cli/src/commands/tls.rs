@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_dialled_by_its_hosts_and_on_its_own_machine() {
+    fn the_hosts_of_a_node_are_the_given_ones_and_localhost() {
         let hosts = |text: &str| text.parse::<NodeHosts>().map(|node| node.hosts);
         let wanted = ["10.0.0.1", "n1.example", "localhost", "127.0.0.1", "::1"];
         assert_eq!(hosts("n1=10.0.0.1, n1.example").expect("a node"), wanted);

@@ -54,7 +54,7 @@ pub(super) struct Plan {
     pub(super) client_addr: String,
     /// `host:port` for peers.
     pub(super) peer_addr: String,
-    /// Its place; empty if there is one site.
+    /// The node's site; empty if there is only one site.
     #[serde(default)]
     pub(super) site: String,
     #[serde(default)]
@@ -67,7 +67,7 @@ impl Plan {
         self.cluster_prefix() == other.cluster_prefix()
     }
 
-    /// What a line about its cluster begins with.
+    /// The prefix of output lines about this node's cluster.
     pub(super) fn cluster_prefix(&self) -> String {
         match self.site.as_str() {
             "" => String::new(),
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_the_place_of_the_folder_is_told() {
+    fn a_file_at_the_path_of_the_folder_is_reported() {
         let outer = folder();
         let file = outer.path().join("file");
         fs::write(&file, "").expect("written");
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_beyond_the_last_are_a_usage_error() {
+    fn ports_above_65535_are_a_usage_error() {
         let folder = folder();
         let error = Layout::open(folder.path(), Some(3), Some(65_530), None).expect_err("too high");
         assert!(error.is::<UsageError>());

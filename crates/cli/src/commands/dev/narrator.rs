@@ -47,7 +47,7 @@ impl Narrator {
         for node in nodes.iter().filter(|node| node.pid().is_some()) {
             let answer = match node.client().cluster().await {
                 Ok(answer) => answer,
-                // Authentication was enabled, so there is nothing to tell.
+                // Authentication was enabled, so the leader cannot be queried: report nothing.
                 Err(error) if needs_user(&error) => return None,
                 Err(_silent) => continue,
             };
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_told_and_nothing_else() {
+    fn only_changes_are_reported() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let mut narrator = Narrator::new(leader(1, "n1"));
@@ -129,14 +129,14 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_dies_before_the_first_look_has_a_successor_that_is_told() {
+    fn the_successor_of_a_leader_that_dies_before_the_first_poll_is_reported() {
         let mut narrator = Narrator::new(leader(1, "n1"));
         let told = narrator.tell(leader(2, "n3"), Instant::now());
         assert_eq!(told.as_deref(), Some("n3 leads now, in term 2; it was n1"));
     }
 
     #[test]
-    fn a_missing_leader_is_told_once_and_only_when_it_stays_away() {
+    fn a_missing_leader_is_reported_once_and_only_after_a_delay() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let mut narrator = Narrator::new(None);

@@ -66,7 +66,7 @@ pub(super) struct Death {
     pub(super) last_lines: Vec<String>,
 }
 
-/// Whether a node refused a request because it needs a user, or another one.
+/// Whether a node refused a request because its credentials were missing or invalid.
 pub(super) fn needs_user(error: &CallError) -> bool {
     error.problem().is_some_and(|problem| problem.status == 401)
 }
@@ -197,7 +197,8 @@ fn arguments(plan: &Plan, layout: &Layout) -> Vec<String> {
     ] {
         words.extend([flag.to_owned(), file.clone()]);
     }
-    // A client needs only the authority, and one with a certificate is its user.
+    // A client needs only the CA certificate. If it presents a certificate, that identifies its
+    // user.
     words.push("--client-cert-auth=optional".to_owned());
     words
 }
@@ -271,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_told_in_words() {
+    fn the_exit_of_a_node_is_described_in_words() {
         for (raw, words) in [
             (libc::SIGKILL, "was killed (SIGKILL)"),
             (74 << 8, "ended because its storage failed (exit code 74)"),

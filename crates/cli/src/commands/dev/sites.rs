@@ -9,10 +9,11 @@ use crate::commands::dev::{
     node::Node,
 };
 
-/// The site that is the first primary, the standby, and the third place of the witness.
+/// The locations: the site of the initial primary, that of the standby, and a third one for the
+/// witness.
 pub(super) const PLACES: [&str; 3] = ["a", "b", "c"];
 
-/// Distributes the plans: `nodes` to each site, then one node of the witness to each place.
+/// Distributes the plans: `nodes` to each site, then one node of the witness to each location.
 pub(super) fn distribute(plans: &mut [Plan], nodes: usize) {
     let (of_sites, of_witness) = plans.split_at_mut(2 * nodes);
     for (index, plan) in of_sites.iter_mut().enumerate() {
@@ -44,7 +45,8 @@ pub(super) fn arguments(plan: &Plan, layout: &Layout) -> Vec<String> {
     words
 }
 
-/// How to lose the primary, once it takes writes and has a standby; `None` until then.
+/// Instructions for killing the primary, once it accepts writes and has a standby; `None` until
+/// then.
 pub(super) async fn invitation(nodes: &[Node]) -> Option<String> {
     let sites = statuses(nodes).await;
     let is_ready = sites.len() == 2
@@ -72,7 +74,7 @@ pub(super) async fn news(nodes: &[Node], told_ms: &mut BTreeMap<String, u64>) ->
     news
 }
 
-/// Each site as the first of its nodes that answers sees it.
+/// The status of each site, from the first of its nodes that answers.
 async fn statuses(nodes: &[Node]) -> BTreeMap<String, SiteStatus> {
     let mut sites = BTreeMap::new();
     for node in nodes.iter().filter(|node| !node.plan().is_witness && !node.plan().site.is_empty())

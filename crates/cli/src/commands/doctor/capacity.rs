@@ -10,10 +10,10 @@ use mainstay_node::doctor::Finding;
 
 use crate::each_member::EachMember;
 
-/// The time between the two readings from which rates follow.
+/// The time between the two readings from which rates are computed.
 const OBSERVATION: Duration = Duration::from_secs(3);
 
-/// The shares of a limit from which a finding warns and fails.
+/// The fractions of a limit at which a finding becomes a warning and a failure.
 const WARN: f64 = 0.8;
 const FAIL: f64 = 0.95;
 
@@ -28,7 +28,7 @@ const MIB: f64 = 1024.0 * 1024.0;
 /// The use of one resource of one node.
 struct Usage {
     resource: &'static str,
-    /// Of the limit; 1 if it is reached.
+    /// The fraction of the limit that is used; 1 if it is reached.
     share: f64,
     detail: String,
     remedy: &'static str,

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_is_told_first_under_the_table() {
+    fn remedies_below_the_table_are_listed_worst_first() {
         let text = table(&findings());
         let (above, below) = text.split_once("What to do:\n").expect("something is wrong");
         assert!(above.lines().nth(1).is_some_and(|line| line.starts_with("ok")), "{text}");
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_get_five_columns_and_programs_the_worst() {
+    fn plain_output_has_five_columns_and_json_has_the_worst_verdict() {
         for line in lines(&findings()).lines() {
             assert_eq!(line.split('\t').count(), 5, "{line}");
         }

@@ -24,7 +24,7 @@ pub(super) struct Node {
     name: String,
     watchers: Vec<KeyWatcher>,
     watcher_count: u64,
-    /// Why they are not known.
+    /// Why this member's watchers could not be queried.
     error: Option<String>,
 }
 
@@ -58,7 +58,7 @@ impl Usage {
         Ok(usage)
     }
 
-    /// What follows the value of a revision; nothing if its author is not known.
+    /// The suffix that names the author of a revision; empty if the author is unknown.
     pub(super) fn author(&self, revision: u64) -> String {
         match self.authors.get(&revision) {
             None => String::new(),

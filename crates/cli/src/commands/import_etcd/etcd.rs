@@ -77,7 +77,7 @@ impl EtcdError {
         matches!(self, Self::Refused { message, .. } if message.contains(text))
     }
 
-    /// Whether the request had no user, or a token that has ended.
+    /// Whether the request had no user, or a token that has expired.
     pub(super) fn needs_login(&self) -> bool {
         let texts = [
             "user name is empty",
@@ -149,7 +149,7 @@ impl Etcd {
         Err(EtcdError::Unavailable(format!("no endpoint can be reached: {failures}")))
     }
 
-    /// Logs in, now and whenever the token ends. A server without authentication needs no login.
+    /// Logs in, now and whenever the token expires. A server without authentication needs no login.
     pub(super) async fn log_in(&mut self, name: String, password: String) -> Result<(), EtcdError> {
         self.login = Some(AuthenticateRequest { name, password });
         match self.renew_token().await {

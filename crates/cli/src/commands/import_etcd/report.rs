@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_kept_is_said_only_where_there_is_something() {
+    fn data_that_is_not_imported_is_mentioned_only_if_there_is_any() {
         let about = About {
             cluster_id: 7,
             version: "3.4.23".to_owned(),

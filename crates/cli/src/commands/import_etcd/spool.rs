@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fingerprint_sees_every_number_every_byte_and_the_order() {
+    fn a_fingerprint_depends_on_every_field_and_on_the_order() {
         let of = |pairs: &[KeyValue]| {
             let mut fingerprint = Fingerprint::default();
             pairs.iter().for_each(|pair| fingerprint.add(pair));

@@ -29,7 +29,7 @@ impl DatabaseSource for Snapshot {
     }
 }
 
-/// Reads the users and roles of `source`, through a file without a name in `spool_dir`.
+/// Reads the users and roles of `source`, through an unnamed temporary file in `spool_dir`.
 pub(super) async fn read(source: &mut Etcd, spool_dir: &Path) -> anyhow::Result<SavedUsers> {
     let mut file = tempfile::tempfile_in(spool_dir)
         .with_context(|| format!("create a file in {}; see --spool-dir", spool_dir.display()))?;

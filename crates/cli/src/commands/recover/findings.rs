@@ -256,7 +256,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_may_be_lost_and_what_is_decided_is_said_plainly() {
+    fn the_text_states_the_possible_loss_and_the_decisions() {
         let text = text(&findings(), Path::new("/data/n1.recovered"));
         for wanted in [
             "index 812 of term 4",
@@ -271,7 +271,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn nothing_is_said_to_be_lost_when_a_majority_is_there() {
+    fn no_loss_is_reported_when_a_majority_of_the_folders_is_given() {
         let findings = Findings { is_quorum: true, undecided: 0, ..findings() };
         let text = losses(&findings);
         assert!(text.starts_with("Nothing is lost"), "{text}");

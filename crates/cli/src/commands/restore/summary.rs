@@ -73,7 +73,7 @@ pub(super) fn done(restored: &Summary, new: &NewCluster, into: &Path) -> String 
     format!("Restored: {}.\n{}", point(restored), recover::done(new, into))
 }
 
-/// Exactly what was reached.
+/// Describes the exact point that the restore reached.
 fn point(restored: &Summary) -> String {
     let Summary { revision, sequence, wall_ms, .. } = restored;
     let written = match wall_ms {
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_reached_and_what_is_left_out_is_said_exactly() {
+    fn the_text_states_the_restored_point_and_the_omitted_changes() {
         let text = text(&summary(), Some(Path::new("/new")));
         for wanted in [
             "cluster 7 in epoch 1",
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limits_of_a_file_of_etcd_are_said() {
+    fn the_limitations_of_an_etcd_snapshot_are_stated() {
         let kind = SavedFileKind::Etcd { had_hash: false, had_authentication: true };
         let summary = Summary { kind: SourceKind::File(kind), cluster_id: 0, ..summary() };
         let text = text(&summary, None);

@@ -8,13 +8,13 @@ use mainstay_client::{
     command::{Compare, Delete, KeyRange, Operand, Operation, Put, Relation, Txn},
 };
 
-/// The most keys of a transaction; the default limit of a cluster.
+/// The maximum number of keys in a transaction: the default limit of a cluster.
 const TXN_KEYS_MAX: usize = 128;
 
-/// A transaction ends with the key that makes it this large.
+/// A transaction takes no further keys once it has reached this size.
 const TXN_BYTES: usize = 512 * 1024;
 
-/// What has to change for the keys to be as they were.
+/// The changes that restore the keys to their old state.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Difference {
     /// The changes, by key.
@@ -122,7 +122,7 @@ impl Change {
         }
     }
 
-    /// The key is still as it was seen.
+    /// A compare that holds if the key has not changed since it was read.
     fn compare(&self) -> Compare {
         let (Self::Write { seen, .. } | Self::Delete { seen, .. }) = self;
         Compare {
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changed_is_undone_and_what_has_a_lease_is_left_alone() {
+    fn changes_are_undone_and_keys_with_a_lease_are_left_alone() {
         let then = state(&[
             ("changed", 1, 2, 0),
             ("deleted", 2, 3, 0),

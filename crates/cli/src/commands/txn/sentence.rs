@@ -211,7 +211,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_quoted_word_means_itself_in_every_place(key in ".{1,12}", value in ".{0,12}") {
+        fn a_quoted_word_is_literal_in_every_position(key in ".{1,12}", value in ".{0,12}") {
             let quoted = |word: &str| {
                 format!("\"{}\"", word.replace('\\', "\\\\").replace('"', "\\\""))
             };

@@ -12,7 +12,7 @@ use mainstay_world::{Net, RealNet};
 use super::{super::channel::WorldExecutor, *};
 
 #[test]
-fn pages_grow_slowly_towards_their_bytes_and_shrink_at_once() {
+fn the_page_limit_grows_gradually_towards_the_target_size_and_shrinks_at_once() {
     let page = |keys: usize, value: usize| {
         let pair = mvccpb::KeyValue {
             key: Bytes::from_static(b"key"),
@@ -94,7 +94,7 @@ async fn lagging_member() -> (String, Arc<Mutex<Vec<String>>>) {
 }
 
 #[tokio::test]
-async fn a_member_that_lags_behind_hides_no_living_lease() {
+async fn a_lagging_member_does_not_hide_live_leases() {
     let (address, asked) = lagging_member().await;
     let endpoint = address.parse().expect("an endpoint");
     let mut etcd = Etcd::connect(Arc::new(RealNet), vec![endpoint]).await.expect("connects");
