@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_tell_the_position() {
+    fn the_answer_header_is_parsed_from_the_response_headers() {
         let mut headers = HeaderMap::new();
         for (name, value) in [
             ("mainstay-cluster-id", "18446744073709551615"),

@@ -26,7 +26,7 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `no_archive` if the node has none.
     pub async fn archive_base(&self) -> Result<Answer<BackupPoint>, CallError> {
-        // If no node answers, this says so without the long wait.
+        // If no node answers, this call fails without waiting for the long upload timeout.
         self.backup().await?;
         let call = Call::write(Method::POST, "/v1/backup/base".to_owned());
         self.call_json_until(&call, Instant::now() + BASE_TIME_MAX).await

@@ -48,7 +48,7 @@ impl Circuit {
         Attempt { permit: self.breaker.enter(self.time(now)).ok(), is_probe }
     }
 
-    /// Takes in the result of an exchange; returns the new state if it has changed.
+    /// Records the result of an exchange; returns the new state if it has changed.
     pub(crate) fn end(
         &self,
         attempt: Attempt,
@@ -59,7 +59,8 @@ impl Circuit {
             // The client's own limit says nothing about the node.
             Some(Failure::Busy { .. }) => None,
             Some(_unanswered) => self.breaker.failed(attempt.permit?, self.time(now)),
-            // Also if the answer took so long that the next probe has started.
+            // A successful probe closes the breaker even if it was so slow that the next probe has
+            // started.
             None if attempt.is_probe => self.breaker.reset(),
             None => self.breaker.succeeded(attempt.permit?, self.time(now)),
         };
@@ -76,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn three_attempts_without_an_answer_open_it_and_one_slow_answer_closes_it() {
+    fn three_unanswered_attempts_open_the_breaker_and_one_slow_answer_closes_it() {
         let (circuit, now) = (Circuit::new(Sabotage::default()), Instant::now());
         let (endpoint, waited) = (|| "127.0.0.1:1".parse().expect("an endpoint"), Duration::ZERO);
         let fail = |failure| circuit.end(circuit.begin(now), Some(&failure), now);

@@ -25,7 +25,7 @@ pub(crate) struct Shared {
     pub(crate) net: Arc<dyn Net>,
     pub(crate) endpoints: Endpoints,
     pub(crate) retries: RetryBudget,
-    /// A budget of their own for leases, which other calls cannot use up.
+    /// A separate retry budget for leases, which other calls cannot use up.
     pub(crate) urgent_retries: RetryBudget,
     pub(crate) sabotage: Sabotage,
     /// The origin of the time in `retries`.

@@ -24,7 +24,7 @@ impl Credentials {
         Self(value)
     }
 
-    /// The credentials in the header `Authorization` of another request, to hand them on.
+    /// The credentials in the header `Authorization` of another request, for forwarding.
     #[must_use]
     pub fn of_header(mut value: HeaderValue) -> Self {
         value.set_sensitive(true);

@@ -139,7 +139,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn what_people_write_becomes_an_address() {
+    fn common_notations_are_parsed_to_an_address() {
         for (text, address) in [
             ("http://127.0.0.1:2379", "127.0.0.1:2379"),
             ("http://127.0.0.1:2379/", "127.0.0.1:2379"),
@@ -194,7 +194,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_read_is_dialled_as_it_is_shown(
+        fn a_parsed_endpoint_round_trips_and_has_a_host_and_a_port(
             text in "((http|HTTP|https)://)?[a-z0-9.:\\[\\]@ -]{0,12}(:[0-9]{0,6})?/?",
         ) {
             if let Ok(endpoint) = text.parse::<Endpoint>() {

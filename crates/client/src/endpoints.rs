@@ -250,7 +250,7 @@ impl Endpoints {
     /// The endpoint for a URL that a member published; `None` if this client cannot use it.
     pub(crate) fn published(&self, url: &str) -> Option<Endpoint> {
         let endpoint: Endpoint = url.parse().ok()?;
-        // The members may serve both and publish the other one.
+        // A member may serve both TLS and plain text, and publish the plain-text URL.
         if self.configured.iter().all(Endpoint::is_secured) {
             return Some(endpoint.with_tls());
         }
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn members_come_and_go_and_what_was_configured_stays() {
+    fn discovered_endpoints_follow_the_members_and_configured_ones_stay() {
         let now = Instant::now();
         let known = endpoints(&[1, 2], now);
         known.refreshed(Some(&cluster(3, None, &[(1, 1), (3, 3)])), now);
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn another_clusters_members_and_addresses_that_are_none_are_not_taken_over() {
+    fn members_of_another_cluster_and_invalid_addresses_are_ignored() {
         let now = Instant::now();
         let known = endpoints(&[1], now);
         known.refreshed(Some(&cluster(3, None, &[(2, 2)])), now);
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn every_node_is_tried_once_those_that_failed_last() {
+    fn every_node_is_tried_once_and_failed_nodes_are_tried_last() {
         let now = Instant::now();
         let known = endpoints(&[1, 2, 3], now);
         known.failed(&endpoint(2), now);
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn the_members_are_asked_for_after_a_second_then_seldom_and_when_something_changed() {
+    fn members_are_refreshed_after_a_second_then_rarely_and_after_a_change() {
         let now = Instant::now();
         let known = endpoints(&[1, 2], now);
         assert!(!known.is_refresh_due(now));
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_is_told_not_to_does_not_ask() {
+    fn a_client_without_discovery_never_refreshes_the_members() {
         let now = Instant::now();
         let options = ClientOptions { discover: false, ..ClientOptions::new(vec![endpoint(1)]) };
         let known = Endpoints::new(Arc::new(RealNet), &options, Sabotage::default(), now);

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn the_status_of_the_answer_counts_and_other_bodies_are_no_problem() {
+    fn the_http_status_takes_precedence_and_other_bodies_are_not_problem_documents() {
         let body = br#"{"status":503,"code":"new"}"#;
         let problem = problem_of(StatusCode::BAD_GATEWAY, body).expect("a problem");
         assert_eq!(problem.status, 502);
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_evaluated_request_settles_what_earlier_attempts_did() {
+    fn only_an_evaluated_request_settles_the_outcome_of_earlier_attempts() {
         assert!(settles_earlier_attempts(&problem(412, "compare_failed")));
         assert!(settles_earlier_attempts(&problem(400, "key_empty")));
         assert!(!settles_earlier_attempts(&problem(503, "no_leader")));

@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_no_node_takes_is_not_sent() {
+    fn a_key_that_every_node_would_refuse_is_not_sent() {
         let error = key_path(&[b'k'; KEY_BYTES_MAX + 1]).expect_err("too long");
         assert_eq!(error.took_effect, mainstay_api::TookEffect::No);
     }

@@ -14,7 +14,8 @@
 //! tokens. `docs/client.md` is the user guide, and `examples/` contains runnable programs.
 //!
 //! All communication uses [`mainstay_world::Net`], so the same client works with a simulated
-//! network. TLS and authentication are not supported yet.
+//! network. TLS is a property of that network; a user's name and password are set with
+//! `Client::with_credentials`.
 //!
 //! ```no_run
 //! use std::sync::Arc;

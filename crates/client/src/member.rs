@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_read_and_written_as_the_api_has_it() {
+    fn a_change_is_read_and_written_in_the_format_of_the_api() {
         let text = r#"{"change":"replaced","id":"14","name":"n3","replaces":"13","dry_run":false,"failures_tolerated_before":0,"failures_tolerated_after":1,"cluster_id":"7","epoch":"1","took_ms":12}"#;
         let change: MemberChange = serde_json::from_str(text).expect("is read");
         assert_eq!((change.id, change.replaces), (14, Some(13)));

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_do_not_run_ahead_of_what_the_cluster_keeps() {
+    fn numbers_stay_within_the_window_above_the_lowest_awaited_one() {
         let numbering = numbering();
         let first = numbering.take_within(3).expect("nothing is awaited");
         for _ in 0..2 {

@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_queue_holds_no_keys_of_another_whose_name_begins_alike() {
+    fn queues_whose_names_share_a_prefix_have_separate_keys() {
         let jobs = prefix(&Bytes::from_static(b"jobs"));
         assert!(prefix(&Bytes::from_static(b"jobs")).starts_with(&jobs));
         assert!(!prefix(&Bytes::from_static(b"jobs-2")).starts_with(&jobs));

@@ -15,7 +15,7 @@ impl Sabotage {
         is_paid || self.0.is_planted("free-retries")
     }
 
-    /// The time that a breaker is told.
+    /// The time that is passed to a circuit breaker.
     pub(crate) fn breaker_time(&self, time: Duration) -> Duration {
         if self.0.is_planted("breaker-stays-open") { Duration::ZERO } else { time }
     }

@@ -8,7 +8,7 @@ use mainstay_world::Instant;
 
 use crate::{answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes};
 
-/// Longer than a node checks an order and waits for its end.
+/// Longer than a node takes to check an order and to wait for its completion.
 const ORDER_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// A change of roles.

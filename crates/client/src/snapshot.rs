@@ -1,6 +1,6 @@
 //! Downloads the whole state of the cluster as one file.
 //!
-//! The client passes the bytes on as they arrive and does not look into them. A download that breaks
+//! The client passes the bytes on as they arrive and does not parse them. A download that breaks
 //! off is not continued, because another node's snapshot has other bytes.
 
 use std::time::Duration;

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unfinished_message_is_not_given_out() {
+    fn an_incomplete_message_is_not_returned() {
         assert_eq!(parse(b"data: half\n", 3), Ok(Vec::new()));
     }
 
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_refused() {
+    fn invalid_utf8_is_refused() {
         assert_eq!(parse(b"data: \xff\n\n", 64), Err(ParseError::NotText));
     }
 }

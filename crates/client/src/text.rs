@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_refused_with_their_line() {
+    fn invalid_bytes_are_refused_with_their_line() {
         let latin = decode_text(b"a = 1\n# gr\xfcn\n").expect_err("a legacy code page");
         assert_eq!(latin.to_string(), "line 2 is not UTF-8; save the file as UTF-8");
         let cut = &utf16(u16::to_le_bytes)[..9];

@@ -39,7 +39,7 @@ async fn a_key_is_read_with_its_history() {
 }
 
 #[tokio::test]
-async fn no_key_is_an_answer_and_no_route_is_an_error() {
+async fn a_missing_key_is_an_answer_and_a_missing_route_is_an_error() {
     let replies = [problem(404, "not_found", "no", ""), problem(404, "unknown_route", "no", "")];
     let node = Node::start(replies).await;
     let client = client(&[&node.endpoint]);
@@ -72,7 +72,7 @@ async fn calls_share_a_connection() {
 }
 
 #[tokio::test]
-async fn a_kept_connection_that_was_closed_costs_a_write_nothing() {
+async fn a_closed_idle_connection_does_not_fail_a_write() {
     let closing = Reply::AnswerThenClose(answer(200, &[], WRITTEN));
     let node = Node::start([closing, json(WRITTEN)]).await;
     let client = client(&[&node.endpoint]);
@@ -84,7 +84,7 @@ async fn a_kept_connection_that_was_closed_costs_a_write_nothing() {
 }
 
 #[tokio::test]
-async fn an_endpoint_that_cannot_be_reached_is_passed_over_and_then_left_alone() {
+async fn an_unreachable_endpoint_is_skipped_and_then_avoided() {
     let dead = dead_endpoint().await;
     let node = Node::start([json(WRITTEN), json(WRITTEN)]).await;
     let client = client(&[&dead, &node.endpoint]);
@@ -94,7 +94,7 @@ async fn an_endpoint_that_cannot_be_reached_is_passed_over_and_then_left_alone()
 }
 
 #[tokio::test]
-async fn nobody_at_home_is_said_soon_and_had_no_effect() {
+async fn a_call_fails_early_and_without_effect_if_no_endpoint_is_reachable() {
     let (one, other) = (dead_endpoint().await, dead_endpoint().await);
     let error = client(&[&one, &other]).put(put()).await.expect_err("nobody is there");
     assert_eq!(error.took_effect, TookEffect::No);
@@ -103,7 +103,7 @@ async fn nobody_at_home_is_said_soon_and_had_no_effect() {
 }
 
 #[tokio::test]
-async fn a_bare_write_that_lost_its_answer_is_not_sent_again() {
+async fn a_write_without_an_origin_is_not_retried_after_a_lost_answer() {
     for lost in [Reply::Drop, Reply::Silence] {
         let first = Node::start([lost]).await;
         let second = Node::start([json(WRITTEN)]).await;
@@ -115,7 +115,7 @@ async fn a_bare_write_that_lost_its_answer_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn a_recognised_write_that_lost_its_answer_is_sent_again_as_the_same() {
+async fn a_write_with_an_origin_is_retried_with_it_after_a_lost_answer() {
     for lost in [Reply::Drop, Reply::Silence, problem(504, "outcome_unknown", "unknown", "")] {
         let first = Node::start([lost]).await;
         let second = Node::start([json(WRITTEN)]).await;
@@ -128,7 +128,7 @@ async fn a_recognised_write_that_lost_its_answer_is_sent_again_as_the_same() {
 }
 
 #[tokio::test]
-async fn any_write_that_was_refused_for_now_is_sent_again() {
+async fn any_write_that_was_refused_temporarily_is_retried() {
     for refusal in [
         problem(503, "no_leader", "no", r#","retry_after_ms":1000"#),
         problem(503, "shutting_down", "no", ""),
@@ -143,7 +143,7 @@ async fn any_write_that_was_refused_for_now_is_sent_again() {
 }
 
 #[tokio::test]
-async fn what_waiting_cannot_cure_is_not_sent_again() {
+async fn a_permanent_refusal_is_not_retried() {
     for refusal in [
         problem(412, "compare_failed", "no", ""),
         problem(503, "read_only", "no", r#","reason":"quota","retry_after_ms":1000"#),
@@ -170,7 +170,7 @@ async fn a_refusal_in_read_only_mode_has_a_type() {
 }
 
 #[tokio::test]
-async fn what_an_earlier_attempt_left_unknown_stays_so_unless_it_is_settled() {
+async fn an_unknown_outcome_stays_unknown_unless_a_later_attempt_settles_it() {
     let full = problem(429, "idempotency_full", "no", r#","retry_after_ms":60000"#);
     let settled = problem(412, "compare_failed", "no", "");
     for (last, expected) in [(full, TookEffect::Unknown), (settled, TookEffect::No)] {
@@ -192,7 +192,7 @@ async fn reads_are_repeated_whatever_happened_and_never_have_an_effect() {
 }
 
 #[tokio::test]
-async fn something_that_is_no_node_is_reported_as_such() {
+async fn a_server_that_is_not_a_node_is_reported_as_such() {
     let node = Node::start([Reply::Answer(answer(200, &[], "<html>"))]).await;
     let error = client(&[&node.endpoint]).cluster().await.expect_err("no JSON");
     assert!(matches!(error.failure, Failure::Malformed { .. }));
@@ -251,7 +251,7 @@ async fn a_session_numbers_its_writes() {
 }
 
 #[tokio::test]
-async fn leases_are_granted_renewed_looked_at_and_revoked() {
+async fn leases_are_granted_renewed_read_and_revoked() {
     let node = Node::start([
         json(r#"{"id":"77","ttl_ms":10000,"revision":"9"}"#),
         json(r#"{"id":"77","ttl_ms":10000}"#),
@@ -271,7 +271,7 @@ async fn leases_are_granted_renewed_looked_at_and_revoked() {
 }
 
 #[tokio::test]
-async fn a_sick_node_still_tells_its_health() {
+async fn an_unhealthy_node_still_reports_its_health() {
     let body = r#"{"status":"unhealthy","health":"false","reason":"no disk","checks":[{"name":"disk","ok":false,"detail":""}]}"#;
     let node = Node::start([Reply::Answer(answer(503, &[], body))]).await;
     let health = client(&[&node.endpoint]).health().await.expect("an answer").value;
@@ -279,7 +279,7 @@ async fn a_sick_node_still_tells_its_health() {
 }
 
 #[tokio::test]
-async fn nodes_are_told_to_give_up_before_the_client_does() {
+async fn the_timeout_sent_to_a_node_is_shorter_than_the_clients() {
     let node = Node::start([json(WRITTEN)]).await;
     let client = mainstay_client::Client::new(
         std::sync::Arc::new(mainstay_world::RealNet),

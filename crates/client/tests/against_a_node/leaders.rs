@@ -7,7 +7,7 @@ use crate::node::{Node, Reply, client, dead_endpoint, json, problem};
 const CHANGED: &str = r#"{"changed":true,"from":"11","from_name":"n1","leader":"12","leader_name":"n2","term":"5","took_ms":12,"wanted":"12","wanted_name":"n2"}"#;
 
 #[tokio::test]
-async fn another_node_leads_by_name_or_by_nobodys_wish() {
+async fn leadership_is_transferred_with_or_without_a_named_target() {
     let dead = dead_endpoint().await;
     let node = Node::start([json(CHANGED), json(CHANGED)]).await;
     let client = client(&[&dead, &node.endpoint]);
@@ -21,7 +21,7 @@ async fn another_node_leads_by_name_or_by_nobodys_wish() {
 }
 
 #[tokio::test]
-async fn a_transfer_of_unknown_outcome_is_not_asked_for_again() {
+async fn a_transfer_of_unknown_outcome_is_not_retried() {
     for lost in [Reply::Drop, Reply::Silence, problem(504, "outcome_unknown", "unknown", "")] {
         let first = Node::start([lost]).await;
         let second = Node::start([json(CHANGED)]).await;
@@ -33,7 +33,7 @@ async fn a_transfer_of_unknown_outcome_is_not_asked_for_again() {
 }
 
 #[tokio::test]
-async fn a_refused_transfer_ends_and_one_without_a_leader_waits_for_it() {
+async fn a_refused_transfer_fails_and_one_without_a_leader_is_retried() {
     for code in ["lagging", "not_healthy", "not_a_voter", "no_candidate", "busy"] {
         let more = r#","retry_after_ms":1000"#;
         let node = Node::start([problem(409, code, "no", more), json(CHANGED)]).await;
@@ -46,7 +46,7 @@ async fn a_refused_transfer_ends_and_one_without_a_leader_waits_for_it() {
 }
 
 #[tokio::test]
-async fn a_node_tells_whom_it_hears_and_why_leaders_changed() {
+async fn a_node_reports_its_peers_and_the_causes_of_elections() {
     let told = r#"{"node":{"id":"11","name":"n1","leader":null,"leader_name":null,"score":1,
         "reason":"scheduling_lag","scheduling_lag_ms":12.5,"oldest_sync_ms":0,"stall_budget_ms":300,
         "silent_peers":1,"local_pauses":"2","unknown_heartbeats":"0","new":"in a later version"},

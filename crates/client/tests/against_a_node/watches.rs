@@ -25,7 +25,7 @@ async fn revisions(watch: &mut mainstay_client::Watch, count: usize) -> Vec<u64>
 }
 
 #[tokio::test]
-async fn a_watch_tells_changes_and_progress() {
+async fn a_watch_delivers_changes_and_progress() {
     let delete = "event: change\nid: 8\ndata: {\"revision\":\"8\",\"events\":[{\"type\":\"delete\",\"key\":\"YQ==\",\"mod_revision\":\"8\"}]}\n\n";
     let progress = "event: progress\nid: 12\ndata: {}\n\n";
     let node = Node::start([Reply::EventsThenSilence(change(7) + delete + progress)]).await;
@@ -50,7 +50,7 @@ async fn a_watch_tells_changes_and_progress() {
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_elsewhere_without_gap_or_duplicate() {
+async fn a_watch_resumes_at_another_node_without_gap_or_duplicate() {
     let cancelled = "event: cancelled\ndata: {\"reason\":\"slow\",\"resume_revision\":\"8\"}\n\n";
     let first = Node::start([
         Reply::EventsThenClose(change(5)),
@@ -75,7 +75,7 @@ async fn a_watch_goes_on_elsewhere_without_gap_or_duplicate() {
 }
 
 #[tokio::test]
-async fn a_watch_without_a_start_begins_after_what_was_acknowledged_before() {
+async fn a_watch_without_a_start_revision_begins_after_all_acknowledged_writes() {
     let present = problem(404, "not_found", "no", "");
     let node = Node::start([present, Reply::EventsThenSilence(change(10))]).await;
     let mut watch = client(&[&node.endpoint]).watch(WatchRequest::key("a")).await.expect("a watch");
@@ -107,7 +107,7 @@ async fn a_store_that_was_restored_ends_the_watch() {
 }
 
 #[tokio::test]
-async fn a_watch_that_is_refused_for_good_ends() {
+async fn a_permanently_refused_watch_ends() {
     let node = Node::start([problem(400, "bad_parameter", "no", "")]).await;
     let mut watch = client(&[&node.endpoint]).watch(from(3)).await.expect("a watch");
     let error = watch.next().await.expect_err("refused");
@@ -116,7 +116,7 @@ async fn a_watch_that_is_refused_for_good_ends() {
 }
 
 #[tokio::test]
-async fn a_watch_that_nobody_serves_ends_when_its_patience_does() {
+async fn a_watch_that_no_node_serves_ends_after_its_time_limit() {
     let no_leader = || problem(503, "not_ready", "no", "");
     let node = Node::start(std::iter::repeat_with(no_leader).take(100)).await;
     let mut watch = client(&[&node.endpoint]).watch(from(3)).await.expect("a watch");
@@ -126,7 +126,7 @@ async fn a_watch_that_nobody_serves_ends_when_its_patience_does() {
 }
 
 #[tokio::test]
-async fn a_dropped_wait_loses_nothing() {
+async fn cancelling_next_loses_no_message() {
     let node = Node::start([Reply::EventsThenSilence(change(5) + &change(6))]).await;
     let mut watch = client(&[&node.endpoint]).watch(from(5)).await.expect("a watch");
     let mut told = Vec::new();
