@@ -175,7 +175,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_alarm_has_a_lease_of_its_own_that_no_client_asks_for() {
+    fn every_alarm_has_a_distinct_lease_id_that_clients_never_request() {
         let members = [NO_MEMBER, 1, 2, 1 << 46, u64::MAX, 8_926_327_417_036_424_895];
         let alarms = members
             .into_iter()

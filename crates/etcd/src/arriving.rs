@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_unfinished_is_known_however_the_bytes_come() {
+    fn incomplete_messages_are_tracked_however_the_bytes_are_split() {
         let bytes = [framed(b"abc"), framed(b""), framed(&[7; 300])].concat();
         for piece in 1..bytes.len() {
             let mut progress = FrameProgress::default();
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_is_bounded_together_with_others_and_given_back() {
+    fn shares_have_a_common_limit_and_are_released_on_drop() {
         let arriving = Arriving::default();
         let mut first = arriving.share();
         first.set(ARRIVING_BYTES_MAX).expect("fits");
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_message_that_does_not_arrive_is_given_up() {
+    async fn an_incomplete_message_times_out() {
         use futures_util::{StreamExt as _, stream};
         use http_body_util::BodyExt as _;
         let begun = Ok(Bytes::from_static(b"\0\0\0\0\x09half"));

@@ -12,7 +12,7 @@ use tonic::Status;
 
 use crate::{deadline::timeout, error, shared::Shared};
 
-/// The longest that a request runs, as in etcd with its own election timeout.
+/// The longest time that a request may run, as in etcd with its own election timeout.
 const REQUEST_MAX: Duration = Duration::from_secs(7);
 
 /// Services for administration.
@@ -73,7 +73,7 @@ pub(crate) fn next_step(context: &RequestContext) -> RequestContext {
     RequestContext { deadline: Instant::now() + REQUEST_MAX, ..context.clone() }
 }
 
-/// The leader, if a quorum follows it: an etcd that lost its quorum leads no more.
+/// The leader, unless the quorum is lost: an etcd leader steps down in that case.
 pub(crate) fn leader(status: &mainstay_consensus::Status) -> Option<u64> {
     status.leader.filter(|_leader| status.read_only != Some(ReadOnlyReason::NoQuorum))
 }

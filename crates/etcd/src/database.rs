@@ -13,7 +13,8 @@
 //! alarms are empty, because a restore makes new members. `confState`, which etcd keeps for Raft, is
 //! written by the restore. The format follows etcd's `server/storage/schema` and `mvcc/kvstore.go`.
 //!
-//! Users keep the hashes of their passwords, so that a restored etcd is as closed as this cluster.
+//! Users keep the hashes of their passwords, so that a restored etcd enforces the same
+//! authentication as this cluster.
 //!
 //! A compaction that has not freed all its versions is recorded as scheduled but not finished; an
 //! etcd that starts from the file completes it, as after a crash.
@@ -88,7 +89,7 @@ impl Frame {
         file.bucket("alarm");
         file.bucket("auth");
         let auth = &self.auth;
-        // A new etcd has the same revision without an entry.
+        // Auth revision 1 needs no entry: a new etcd starts with it.
         if auth.revision() > 1 {
             file.entry(b"authEnabled", &[u8::from(auth.is_enabled())]);
             file.entry(b"authRevision", &auth.revision().to_be_bytes());
@@ -237,7 +238,7 @@ fn user(name: &str, user: &User) -> Vec<u8> {
     push_bytes(&mut bytes, 2, user.password().map_or(&[][..], Secret::expose));
     user.roles().for_each(|role| push_bytes(&mut bytes, 3, role.as_bytes()));
     let options = UserAddOptions { no_password: user.password().is_none() };
-    // Some versions of etcd end themselves when a user has no options.
+    // Some versions of etcd exit when a user has no options.
     push_message(&mut bytes, 4, &options.encode_to_vec());
     bytes
 }
@@ -375,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn both_passes_make_the_same_file_and_a_compaction_that_goes_on_is_not_finished() {
+    fn both_passes_agree_and_a_running_compaction_is_recorded_as_unfinished() {
         let compactions = [(0, true, false), (9, false, false), (9, true, true)];
         for (compact_revision, swept, finished) in compactions {
             let leases = (1..5_000).map(|id| (id, 60_001)).collect();

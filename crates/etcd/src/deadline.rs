@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn times_of_grpc_are_read_and_nonsense_is_passed_over() {
+    fn grpc_timeouts_are_parsed_and_malformed_ones_are_ignored() {
         for (text, wanted) in [
             ("5S", Some(Duration::from_secs(5))),
             ("1H", Some(Duration::from_secs(3_600))),

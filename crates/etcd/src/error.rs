@@ -160,7 +160,7 @@ fn overloaded(limit: &'static str, retry_after: Duration) -> Status {
     status
 }
 
-/// Converts the error of a request that may not be made.
+/// Converts the error of a request that was denied.
 pub(crate) fn of_denied(denied: &Denied) -> Status {
     match denied {
         Denied::NoUser => user_empty(),
@@ -287,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_reason_to_take_no_writes_has_the_code_whose_retries_are_right() {
+    fn every_read_only_reason_has_a_code_that_makes_clients_retry_correctly() {
         let told = |error: DoorError| {
             let status = of_door(error);
             (status.code(), status.message().to_owned())
@@ -312,14 +312,14 @@ mod tests {
             let error = DoorError::NotTaken(NotTaken::ReadOnly { reason });
             assert_eq!(told(error), (code, text.to_owned()), "{reason:?}");
         }
-        // The same reasons, found out in another place.
+        // The same reasons, as refusals of the store.
         let full = Refusal::SpaceExceeded { bytes: 2, quota_bytes: 1 };
         assert_eq!(told(DoorError::Refused(full)).0, Code::ResourceExhausted);
         assert_eq!(told(Refusal::ReadOnly.into()), (Code::FailedPrecondition, operator));
     }
 
     #[test]
-    fn what_passes_by_itself_is_unavailable_and_nothing_is_unknown() {
+    fn temporary_errors_and_unknown_outcomes_have_the_code_unavailable() {
         for not_taken in [NotTaken::NoLeader, NotTaken::NotReady, NotTaken::ShuttingDown] {
             assert_eq!(of_not_taken(&not_taken).code(), Code::Unavailable, "{not_taken:?}");
         }

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_one_whole_message_that_is_not_compressed_is_taken() {
+    fn only_exactly_one_uncompressed_message_is_accepted() {
         let message = |bytes: &'static [u8]| only_message(&Bytes::from_static(bytes));
         assert_eq!(message(b"\0\0\0\0\x02ab").as_deref(), Some(&b"ab"[..]));
         assert_eq!(message(b"\0\0\0\0\0").as_deref(), Some(&b""[..]));

@@ -139,7 +139,7 @@ mod tests {
     use ServingStatus::{NotServing, ServiceUnknown, Serving as Serves};
 
     #[test]
-    fn a_node_that_refuses_writes_serves_what_is_of_use_without_them() {
+    fn a_read_only_node_serves_the_services_that_are_useful_without_writes() {
         let all = [NODE, "etcdserverpb.Watch", KV, LEASE, LOCK, ELECTION];
         for (read_only, expected) in [
             (None, &all[..]),
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_a_leader_serves_what_needs_none() {
+    fn a_node_without_a_leader_serves_the_services_that_need_no_leader() {
         for (node, leader, expected) in [
             (true, true, [Serves, Serves, Serves]),
             (true, false, [Serves, Serves, NotServing]),

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_that_is_no_single_message_is_handed_on_whole() {
+    async fn a_body_that_is_not_a_single_message_is_passed_on_unchanged() {
         for frames in [
             &[&b"\0\0\0\0\x02a"[..], b"b"][..],
             &[b"\0\0\0\0\x02ab", b"\0\0\0\0\x02cd", b"rest"],

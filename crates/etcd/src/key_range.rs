@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_range_tells_its_kind() {
+    fn the_end_of_a_range_determines_its_kind() {
         let range =
             |end: &'static [u8]| key_range(Bytes::from_static(b"k"), Bytes::from_static(end)).end;
         assert_eq!(range(b""), RangeEnd::Single);

@@ -74,7 +74,7 @@ pub(crate) async fn alarm(
             let wanted = |alarm: &AlarmMember| kind == AlarmType::None || alarm.alarm() == kind;
             api.alarms().into_iter().filter(wanted).collect()
         }
-        // `NONE` is no alarm that could be raised or cleared.
+        // `NONE` is not an alarm that can be raised or cleared.
         _ if kind == AlarmType::None => Vec::new(),
         AlarmAction::Activate => {
             api.raise(context, &alarm).await?;

@@ -46,7 +46,7 @@ pub(crate) struct Place {
     pub(crate) header: ResponseHeader,
     /// The value of the key, if it already existed.
     pub(crate) value_before: Option<Bytes>,
-    /// Keeps the place when used; dropping it without that gives the place up.
+    /// Sending on it keeps the place; dropping it without sending gives the place up.
     keep: oneshot::Sender<()>,
 }
 

@@ -1,4 +1,4 @@
-//! Makes a store of a database file of etcd, such as `etcdctl snapshot save` writes.
+//! Builds a store from a database file of etcd, such as `etcdctl snapshot save` writes.
 //!
 //! The reverse of `database.rs`, for files that etcd wrote. The versions of all keys are read in the
 //! order of their revisions and imported in steps of whole revisions, as from a running etcd: see
@@ -26,13 +26,13 @@ use sha2::{Digest as _, Sha256};
 
 use crate::saved_database::users::SavedUsers;
 
-/// A step ends with the revision that makes it this large.
+/// A step takes no further revisions once it has reached this size.
 const STEP_BYTES: usize = 1024 * 1024;
 
 /// The most leases in a step.
 const STEP_LEASES: usize = 2_000;
 
-/// The length of the hash behind a database.
+/// The length of the hash that follows a database.
 const HASH_LEN: u64 = 32;
 
 /// Databases are whole pages, whose size is a multiple of this.
@@ -44,7 +44,7 @@ const HASHED_AT_ONCE: usize = 1024 * 1024;
 /// The id under which the import is recorded in the store, until it ends.
 const SOURCE: u64 = 1;
 
-/// The term of the entries, which are of no log.
+/// The term of the import's entries, which belong to no Raft log.
 const TERM: u64 = 1;
 
 /// What a database file of etcd contains.
@@ -56,19 +56,19 @@ pub struct SavedDatabase {
     pub index: u64,
     /// The term of that entry.
     pub term: u64,
-    /// Whether etcd asked for passwords, as the store then does.
+    /// Whether authentication was enabled in etcd; it is then enabled in the store, too.
     pub had_authentication: bool,
-    /// Whether the file had a hash, which then was the right one.
+    /// Whether the file had a hash. If so, it was verified.
     pub had_hash: bool,
 }
 
-/// A database file that no store can be made of.
+/// Why a database file cannot be loaded into a store.
 #[derive(Debug, thiserror::Error)]
 pub enum SavedDatabaseError {
     /// The file cannot be read, or is damaged.
     #[error("{0}")]
     File(#[source] ReadError<io::Error>),
-    /// The hash behind the database is not that of its bytes.
+    /// The hash that follows the database does not match its content.
     #[error("it is damaged: its bytes do not have the hash that etcd wrote behind them")]
     Hash,
     /// A database of another program.
@@ -86,7 +86,7 @@ pub enum SavedDatabaseError {
     /// Something that the store does not accept.
     #[error("its content up to revision {revision} cannot be taken over: {refusal}")]
     Refused {
-        /// The revision of the last key that was to be taken over.
+        /// The revision of the last key that was to be imported.
         revision: u64,
         /// The reason.
         #[source]
@@ -105,7 +105,7 @@ struct StoredLease {
 }
 
 impl SavedDatabaseError {
-    /// Whether the file is something else than a database of etcd.
+    /// Whether the file is not a database of etcd at all.
     #[must_use]
     pub const fn is_of_another_file(&self) -> bool {
         matches!(self, Self::File(ReadError::Foreign) | Self::Foreign { .. })
@@ -141,7 +141,7 @@ impl SavedDatabase {
     }
 }
 
-/// Opens a file of `len` bytes, and says whether it had a hash, which then was verified.
+/// Opens a file of `len` bytes and verifies its hash, if it has one. Also returns whether it has.
 pub(crate) fn open<S: Source<Error = io::Error>>(
     mut source: S,
     len: u64,
@@ -154,7 +154,7 @@ pub(crate) fn open<S: Source<Error = io::Error>>(
     Ok((FileReader::open(source, len).map_err(SavedDatabaseError::File)?, had_hash))
 }
 
-/// Compares the hash behind the first `len` bytes with theirs.
+/// Checks the first `len` bytes against the hash that follows them.
 fn verify(source: &mut impl Source<Error = io::Error>, len: u64) -> Result<(), SavedDatabaseError> {
     let mut read = |offset, buffer: &mut [u8]| {
         let read = source.read_at(offset, buffer);

@@ -60,7 +60,7 @@ struct Method {
     kind: &'static str,
     started: AtomicU64,
     ended: [AtomicU64; CODES],
-    /// Of calls that are not streams.
+    /// The durations of unary calls.
     durations: Durations,
 }
 

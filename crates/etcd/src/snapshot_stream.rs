@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn pieces_are_full_but_for_the_last_and_the_hash_is_of_all() {
+    async fn all_pieces_but_the_last_are_full_and_the_hash_covers_them_all() {
         let (mut sending, mut waiting) = sending(10);
         let file: Vec<u8> = (0..=255).cycle().take(2 * PIECE_BYTES + 10).collect();
         let (first, second) = file.split_at(PIECE_BYTES + 7);
@@ -191,14 +191,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_takes_nothing_for_a_minute_is_given_up() {
+    async fn a_snapshot_is_aborted_if_the_client_reads_nothing_for_a_minute() {
         let (mut sending, _waiting) = sending(1);
         let given_up = sending.whole_pieces(&vec![0; 2 * PIECE_BYTES]).await;
         assert_eq!(given_up.expect_err("is given up").code(), Code::DeadlineExceeded);
     }
 
     #[tokio::test]
-    async fn a_client_that_is_gone_ends_the_work() {
+    async fn a_snapshot_is_aborted_if_the_client_disconnects() {
         let (mut sending, waiting) = sending(1);
         drop(waiting);
         let gone = sending.whole_pieces(&vec![0; PIECE_BYTES]).await;

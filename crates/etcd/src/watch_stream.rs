@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_is_not_split() {
+    fn an_answer_within_the_limit_is_not_split() {
         let parts = fragments(answer(&[10, 10]), 1_000);
         assert_eq!(parts.len(), 1);
         assert!(!parts[0].head.fragment);

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_method_of_etcd_but_a_range_in_pieces_has_a_path() {
+    fn every_method_except_range_stream_has_a_path() {
         let reached = PATHS.map(|(path, _grpc_path)| method(path).expect(path).path);
         for method in METHODS.iter().filter(|method| !method.service().ends_with("Health")) {
             // etcd's gateway does not have it either.

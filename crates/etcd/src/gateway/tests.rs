@@ -47,7 +47,7 @@ fn read<M: prost::Message + Default>(name: &str, json: &str) -> M {
 }
 
 #[test]
-fn what_is_zero_is_left_out_and_what_is_large_is_text() {
+fn zero_fields_are_omitted_and_64_bit_numbers_are_strings() {
     let dead = proto::LeaseKeepAliveResponse { id: 7, ..Default::default() };
     assert_eq!(write("LeaseKeepAliveResponse", &dead), r#"{"ID":"7"}"#);
     let header = proto::ResponseHeader { cluster_id: u64::MAX, raft_term: 2, ..Default::default() };
@@ -67,7 +67,7 @@ fn what_is_zero_is_left_out_and_what_is_large_is_text() {
 }
 
 #[test]
-fn events_are_told_by_name_and_puts_not_at_all() {
+fn event_types_are_written_by_name_and_put_is_omitted() {
     use mainstay_etcd_protocol::mvccpb::{Event, KeyValue, event::EventType};
     let kv = Some(KeyValue { key: Bytes::from_static(b"a"), ..KeyValue::default() });
     let events = [EventType::Put, EventType::Delete].map(|kind| Event {
@@ -95,7 +95,7 @@ fn base64_may_have_line_ends_and_text_keeps_them() {
 }
 
 #[test]
-fn names_of_both_kinds_are_read_and_unknown_ones_passed_over() {
+fn both_spellings_of_field_names_are_read_and_unknown_ones_are_ignored() {
     for json in [
         r#"{"key":"YQ==","range_end":"Yg==","limit":"5","sort_order":"DESCEND"}"#,
         r#"{"key":"YQ","rangeEnd":"Yg==","limit":5,"sortOrder":2,"color":{"red":[1]}}"#,

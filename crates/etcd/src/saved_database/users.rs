@@ -1,6 +1,6 @@
 //! The users and roles in a database file of etcd.
 //!
-//! Password hashes are taken over, since both use bcrypt.
+//! Password hashes are copied unchanged, since both use bcrypt.
 
 use std::io;
 
@@ -63,7 +63,8 @@ pub struct SavedUsers {
 }
 
 impl SavedUsers {
-    /// Reads them from a file of `len` bytes without its keys, and checks that a store takes them.
+    /// Reads the users and roles from a file of `len` bytes, skipping its keys, and checks that a
+    /// store accepts them.
     ///
     /// # Errors
     /// [`SavedDatabaseError`].
