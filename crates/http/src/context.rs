@@ -15,10 +15,10 @@ use mainstay_world::Instant;
 
 use crate::problem::Problem;
 
-/// How long the node works on a request unless told otherwise.
+/// The timeout of a request that does not specify one.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
-/// The longest that a client may ask for.
+/// The longest timeout that a client may request.
 const TIMEOUT_MAX_MS: u64 = 60_000;
 
 /// Longest idempotency key in bytes.
@@ -156,7 +156,8 @@ impl Idempotency<'_> {
     }
 }
 
-/// Keeps what a header says; a second one would have to win or to lose in silence.
+/// Stores the value of a header. A duplicate is refused, because one of the two values would be
+/// ignored silently.
 fn once<T>(place: &mut Option<T>, name: &str, value: T) -> Result<(), Problem> {
     match place.replace(value) {
         None => Ok(()),

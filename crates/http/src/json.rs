@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_said_with_their_place() {
+    fn errors_are_reported_with_their_position() {
         for (body, wanted) in [
             ("{\n \"kye\": \"\"}", "line 2, column 6: unknown field `kye`"),
             (

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fractions_have_three_digits_and_what_is_no_number_is_null() {
+    fn fractions_have_three_digits_and_non_finite_numbers_are_null() {
         for (number, written) in [
             (8.0, "8"),
             (8.254_6, "8.255"),

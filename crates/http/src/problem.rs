@@ -173,8 +173,7 @@ impl Problem {
         problem
     }
 
-    /// The problem's code.
-    /// The code by which programs recognise it.
+    /// The code by which programs recognise the problem.
     pub fn code(&self) -> &str {
         &self.0.document.code
     }
@@ -189,7 +188,7 @@ impl Problem {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         let Details { document, allow, repeated } = *self.0;
         if document.status == StatusCode::UNAUTHORIZED.as_u16() {
-            // Browsers ask for a name and a password then.
+            // This header makes browsers prompt for a name and a password.
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"mainstay\""));
         }
         if let Some(after_ms) = document.retry_after_ms {

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_query_of_a_probe_may_say_anything() {
+    fn the_query_of_a_probe_is_never_refused() {
         let query = Query::of_probe(Some("exclude=a,b&verbose&other=%4&exclude=c&exclude=&=x"));
         assert_eq!(query.words("exclude").collect::<Vec<_>>(), ["a", "b", "c"]);
         assert!(query.has("verbose") && !query.has("none"));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parameter_without_a_value_counts_as_left_out_where_that_does_no_harm() {
+    fn a_parameter_without_a_value_counts_as_missing_where_that_is_safe() {
         let known = ["limit", "consistency", "lease", "on", "key_base64"];
         let query = Query::parse(Some("limit=&consistency=&lease=&on&key_base64="), &known);
         let query = query.expect("parses");
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_taken_as_other_languages_write_them() {
+    fn flags_and_choices_ignore_case_and_flags_accept_1_and_0() {
         let query =
             Query::parse(Some("a=True&b=0&c=STALE&d=1&e=FALSE"), &["a", "b", "c", "d", "e"]);
         let query = query.expect("parses");

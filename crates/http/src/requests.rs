@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_are_counted_where_they_belong_and_strange_ones_apart() {
+    fn requests_are_counted_by_label_and_unknown_ones_separately() {
         let requests = Requests::new();
         let count = |method: &[u8], status: u16, took_ms| {
             let method = Method::from_bytes(method).expect("is a method");

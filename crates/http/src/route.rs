@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_looks_at_the_node_is_answered_while_it_stops() {
+    fn only_routes_about_the_node_itself_are_answered_while_it_stops() {
         let open: Vec<_> =
             Route::all().filter(|route| route.is_about_the_node()).map(Route::label).collect();
         assert!(open.contains(&"/health/ready") && open.contains(&"/v1/cluster"));

@@ -88,8 +88,8 @@ enum Stage {
     Closing,
 }
 
-/// Who answers the requests of a connection. Both share one type, because hyper's generic code is
-/// compiled for each.
+/// The source of the answers on a connection. Both variants share one type, because hyper's generic
+/// code is compiled for each type.
 #[derive(Clone)]
 enum Responder {
     Front(Arc<Shared>),
@@ -197,7 +197,7 @@ async fn admit(
                 None => surplus.take(stream, client).await,
             },
             Err(error) => {
-                // Such errors come in large numbers.
+                // Accept errors come in bursts, so their log messages are rate-limited.
                 if told.is_none_or(|told| told.elapsed() >= TELL_AGAIN) {
                     warn!(%error, "a connection could not be accepted; more may follow");
                     told = Some(Instant::now());
@@ -237,7 +237,7 @@ async fn serve(
                     Err(problem) => shared.refuse(&request, problem),
                 },
             };
-            // Browsers must not take a value for a page because of its content.
+            // Keeps browsers from sniffing a stored value and rendering it as a page.
             if !is_grpc {
                 response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
             }

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_date_is_written_as_http_has_it_whatever_the_clock_says() {
+    fn a_date_has_the_http_format_for_any_clock_value() {
         assert_eq!(date(784_111_777_999), "Sun, 06 Nov 1994 08:49:37 GMT");
         assert_eq!(date(0), "Thu, 01 Jan 1970 00:00:00 GMT");
         assert_eq!(date(u64::MAX), "Fri, 31 Dec 9999 23:59:59 GMT");

@@ -362,7 +362,7 @@ mod tests {
     const IDLE: u64 = Patience::USUAL.idle_seconds;
 
     #[test]
-    fn a_client_that_says_nothing_or_half_a_request_loses_its_place_after_half_a_minute() {
+    fn a_connection_without_a_complete_request_is_closed_after_30_seconds() {
         assert!(!ended_after(HEAD, |_silent| {}));
         assert!(ended_after(HEAD + 1, |_silent| {}));
         assert!(ended_after(HEAD + 1, |state| state.read()));
@@ -391,13 +391,13 @@ mod tests {
     }
 
     #[test]
-    fn a_kept_connection_ends_when_nothing_is_asked_for_a_quarter_of_an_hour() {
+    fn an_idle_persistent_connection_is_closed_after_15_minutes() {
         assert!(!ended_after(IDLE, ask));
         assert!(ended_after(IDLE + 1, ask));
     }
 
     #[test]
-    fn a_peer_that_takes_nothing_is_ended_whatever_it_speaks() {
+    fn a_client_that_does_not_read_is_disconnected_with_any_protocol() {
         for speak in [ask, |state: &Arc<ConnectionState>| state.multiplex()] {
             assert!(ended_after(STUCK_SECONDS_MAX + 1, |state| {
                 speak(state);
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn when_there_is_no_place_left_silent_and_idle_connections_make_room_soon() {
+    fn at_the_limit_silent_and_idle_connections_are_closed_early() {
         let Patience { head_seconds, idle_seconds } = Patience::WHEN_FULL;
         assert!(!ended_among(1, head_seconds, |_silent| {}));
         assert!(ended_among(1, head_seconds + 1, |_silent| {}));
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_bounded_and_given_back() {
+    fn connections_are_limited_and_released_on_drop() {
         let connections = Arc::new(Connections::new(1));
         let open = connections.open().expect("there is room");
         assert!(connections.open().is_none());
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_refused_learns_the_limit_and_what_raises_it() {
+    fn a_refused_client_learns_the_limit_and_how_to_raise_it() {
         let told = |max| Connections::new(max).no_place().detail().to_owned();
         assert!(told(150).contains("150 connections") && told(150).contains("ulimit -n"));
         assert!(!told(CONNECTIONS_MAX).contains("ulimit"), "more files would not help");

@@ -46,7 +46,7 @@ pub(crate) struct ConnectionTask<S> {
     places: Vec<Place>,
     free: Vec<usize>,
     woken: Arc<Woken>,
-    /// What is being polled; kept for its memory.
+    /// The children that are being polled; a field, so that its allocation is reused.
     turn: Vec<usize>,
     connection: Arc<Child>,
     connection_waker: Waker,
@@ -64,7 +64,7 @@ const UNSENT_MAX: u32 = 16;
 /// The number of the connection among the children; those of requests follow.
 const CONNECTION: usize = 0;
 
-/// A connection or a request, as its waker knows it.
+/// The waker state of a connection or a request.
 struct Child {
     number: usize,
     is_woken: AtomicBool,
@@ -215,7 +215,7 @@ impl<S: AsyncWrite + Unpin> ConnectionTask<S> {
 
 impl<S> Drop for ConnectionTask<S> {
     fn drop(&mut self) {
-        // Requests hold the executor, which would keep those that were not started for ever.
+        // Breaks a reference cycle: requests hold the executor, which holds those not yet started.
         let arrived = std::mem::take(&mut *lock(&self.arrived.0));
         drop(arrived);
     }
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn with_the_connection_its_requests_end() {
+    async fn requests_end_with_their_connection() {
         let held = Arc::new(());
         let request = |held: Arc<()>| async move {
             std::future::pending::<()>().await;

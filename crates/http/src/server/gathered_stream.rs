@@ -31,8 +31,8 @@ struct Gathered<S> {
     waiting: Vec<u8>,
     /// How much of `waiting` was sent.
     sent: usize,
-    /// Whether something was written to `stream` since it was flushed. TLS keeps what the socket
-    /// did not take.
+    /// Whether something was written to `stream` since it was flushed. TLS buffers the bytes that
+    /// the socket did not accept.
     is_unflushed: bool,
     /// Why sending failed, for the connection.
     failure: Option<io::Error>,
@@ -138,7 +138,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for GatheredStream<S> {
         self.lock().poll_write(context, &[IoSlice::new(bytes)])
     }
 
-    /// The task of the connection does it, after everything that is ready was written.
+    /// Does not send: the task of the connection does, after everything that is ready was written.
     fn poll_flush(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(self.lock().check())
     }
@@ -171,13 +171,13 @@ mod tests {
 
     use super::*;
 
-    /// What the client received, write by write; it receives `room` more bytes.
+    /// A client that records each write, and accepts `room` more bytes.
     #[derive(Default)]
     struct Client {
         received: Vec<Vec<u8>>,
         room: usize,
         is_gone: bool,
-        /// As TLS does, it hands on the end of what was written only when it is flushed.
+        /// Holds back the end of the written bytes until a flush, as TLS does.
         keeps_end: bool,
     }
 
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_written_and_flushed_in_one_turn_leaves_together() {
+    async fn writes_and_flushes_of_one_turn_are_sent_together() {
         let mut stream = stream(usize::MAX);
         for part in [&b"head"[..], b"value", b"status"] {
             stream.write_all(part).await.expect("is written");

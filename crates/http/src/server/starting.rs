@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn while_a_node_starts_it_says_so_at_once_and_that_it_lives() {
+    async fn a_starting_node_refuses_requests_at_once_and_passes_liveness_probes() {
         Scope::production()
             .run(Box::pin(async {
                 let net = RealNet;

@@ -1,7 +1,7 @@
 //! Protects the node from web pages that its users have open.
 //!
-//! A browser sends the requests of any page to any address, so a page of a stranger could write to
-//! a node that only the user's machine can reach. Two rules prevent that:
+//! A browser sends the requests of any page to any address, so a foreign page could write to a node
+//! that only the user's machine can reach. Two rules prevent that:
 //!
 //! - A page writes only to its own origin: the `Origin` of a write is the address that the request
 //!   was sent to.
@@ -45,8 +45,8 @@ impl WebPages {
         }
     }
 
-    /// Refuses a request that a page of a stranger may have sent. Programs pay one look at a header:
-    /// browsers add `Origin` to every write, and name themselves in every read.
+    /// Refuses a request that a foreign page may have sent. For other programs this costs one
+    /// header lookup: browsers add `Origin` to every write, and identify themselves in every read.
     pub(crate) fn check<B>(&self, request: &Request<B>) -> Result<(), Problem> {
         let headers = request.headers();
         let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("null"));
@@ -76,7 +76,7 @@ impl WebPages {
         without_default(authority) == without_default(address) || self.allows(authority)
     }
 
-    /// Whether no stranger can point this name at the node: it is the node's, or an IP address,
+    /// Whether no attacker can point this name at the node: it is the node's, or an IP address,
     /// which is not resolved, or has no dot (`localhost`, a container, a service) and so is not in
     /// the public DNS.
     fn is_own(&self, authority: &str) -> bool {
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_page_may_ask_for_what_it_cannot_read() {
+    fn a_read_from_a_foreign_origin_is_not_refused() {
         let headers = [("host", "localhost:2379"), ("origin", "http://attacker.example")];
         assert_eq!(refused("GET", &headers), None);
     }

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_knows_a_value_by_any_tag_of_its_list() {
+    fn if_none_match_matches_any_tag_of_its_list() {
         let knows = |lines: &[&'static str]| {
             let pairs: Vec<_> = lines.iter().map(|line| ("if-none-match", *line)).collect();
             knows(&headers(&pairs), 7)

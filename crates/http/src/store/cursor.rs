@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cursor_comes_back_as_it_was_and_its_parts_are_refused() {
+    fn a_cursor_round_trips_and_a_truncated_one_is_refused() {
         let cursor = Cursor {
             revision: 7,
             count: 9,

@@ -52,7 +52,7 @@ pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
     let query = Query::parse(request.uri().query(), &KNOWN)?;
     let wanted = watch_request(&query, request.headers())?;
     let from_now = wanted.from_revision == 0;
-    // A password may have to be checked, which a watch does not wait for.
+    // Authorized here, because a password check may have to be awaited and `watch` is synchronous.
     front.door.require(&context, "watch", Access::Read(&wanted.range)).await?;
     let watch = front.door.watch(&context, wanted)?;
     // The header has the revision after which a watch without a start revision begins.

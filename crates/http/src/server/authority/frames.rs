@@ -70,7 +70,7 @@ struct Headers {
     block: Vec<u8>,
 }
 
-/// The frames are no valid header block, or too many.
+/// The frames do not form a valid header block, or there are too many of them.
 struct Unreadable;
 
 impl Frames {
@@ -85,7 +85,7 @@ impl Frames {
         }
     }
 
-    /// Adds received bytes; none mean the end of the stream.
+    /// Adds received bytes; an empty slice means the end of the stream.
     pub(super) fn arrive(&mut self, bytes: &[u8]) {
         self.arrived.extend_from_slice(bytes);
         if bytes.is_empty() {

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_such_string_is_refused() {
+    fn a_malformed_string_is_refused() {
         // Padding of a whole byte, padding with zeros, and the code that stands for the end.
         for coded in [&b"\x1f\xff"[..], b"\x18", b"\xff\xff\xff\xff"] {
             assert_eq!(decode(coded), None, "{coded:?}");

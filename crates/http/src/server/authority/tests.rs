@@ -1,5 +1,5 @@
-//! A client that makes use of everything that HPACK and frames offer, and what h2 reads of it
-//! behind the layer.
+//! Tests what h2 reads through the layer, with a client that uses every feature of HPACK and of
+//! HTTP/2 framing.
 
 use std::{
     collections::VecDeque,
@@ -23,7 +23,7 @@ use tokio::{
 
 use super::{AuthorityStream, PREFACE, huffman};
 
-/// Fields of the standard's list that the client knows, with their places.
+/// The fields of the static table that the client knows, with their indexes.
 const LISTED: [(usize, &str, &[u8]); 6] = [
     (1, ":authority", b""),
     (3, ":method", b"POST"),
@@ -33,7 +33,7 @@ const LISTED: [(usize, &str, &[u8]); 6] = [
     (58, "user-agent", b""),
 ];
 
-/// Authorities that h2 takes, and others.
+/// Authorities, and whether h2 accepts each.
 const AUTHORITIES: [(&[u8], bool); 10] = [
     (b"127.0.0.1:2379", true),
     (b"[::1]:2379", true),
@@ -61,7 +61,7 @@ struct Sent {
     table_bytes: Option<usize>,
 }
 
-/// What h2 made of a request.
+/// A request as h2 decoded it.
 #[derive(Debug, PartialEq, Eq)]
 struct Seen {
     path: String,
@@ -71,7 +71,7 @@ struct Seen {
 
 fn requests() -> impl Strategy<Value = Vec<Sent>> {
     let name = prop::sample::select(vec!["content-type", "user-agent", "grpc-timeout", "x-a", "x"]);
-    // What a value may have.
+    // The bytes that are allowed in a value.
     let byte = || prop_oneof![5 => 0x21_u8..0x7f, 1 => 0x80_u8..=0xff];
     let value = prop_oneof![
         8 => prop::collection::vec(byte(), 0..20),
@@ -96,7 +96,7 @@ fn requests() -> impl Strategy<Value = Vec<Sent>> {
     prop::collection::vec(sent, 1..8)
 }
 
-/// What an HPACK encoder keeps.
+/// The state of an HPACK encoder.
 struct Client {
     /// The newest first.
     table: VecDeque<(String, Vec<u8>)>,
@@ -137,7 +137,7 @@ impl Client {
         block
     }
 
-    /// Writes a field in one of the forms that there are, chosen by the bits of a number.
+    /// Writes a field in one of HPACK's representations, chosen by the bits of a number.
     fn write(&mut self, block: &mut Vec<u8>, name: &str, value: &[u8], form: u8) {
         let places = LISTED.map(|(place, name, value)| (place, name, value.to_vec()));
         let own = self.table.iter().enumerate();
@@ -254,7 +254,7 @@ impl AsyncRead for Pieces {
     }
 }
 
-/// What is written to it is lost.
+/// Discards everything that is written.
 impl AsyncWrite for Pieces {
     fn poll_write(
         self: Pin<&mut Self>,
@@ -274,7 +274,7 @@ impl AsyncWrite for Pieces {
 }
 
 fn run<T>(future: impl Future<Output = T>) -> T {
-    // When nothing can happen any more, the paused clock goes on by itself.
+    // When all tasks are idle, the paused clock advances automatically.
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true).build().expect("starts").block_on(future)
 }
@@ -311,7 +311,7 @@ fn seen(bytes: Vec<u8>, lens: &[usize], requests: usize) -> Vec<Seen> {
     })
 }
 
-/// Everything that comes out behind the layer.
+/// All bytes that the layer outputs.
 fn read_through(bytes: Vec<u8>, lens: &[usize]) -> Vec<u8> {
     let pieces = Pieces { bytes: bytes.into(), lens: lens.to_vec(), nth: 0, ends: true };
     run(async {
@@ -328,7 +328,7 @@ fn sorted(mut fields: Vec<(String, Vec<u8>)>) -> Vec<(String, Vec<u8>)> {
 
 proptest! {
     #[test]
-    fn h2_reads_what_was_sent_but_for_an_authority_that_it_does_not_take(
+    fn h2_reads_the_requests_as_sent_except_for_an_authority_that_it_refuses(
         (authority, is_taken) in prop::sample::select(AUTHORITIES.to_vec()),
         requests in requests(),
         lens in prop::collection::vec(prop_oneof![1..20_usize, 1_000..9_000_usize], 1..6),
@@ -345,7 +345,7 @@ proptest! {
     }
 
     #[test]
-    fn a_connection_whose_authority_is_taken_passes_untouched(
+    fn a_connection_whose_authority_is_accepted_passes_unchanged(
         requests in requests(),
         rest in prop::collection::vec(any::<u8>(), 0..100),
         lens in prop::collection::vec(1..500_usize, 1..6),
@@ -355,7 +355,7 @@ proptest! {
     }
 
     #[test]
-    fn bytes_that_are_no_http_2_pass_untouched(
+    fn bytes_that_are_not_http_2_pass_unchanged(
         preface_bytes in 0..PREFACE.len(),
         rest in prop::collection::vec(any::<u8>(), 0..300),
         lens in prop::collection::vec(1..30_usize, 1..6),
@@ -365,7 +365,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_frames_end_as_the_client_ends_them(
+    fn a_stream_of_damaged_frames_is_read_to_its_end(
         requests in requests(),
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..10),
         lens in prop::collection::vec(1..500_usize, 1..6),
@@ -375,7 +375,7 @@ proptest! {
             let place = PREFACE.len() + place.index(bytes.len() - PREFACE.len());
             bytes[place] = byte;
         }
-        // Whatever it makes of them, it comes to an end without a panic.
+        // The output is unspecified, but reading must end without a panic.
         let read = read_through(bytes, &lens);
         prop_assert!(read.starts_with(PREFACE));
     }
@@ -405,7 +405,7 @@ fn a_head_that_is_too_large_is_left_for_h2_to_refuse() {
 }
 
 #[test]
-fn a_small_head_that_stands_for_a_huge_one_is_not_written_out() {
+fn a_small_header_block_that_expands_to_a_huge_one_is_not_expanded() {
     // One field of nearly the whole table, and ten thousand references to it: 40 MB.
     let mut block = b"\x01\x08http://a\x40".to_vec();
     write_string(&mut block, b"x", false);
