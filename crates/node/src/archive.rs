@@ -1,4 +1,4 @@
-//! Wires the archive: opens its object store, starts archiving, and reports how it goes.
+//! Wires the archive: opens its object store, starts archiving, and reports its status.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,13 +15,13 @@ use crate::config::Config;
 const LAG_MAX: Duration = Duration::from_secs(60);
 
 /// Opens the object store that `config` names, with the credentials that this process has. Makes no
-/// call, so a store that cannot be reached keeps no node from starting.
+/// call, so an unreachable store does not prevent the node from starting.
 pub(crate) fn open_store(config: &Config) -> Result<Option<Arc<dyn ObjectStore>>, OpenError> {
     let Some(archive) = &config.archive else { return Ok(None) };
     open(&archive.url, &Environment::of_process()).map(Some)
 }
 
-/// What the archive needs of the log.
+/// The floor that keeps log entries until they are archived, up to the configured size.
 pub(crate) fn floor(config: &Config) -> ArchiveFloor {
     config
         .archive

@@ -81,7 +81,7 @@ impl Console {
         security: &Security,
     ) -> Arc<Self> {
         let url = urls.first().map_or("", String::as_str);
-        // The default port of this machine, if the URL is none.
+        // Falls back to the default port on this machine if the URL is missing or invalid.
         let own = url.parse().or_else(|_invalid| "127.0.0.1".parse()).expect("is an address");
         let options = ClientOptions {
             timeout: MEMBER_TIMEOUT,

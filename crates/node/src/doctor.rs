@@ -1,5 +1,5 @@
-//! Diagnoses a cluster: asks every member how it is, judges the answers by documented thresholds, and
-//! says what to do about each problem.
+//! Diagnoses a cluster: queries the state of every member, judges the answers by documented
+//! thresholds, and says what to do about each problem.
 //!
 //! Every member is asked directly, because only a node knows the state of its own disk, clock and
 //! links. `mainstay doctor` and the console show the findings. Nothing is changed.

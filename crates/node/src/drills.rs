@@ -2,8 +2,8 @@
 //!
 //! Each drill restores the newest point and a random one. The restore is a process of its own, the
 //! same `mainstay restore` that an operator would run. So a drill tests exactly that, its memory is
-//! returned when it ends, a crash concerns nobody, and it gets only the processor time that nothing
-//! else wants. It does not start if memory or disk could become scarce for the node.
+//! returned when it ends, a crash does not affect the node, and it gets only otherwise idle CPU
+//! time. It does not start if memory or disk could become scarce for the node.
 //!
 //! Of the nodes of a cluster, one that does not lead does the drill. Which one is decided by each
 //! node on its own; if they disagree for a moment, two drills or none take place.
@@ -29,7 +29,7 @@ use crate::{
 
 pub(crate) use log::DrillLog;
 
-/// A schedule is looked at at least this often, since clocks may be set.
+/// The schedule is checked at least this often, since the wall clock may be adjusted.
 const LOOK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Memory that a restore needs beside the state.

@@ -37,7 +37,7 @@ const ATTEMPT: Duration = Duration::from_secs(5);
 /// How often an unchanged obstacle is logged again.
 const REMINDER: Duration = Duration::from_secs(10);
 
-/// The timeout for a member to tell its cluster id.
+/// The timeout for a member to report its cluster id.
 const COMPARING: Duration = Duration::from_secs(2);
 
 /// The node could not join. The cluster is unchanged unless the variant says otherwise.
@@ -46,7 +46,7 @@ pub enum JoinError {
     /// The URL is invalid.
     #[error("the option join cannot be used")]
     Url(#[from] EndpointError),
-    /// The file with the user is unreadable or has another content.
+    /// The user file is unreadable or malformed.
     #[error("{} cannot be used as join_user_file: {why}", path.display())]
     User {
         /// The file.

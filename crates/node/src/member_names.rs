@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_comes_before_an_id_that_looks_the_same() {
+    fn a_name_takes_precedence_over_an_identical_id() {
         let names = MemberNames::for_tests(&[(11, "n1"), (12, "n2"), (13, "11")]);
         for (word, id) in [
             ("n2", Some(12)),

@@ -37,7 +37,7 @@ pub enum NewFolderError {
         path.display()
     )]
     NoRoom {
-        /// The folder around the new one.
+        /// The parent of the new folder.
         path: PathBuf,
         /// The free bytes.
         free: u64,
@@ -137,7 +137,7 @@ fn check_room(into: &Path, seed: &Seed) -> Result<(), NewFolderError> {
         Ok(free) if free < needed => {
             Err(NewFolderError::NoRoom { path: around.to_path_buf(), free, needed })
         }
-        // If the free space is unknown, the attempt will tell.
+        // If the free space is unknown, the write itself fails if there is too little.
         _ => Ok(()),
     }
 }
@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_empty_folder_is_as_good_as_none_and_any_other_is_taken() {
+    fn an_empty_folder_counts_as_free_and_any_other_as_taken() {
         let folder = tempfile::tempdir().expect("a folder");
         let into = folder.path().join("new");
         assert!(check_is_free(&into).is_ok() && check_is_free_or_empty(&into).is_ok());

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_quota_follows_what_is_scarcer_memory_or_disk() {
+    fn the_default_quota_follows_the_smaller_of_memory_and_disk() {
         const GIB: u64 = 1024 * 1024 * 1024;
         assert_eq!(quota_within(Some(4 * GIB), Some(100 * GIB)), GIB);
         assert_eq!(quota_within(Some(64 * GIB), Some(10 * GIB)), 10 * GIB / 4);
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_and_processor_time_are_read_from_what_linux_writes() {
+    fn memory_and_cpu_time_are_parsed_from_proc() {
         assert_eq!(resident_of("Name:\tx\nVmRSS:\t    2048 kB\n"), Some(2 * 1024 * 1024));
         let stat = "7 (a) b) S 1 7 7 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 3 0 5 6 7";
         assert_eq!(cpu_of(stat), Some(Duration::from_secs(3)));

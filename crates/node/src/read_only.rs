@@ -13,7 +13,8 @@ pub(crate) struct Announcer {
 }
 
 impl Announcer {
-    /// Compares the present mode with the last one. Periods between two looks go unlogged.
+    /// Compares the present mode with the last one. A period that begins and ends between two calls
+    /// is not logged.
     pub(crate) fn look(&mut self, door: &Door) {
         let now = door.write_mode().reason();
         if now == self.told {

@@ -69,8 +69,8 @@ struct State {
 }
 
 impl Reliability {
-    /// Reads what earlier runs have recorded, and puts the object store of `world` behind its breaker.
-    /// Makes no call, so a receiver that is down keeps no node from starting.
+    /// Reads what earlier runs have recorded, and puts the object store of `world` behind its
+    /// breaker. Makes no call, so a receiver that is down does not prevent the node from starting.
     pub(crate) fn open(config: &Config, world: &mut World) -> Result<Arc<Self>, ReceiverError> {
         let (node, config) = (config.name.clone(), config.reliability.clone());
         let archive = world.archive.as_mut().map(|store| guard(store, config.breaker.failures));

@@ -25,7 +25,7 @@ const ASIDE: &str = "removed-";
 /// The record that identifies a data folder.
 const RECORD: &str = "folder";
 
-/// Files that stay: the lock of this process, and what people read about the past.
+/// Files that are not moved at first: the lock of this process, the node's history, and the record.
 const STAY: [&str; 3] = ["LOCK", "history", RECORD];
 
 /// Empties `data_dir` if it belongs to a node that its cluster has removed.

@@ -233,7 +233,7 @@ fn name_for(into: &Path) -> String {
     name.filter(|name| check_name("name", name).is_ok()).unwrap_or_else(|| NAME.to_owned())
 }
 
-/// The highest numbers that any cluster can have used that went on from this state.
+/// The highest numbers that any cluster that continued from this state can have used.
 fn reached_since(reached: Reached, wall_ms: u64) -> Reached {
     let age_ms = match wall_ms {
         0 => UNKNOWN_AGE_MS,
@@ -284,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_named_after_its_folder_if_that_is_a_name() {
+    fn a_node_is_named_after_its_folder_if_that_is_a_valid_name() {
         assert_eq!(name_for(Path::new("/var/lib/mainstay/n3")), "n3");
         assert_eq!(name_for(Path::new("/data/my folder")), NAME);
         assert_eq!(name_for(Path::new("/")), NAME);

@@ -1,4 +1,4 @@
-//! Tells systemd how the node is, with the protocol of `sd_notify(3)`.
+//! Reports the state of the node to systemd, with the protocol of `sd_notify(3)`.
 //!
 //! A unit with `Type=notify` counts as started when the node has read its log and answers requests.
 //! It does not wait for a leader, because the other nodes of a new cluster may be started only after
@@ -16,7 +16,7 @@ use tracing::debug;
 /// The variable with the address of the socket.
 const SOCKET: &str = "NOTIFY_SOCKET";
 
-/// What the supervisor is told.
+/// The state that is reported to the supervisor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
     /// The node answers requests.
@@ -34,7 +34,7 @@ impl State {
     }
 }
 
-/// Tells the supervisor, if there is one. An error is only logged: the node works without it.
+/// Notifies the supervisor, if there is one. An error is only logged: the node works without it.
 pub(crate) fn tell(state: State) {
     let Some(address) = env::var_os(SOCKET) else { return };
     if let Err(error) = send(&address, state.message()) {
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn systemd_is_told_at_a_path_and_at_an_abstract_name() {
+    fn systemd_is_notified_at_a_path_and_at_an_abstract_name() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("notify");
         let socket = UnixDatagram::bind(&path).expect("binds");

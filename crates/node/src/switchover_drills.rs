@@ -16,8 +16,8 @@ use crate::{config::Config, drills::next_time, running_node::RunningNode};
 /// The share of the error budget that must be left for a switchover drill, in per cent.
 const BUDGET_LEFT_MIN: f64 = 25.0;
 
-/// A site that has just become the primary starts no drill: by its clock, the one that made it the
-/// primary may only now be due.
+/// A site that has just become the primary starts no drill: by its own clock, the drill that made
+/// it the primary may only be due at this moment.
 const SETTLING_MS: u64 = 30_000;
 
 /// Switches over and back on schedule, whenever this node leads the primary.

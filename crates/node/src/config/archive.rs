@@ -18,7 +18,7 @@ const LOG_BYTES_MIN: u64 = 64 * 1024 * 1024;
 /// Every night, in UTC.
 const DRILLS_DEFAULT: &str = "0 3 * * *";
 
-/// Nobody wants to pay for more.
+/// The longest retention, ten years: a longer one is unlikely to be worth its storage cost.
 const DAYS_MAX: u64 = 3_650;
 
 /// Where and how a cluster is archived.
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn drills_take_place_every_night_unless_told_otherwise() {
+    fn drills_run_every_night_by_default() {
         let schedule = |said| drills(said).expect("is valid");
         assert_eq!(schedule(None).as_deref(), Some(DRILLS_DEFAULT));
         assert_eq!(schedule(Some("off")), None);

@@ -29,7 +29,7 @@ pub enum ConfigError {
         /// What is wrong.
         message: String,
     },
-    /// A key that is no option.
+    /// A key that is not an option.
     #[error("{}, line {line}: there is no option {key:?}{}", path.display(), suggestion.map_or_else(String::new, |name| format!("; did you mean {name:?}?")))]
     UnknownKey {
         /// The file.

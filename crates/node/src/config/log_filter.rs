@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_are_understood_as_people_write_them() {
+    fn common_spellings_of_levels_are_accepted() {
         for (text, filter) in [
             ("info", "info"),
             ("INFO ", "info"),

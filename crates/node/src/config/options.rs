@@ -61,7 +61,7 @@ pub struct Options {
     pub archive_ack: Option<String>,
     /// The archive of the primary whose standby a new cluster becomes.
     pub standby_of: Option<String>,
-    /// Whose standby, if several clusters use that archive.
+    /// The id of the primary's cluster, if several clusters use that archive.
     pub standby_cluster: Option<String>,
     /// The URLs of the witness, which decides which site may write.
     pub witness: Option<Vec<String>>,

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_percentage_is_refused() {
+    fn an_invalid_percentage_is_refused() {
         for text in ["", ".", "%", "+", "-1", "100.0001", "0.00001", "1e2", "1,5", "1.2.3", "NaN"] {
             assert!(text.parse::<Percent>().is_err(), "{text}");
         }
@@ -65,7 +65,7 @@ mod tests {
         })]
 
         #[test]
-        fn what_is_shown_is_read_back(millionths in 0..=1_000_000_u32, sign in "( ?%)?") {
+        fn a_formatted_percentage_round_trips(millionths in 0..=1_000_000_u32, sign in "( ?%)?") {
             let percent = Percent::of_millionths(millionths);
             prop_assert_eq!(format!("{}{sign}", percent.as_f64()).parse(), Ok(percent));
         }

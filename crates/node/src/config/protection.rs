@@ -11,7 +11,7 @@ use super::ConfigError;
 pub(super) fn resolve(settings: &[String]) -> Result<Protection, ConfigError> {
     let mut protection = Protection::default();
     for setting in settings.iter().filter(|setting| !setting.trim().is_empty()) {
-        // A prefix in a key may contain the sign; a value does not.
+        // Split at the last `=`: a prefix in a key may contain one, a value cannot.
         let (key, value) = setting.rsplit_once('=').ok_or_else(|| {
             ConfigError::invalid("protection", setting, "write KEY=VALUE, as in client_rate=1000")
         })?;

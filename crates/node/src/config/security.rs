@@ -34,7 +34,7 @@ pub struct SecurityOptions {
 /// The options of one listener, see [`SecurityOptions`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsOptions {
-    /// Who is served: everybody in plain text, both, or TLS only.
+    /// Which connections are accepted: plain text only, both, or TLS only.
     pub mode: Option<TlsMode>,
     /// The certificate, with the chain to its authority.
     pub cert_file: Option<PathBuf>,
@@ -75,7 +75,7 @@ impl FromStr for MetricsAccess {
     }
 }
 
-/// Who is served on a port.
+/// Which connections a port accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TlsMode {
     /// Plain text only.
@@ -245,7 +245,7 @@ impl Security {
     }
 
     /// The scheme of the URLs that the node advertises by default. While it serves both, clients
-    /// that know no authority must be able to follow them.
+    /// without a CA certificate must be able to use them.
     pub(crate) fn client_scheme(&self) -> &'static str {
         match &self.client {
             Some(options) if options.mode == Mode::Require => "https",
@@ -340,7 +340,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_that_nobody_serves_is_refused_and_that_of_a_proxy_is_not() {
+    fn an_own_url_with_an_unserved_scheme_is_refused_and_a_proxy_url_is_not() {
         for (mode, url, is_valid) in [
             (TlsMode::Off, "https://n1:2379", false),
             (TlsMode::Off, "https://proxy:443", true),

@@ -13,7 +13,7 @@ use super::{ConfigError, Options, archive::schedule, options::word};
 pub struct SitesConfig {
     /// Whether a new cluster becomes the standby.
     pub begins_as_standby: bool,
-    /// Whose standby, if several clusters use the archive.
+    /// The id of the primary's cluster, if several clusters use the archive.
     pub standby_cluster: Option<u64>,
     /// The nodes of the witness; empty without one.
     pub witness: Vec<Endpoint>,

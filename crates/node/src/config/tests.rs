@@ -22,7 +22,7 @@ fn resolve(pairs: &[(&str, &str)]) -> Result<Config, ConfigError> {
 }
 
 #[test]
-fn a_node_that_is_told_nothing_has_the_defaults() {
+fn a_node_without_options_has_the_defaults() {
     let config = resolve(&[]).expect("resolves");
     assert_eq!(config.client_addr, "127.0.0.1:2379");
     assert_eq!(config.peer_addr, "127.0.0.1:2380");
@@ -33,7 +33,7 @@ fn a_node_that_is_told_nothing_has_the_defaults() {
 }
 
 #[test]
-fn a_flag_goes_over_the_environment_and_that_over_the_file() {
+fn flags_override_the_environment_which_overrides_the_file() {
     let file = file("name = 'of-file'\nzone = 'of-file'\nsite = 'of-file'").expect("parses");
     let environment = options(&[("NAME", "of-environment"), ("ZONE", "of-environment")]);
     let flags = Options { name: Some("of-flag".to_owned()), ..Options::default() };
@@ -107,7 +107,7 @@ const EVERY_OPTION: &str = r#"
     "#;
 
 #[test]
-fn every_option_can_stand_in_the_file_and_in_the_environment() {
+fn every_option_can_be_set_in_the_file_and_in_the_environment() {
     let text = EVERY_OPTION;
     let environment = options(&[
         ("NAME", "n1"),
@@ -316,7 +316,7 @@ fn values_are_read_as_templates_and_people_write_them() {
 }
 
 #[test]
-fn who_says_how_to_find_a_cluster_overrules_the_other_way_of_a_lower_place() {
+fn join_or_bootstrap_overrides_the_other_from_a_lower_source() {
     let file = || file("bootstrap = ['node=a:1']").expect("parses");
     let joins = Options { join: Some("http://b:1".to_owned()), ..Options::default() };
     let config = Config::resolve(joins, Options::default(), file()).expect("resolves");
@@ -338,7 +338,7 @@ fn a_node_that_may_found_or_join_need_not_be_among_the_founders() {
 }
 
 #[test]
-fn a_file_is_read_in_the_encoding_that_it_begins_with() {
+fn the_byte_order_mark_of_a_file_selects_its_encoding() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let path = folder.path().join("node.toml");
     let text = "\u{feff}name = 'n1'\r\n";

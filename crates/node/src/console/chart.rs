@@ -1,4 +1,4 @@
-//! Line charts as SVG. Each also says its newest values as text.
+//! Line charts as SVG. Each also shows its newest values as text.
 
 use std::fmt::Write as _;
 
@@ -20,7 +20,7 @@ const CLASSES: [&str; 6] = ["l0", "l1", "l2", "l3", "l4", "l5"];
 /// A chart over the last 15 minutes.
 pub(super) struct Chart {
     pub(super) title: &'static str,
-    /// The unit behind each number, with a space before it if it needs one.
+    /// The unit after each number, with a space before it if it needs one.
     pub(super) unit: &'static str,
     /// A value that should not be reached, and what it means.
     pub(super) limit: Option<(f64, &'static str)>,
@@ -104,14 +104,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_breaks_the_line_and_the_newest_value_stands_at_the_right() {
+    fn a_gap_breaks_the_line_and_the_newest_value_is_on_the_right() {
         let values = [Some(0.0), Some(1.0), None, Some(1.0)];
         let pieces = pieces(&values, |value| value * 10.0);
         assert_eq!(pieces, ["353,0.0 355,10.0 ", "359,10.0 "]);
     }
 
     #[test]
-    fn a_chart_tells_its_newest_values_in_words_and_keeps_names_as_text() {
+    fn a_chart_shows_its_newest_values_as_text_and_escapes_names() {
         let line = |name: &str, values| Line { name: name.to_owned(), values };
         let chart = Chart {
             title: "Phi",

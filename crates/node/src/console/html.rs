@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_stays_text_in_elements_and_attributes() {
+    fn text_is_escaped_in_elements_and_attributes() {
         let mut html = Html::default();
         html.raw("<p title=\"").text("\"><script>'&").raw("\">").text(7).raw("</p>");
         assert_eq!(html.finish(), "<p title=\"&quot;&gt;&lt;script&gt;&#39;&amp;\">7</p>");

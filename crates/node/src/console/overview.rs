@@ -17,7 +17,7 @@ use super::{
 };
 use crate::doctor::{Asked, Examined, Finding, Told, Verdict};
 
-/// What stands before and after the state.
+/// The markup before and after the state.
 pub(super) const BEGIN: &str = r#"<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -298,14 +298,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_and_sizes_are_told_in_the_unit_that_people_use() {
+    fn times_and_sizes_are_shown_in_readable_units() {
         let told = [5, 119, 120, 7_199, 7_200, 172_800].map(|s| ago(s * 1_000 + 9, 9));
         assert_eq!(told, ["5 s", "119 s", "2 min", "119 min", "2 h", "2 days"]);
         assert_eq!([0, 2 << 20, 12 << 30].map(bytes), ["0 KiB", "2 MiB", "12 GiB"]);
     }
 
     #[test]
-    fn without_an_answer_the_page_says_whom_it_asked() {
+    fn without_an_answer_the_page_names_the_endpoints_that_were_asked() {
         let told = Err("connection <refused>".to_owned());
         let asked = vec![Asked { endpoint: "http://a:1".to_owned(), told }];
         let (examined, backup) = (Examined { asked, now_ms: 0 }, Backup::default());

@@ -1,4 +1,4 @@
-//! The pages of the runbook, so that they are at hand when nothing else is.
+//! The pages of the runbook, embedded so that they are available when other systems are down.
 
 use super::html::Html;
 

@@ -1,7 +1,7 @@
 //! What the charts show: phi of every peer, rates and latencies of this node over 15 minutes.
 //!
-//! The node looks once a second, so that a short silence of a peer is seen, and keeps the worst phi
-//! of every five seconds.
+//! The node takes a reading once a second, so that a short silence of a peer is seen, and keeps the
+//! worst phi of every five seconds.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -15,7 +15,7 @@ use mainstay_http::RequestTotals;
 
 use crate::metrics::Metrics;
 
-/// The looks that make up one sample.
+/// The number of readings in one sample.
 const LOOKS: u32 = 5;
 
 /// The time between two samples.
@@ -46,7 +46,7 @@ pub(crate) struct Samples(Mutex<Ring>);
 #[derive(Debug, Default)]
 struct Ring {
     samples: VecDeque<Sample>,
-    /// The sample that is being taken, and its looks so far.
+    /// The sample that is being taken, and the number of its readings so far.
     open: Sample,
     looks: u32,
     /// The counters at the end of the last sample.
@@ -55,7 +55,7 @@ struct Ring {
 }
 
 impl Samples {
-    /// Takes a look at the node; called once a second.
+    /// Takes a reading of the node; called once a second.
     pub(crate) fn look(&self, consensus: &Consensus, metrics: &Metrics) {
         let mut ring = self.lock();
         if let Some(detection) = consensus.detection() {
@@ -88,7 +88,7 @@ impl Ring {
         }
     }
 
-    /// Counts a look; whether it was the last one of the sample.
+    /// Counts a reading; returns whether it was the last one of the sample.
     fn is_complete(&mut self) -> bool {
         self.looks = (self.looks + 1) % LOOKS;
         self.looks == 0
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sample_keeps_the_worst_of_its_looks_and_the_ring_the_newest_samples() {
+    fn a_sample_keeps_its_worst_reading_and_the_ring_keeps_the_newest_samples() {
         let mut ring = Ring::default();
         for look in 0..5_u32 {
             ring.see([(7, if look == 2 { 9.5 } else { 0.5 })].into_iter());

@@ -4,7 +4,7 @@ use mainstay_api::SiteStatus;
 
 use super::{html::Html, overview::ago};
 
-/// Renders the site at `now_ms`, unless nothing points to a second one.
+/// Renders the site at `now_ms`; nothing if there is no sign of a second site.
 pub(super) fn site(html: &mut Html, status: &SiteStatus, now_ms: u64) {
     if status.open && status.permit_ms.is_none() && status.history.is_empty() {
         return;

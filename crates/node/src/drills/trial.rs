@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_archived_yet_would_be_lost() {
+    fn writes_that_are_not_archived_yet_count_as_lost() {
         let now_ms = wall_clock_ms();
         let document = |revision: &str, age_ms: u64| {
             let wall_ms = (now_ms - age_ms).to_string();
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_is_the_sentence_of_the_program() {
+    fn the_error_is_extracted_from_the_output_of_the_program() {
         let said = "{\"note\":\"x\"}\n{\"error\":\"the archive is empty\"}\n";
         assert_eq!(error_of(said), "the archive is empty");
         assert_eq!(error_of("killed\n"), "killed");

@@ -70,7 +70,7 @@ mod tests {
     use mainstay_http::json_writer;
 
     #[test]
-    fn what_is_done_and_what_was_decided_is_told_with_the_reason() {
+    fn planned_actions_and_past_decisions_are_reported_with_their_reasons() {
         let names = MemberNames::for_tests(&[(11, "n1"), (13, "n3"), (14, "n3")]);
         let advice = Advice {
             action: AutopilotAction::Replace,

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_is_told_by_names_words_and_numbers() {
+    fn an_election_is_reported_with_names_cause_and_measurements() {
         let phases =
             ElectionPhases { silence_ms: Some(312), vote_ms: Some(6), ..Default::default() };
         let cause = ElectionCause::Silence { phi: 8.254_32, threshold: 8.0 };

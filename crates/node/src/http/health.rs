@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn what_failed_is_told() {
+    fn failed_checks_are_reported() {
         let status = Status { read_only: Some(ReadOnlyReason::StorageFailed), ..status() };
         let failure = Some("entry 7 of the log cannot be applied".to_owned());
         let health = Health::judge(&status, &Look { failure, ..Look::default() });

@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answer_tells_who_leads_and_who_was_wanted() {
+    fn the_answer_names_the_actual_and_the_requested_leader() {
         let names = MemberNames::for_tests(&[(11, "n1"), (12, "n2"), (13, "n3")]);
         let took = Duration::from_micros(12_700);
         let done = HandOver { from: 11, leader: 13, term: 5, took, wanted: 12 };

@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_meant_by_its_name_or_its_id_and_one_of_two_by_its_id_alone() {
+    fn a_member_is_found_by_name_or_id_and_an_ambiguous_name_is_refused() {
         let names = MemberNames::for_tests(&[(11, "n1"), (12, "n2"), (13, "n2"), (14, "a b")]);
         for (word, id) in [("n1", 11), ("12", 12), ("99", 99), ("a%20b", 14)] {
             assert_eq!(member(word, &names), Ok(id), "{word}");
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_tells_what_was_done_and_what_is_tolerated_then() {
+    fn the_answer_reports_the_change_and_the_failures_tolerated_after_it() {
         let change = MemberChange {
             kind: MemberChangeKind::Replaced,
             id: 14,

@@ -1,8 +1,9 @@
 //! Removes the members that a supervisor has scaled away.
 //!
-//! A node cannot tell being scaled away from being restarted, so it never removes itself. Instead the
-//! leader removes a member that is no founder and has been silent for `dead_after_ms`. Autopilot alone
-//! would keep two dead voters of five, because removing one of them gains nothing yet.
+//! A node cannot tell being scaled away from being restarted, so it never removes itself. Instead
+//! the leader removes a member that is not a founder and has been silent for `dead_after_ms`.
+//! Autopilot alone would keep two dead voters of five, because removing one of them gains nothing
+//! yet.
 //!
 //! This applies only where nodes have both `bootstrap` and `join`: there a removed node that returns
 //! joins anew by itself. The removal is not forced, so it never lowers the failures tolerated.
@@ -47,7 +48,7 @@ pub(crate) async fn look_after(consensus: &Consensus, birth: &Birth) -> Infallib
     }
 }
 
-/// The silent members that are no founders, provided that all founders vote and answer: otherwise
+/// The silent members that are not founders, provided that all founders vote and answer: otherwise
 /// the silence is an outage, or the list does not describe this cluster any more.
 fn dispensable(members: &BTreeMap<u64, MemberStatus>, birth: &Birth) -> Vec<u64> {
     let serves = |name: &str| {
@@ -67,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_added_members_go_and_only_while_all_founders_serve() {
+    fn only_added_members_are_removed_and_only_while_all_founders_serve() {
         let founder = |id| BootstrapPeer { name: format!("n{id}"), peer_address: String::new() };
         let birth = Birth::BootstrapOrJoin((1..=3).map(founder).collect(), String::new());
         let of = |silent: &[u64]| {

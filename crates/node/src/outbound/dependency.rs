@@ -1,6 +1,6 @@
-//! A dependency of the node: its circuit breaker, its bulkhead, and what became of its calls.
+//! A dependency of the node: its circuit breaker, its bulkhead, and the outcomes of its calls.
 //!
-//! It makes no call and repeats none.
+//! It neither makes nor retries calls itself.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -58,11 +58,11 @@ pub(crate) enum Switch {
     ForceClosed,
 }
 
-/// What became of a call.
+/// The outcome of a call.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Succeeded,
-    /// It is reported as failed, but shows the breaker that the dependency answers.
+    /// Reported as a failure, but a success for the breaker, because the dependency answered.
     Refused(String),
     Failed(String),
 }
@@ -112,7 +112,8 @@ impl Dependency {
 
     fn try_enter(&self) -> Result<Call<'_>, NotCalled> {
         let record = self.record();
-        // The bulkhead comes first, or a call without a place could use up the probe.
+        // The bulkhead is checked first, or a call that it rejects could use up the breaker's
+        // probe.
         let full = |_full| NotCalled::Full(record.report.running_max);
         let place = self.bulkhead.enter().map_err(full)?;
         match (self.breaker.enter(self.origin.elapsed()), self.breaker.state()) {

@@ -85,8 +85,8 @@ impl Receiver {
         Ok(Self { url: url.clone(), net, dependency })
     }
 
-    /// Posts `body` until the server accepts it, refuses it for good, or `deadline` passes; returns
-    /// whether it was accepted. `headers` is called for each attempt.
+    /// Posts `body` until the server accepts it, refuses it permanently, or `deadline` passes;
+    /// returns whether it was accepted. `headers` is called for each attempt.
     pub(crate) async fn deliver(
         &self,
         body: &Bytes,
@@ -138,7 +138,7 @@ impl Receiver {
         let answer = tokio::select! {
             biased;
             answer = &mut answer => answer,
-            // It has passed on the answer, or its error.
+            // The connection has ended, so it has already delivered the answer or its error.
             _ended = connection => answer.await,
         };
         Ok(answer?.map(drop))

@@ -1,8 +1,8 @@
 //! Turns conditions into alerts: one fires when its condition has held for a while, and is resolved
 //! when the condition has been absent for a while. So an election or a flapping link wakes nobody.
 //!
-//! What fires is kept in the node's history, because an alert that a restart cures must be resolved,
-//! too.
+//! Firing alerts are kept in the node's history, because an alert that a restart cures must be
+//! resolved, too.
 
 use std::{sync::Arc, time::Duration};
 

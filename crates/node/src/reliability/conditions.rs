@@ -1,4 +1,5 @@
-//! What an operator is woken for. Each node judges by itself, so that alerts need no quorum.
+//! The conditions that raise alerts. Each node evaluates them locally, so that alerts need no
+//! quorum.
 
 use std::time::Duration;
 
@@ -67,7 +68,7 @@ fn of_site(site: &SiteStatus) -> impl Iterator<Item = Condition> + use<> {
 }
 
 fn of_read_only(reason: ReadOnlyReason) -> Option<Condition> {
-    // The first has its own alert, and the second is the normal state of a standby.
+    // `NoQuorum` has its own alert, and `DisasterRecovery` is the normal state of a standby.
     if matches!(reason, ReadOnlyReason::NoQuorum | ReadOnlyReason::DisasterRecovery) {
         return None;
     }

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_stage_that_spent_the_time_is_named_for_two_steps() {
+    async fn the_slowest_stage_is_reported_until_its_period_ends() {
         let mut latency = WriteLatency::new(Duration::from_millis(100));
         latency.record(&["sync", "none", "queue", "sync"].map(slow_in));
         assert_eq!(latency.take_counts(), Counts { good: 1, bad: 3 });

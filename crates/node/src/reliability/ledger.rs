@@ -53,7 +53,7 @@ pub(super) struct Ledger {
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Sums {
-    /// The number and the time of the last entry in them.
+    /// The number and the time of the last entry that the sums include.
     number: u64,
     at: Duration,
     checks: CheckHistory,
@@ -70,7 +70,7 @@ pub(super) struct Requests {
     pub(super) latency: Counts,
 }
 
-/// The occasion of an entry.
+/// The event that an entry records.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Event {

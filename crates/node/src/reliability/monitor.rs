@@ -43,7 +43,7 @@ async fn check(node: Observed<'_>) -> Infallible {
     node.reliability.state().ledger.note_start(interval, wall_clock());
     let mut started = Instant::now();
     loop {
-        // From start to start, or slow checks would be rarer than fast ones.
+        // The interval runs from start to start, or slow checks would be rarer than fast ones.
         sleep_until(started + interval).await;
         started = Instant::now();
         let failure = failure(node, started + CHECK_MAX.min(interval)).await;

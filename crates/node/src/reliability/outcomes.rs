@@ -16,7 +16,7 @@ const SERVICES: [&str; 2] = ["etcdserverpb.KV", "etcdserverpb.Lease"];
 /// The requests since the start of the node.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Outcomes {
-    /// Those with a mistake of the client are among them.
+    /// Includes requests that failed with a client error.
     served: u64,
     failed: u64,
     /// Refused by any limit.
@@ -60,8 +60,9 @@ impl Outcomes {
 #[derive(Debug, Default)]
 pub(super) struct Intervals {
     last: Outcomes,
-    /// A rate refuses a request before it is answered, so the answer may fall into the next interval.
-    /// Kept for that one only, because some, such as those of watches, are never counted.
+    /// Throttled requests whose answers are not counted yet. A rate limit counts a refusal before
+    /// it is answered, so the answer may fall into the next interval. Carried over for one interval
+    /// only, because some answers, such as those of watches, are never counted.
     unanswered: u64,
 }
 

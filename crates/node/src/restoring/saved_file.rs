@@ -31,7 +31,7 @@ pub enum SavedFileKind {
     Etcd {
         /// Whether it had the hash that `etcdctl` appends. Otherwise damage may go unnoticed.
         had_hash: bool,
-        /// Whether etcd asked for passwords, as the new cluster then does.
+        /// Whether authentication was enabled in etcd; it is then enabled in the new cluster, too.
         had_authentication: bool,
     },
 }
@@ -58,7 +58,7 @@ pub enum SavedFileError {
         /// The file.
         path: PathBuf,
     },
-    /// Its status is asked for, and it is not a snapshot of this program.
+    /// The status was requested for a file that is not a snapshot of this program.
     #[error(
         "{} is not a file of `mainstay snapshot save`; `mainstay restore --from FILE --dry-run` \
          verifies those of etcd",
@@ -95,7 +95,7 @@ pub enum SavedFileError {
         #[source]
         rules: UnknownRules,
     },
-    /// A snapshot of etcd that cannot be taken over.
+    /// A snapshot of etcd that cannot be imported.
     #[error("{} cannot be restored: {fault}", path.display())]
     Etcd {
         /// The file.
@@ -106,7 +106,7 @@ pub enum SavedFileError {
     },
 }
 
-/// What a file of `mainstay snapshot save` says of itself. Its digest was verified.
+/// The metadata of a file of `mainstay snapshot save`. Its digest was verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotStatus {
     /// The cluster, and the last entry.
@@ -143,7 +143,7 @@ pub(super) fn read(path: &Path, progress: &Arc<dyn Progress>) -> Result<Saved, S
     read
 }
 
-/// Verifies a file of `mainstay snapshot save` without making a store of it.
+/// Verifies a file of `mainstay snapshot save` without loading it into a store.
 ///
 /// # Errors
 /// [`SavedFileError`].
@@ -261,7 +261,7 @@ fn read_database(
     })
 }
 
-/// A database file that reports what is read of it.
+/// A database file that reports the progress of reading it.
 struct DatabaseFile {
     file: File,
     progress: Arc<dyn Progress>,

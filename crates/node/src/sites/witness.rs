@@ -45,7 +45,8 @@ impl WitnessClient {
         consensus: Consensus,
     ) -> Self {
         let options = ClientOptions {
-            // Every call is repeated in the next turn, with what is true then.
+            // No session is needed: the next turn repeats a failed call, with the state at that
+            // time.
             sessions: false,
             timeout: CALL_MAX,
             attempt_timeout: ATTEMPT_MAX,
@@ -144,7 +145,8 @@ impl Witness for WitnessClient {
             };
             let txn = Txn { compares: vec![unchanged], success, failure: Vec::new() };
             let answer = self.client.txn(TxnRequest::new(txn)).await.map_err(failed)?.value;
-            // Another leader may have done it, or the user may not.
+            // Errors are ignored: another leader may have compacted, or the user may lack the
+            // permission.
             let _optional = self.compact(answer.revision).await;
             Ok(answer.outcome.succeeded)
         })

@@ -1,4 +1,4 @@
-//! What bad input gets: one clear sentence, a proper status, and nothing changed.
+//! Bad input gets a clear message and the proper status, and changes nothing.
 
 use bytes::Bytes;
 use mainstay_world::{History, Net, RealNet};
@@ -118,7 +118,7 @@ fn bad_headers_are_refused() {
 }
 
 #[test]
-fn malformed_json_is_told_with_its_place() {
+fn malformed_json_is_reported_with_its_position() {
     with_node(async |node| {
         let answer = node.post("/v1/txn", "{\n  \"success\": [{\"putt\": {}}]\n}").await;
         let detail = answer.json()["detail"].as_str().expect("is text").to_owned();
@@ -146,7 +146,7 @@ fn a_refusal_names_the_limit_the_setting_or_the_key() {
 }
 
 #[test]
-fn a_compacted_revision_is_gone_and_says_which_is_not() {
+fn a_compacted_revision_is_refused_with_the_lowest_readable_one() {
     with_node(async |node| {
         for value in ["1", "2", "3"] {
             node.put("/v1/kv/a", value).await;
@@ -165,7 +165,7 @@ fn a_compacted_revision_is_gone_and_says_which_is_not() {
 }
 
 #[test]
-fn what_is_no_http_gets_an_error_and_does_no_harm() {
+fn input_that_is_not_http_gets_an_error_and_does_no_harm() {
     with_node(async |node| {
         let long = format!("GET /v1/kv/a HTTP/1.1\r\nx: {}\r\n\r\n", "x".repeat(64 * 1024));
         let many = format!("GET /v1/kv/a HTTP/1.1\r\n{}\r\n", "x: 1\r\n".repeat(200));
@@ -188,7 +188,7 @@ fn what_is_no_http_gets_an_error_and_does_no_harm() {
     });
 }
 
-/// What comes back until the node closes the connection.
+/// Sends `bytes`, and returns everything received until the node closes the connection.
 async fn answer_to(address: &str, bytes: &[u8]) -> Vec<u8> {
     let mut stream = RealNet.connect(address).await.expect("connects");
     // The node may refuse it before all of it is written.
@@ -212,7 +212,7 @@ fn an_answer_does_not_wait_for_the_rest_of_the_next_request() {
 }
 
 #[test]
-fn a_header_that_says_two_things_is_refused() {
+fn a_duplicate_header_is_refused() {
     with_node(async |node| {
         for (name, one, other) in [
             ("if-match", "\"1\"", "\"2\""),
@@ -235,7 +235,7 @@ fn a_header_that_says_two_things_is_refused() {
 }
 
 #[test]
-fn what_is_wrong_with_a_document_is_told_in_words_of_the_api() {
+fn an_invalid_document_is_reported_in_the_terms_of_the_api() {
     with_node(async |node| {
         let one_of = "expected an object with one of put, delete, range, txn";
         for (path, body, says) in [

@@ -1,4 +1,4 @@
-//! What becomes of connections: which ones stay however quiet they are, and who makes room.
+//! Connections: which ones stay open while idle, and which are closed at the limit.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,8 +17,7 @@ const SETTINGS_TAKEN: &[u8] = b"\0\0\0\x04\x01\0\0\0\0";
 /// Longer than any connection may be idle.
 const VERY_LONG: Duration = Duration::from_secs(2_000);
 
-/// Runs `what` while nobody waits for time to pass: whenever all wait, the clock goes on to the next
-/// timer.
+/// Runs `what` with the clock paused: whenever all tasks are idle, it jumps to the next timer.
 async fn in_fast_time<T>(what: impl Future<Output = T>) -> T {
     tokio::time::pause();
     let done = what.await;
@@ -75,7 +74,7 @@ fn an_http2_client_may_connect_long_before_its_first_call() {
 }
 
 #[test]
-fn an_http2_client_that_is_gone_without_a_word_is_found_by_pings() {
+fn an_http2_client_that_vanished_is_detected_by_pings() {
     with_node(async |node| {
         let mut stream = connect(&node).await;
         stream
@@ -92,7 +91,7 @@ fn an_http2_client_that_is_gone_without_a_word_is_found_by_pings() {
 }
 
 #[test]
-fn a_client_that_never_says_anything_loses_its_place_within_a_minute() {
+fn a_client_that_sends_nothing_is_disconnected_within_a_minute() {
     with_node(async |node| {
         for said in [&b""[..], &HTTP2_PREFACE[..20], b"GET /livez HT"] {
             let mut stream = connect(&node).await;
@@ -104,7 +103,7 @@ fn a_client_that_never_says_anything_loses_its_place_within_a_minute() {
     });
 }
 
-/// The machine's network, with few connections for clients.
+/// The real network, with a low limit on client connections.
 struct FewConnections;
 
 const FEW: usize = 4;
@@ -123,7 +122,7 @@ impl Net for FewConnections {
     }
 }
 
-/// Connections that are open, as many as there may be.
+/// Opens connections up to the limit.
 async fn fill(node: &Node) -> Vec<Stream> {
     let mut streams = Vec::new();
     node.until("no place is left", async |node| {
@@ -135,7 +134,7 @@ async fn fill(node: &Node) -> Vec<Stream> {
 }
 
 #[test]
-fn beyond_the_limit_clients_are_told_so_and_the_others_go_on() {
+fn clients_beyond_the_limit_get_an_error_and_the_others_continue() {
     with_node_on_net(Arc::new(FewConnections), async |node| {
         let mut kept = connect(&node).await;
         let silent = fill(&node).await;
@@ -158,7 +157,7 @@ fn beyond_the_limit_clients_are_told_so_and_the_others_go_on() {
 }
 
 #[test]
-fn silent_clients_make_room_for_those_who_ask() {
+fn silent_clients_are_disconnected_to_make_room_for_active_ones() {
     with_node_on_net(Arc::new(FewConnections), async |node| {
         let silent = fill(&node).await;
         let began = Instant::now();

@@ -13,14 +13,14 @@ use mainstay_world::{Disk, DiskCall, InterposedDisk, Interposer, Intervention};
 
 use crate::harness::{Node, with_node_on};
 
-/// What is wrong with the disk right now.
+/// The faults that are currently injected into the disk.
 #[derive(Debug, Default)]
 pub(crate) struct Trouble {
     full: AtomicBool,
     failing: AtomicBool,
 }
 
-/// Puts a trouble in front of a disk.
+/// Injects the faults into the operations of a disk.
 struct InFront(Arc<Trouble>);
 
 impl Interposer for InFront {

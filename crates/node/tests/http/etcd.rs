@@ -67,7 +67,7 @@ impl Api {
         }
     }
 
-    /// Writes a key; the revision.
+    /// Writes a key; returns the revision.
     async fn put(&mut self, key: &'static str, value: &'static str) -> i64 {
         let response = self.kv.put(put(key, value)).await.expect("is written").into_inner();
         response.header.expect("has a header").revision
@@ -100,7 +100,7 @@ fn refused<T: std::fmt::Debug>(answer: Result<T, Status>) -> (Code, String) {
     (status.code(), status.message().to_owned())
 }
 
-/// What etcd says of it.
+/// The code and the message of an error in etcd's format.
 fn says(code: Code, text: &str) -> (Code, String) {
     (code, format!("etcdserver: {text}"))
 }

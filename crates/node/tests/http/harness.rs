@@ -1,4 +1,4 @@
-//! A node of one member in a temporary folder, and a client that sends exactly what it is told.
+//! A node of one member in a temporary folder, and a client that sends requests exactly as given.
 
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
@@ -40,7 +40,7 @@ impl Answer {
         value.map_or("", |value| value.to_str().expect("headers are text"))
     }
 
-    /// The code of a problem document, which must be one in every other way too.
+    /// The code of a problem document; asserts that the rest of the document is well-formed.
     pub(crate) fn code(&self) -> String {
         let document = self.json();
         assert_eq!(self.header("content-type"), "application/problem+json");
@@ -59,7 +59,7 @@ pub(crate) fn with_node<F: Future<Output = Node>>(test: impl FnOnce(Node) -> F) 
     assert_eq!(reason, ExitReason::Requested);
 }
 
-/// Runs a test against a node whose disks are wrapped; answers why the node ended.
+/// Runs a test against a node whose disks are wrapped; returns why the node ended.
 pub(crate) fn with_node_on<F: Future<Output = Node>>(
     wrap: impl Fn(Arc<dyn Disk>) -> Arc<dyn Disk>,
     test: impl FnOnce(Node) -> F,
@@ -76,7 +76,7 @@ pub(crate) fn with_node_on_net<F: Future<Output = Node>>(
     assert_eq!(reason, ExitReason::Requested);
 }
 
-/// A test, with its type forgotten: what runs it is compiled once and not for each of them.
+/// A type-erased test, so that the code that runs it is compiled once instead of once per test.
 type Test<'a> = Box<dyn FnOnce(Node) -> Pin<Box<dyn Future<Output = Node> + 'a>> + 'a>;
 
 fn run(
@@ -119,7 +119,7 @@ impl Node {
             client_addr: Some(address.clone()),
             peer_addr: Some(peer.to_string()),
             bootstrap: Some(vec![format!("n1={peer}")]),
-            // Unless it is chosen it follows the machine.
+            // Set explicitly, because the default depends on the machine.
             quota_bytes: Some(8 * 1024 * 1024 * 1024),
             ..Options::default()
         };
@@ -151,7 +151,7 @@ impl Node {
         ended.expect("the node stops in time").expect("the node does not panic").expect("ran")
     }
 
-    /// Tells the node to stop, and goes on.
+    /// Tells the node to stop, without waiting for it.
     pub(crate) fn begin_to_stop(&mut self) {
         drop(self.stop.take());
     }
@@ -207,7 +207,7 @@ impl Node {
         Some(Answer { status: head.status, headers: head.headers, body })
     }
 
-    /// Sends a request and answers with the response's head, its body still to come.
+    /// Sends a request and returns the response without reading its body.
     pub(crate) async fn open(
         &self,
         method: &str,
@@ -230,7 +230,7 @@ impl Node {
     }
 }
 
-/// Runs what a client of HTTP/2 has beside its requests.
+/// Spawns the background tasks of an HTTP/2 client.
 #[derive(Clone)]
 pub(crate) struct Spawn;
 

@@ -1,4 +1,4 @@
-//! Health, version, metrics and the cluster as a node tells them.
+//! Health, version, metrics and the cluster as a node reports them.
 
 use crate::harness::with_node;
 
@@ -39,7 +39,7 @@ fn a_node_that_leads_is_live_ready_and_healthy() {
 }
 
 #[test]
-fn a_node_tells_its_cluster() {
+fn a_node_reports_its_cluster() {
     with_node(async |node| {
         let cluster = node.get("/v1/cluster").await.json();
         let member = &cluster["members"][0];

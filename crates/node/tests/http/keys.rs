@@ -1,4 +1,4 @@
-//! One key: raw values, entity tags, conditions, the past, repeated writes.
+//! One key: raw values, entity tags, conditions, old revisions, repeated writes.
 
 use crate::harness::with_node;
 
@@ -35,7 +35,7 @@ fn a_key_is_put_read_and_deleted() {
 }
 
 #[test]
-fn every_answer_says_where_it_comes_from() {
+fn every_answer_has_cluster_member_epoch_revision_and_term() {
     with_node(async |node| {
         node.put("/v1/kv/a", "1").await;
         for (method, path) in [
@@ -187,9 +187,10 @@ fn a_large_value_comes_back_whole() {
 }
 
 #[test]
-fn old_revisions_go_by_themselves_when_the_settings_say_so_and_present_keys_stay() {
+fn automatic_compaction_removes_old_revisions_and_keeps_current_keys() {
     for (setting, readable) in [
-        // Revisions 2 to 31 are written; ten may be read, and one more may gather.
+        // Revisions 2 to 31 are written; ten stay readable, and one more may accumulate before a
+        // compaction.
         (r#"{"compaction_revisions":"10"}"#, true),
         (r#"{"compaction_age_ms":"1000"}"#, false),
     ] {

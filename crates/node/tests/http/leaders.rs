@@ -1,9 +1,9 @@
-//! Who is alive and who leads, as a node of one member tells it.
+//! The failure detector and the leadership, as reported by the node of a one-member cluster.
 
 use crate::harness::with_node;
 
 #[test]
-fn a_node_tells_how_it_is_and_why_it_leads() {
+fn a_node_reports_its_health_and_why_it_leads() {
     with_node(async |node| {
         let answer = node.get("/v1/failure-detector").await;
         assert_eq!(answer.status, 200, "{:?}", answer.body);
@@ -14,7 +14,7 @@ fn a_node_tells_how_it_is_and_why_it_leads() {
         assert!(own["stall_budget_ms"].as_f64().is_some_and(|ms| ms >= 300.0), "{own}");
         assert!(own["score"].is_u64() && own["reason"].is_string(), "{own}");
         assert_eq!(told["peers"], serde_json::json!([]));
-        // The election may be written down a moment after the first answers.
+        // The election may be recorded a moment after the first answers.
         node.until("the first election is told", async |node| {
             let told = node.get("/v1/failure-detector").await.json();
             let first = &told["elections"][0];
@@ -74,7 +74,7 @@ fn a_leader_without_a_suitable_successor_stays_and_reports_why() {
 }
 
 #[test]
-fn metrics_tell_the_detector_and_every_cause_from_the_start() {
+fn metrics_include_the_detector_and_every_election_cause_from_the_start() {
     with_node(async |node| {
         node.post("/v1/cluster/leader", "").await;
         let page = node.get("/metrics").await;

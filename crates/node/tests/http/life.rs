@@ -53,7 +53,7 @@ async fn a_data_folder_in_use_or_not_writable_is_named() {
 }
 
 #[tokio::test]
-async fn an_empty_folder_without_a_word_about_a_cluster_is_told_what_to_do() {
+async fn an_empty_folder_without_bootstrap_or_join_is_refused_with_a_remedy() {
     let folder = tempfile::tempdir().expect("a folder");
     let options = Options {
         data_dir: Some(folder.path().join("data")),
@@ -83,7 +83,7 @@ async fn a_node_that_is_told_to_stop_while_it_starts_stops() {
 }
 
 #[test]
-fn a_stopping_node_refuses_new_work_and_finishes_what_runs() {
+fn a_stopping_node_refuses_new_requests_and_finishes_running_ones() {
     with_node(async |mut node| {
         let mut slow = SlowPut::begin(&node).await;
         node.begin_to_stop();
@@ -109,7 +109,7 @@ impl SlowPut {
         let head = "PUT /v1/kv/slow HTTP/1.1\r\nhost: node\r\ncontent-length: 2\r\n\r\n1";
         stream.write_all(head.as_bytes()).await.expect("writes");
         node.until("the put is running", async |node| {
-            // The request for the metrics is the other one.
+            // Two are running: the put, and this request for the metrics.
             let page = node.get("/metrics").await.body;
             String::from_utf8_lossy(&page).contains("mainstay_http_requests_running 2\n")
         })

@@ -1,9 +1,9 @@
-//! Pages of keys, all of one moment.
+//! Listing keys in pages, all at one revision.
 
 use crate::harness::with_node;
 
 #[test]
-fn pages_are_of_one_moment_whatever_is_written_meanwhile() {
+fn all_pages_have_one_revision_despite_concurrent_writes() {
     with_node(async |node| {
         for key in ["a1", "a2", "a3", "a4", "a5", "b1"] {
             node.put(&format!("/v1/kv/{key}"), key).await;
@@ -39,7 +39,7 @@ fn pages_are_of_one_moment_whatever_is_written_meanwhile() {
 }
 
 #[test]
-fn keys_and_counts_can_be_had_alone() {
+fn a_listing_can_return_only_keys_or_only_the_count() {
     with_node(async |node| {
         node.put("/v1/kv/a", "1").await;
         node.put("/v1/kv/b", "2").await;

@@ -1,9 +1,9 @@
-//! Changes of members that a cluster of one refuses, and with which words.
+//! Membership changes that a cluster of one refuses, and the error messages.
 
 use crate::harness::with_node;
 
 #[test]
-fn a_change_of_members_that_cannot_be_is_refused_with_what_would_work() {
+fn an_impossible_membership_change_is_refused_with_a_remedy() {
     with_node(async |node| {
         let before = node.get("/v1/cluster").await.json()["members"].clone();
         let id = before[0]["id"].as_str().expect("is text").to_owned();

@@ -1,10 +1,10 @@
-//! Read-only mode as clients meet it: what is refused, with which words, and what goes on.
+//! Read-only mode as clients see it: refused requests, their errors, and requests that still work.
 
 use crate::harness::{Answer, Node, with_node};
 
 const SETTINGS: &str = "/v1/cluster/settings";
 
-/// The reason of a refusal in read-only mode, which must say all that people need.
+/// The reason of a refusal in read-only mode; asserts that the refusal is complete.
 fn refusal(answer: &Answer) -> String {
     assert_eq!(answer.status, 503, "{:?}", answer.body);
     assert_eq!(answer.code(), "read_only");
@@ -16,7 +16,7 @@ fn refusal(answer: &Answer) -> String {
     document["reason"].as_str().expect("is text").to_owned()
 }
 
-/// A number out of the metrics.
+/// The value of a metric.
 async fn metric(node: &Node, name: &str) -> String {
     let page = node.get("/metrics").await;
     let page = String::from_utf8(page.body.to_vec()).expect("is text");
@@ -32,7 +32,7 @@ async fn lease(node: &Node, ttl_ms: u64) -> String {
 }
 
 #[test]
-fn an_operator_holds_writes_back_and_lets_them_in_again_while_leases_live_on() {
+fn an_operator_switches_read_only_mode_on_and_off_while_leases_stay_alive() {
     with_node(async |node| {
         let kept = lease(&node, 60_000).await;
         let short = lease(&node, 1_000).await;
@@ -54,7 +54,7 @@ fn an_operator_holds_writes_back_and_lets_them_in_again_while_leases_live_on() {
         ] {
             assert_eq!(refusal(&refused), "operator");
         }
-        // What was done before is told again, not refused.
+        // A repeated write gets its earlier answer instead of a refusal.
         assert_eq!(node.send("PUT", "/v1/kv/b", &keyed, "1").await.status, 200);
         assert_eq!(node.get("/v1/kv/a").await.body, "1");
         let renewed = node.post(&format!("/v1/leases/{kept}/keep-alive"), "").await;
@@ -85,7 +85,7 @@ fn an_operator_holds_writes_back_and_lets_them_in_again_while_leases_live_on() {
 }
 
 #[test]
-fn at_the_quota_what_makes_room_is_taken_and_the_rest_passes_by_itself() {
+fn at_the_quota_deletes_and_compaction_are_accepted_and_then_writes_resume() {
     with_node(async |node| {
         let living = lease(&node, 60_000).await;
         for number in 0..11 {

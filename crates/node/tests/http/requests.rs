@@ -1,4 +1,4 @@
-//! Requests as clients write them: the forms that HTTP allows, and bodies that nobody wants.
+//! Requests as clients write them: the forms that HTTP allows, and the bodies of refused requests.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::harness::{Node, Spawn, with_node};
 
-/// What comes back until the node closes the connection.
+/// Sends `request`, and returns everything received until the node closes the connection.
 async fn answer_to(node: &Node, request: &[u8]) -> String {
     let mut stream = RealNet.connect(&node.address).await.expect("connects");
     stream.write_all(request).await.expect("the node takes all of it");
@@ -17,7 +17,7 @@ async fn answer_to(node: &Node, request: &[u8]) -> String {
 }
 
 #[test]
-fn a_request_line_may_name_the_server_too() {
+fn a_request_line_may_have_an_absolute_url() {
     with_node(async |node| {
         node.put("/v1/kv/a", "here").await;
         for target in ["http://node/v1/kv/a", "HTTP://Node:2379/v1/kv/a?revision="] {
@@ -54,7 +54,7 @@ fn parameters_that_are_not_set_count_as_left_out() {
 }
 
 #[test]
-fn a_client_that_sends_much_to_the_wrong_place_learns_why() {
+fn a_client_that_sends_a_large_refused_body_still_gets_the_error() {
     with_node(async |node| {
         const LEN: usize = 8 * 1024 * 1024;
         let body = vec![b'x'; LEN];
@@ -73,7 +73,7 @@ fn a_client_that_sends_much_to_the_wrong_place_learns_why() {
 }
 
 #[test]
-fn a_client_that_asks_first_is_not_invited_to_send_what_is_refused() {
+fn a_refused_request_gets_no_100_continue() {
     with_node(async |node| {
         let head = |len: usize| {
             let expect = "expect: 100-continue\r\n";

@@ -38,7 +38,7 @@ fn a_transaction_that_only_reads_is_a_read() {
             "compares": [{"key": "YQ==", "target": "value", "relation": "equal", "operand": "MQ=="}],
             "success": [{"range": {"key": "YQ=="}}],
         });
-        // Going over to the newest format is an entry, too.
+        // The upgrade to the newest format is a log entry, too.
         node.until("the newest format", async |node| {
             let told = node.get("/v1/node").await.json();
             told["formats"]["in_force"] == told["formats"]["newest"]

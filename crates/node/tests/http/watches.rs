@@ -30,7 +30,7 @@ impl Events {
         assert_eq!(response.status(), 200);
         assert_eq!(response.headers()["content-type"], "text/event-stream");
         assert!(response.headers().contains_key("mainstay-revision"));
-        // It tells what this node has, which may be behind.
+        // A watch delivers this node's state, which may be stale.
         assert!(response.headers().contains_key("mainstay-staleness-ms"));
         Self { body: response.into_body(), buffer: String::new() }
     }
@@ -50,7 +50,7 @@ impl Events {
         }
     }
 
-    /// The next event that is no progress.
+    /// The next event that is not a progress notification.
     async fn next_change(&mut self) -> Event {
         loop {
             let event = self.next().await.expect("the stream goes on");
@@ -73,7 +73,7 @@ fn parse(text: &str) -> Event {
 }
 
 #[test]
-fn a_watch_tells_every_revision_with_all_its_events() {
+fn a_watch_delivers_every_revision_with_all_its_events() {
     with_node(async |node| {
         let mut events = Events::open(&node, "prefix=a&previous=true", &[]).await;
         node.put("/v1/kv/a1", "1").await;
@@ -108,7 +108,7 @@ fn a_watch_tells_every_revision_with_all_its_events() {
 }
 
 #[test]
-fn a_watch_resumes_after_the_last_event_it_was_told() {
+fn a_watch_resumes_after_the_last_event_it_received() {
     with_node(async |node| {
         for value in ["1", "2", "3"] {
             node.put("/v1/kv/a", value).await;
@@ -135,7 +135,7 @@ fn a_watch_resumes_after_the_last_event_it_was_told() {
 }
 
 #[test]
-fn a_compacted_start_is_told_and_the_stream_ends() {
+fn a_compacted_start_revision_is_reported_and_the_stream_ends() {
     with_node(async |node| {
         for value in ["1", "2", "3"] {
             node.put("/v1/kv/a", value).await;
@@ -151,7 +151,7 @@ fn a_compacted_start_is_told_and_the_stream_ends() {
 }
 
 #[test]
-fn progress_tells_how_far_a_quiet_watch_is() {
+fn progress_reports_the_revision_of_an_idle_watch() {
     with_node(async |node| {
         let mut events = Events::open(&node, "key=quiet&progress_ms=100", &[]).await;
         assert_eq!(events.next().await.map(|event| event.id), Some(Some(1)));
@@ -185,7 +185,7 @@ fn filters_leave_puts_or_deletes_out() {
 }
 
 #[test]
-fn a_watch_is_told_when_the_node_stops() {
+fn a_watch_is_notified_when_the_node_stops() {
     with_node(async |mut node| {
         let mut events = Events::open(&node, "key=a", &[]).await;
         node.put("/v1/kv/a", "1").await;

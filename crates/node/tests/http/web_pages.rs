@@ -1,4 +1,4 @@
-//! Web pages of strangers that are open in a browser with access to the node.
+//! Foreign web pages that are open in a browser with access to the node.
 
 use crate::harness::with_node;
 
@@ -21,7 +21,7 @@ fn a_foreign_page_writes_nothing_through_any_api() {
 }
 
 #[test]
-fn browsers_are_told_not_to_guess_what_a_value_is() {
+fn browsers_are_told_not_to_sniff_the_content_type() {
     with_node(async |node| {
         node.put("/v1/kv/a", "<script>").await;
         for path in ["/v1/kv/a", "/v1/kv/none", "/metrics", "/livez"] {

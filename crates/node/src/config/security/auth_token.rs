@@ -44,7 +44,7 @@ impl AuthToken {
                     method = Some(SignMethod::named(value).ok_or_else(|| invalid(why))?);
                 }
                 ("priv_key", value) if is_jwt => file = Some(value),
-                // The private key contains it.
+                // Ignored: the public key is derived from the private key.
                 ("pub_key", _value) if is_jwt => {}
                 _ => {
                     return Err(invalid(
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_refused_with_what_to_write() {
+    fn an_invalid_value_is_refused_with_a_hint() {
         for (text, wanted) in [
             ("oauth", "simple or jwt"),
             ("simple,ttl=300", "10m"),

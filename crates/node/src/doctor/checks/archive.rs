@@ -9,7 +9,8 @@ const LAG_MS_FAIL: f64 = 60_000.0;
 
 const UNREACHABLE: &str = "see mainstay backup status; docs/runbook/archive-unreachable.md";
 
-/// The finding about the archive as `node` sees it; none if it has no archive, or that has ended.
+/// The finding about the archive as `node` sees it; `None` if it has no archive, or the archive has
+/// a successor.
 pub(super) fn archive(node: &str, backup: &Backup) -> Option<Finding> {
     let place = backup.archive.as_ref().filter(|_place| backup.successor.is_none())?;
     Some(if backup.lag_ms > LAG_MS_FAIL {

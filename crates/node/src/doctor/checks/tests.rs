@@ -98,7 +98,7 @@ fn assert_verdict(check: &str, wanted: Verdict, change: impl FnOnce(&mut [Told])
 }
 
 #[test]
-fn a_well_cluster_has_nothing_but_oks() {
+fn a_healthy_cluster_passes_every_check() {
     let findings = judge(&examined(|_told| {}));
     assert!(findings.iter().all(|finding| finding.verdict == Verdict::Ok), "{findings:#?}");
     for check in ["reach", "cluster", "quorum", "version", "format", "clock", "elections"] {
@@ -134,7 +134,7 @@ fn numbers_are_judged_by_their_thresholds() {
 }
 
 #[test]
-fn what_nodes_say_is_wrong_is_wrong() {
+fn problems_that_nodes_report_become_findings() {
     use Verdict::{Fail, Warn};
     assert_verdict("disk", Fail, |told| told[0].node.disk.reserve_in_use = true);
     assert_verdict("disk", Warn, |told| told[0].node.disk.free_bytes = None);
@@ -161,7 +161,7 @@ fn what_nodes_say_is_wrong_is_wrong() {
 }
 
 #[test]
-fn a_format_that_somebody_cannot_follow_is_told_with_who_it_is() {
+fn an_unsupported_format_is_reported_with_the_node_that_lacks_it() {
     use Verdict::{Fail, Ok, Warn};
     let knows = |told: &mut Told, oldest, newest, in_force| {
         told.node.formats = Some(FormatReport { oldest, newest, in_force, held_up: None });
@@ -190,7 +190,7 @@ fn a_format_that_somebody_cannot_follow_is_told_with_who_it_is() {
 }
 
 #[test]
-fn silence_fails_and_members_nobody_can_ask_are_told() {
+fn a_silent_endpoint_fails_and_a_member_that_was_not_asked_warns() {
     let mut silent = examined(|_told| {});
     silent.asked[1].told = Err("connection refused".to_owned());
     let findings = judge(&silent);

@@ -1,4 +1,4 @@
-//! Alarms that clients raise and end.
+//! Alarms that clients raise and clear.
 
 use mainstay_etcd_protocol::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, CompactionRequest, LeaseGrantRequest, LeaseLeasesRequest,
@@ -22,7 +22,7 @@ impl Api {
 }
 
 #[test]
-fn who_raises_an_alarm_stops_writes_until_it_is_ended() {
+fn a_raised_alarm_blocks_writes_until_it_is_cleared() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         api.put("a", "1").await;
@@ -33,11 +33,11 @@ fn who_raises_an_alarm_stops_writes_until_it_is_ended() {
         for member_id in [0, member] {
             let alarm = |kind: AlarmType| AlarmMember { member_id, alarm: kind.into() };
 
-            // Without room nothing grows, and room can be made.
+            // `NOSPACE` blocks writes that grow the store, but allows deletes.
             let nospace = vec![alarm(AlarmType::Nospace)];
             let raised = api.alarm(AlarmAction::Activate, member_id, AlarmType::Nospace).await;
             assert_eq!(raised, nospace);
-            // To raise it twice is no mistake.
+            // Raising it twice is not an error.
             api.alarm(AlarmAction::Activate, member_id, AlarmType::Nospace).await;
             assert_eq!(refused(api.kv.put(put("b", "1")).await), no_space);
             let grant = LeaseGrantRequest { ttl: 60, id: 7 };
@@ -52,11 +52,11 @@ fn who_raises_an_alarm_stops_writes_until_it_is_ended() {
             let status = api.maintenance.status(StatusRequest {}).await.expect("is told");
             let errors = status.into_inner().errors;
             assert!(errors.len() == 1 && errors[0].contains("alarm:NOSPACE"), "{errors:?}");
-            // What an alarm is kept as is nobody's lease.
+            // The lease that stores an alarm is not listed.
             let leases = api.lease.lease_leases(LeaseLeasesRequest {}).await.expect("are listed");
             assert!(leases.into_inner().leases.is_empty());
 
-            // Of damaged data nothing is changed.
+            // `CORRUPT` also blocks deletes and compaction.
             api.alarm(AlarmAction::Activate, member_id, AlarmType::Corrupt).await;
             assert_eq!(refused(api.kv.delete_range(delete("a")).await), corrupt);
             let compact = CompactionRequest { revision: 2, physical: false };
@@ -75,7 +75,7 @@ fn who_raises_an_alarm_stops_writes_until_it_is_ended() {
 }
 
 #[test]
-fn an_alarm_that_is_none_is_refused_and_changes_nothing() {
+fn an_invalid_alarm_is_refused_and_changes_nothing() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         for action in [AlarmAction::Activate, AlarmAction::Deactivate] {

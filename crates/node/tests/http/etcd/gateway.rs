@@ -15,7 +15,7 @@ async fn call(node: &Node, path: &str, request: Value) -> Value {
 }
 
 #[test]
-fn a_failover_manager_finds_what_it_needs() {
+fn the_calls_of_a_failover_manager_work() {
     with_node(async |node| {
         let version = node.get("/version").await.json();
         for name in ["etcdserver", "etcdcluster"] {
@@ -29,7 +29,7 @@ fn a_failover_manager_finds_what_it_needs() {
         let lease = granted["ID"].as_str().expect("is text");
         assert_eq!(granted["TTL"], "30");
 
-        // Mine? Then renew it, else take it if nobody has it.
+        // Renew the leader key if it is ours, otherwise take it if it is free.
         let write = json!({"request_put": {"key": "bGVhZGVy", "value": "bWU=", "lease": lease}});
         let take = json!({
             "compare": [{"target": "VALUE", "key": "bGVhZGVy", "value": "bWU="}],
@@ -67,7 +67,7 @@ fn a_failover_manager_finds_what_it_needs() {
 }
 
 #[test]
-fn a_watch_tells_one_line_a_message() {
+fn a_watch_sends_one_line_per_message() {
     with_node(async |node| {
         call(&node, "/v3/kv/put", json!({"key": "YQ==", "value": "MQ=="})).await;
         let request =
@@ -99,7 +99,7 @@ fn a_watch_tells_one_line_a_message() {
 }
 
 #[test]
-fn what_fails_says_so_to_old_and_new_callers() {
+fn errors_have_the_fields_of_both_old_and_new_clients() {
     with_node(async |node| {
         let failed = async |path: &str, body: &'static str| {
             let answer = node.post(path, body).await;

@@ -27,7 +27,7 @@ fn a_key_is_written_read_at_any_revision_and_deleted() {
         assert_eq!((pair.create_revision, pair.mod_revision, pair.version), (2, 3, 2));
         assert_eq!((read.count, read.more, pair.lease), (1, false, 0));
 
-        // The header is of now, whichever revision was asked for.
+        // The header has the current revision, whichever revision was requested.
         let old = RangeRequest { revision: 2, ..get("a") };
         let read = api.kv.range(old).await.expect("is read").into_inner();
         assert_eq!(read.kvs[0].value, "1");
@@ -40,7 +40,7 @@ fn a_key_is_written_read_at_any_revision_and_deleted() {
         // Deleting nothing makes no revision.
         let revision = nothing.header.expect("has a header").revision;
         assert_eq!((nothing.deleted, revision), (0, 4));
-        // Written again, a key is a new one.
+        // A key that is written again after its deletion counts as a new key.
         api.put("a", "3").await;
         let read = api.kv.range(get("a")).await.expect("is read").into_inner();
         assert_eq!((read.kvs[0].version, read.kvs[0].create_revision), (1, 5));
@@ -94,7 +94,7 @@ fn ranges_are_limited_sorted_filtered_and_counted_as_in_etcd() {
 }
 
 #[test]
-fn a_range_in_pieces_is_the_range_in_one() {
+fn a_streamed_range_equals_the_unary_range() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         let value = bytes::Bytes::from(vec![b'v'; 100_000]);
@@ -127,7 +127,7 @@ fn a_range_in_pieces_is_the_range_in_one() {
             assert_eq!(last.header, whole.header);
             assert!(whole.kvs.len() < 15 || request.keys_only || count > 1, "{count} pieces");
         }
-        // Without an order the target decides, as in an answer of one piece.
+        // Without a sort order, the pairs are sorted by the sort target, as in a unary answer.
         api.put("k00", "twice").await;
         let by_version = RangeRequest {
             range_end: bytes("k03"),
@@ -147,7 +147,7 @@ fn a_range_in_pieces_is_the_range_in_one() {
 }
 
 #[test]
-fn what_is_wrong_with_a_request_is_said_in_etcds_words() {
+fn invalid_requests_are_refused_with_etcds_messages() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         let empty = says(Code::InvalidArgument, "key is not provided");

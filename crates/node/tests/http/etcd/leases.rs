@@ -34,13 +34,13 @@ fn a_lease_is_granted_renewed_shown_and_ends_with_its_keys() {
         let revoke = LeaseRevokeRequest { id: 7 };
         let before = api.put("c", "v").await;
         let revoked = api.lease.lease_revoke(revoke).await.expect("is ended").into_inner();
-        // All keys go at one revision.
+        // All keys are deleted at one revision.
         assert_eq!(revoked.header.expect("has a header").revision, before + 1);
         let left = api.kv.range(from("\0")).await.expect("is read").into_inner();
         assert_eq!(left.kvs.len(), 1);
         let missing = says(Code::NotFound, "requested lease not found");
         assert_eq!(refused(api.lease.lease_revoke(revoke).await), missing);
-        // A lease that is no more is no error here.
+        // Querying a revoked lease is not an error.
         let shown = api.lease.lease_time_to_live(show).await.expect("is shown").into_inner();
         assert_eq!((shown.id, shown.ttl, shown.granted_ttl), (7, -1, 0));
         node
@@ -48,7 +48,7 @@ fn a_lease_is_granted_renewed_shown_and_ends_with_its_keys() {
 }
 
 #[test]
-fn renewals_are_answered_in_order_and_the_dead_get_no_time() {
+fn renewals_are_answered_in_order_and_missing_leases_get_a_ttl_of_zero() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         for id in [1, 2] {
@@ -73,7 +73,7 @@ fn renewals_are_answered_in_order_and_the_dead_get_no_time() {
 }
 
 #[test]
-fn leases_that_cannot_be_are_refused_in_etcds_words() {
+fn invalid_leases_are_refused_with_etcds_messages() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         let grant = LeaseGrantRequest { ttl: 10, id: 5 };

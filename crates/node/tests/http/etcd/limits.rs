@@ -1,4 +1,4 @@
-//! What a client sends is bounded, and nonsense gets the standard answer.
+//! Requests are limited in size, and malformed ones get the standard error.
 
 use bytes::Bytes;
 use mainstay_etcd_protocol::etcdserverpb::{
@@ -43,10 +43,10 @@ fn compressed_requests_are_served_and_answered_in_kind() {
         let read = api.kv.range(get("a")).await.expect("is read");
         assert_eq!(encoding(&read).as_deref(), Some(&b"gzip"[..]));
         assert_eq!(read.into_inner().kvs[0].value, "1");
-        // Who could read a compressed answer has not asked for one.
+        // A client that only accepts compression gets an uncompressed answer.
         let mut plain = plain.accept_compressed(CompressionEncoding::Gzip);
         assert_eq!(encoding(&plain.range(get("a")).await.expect("is read")), None);
-        // A few bytes that stand for many.
+        // A small compressed message that exceeds the limit when it is decompressed.
         let large = PutRequest { value: Bytes::from(vec![0; 50_000_000]), ..put("a", "") };
         let (code, text) = refused(api.kv.put(large).await);
         assert_eq!(code, Code::ResourceExhausted, "{text}");
@@ -103,7 +103,7 @@ fn unknown_services_and_methods_are_unimplemented() {
 }
 
 #[test]
-fn what_is_no_message_gets_the_code_that_grpc_has_for_it() {
+fn a_malformed_message_gets_the_standard_grpc_code() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         let plain = &[("content-type", "application/grpc"), ("te", "trailers")];
@@ -153,7 +153,7 @@ fn frame(kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_client_that_pings_all_the_time_is_answered_and_not_sent_away() {
+fn a_client_that_pings_constantly_is_answered_and_not_disconnected() {
     const SETTINGS: u8 = 4;
     const PING: u8 = 6;
     const GOAWAY: u8 = 7;
@@ -184,7 +184,7 @@ fn a_client_that_pings_all_the_time_is_answered_and_not_sent_away() {
 }
 
 #[test]
-fn metadata_that_clients_send_is_honoured_and_the_rest_passed_over() {
+fn known_metadata_is_honoured_and_the_rest_is_ignored() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         let mut request = Request::new(get("a"));

@@ -40,7 +40,7 @@ fn a_member_shows_itself_and_the_cluster() {
 }
 
 #[test]
-fn changes_of_members_that_cannot_be_are_refused_in_etcds_words() {
+fn invalid_membership_changes_are_refused_with_etcds_messages() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         let add =
@@ -65,7 +65,7 @@ fn changes_of_members_that_cannot_be_are_refused_in_etcds_words() {
 }
 
 #[test]
-fn the_hash_of_keys_goes_by_what_they_hold_and_not_by_when() {
+fn the_key_hash_depends_on_the_revision_and_not_on_the_time_of_the_call() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         for value in ["1", "2", "3"] {
@@ -96,7 +96,7 @@ fn the_hash_of_keys_goes_by_what_they_hold_and_not_by_when() {
 }
 
 #[test]
-fn maintenance_answers_what_it_can_and_refuses_the_rest_in_words() {
+fn maintenance_answers_supported_calls_and_refuses_the_rest_with_a_reason() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         let defragmented = api.maintenance.defragment(DefragmentRequest {}).await;

@@ -27,7 +27,7 @@ fn campaign(lease: i64, value: &'static str) -> CampaignRequest {
 }
 
 #[test]
-fn a_lock_has_one_owner_and_goes_to_who_waits_longest() {
+fn a_lock_has_one_owner_and_passes_to_the_longest_waiter() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         for id in [1, 2, 3] {
@@ -35,7 +35,7 @@ fn a_lock_has_one_owner_and_goes_to_who_waits_longest() {
         }
         let first = api.lock.lock(lock(1)).await.expect("is free").into_inner();
         assert_eq!(first.key, "door/1");
-        // The same lease has it already.
+        // Locking again with the same lease succeeds at once.
         assert_eq!(api.lock.lock(lock(1)).await.expect("is held").into_inner().key, first.key);
         let mut other = api.clone();
         let second = mainstay_world::spawn(async move { other.lock.lock(lock(2)).await });
@@ -48,7 +48,7 @@ fn a_lock_has_one_owner_and_goes_to_who_waits_longest() {
         let second = second.await.expect("ends").expect("is next").into_inner();
         assert_eq!(second.key, "door/2");
         assert!(!third.is_finished());
-        // The end of a lease lets go, too.
+        // Revoking the lease releases the lock, too.
         api.lease.lease_revoke(LeaseRevokeRequest { id: 2 }).await.expect("is ended");
         let third = third.await.expect("ends").expect("is next").into_inner();
         assert_eq!(third.key, "door/3");
@@ -57,7 +57,7 @@ fn a_lock_has_one_owner_and_goes_to_who_waits_longest() {
 }
 
 #[test]
-fn who_stops_waiting_for_a_lock_leaves_the_queue() {
+fn a_client_that_stops_waiting_for_a_lock_leaves_the_queue() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         for id in [1, 2] {
@@ -69,7 +69,7 @@ fn who_stops_waiting_for_a_lock_leaves_the_queue() {
         until_keys(&mut api, 2).await;
         second.abort();
         until_keys(&mut api, 1).await;
-        // Who lost the lease while waiting is told.
+        // A client whose lease ends while it waits gets an error.
         let mut other = api.clone();
         let second = mainstay_world::spawn(async move { other.lock.lock(lock(2)).await });
         until_keys(&mut api, 2).await;
@@ -82,7 +82,7 @@ fn who_stops_waiting_for_a_lock_leaves_the_queue() {
 }
 
 #[test]
-fn a_lock_is_waited_for_no_longer_than_the_client_says() {
+fn waiting_for_a_lock_ends_at_the_clients_deadline() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         for id in [1, 2] {
@@ -97,7 +97,7 @@ fn a_lock_is_waited_for_no_longer_than_the_client_says() {
         assert!(began.elapsed() >= Duration::from_millis(300));
         // Its place in the queue is free again.
         until_keys(&mut api, 1).await;
-        // A stream ends in the same way, after what it has told.
+        // A stream also ends at the deadline, after the messages that it has sent.
         let body = r#"{"ID":"1"}"#;
         let kept = node.send("POST", "/v3/lease/keepalive", &headers, body).await;
         assert_eq!(kept.json()["result"]["TTL"], "60");
@@ -147,7 +147,7 @@ fn an_election_has_one_leader_who_proclaims_and_resigns() {
         let second: LeaderKey = second.leader.expect("has a title");
         assert_eq!(second.key, "boss/11");
         assert_eq!(next().await, "two");
-        // Who resigned proclaims nothing any more.
+        // A leader that has resigned cannot proclaim.
         let (_, text) = refused(api.election.proclaim(proclaim).await);
         assert_eq!(text, "election: not leader");
         node

@@ -1,4 +1,4 @@
-//! Snapshots on their way: pieces and hash, how many at a time, and what ends them.
+//! Streaming snapshots: pieces and hash, the limit on concurrent ones, and how they are aborted.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
@@ -16,7 +16,7 @@ impl Api {
         begun.map(tonic::Response::into_inner)
     }
 
-    /// More than waits on a connection whose other end does not read.
+    /// Writes more data than a connection buffers when its client does not read.
     async fn put_much(&mut self) {
         for number in 0..8 {
             let value = Bytes::from(vec![number; 1_000_000]);
@@ -35,12 +35,12 @@ async fn pieces(mut stream: Streaming<SnapshotResponse>) -> Vec<SnapshotResponse
     pieces
 }
 
-/// What the pieces carry: those of the file, and its hash.
+/// The payloads of the stream: the pieces of the file, then its hash.
 async fn blobs(stream: Streaming<SnapshotResponse>) -> Vec<Bytes> {
     pieces(stream).await.into_iter().map(|piece| piece.blob).collect()
 }
 
-/// The file of a snapshot whose hash is right.
+/// Verifies the hash of a snapshot, and returns its file.
 fn file(blobs: &[Bytes]) -> Vec<u8> {
     let (hash, blobs) = blobs.split_last().expect("there is a hash");
     assert!(blobs.iter().all(|blob| blob.len() <= 32 * 1024));
@@ -52,7 +52,7 @@ fn file(blobs: &[Bytes]) -> Vec<u8> {
 }
 
 #[test]
-fn a_snapshot_comes_in_pieces_that_say_what_is_left_and_its_hash_comes_last() {
+fn a_snapshot_is_sent_in_pieces_with_the_remaining_bytes_and_then_its_hash() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         api.put_much().await;
@@ -71,13 +71,14 @@ fn a_snapshot_comes_in_pieces_that_say_what_is_left_and_its_hash_comes_last() {
 }
 
 #[test]
-fn a_snapshot_is_of_the_moment_at_which_it_was_asked_for() {
+fn a_snapshot_has_the_state_at_the_time_of_the_request() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         api.put("early", "said before").await;
         api.put_much().await;
         let stream = api.snapshot().await.expect("begins");
-        // It goes on beside writes, deletions and compaction, which are not in it.
+        // The snapshot continues during writes, deletions and compaction, and does not contain
+        // them.
         api.kv.put(put("late", "said after")).await.expect("is written");
         api.kv.delete_range(super::delete("early")).await.expect("is deleted");
         let revision = api.put("late", "said again").await;
@@ -96,7 +97,7 @@ fn a_snapshot_is_of_the_moment_at_which_it_was_asked_for() {
 }
 
 #[test]
-fn a_third_snapshot_at_a_time_is_refused_and_a_client_that_goes_leaves_its_place() {
+fn a_third_concurrent_snapshot_is_refused_until_a_client_disconnects() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         api.put_much().await;
@@ -112,7 +113,7 @@ fn a_third_snapshot_at_a_time_is_refused_and_a_client_that_goes_leaves_its_place
 }
 
 #[test]
-fn a_snapshot_ends_with_a_word_when_the_node_stops() {
+fn a_snapshot_ends_with_an_error_when_the_node_stops() {
     with_node(async |mut node| {
         let mut api = Api::of(&node);
         api.put_much().await;
@@ -135,7 +136,7 @@ fn a_snapshot_ends_with_a_word_when_the_node_stops() {
 }
 
 #[test]
-fn a_node_that_takes_no_writes_gives_a_snapshot_and_an_import_lets_it_wait() {
+fn a_snapshot_is_served_in_read_only_mode_and_refused_during_an_import() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         // More than the smallest quota.

@@ -37,7 +37,8 @@ async fn run(api: &mut Api, txn: TxnRequest) -> TxnResponse {
 fn a_leader_takes_its_key_in_a_nested_transaction() {
     with_node(async |node| {
         let mut api = Api::of(&node);
-        // What a database's failover manager sends: mine? then renew, else take it if it is free.
+        // As a database's failover manager does: renew the key if it is ours, else take it if it is
+        // free.
         let take = |me: &'static str| {
             let write = || operation(Request::RequestPut(put("leader", me)));
             let free = TxnRequest {
@@ -72,7 +73,7 @@ fn a_leader_takes_its_key_in_a_nested_transaction() {
 }
 
 #[test]
-fn what_is_not_there_compares_as_zero_and_its_value_never() {
+fn a_missing_key_compares_as_zero_and_fails_a_value_compare() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         for (target, union, holds) in [
@@ -140,7 +141,7 @@ fn all_writes_of_a_transaction_share_a_revision_and_reads_see_them() {
 }
 
 #[test]
-fn a_transaction_that_cannot_be_is_refused_in_etcds_words() {
+fn an_invalid_transaction_is_refused_with_etcds_message() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         let puts = |keys: &[&'static str]| TxnRequest {

@@ -60,7 +60,7 @@ fn prefix(key: &'static str, end: &'static str) -> WatchCreateRequest {
 }
 
 #[test]
-fn watchers_of_one_stream_hear_of_their_keys_in_order() {
+fn watchers_of_one_stream_receive_the_events_of_their_keys_in_order() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         let mut stream = Stream::open(&mut api).await;
@@ -90,7 +90,7 @@ fn watchers_of_one_stream_hear_of_their_keys_in_order() {
 }
 
 #[test]
-fn a_watcher_starts_in_the_past_and_hears_only_what_it_wants() {
+fn a_watcher_starts_at_a_past_revision_and_receives_only_matching_events() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         for value in ["1", "2", "3"] {
@@ -103,7 +103,7 @@ fn a_watcher_starts_in_the_past_and_hears_only_what_it_wants() {
         let mut told = Vec::new();
         while told.len() < 3 {
             let answer = stream.next().await;
-            // Old changes do not take the header back.
+            // The revision in the header does not decrease for old changes.
             assert!(answer.header.expect("has a header").revision >= created);
             told.extend(answer.events);
         }
@@ -124,7 +124,7 @@ fn a_watcher_starts_in_the_past_and_hears_only_what_it_wants() {
 }
 
 #[test]
-fn a_watcher_that_cannot_be_is_created_and_cancelled() {
+fn an_invalid_watcher_is_created_and_cancelled() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         for value in ["1", "2", "3"] {
@@ -162,7 +162,7 @@ fn a_cancelled_watcher_is_silent_and_its_stream_goes_on() {
         let mut stream = Stream::open(&mut api).await;
         stream.create(watch("a")).await;
         stream.create(watch("b")).await;
-        // One that there is not gets no answer, as in etcd.
+        // Cancelling an unknown watcher gets no answer, as in etcd.
         stream.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 77 })).await;
         stream.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 0 })).await;
         let told = stream.next().await;
@@ -176,7 +176,7 @@ fn a_cancelled_watcher_is_silent_and_its_stream_goes_on() {
 }
 
 #[test]
-fn progress_is_told_for_all_watchers_and_never_before_their_events() {
+fn progress_is_reported_for_all_watchers_and_never_before_their_events() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         let mut stream = Stream::open(&mut api).await;
@@ -212,7 +212,7 @@ fn progress_is_told_for_all_watchers_and_never_before_their_events() {
 }
 
 #[test]
-fn large_revisions_are_split_only_for_those_who_asked() {
+fn large_revisions_are_split_only_for_watchers_that_request_it() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         let value = bytes::Bytes::from(vec![b'v'; 1_000_000]);
@@ -223,7 +223,7 @@ fn large_revisions_are_split_only_for_those_who_asked() {
             let revision = response.header.expect("has a header").revision;
             first = if first == 0 { revision } else { first };
         }
-        // One revision of four large events: their deletion, with what was there before.
+        // One revision of four large events: their deletion, with the previous values.
         let all = DeleteRangeRequest { range_end: bytes("b"), ..delete("a") };
         api.kv.delete_range(all).await.expect("are deleted");
         let request =
@@ -250,10 +250,11 @@ fn large_revisions_are_split_only_for_those_who_asked() {
 }
 
 #[test]
-fn a_stream_that_is_not_read_misses_nothing_and_keeps_nobody_waiting() {
+fn an_unread_stream_loses_no_events_and_blocks_no_other_stream() {
     const WRITES: i64 = 1_500;
     with_node(async |node| {
-        // Connections of their own: what is not read fills the window of its connection.
+        // Separate connections, because an unread stream fills the flow-control window of its
+        // connection.
         let mut slow = Stream::open(&mut Api::of(&node)).await;
         let mut quick = Stream::open(&mut Api::of(&node)).await;
         slow.create(prefix("a", "b")).await;
@@ -285,7 +286,7 @@ fn a_stream_that_is_not_read_misses_nothing_and_keeps_nobody_waiting() {
 }
 
 #[test]
-fn what_is_compacted_in_the_moment_it_is_written_is_told_all_the_same() {
+fn a_revision_that_is_compacted_as_it_is_written_is_still_delivered() {
     with_node(async |node| {
         // In the urgent lane a compaction always overtakes the writes that arrive with it.
         let one_lane = node.put("/v1/protection", r#"{"settings":{"rollout.lanes":"off"}}"#).await;
@@ -295,7 +296,7 @@ fn what_is_compacted_in_the_moment_it_is_written_is_told_all_the_same() {
         stream.create(prefix("a", "b")).await;
         let (mut compacted, mut next) = (0, 2);
         for _ in 0..200 {
-            // Together they are often applied together, in this order or another.
+            // Concurrent requests are often applied in one batch, in any order.
             let (mut first, mut second, mut third) = (api.clone(), api.clone(), api.clone());
             let compact = CompactionRequest { revision: next + 1, physical: false };
             let (one, other, done) = tokio::join!(
@@ -357,7 +358,7 @@ fn ten_thousand_watchers_share_a_stream_and_one_more_is_refused() {
 }
 
 #[test]
-fn a_stream_ends_with_a_word_when_the_node_stops() {
+fn a_stream_ends_with_an_error_when_the_node_stops() {
     with_node(async |mut node| {
         let mut api = Api::of(&node);
         let mut stream = Stream::open(&mut api).await;
