@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_that_blocks_holds_nobody_up_and_what_was_lost_is_told() {
+    fn a_blocked_target_blocks_no_caller_and_dropped_lines_are_reported() {
         let (writer, answer, shown) = start();
         let line = "x".repeat(1023);
         // The thread may already have taken one line from the queue.
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_was_refused_or_cut_short_goes_on_where_it_left_off() {
+    fn a_refused_or_partial_write_continues_where_it_stopped() {
         let (writer, answer, shown) = start();
         for next in [Ok(3), Err(ErrorKind::StorageFull.into()), Ok(usize::MAX), Ok(usize::MAX)] {
             answer.send(next).expect("the thread lives");
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_gives_up_what_a_closed_target_refuses() {
+    fn finishing_drops_the_lines_that_a_closed_target_refuses() {
         let (writer, answer, _shown) = start();
         drop(answer);
         writer.line("nobody reads this");

@@ -66,7 +66,7 @@ pub enum Signal {
     HangUp,
     /// SIGINT: Ctrl-C.
     Interrupt,
-    /// SIGTERM: ends the process in good order.
+    /// SIGTERM: ends the process gracefully.
     Terminate,
     /// SIGKILL: ends the process immediately.
     Kill,
