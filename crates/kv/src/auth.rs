@@ -36,7 +36,7 @@ pub const ROOT: &str = "root";
 /// The longest name of a user or role in bytes.
 pub const NAME_LEN_MAX: usize = 256;
 
-/// Principals that are no users begin with this: the cluster itself proposes some entries.
+/// The prefix of principals that are not users: the cluster itself proposes some entries.
 const RESERVED_PREFIX: &str = "mainstay:";
 
 /// The most users and the most roles of a store.

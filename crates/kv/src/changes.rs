@@ -55,7 +55,7 @@ pub enum EventKind {
 }
 
 impl Event {
-    /// What the event counts for, in logical bytes.
+    /// The size of the event in logical bytes.
     #[must_use]
     pub fn logical_bytes(&self) -> u64 {
         let pair = |pair: &KeyValue| (pair.key.len() + pair.value.len()) as u64;

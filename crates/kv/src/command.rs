@@ -70,7 +70,8 @@ pub enum Command {
     Import(Import),
     /// Changes users, roles or permissions; needs format 3.
     Auth(AuthCommand),
-    /// Concerns the role of the cluster; needs format 3. Boxed: it is rare and large.
+    /// Acts on the cluster's role as primary or standby; needs format 3. Boxed: it is rare and
+    /// large.
     Site(Box<SiteCommand>),
 }
 
@@ -164,9 +165,9 @@ pub enum Operand {
 }
 
 impl Command {
-    /// Whether the command is refused while the setting `read_only` is on. That holds for what
-    /// clients start; renewals and ends of leases, sessions, the clock and operators' commands
-    /// continue.
+    /// Whether the command is refused while the setting `read_only` is on. That applies to writes
+    /// that clients initiate; lease renewals and revocations, sessions, the clock and operators'
+    /// commands continue.
     #[must_use]
     pub fn is_held_back(&self) -> bool {
         match self {

@@ -1,9 +1,9 @@
 //! Compaction: freeing versions that cannot be read any more.
 //!
 //! Compacting to revision C makes revisions below C unreadable at once. The versions that only they
-//! could see are freed incrementally, a bounded amount with each applied entry. What remains is
-//! part of the state's hash and counts towards the quota, so the amount depends on the state alone
-//! and all replicas free the same versions with the same entry.
+//! could see are freed incrementally, a bounded amount with each applied entry. The versions not
+//! yet freed are part of the state's hash and count towards the quota, so the amount depends on the
+//! state alone and all replicas free the same versions with the same entry.
 //!
 //! The rules are etcd's: compaction frees a version if there is a newer one of its key at or below
 //! C, and a tombstone below C. A tombstone *at* C stays until the next compaction, since a watch

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_travels_as_its_bytes() {
+    fn a_key_is_encoded_as_its_bytes() {
         for key in [&b"short"[..], &[7; 100]] {
             let bytes = mainstay_codec::encode(&Key::new(key)).expect("encodes");
             assert_eq!(bytes, mainstay_codec::encode(&Bytes::from(key.to_vec())).expect("encodes"));

@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_each_begin_with_the_one_before_are_held_and_dropped() {
+    fn a_long_chain_of_prefix_keys_can_be_stored_and_dropped() {
         let mut twins = Twins::default();
         let longest = vec![b'k'; 3_000];
         (0..longest.len()).for_each(|len| twins.write(&longest[..len]));

@@ -211,7 +211,7 @@ pub enum Refusal {
         /// The requested session.
         session: u64,
     },
-    /// A numbered write whose outcome the client has given up.
+    /// A numbered write whose outcome was dropped because the client stopped waiting for it.
     #[error("write {number} of the session was already answered and forgotten")]
     SessionNumberForgotten {
         /// The number.
@@ -294,7 +294,7 @@ pub enum Refusal {
     /// A command that was made for another state of the site.
     #[error("the site has changed meanwhile")]
     SiteChanged,
-    /// What a standby was given does not result in the primary's state.
+    /// The data that a standby received does not reproduce the primary's state.
     #[error("the state does not have the hash that the primary recorded")]
     Diverged,
 }

@@ -66,7 +66,7 @@ impl Keyspace {
             None => self.present_count(&query.range),
             Some(_) => references().count() as u64,
         };
-        // Fewer than the most that could be taken means that these are all.
+        // If fewer than the maximum were taken, the range has no more keys to count.
         let count = |taken: usize, most: usize| {
             if taken < most || counting == Counting::Returned { taken as u64 } else { count_all() }
         };

@@ -1,4 +1,4 @@
-//! The part of a cluster in a pair of sites: primary or standby, and in which epoch.
+//! The role of a cluster in a pair of sites: primary or standby, and in which epoch.
 //!
 //! A standby applies the envelopes of the primary, wrapped in [`Command::Replicated`], and nothing
 //! else, so both have the same sequence, clock and hash. The [`Site`] is the one thing in which they
@@ -19,19 +19,20 @@ pub use event::{SiteEvent, SiteEventKind};
 /// The first format in which [`SiteCommand`]s may be proposed.
 pub const SITE_FORMAT: u64 = 3;
 
-/// The role of a cluster and how it came to it. The default is a primary that never changed.
+/// The role of a cluster and how it got that role. The default is a primary whose role never
+/// changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Site {
     /// The number of changes so far. A change names it, so that of two concurrent ones only the first
     /// takes effect.
     pub changes: u64,
-    /// What the cluster does.
+    /// The cluster's role.
     pub role: SiteRole,
     /// The chain that it writes or follows; all zeros while that is its own first one.
     pub chain: Chain,
     /// Set while a standby is taking over.
     pub takeover: Option<Takeover>,
-    /// The entry that made it the primary; its chain begins behind it.
+    /// The entry that made it the primary; its chain begins after it.
     pub opened_at: Option<SitePoint>,
     /// The entry that closed it; its chain ends there at the latest.
     pub closed_at: Option<SitePoint>,
@@ -45,7 +46,7 @@ pub struct Site {
     pub history: Vec<SiteEvent>,
 }
 
-/// What a cluster does.
+/// The role of a cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SiteRole {
     /// It takes writes.
@@ -56,7 +57,7 @@ pub enum SiteRole {
     Closed(Option<Successor>),
     /// It applies the entries of the chain.
     Standby,
-    /// Its state is not one of the chain, and has to be replaced by a base.
+    /// Its state does not belong to the chain and has to be replaced by a base.
     Filling,
 }
 
@@ -87,7 +88,7 @@ pub enum Takeover {
     Automatic,
     /// An operator.
     Requested,
-    /// An operator, whoever holds the permit.
+    /// An operator, regardless of which site holds the permit.
     Forced,
 }
 
@@ -115,7 +116,7 @@ impl Site {
         matches!(self.role, SiteRole::Primary)
     }
 
-    /// A change of this site that alters nothing yet.
+    /// A change based on this site's present state; it alters nothing until its fields are set.
     #[must_use]
     pub const fn change(&self) -> SiteChange {
         let Self { changes, role, chain, takeover, .. } = *self;

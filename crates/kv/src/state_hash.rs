@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sum_forgets_order_and_what_was_removed() {
+    fn the_sum_is_independent_of_order_and_of_removed_rows() {
         let (one, two) = (row(RowKind::Lease, 1), row(RowKind::Lease, 2));
         let mut left = StateHash::default();
         left += one;

@@ -129,7 +129,7 @@ impl Store {
         }
     }
 
-    /// Applies an envelope of the primary, there or at its standby.
+    /// Applies an envelope of the primary, at the primary itself or at its standby.
     pub(crate) fn apply_in_sequence(&mut self, envelope: Envelope, entry_term: u64) -> Applied {
         self.sequence += 1;
         self.wall_ms = self.wall_ms.max(envelope.wall_ms);
@@ -198,7 +198,7 @@ impl Store {
         self.clock_ms
     }
 
-    /// The leader's wall clock at the newest entry, in milliseconds since 1970; for people.
+    /// The leader's wall clock at the newest entry, in milliseconds since 1970; informational only.
     #[must_use]
     pub const fn wall_ms(&self) -> u64 {
         self.wall_ms
@@ -341,7 +341,7 @@ impl Store {
         let request = request_digest(&command, &mut self.scratch);
         let ttl_ms = self.settings.session_ttl_ms;
         if self.auth().is_enabled() && !self.sessions.is_open_to(principal, origin.0) {
-            // As for a session that does not exist, because ids can be guessed.
+            // The same refusal as for a session that does not exist, because ids can be guessed.
             return self.applied(Err(Refusal::SessionEnded { session: origin.0 }));
         }
         match self.sessions.admit(origin, request, self.clock_ms, ttl_ms) {

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn values_of_every_length_keep_their_bytes_and_travel() {
+    fn values_of_every_length_keep_their_bytes_and_survive_encoding() {
         for len in 0..60 {
             let plain = Bytes::from(vec![7; len]);
             let value = Value::new(plain.clone());

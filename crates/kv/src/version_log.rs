@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_goes_on_after_everything_in_it_was_freed() {
+    fn a_log_accepts_appends_after_all_its_versions_were_freed() {
         let mut log = log(|_| true);
         assert_eq!(log.push(version(2_000)), 2_000);
         assert_eq!(log.push(version(2_001)), 2_001);
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pinned_walk_sees_what_is_freed_meanwhile_and_nothing_newer() {
+    fn a_pinned_walk_sees_versions_freed_meanwhile_and_nothing_newer() {
         let mut log = log(|number| number % 5 == 0);
         let pin = log.pin();
         let before: Vec<u64> = log.from(0).map(|(ordinal, _)| ordinal).collect();
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn walks_beside_each_other_see_each_its_own_moment_and_hold_only_that() {
+    fn concurrent_walks_each_see_and_retain_only_their_own_point_in_time() {
         let mut log = log(|_| false);
         let bytes = version(0).logical_bytes();
         let mut walks = Vec::new();

@@ -30,7 +30,8 @@ pub enum AuthCommand {
         /// Its name.
         name: String,
     },
-    /// Changes a password and ends all tokens of the user. A user without one stays without one.
+    /// Changes a password and invalidates all tokens of the user. A user without a password stays
+    /// without one.
     ChangePassword {
         /// The user.
         name: String,

@@ -153,7 +153,7 @@ mod tests {
     }
 
     /// A gap between ranges begins at the end of a range, and so at a key of `KEYS` or right after
-    /// one. These are all keys that can show one.
+    /// one. Only these keys are needed to detect a gap.
     fn witnesses() -> impl Iterator<Item = Vec<u8>> {
         KEYS.iter().flat_map(|key| [key.to_vec(), [key, &b"\0"[..]].concat()])
     }

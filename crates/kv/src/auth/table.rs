@@ -1,4 +1,4 @@
-//! The state: who exists, and who may do what.
+//! The state of authentication: users, roles and their permissions.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -215,7 +215,7 @@ impl Auth {
         Ok(())
     }
 
-    /// Refuses to remove what root needs.
+    /// Refuses to remove user `root` or its role while authentication is enabled.
     const fn spare_root(&self, is_roots: bool) -> Result<(), AuthRefusal> {
         if self.enabled && is_roots { Err(AuthRefusal::RootNeeded) } else { Ok(()) }
     }

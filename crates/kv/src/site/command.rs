@@ -16,8 +16,8 @@ pub enum SiteCommand {
     Change(SiteChange),
     /// Adds an event to the history.
     Note(SiteEvent),
-    /// Changes nothing. The leader acknowledges it when a failover would keep it, and with it every
-    /// entry before.
+    /// Changes nothing. The leader acknowledges it once it would survive a failover; all earlier
+    /// entries then would, too.
     Barrier {
         /// The epoch of [`Site::chain`](crate::Site::chain) in which those entries were applied.
         epoch: u64,
@@ -39,7 +39,7 @@ pub enum SiteCommand {
         epoch: u64,
         /// The base.
         base: SourceBase,
-        /// The number of bytes before these; 0 begins anew.
+        /// The offset of these bytes in the base; 0 restarts the fill.
         offset: u64,
         /// A part of the chunks of its snapshot, each preceded by its length (u32, little endian).
         bytes: Bytes,
@@ -59,7 +59,7 @@ pub struct SiteChange {
     pub takeover: Option<Takeover>,
     /// For a failover: revision and sequence jump above these, as in a restore.
     pub jump_above: Option<Reached>,
-    /// Is added to the history.
+    /// An event to add to the history.
     pub event: Option<SiteEvent>,
 }
 
@@ -72,7 +72,7 @@ pub struct SourceBase {
     pub term: u64,
     /// Tells bases of the same entry apart.
     pub upload: u32,
-    /// The first segment that can have entries from behind it.
+    /// The first segment that can have entries after the base.
     pub next_segment: u64,
     /// The replicated format of its state.
     pub format: u64,

@@ -1,4 +1,5 @@
-//! The history of a site, for people. It is replicated, so it survives the node that noted it.
+//! The history of a site, for operators. It is replicated, so it outlives the node that recorded
+//! it.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub struct SiteEvent {
     /// When, in milliseconds since 1970.
     pub wall_ms: u64,
-    /// What.
+    /// The kind of event.
     pub kind: SiteEventKind,
     /// The epoch after it.
     pub epoch: u64,
@@ -17,7 +18,7 @@ pub struct SiteEvent {
     pub rto_ms: Option<u64>,
     /// The time span of the lost writes in milliseconds, if it is known.
     pub rpo_ms: Option<u64>,
-    /// A sentence.
+    /// A one-sentence description.
     pub detail: String,
 }
 
@@ -28,13 +29,13 @@ pub enum SiteEventKind {
     Fill,
     /// It became the primary in place of a lost one.
     Failover,
-    /// It would have, if automatic failover were on.
+    /// It would have failed over if automatic failover were on.
     WouldFailOver,
     /// It gave a failover up.
     FailoverAbandoned,
     /// It became the primary as planned.
     Switchover,
-    /// The same, to switch back at once.
+    /// It became the primary in a drill, and switches back at once.
     SwitchoverDrill,
     /// It became the standby as planned.
     HandedOver,

@@ -64,7 +64,7 @@ impl Store {
         self.jump_above(reached);
     }
 
-    /// The jump of a new epoch, which a failover makes, too.
+    /// Advances revision and sequence for a new epoch; a failover makes the same jump.
     pub(crate) fn jump_above(&mut self, reached: Reached) {
         let reached = self.reached().max(reached);
         self.sequence = reached.sequence.saturating_add(EPOCH_JUMP);

@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-/// A base that has arrived in part.
+/// A partially received base.
 #[derive(Debug)]
 pub(crate) struct Fill {
     base: SourceBase,
@@ -44,7 +44,7 @@ impl Fill {
 }
 
 impl Store {
-    /// The base that is arriving, and how many of its bytes have.
+    /// The base that is being received, and the number of bytes received so far.
     #[must_use]
     pub fn fill_progress(&self) -> Option<(SourceBase, u64)> {
         self.fill.as_ref().map(|fill| (fill.base, fill.offset))

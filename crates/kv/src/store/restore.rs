@@ -39,7 +39,7 @@ pub struct StoreRestore {
     scratch: Vec<u8>,
 }
 
-/// What a snapshot says of the state in it.
+/// The position and hash of the state, as the snapshot's header declares them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StatedPosition {
     /// The store's sequence.
@@ -193,8 +193,8 @@ impl StoreRestore {
         Ok(())
     }
 
-    /// What the snapshot says of its state; known after the first chunk, and true only if
-    /// [`finish`](Self::finish) succeeds.
+    /// The position that the snapshot's header declares; known after the first chunk, and verified
+    /// only if [`finish`](Self::finish) succeeds.
     #[must_use]
     pub fn stated(&self) -> Option<StatedPosition> {
         let Header { sequence, revision, wall_ms, hash, ref settings, .. } =
@@ -446,7 +446,7 @@ mod tests {
 
     /// The index could not distinguish it from other keys.
     #[test]
-    fn a_key_longer_than_any_may_be_is_refused() {
+    fn a_key_over_the_maximum_length_is_refused() {
         let (key, value) = (Bytes::from_static(b"k"), Some(Bytes::new()));
         let put = Put { key, value, lease: Some(0), want_previous: false };
         let mut store = Store::new();

@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slice_looks_at_about_its_budget() {
+    fn a_slice_verifies_about_its_budget_of_bytes() {
         let mut store = store();
         for number in 0..5_000 {
             store.carry_out(Origin::Unnumbered, put(number));

@@ -13,10 +13,10 @@ use crate::{
     store::Store,
 };
 
-/// Events that are kept.
+/// The maximum number of events that are kept.
 const HISTORY_MAX: usize = 100;
 
-/// Earlier chains that are remembered, so that retention finds them.
+/// The maximum number of earlier chains that are remembered, so that retention finds them.
 const EARLIER_CHAINS_MAX: usize = 256;
 
 impl Store {

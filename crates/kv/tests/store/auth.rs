@@ -143,7 +143,7 @@ fn users_and_roles_follow_the_rules_of_etcd() {
 }
 
 #[test]
-fn a_user_may_do_what_its_roles_allow_together() {
+fn a_user_has_the_union_of_the_permissions_of_its_roles() {
     let mut world = guarded();
     for command in
         [add_role("more"), permit("more", before("c", "e"), KeyAccess::Read), grant("ann", "more")]
@@ -175,7 +175,7 @@ fn an_entry_checked_at_another_auth_revision_touches_neither_sessions_nor_keys()
     // The number was not used up, so the same write can be proposed again.
     let written = apply_as(&mut world, ("ann", now), numbered(1), put("a", "1"));
     assert!(written.result.is_ok() && !written.repeated);
-    // What no client has requested always runs.
+    // A command that no client requested always runs.
     assert!(world.run(put("z", "1")).is_ok());
     change(&mut world, AuthCommand::Disable).expect("is allowed");
     assert!(apply_as(&mut world, ("", 1), numbered(2), put("a", "2")).result.is_ok());
@@ -197,7 +197,7 @@ fn a_session_belongs_to_the_user_that_opened_it() {
 }
 
 #[test]
-fn a_new_password_is_told_apart_from_the_one_before() {
+fn a_new_password_gets_a_new_login_revision() {
     let mut world = guarded();
     let login = |world: &World| {
         let auth = world.store.auth();

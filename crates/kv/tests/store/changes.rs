@@ -26,7 +26,7 @@ fn lines(changes: &Changes) -> Vec<String> {
 }
 
 #[test]
-fn every_revision_tells_its_events_in_their_order() {
+fn every_revision_reports_its_events_in_order() {
     let mut world = World::new();
     world.put("a", "1");
     world.put("a", "2");
@@ -96,7 +96,7 @@ fn pages_hold_whole_revisions_and_at_least_one() {
 }
 
 #[test]
-fn a_start_in_the_future_waits_there() {
+fn a_future_start_revision_returns_nothing_and_stays_the_next_revision() {
     let mut world = World::new();
     world.put("a", "1");
     assert_eq!(changes(&world, 9), Changes { revisions: vec![], next_revision: 9 });
@@ -118,7 +118,7 @@ fn a_watch_may_open_at_the_compaction_revision_and_not_before() {
 }
 
 #[test]
-fn whether_a_previous_value_is_shown_does_not_depend_on_how_far_freeing_has_come() {
+fn previous_values_do_not_depend_on_the_progress_of_freeing() {
     let mut world = World::new();
     world.put("a", "1");
     world.put("a", "2");
@@ -131,7 +131,7 @@ fn whether_a_previous_value_is_shown_does_not_depend_on_how_far_freeing_has_come
 }
 
 #[test]
-fn a_revision_that_changed_very_many_keys_is_read_in_parts_and_told_as_a_whole() {
+fn a_revision_that_changed_very_many_keys_is_read_in_parts_and_returned_whole() {
     const KEYS: usize = 30_000;
     let mut world = World::new();
     for number in 0..KEYS {
@@ -162,7 +162,7 @@ fn a_revision_that_changed_very_many_keys_is_read_in_parts_and_told_as_a_whole()
 }
 
 #[test]
-fn whoever_is_interrupted_in_a_large_revision_can_read_something_else() {
+fn a_reader_can_abandon_a_partly_read_revision_and_read_another() {
     let mut world = World::new();
     for number in 0..20_000 {
         world.put(&format!("k{number}"), "x");

@@ -5,7 +5,7 @@ use mainstay_kv::{Command, KeyRange, QueryError, Refusal};
 use crate::world::{World, delete, put};
 
 #[test]
-fn compacting_refuses_what_is_compacted_or_lies_in_the_future() {
+fn compacting_to_a_compacted_or_future_revision_is_refused() {
     let mut world = World::new();
     for value in ["1", "2", "3"] {
         world.put("k", value);
@@ -27,7 +27,7 @@ fn compacting_refuses_what_is_compacted_or_lies_in_the_future() {
 }
 
 #[test]
-fn what_nobody_may_read_any_more_is_freed_and_nothing_else() {
+fn only_unreadable_versions_are_freed() {
     let mut world = World::new();
     world.put("old", "1"); // 2
     world.put("old", "2"); // 3
@@ -110,7 +110,7 @@ fn freeing_is_bounded_for_each_entry_and_ticks_do_more() {
 }
 
 #[test]
-fn freeing_large_values_costs_more_of_the_bound() {
+fn freeing_large_values_uses_more_of_the_budget() {
     let mut world = World::new();
     let large = "x".repeat(1_000_000);
     for _ in 0..8 {

@@ -42,7 +42,7 @@ fn changes_since(store: &Store, revision: u64) -> Vec<mainstay_kv::RevisionChang
 }
 
 #[test]
-fn a_deletion_of_many_keys_takes_as_many_slices_as_there_are_keys_for() {
+fn the_slices_of_a_large_deletion_are_proportional_to_its_keys() {
     let all = KeyRange::prefix(bytes("k"));
     let half = before("k", "k01500");
     let around = txn(
@@ -87,7 +87,7 @@ fn a_deletion_of_many_keys_takes_as_many_slices_as_there_are_keys_for() {
 }
 
 #[test]
-fn a_lease_shows_no_key_that_was_deleted_however_late_it_forgets_it() {
+fn a_lease_never_lists_a_deleted_key_however_late_it_is_detached() {
     let mut world = filled();
     let keys = |world: &World| world.store.lease(1).expect("it is there").keys.len();
     assert_eq!(keys(&world), KEYS / 3);
@@ -101,7 +101,7 @@ fn a_lease_shows_no_key_that_was_deleted_however_late_it_forgets_it() {
 }
 
 #[test]
-fn what_was_prepared_for_another_state_is_left_aside() {
+fn a_preparation_for_another_state_is_ignored() {
     let (mut world, mut twin) = (filled(), filled());
     let command = delete(KeyRange::prefix(bytes("k")));
     let envelope: Envelope = world.envelope(Origin::Unnumbered, command.clone());
@@ -116,7 +116,7 @@ fn what_was_prepared_for_another_state_is_left_aside() {
 }
 
 #[test]
-fn a_lease_that_ends_before_it_forgot_its_deleted_keys_does_not_delete_them_again() {
+fn a_lease_that_ends_before_its_deleted_keys_are_detached_does_not_delete_them_again() {
     let (mut world, mut twin) = (filled(), filled());
     let all = delete(KeyRange::prefix(bytes("k")));
     assert!(prepare_and_apply(&mut world, all.clone()).0 > 1);

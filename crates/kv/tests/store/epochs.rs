@@ -15,7 +15,7 @@ fn world_of_two_keys() -> World {
 }
 
 #[test]
-fn keys_stay_and_every_revision_of_before_reads_as_compacted() {
+fn keys_stay_and_every_earlier_revision_reads_as_compacted() {
     let mut world = world_of_two_keys();
     let a = world.get("a");
     world.store.begin_epoch();
@@ -49,7 +49,7 @@ fn a_state_from_an_archive_begins_above_the_newest_numbers_that_the_archive_has(
 }
 
 #[test]
-fn what_nobody_can_read_any_more_is_freed_afterwards() {
+fn unreadable_versions_are_freed_after_the_jump() {
     let mut world = world_of_two_keys();
     world.delete("b");
     world.store.begin_epoch();
@@ -60,7 +60,7 @@ fn what_nobody_can_read_any_more_is_freed_afterwards() {
 }
 
 #[test]
-fn leases_get_their_whole_time_to_live_and_end_by_it() {
+fn leases_get_their_full_time_to_live_and_expire_after_it() {
     let mut world = World::new();
     world.done(Command::LeaseGrant { id: 7, ttl_ms: 10_000 });
     world.done(put_leased("k", "v", 7));
@@ -74,7 +74,7 @@ fn leases_get_their_whole_time_to_live_and_end_by_it() {
 }
 
 #[test]
-fn a_write_that_took_effect_is_recognised_and_ids_are_not_given_twice() {
+fn a_write_that_took_effect_is_recognised_and_ids_are_not_reused() {
     let mut world = World::new();
     let session = world.open_session();
     let origin = Origin::Session { session, number: 1, lowest_awaited: 1 };

@@ -246,7 +246,7 @@ proptest! {
     }
 
     #[test]
-    fn a_snapshot_taken_meanwhile_is_the_state_of_its_moment(
+    fn a_snapshot_taken_during_writes_has_the_state_at_its_start(
         steps in steps(120),
         begin in any::<prop::sample::Index>(),
         budget in prop_oneof![Just(1_usize), 50..400_usize, Just(1_000_000)],
@@ -370,7 +370,7 @@ proptest! {
     }
 
     #[test]
-    fn a_deletion_prepared_in_slices_is_the_deletion_at_once(
+    fn a_deletion_prepared_in_slices_equals_an_unprepared_one(
         steps in steps(120),
         few in 0..3_usize,
         slice in 1..4_usize,

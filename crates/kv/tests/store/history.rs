@@ -40,7 +40,7 @@ fn rest(store: &Store, walk: &mut HistoryWalk, budget: u64) -> Vec<Row> {
 }
 
 #[test]
-fn a_walk_that_begins_again_shows_the_same_though_all_was_freed_meanwhile() {
+fn a_rewound_walk_yields_the_same_versions_although_they_were_freed() {
     let mut world = full_world();
     let mut walk = world.store.history_begin();
     assert_eq!(walk.revision(), world.store.revision());
@@ -81,7 +81,7 @@ fn a_walk_that_is_dropped_holds_nothing_after_the_next_entry() {
 }
 
 #[test]
-fn a_walk_of_another_store_is_lost_and_says_so() {
+fn a_walk_of_another_store_fails_with_history_lost() {
     let mut world = full_world();
     let mut walk = world.store.history_begin();
     world.store = World::new().store;
@@ -98,7 +98,7 @@ struct Walking {
 
 proptest! {
     #[test]
-    fn walks_beside_each_other_and_beside_a_snapshot_show_each_its_own_moment(
+    fn concurrent_walks_and_a_snapshot_each_see_their_own_point_in_time(
         steps in steps(120),
         begins in prop::collection::vec(any::<prop::sample::Index>(), 3),
         snapshot in any::<prop::sample::Index>(),

@@ -76,7 +76,7 @@ fn keys_keep_their_revisions_their_count_of_writes_and_their_lease() {
 }
 
 #[test]
-fn what_clients_remember_of_the_source_holds_here() {
+fn revisions_that_clients_read_at_the_source_stay_valid() {
     let mut world = imported();
     end(&mut world);
     // A compare with a revision that was read at the source.
@@ -97,7 +97,7 @@ fn what_clients_remember_of_the_source_holds_here() {
 }
 
 #[test]
-fn while_it_lasts_nobody_else_changes_anything() {
+fn other_writes_are_refused_during_an_import() {
     let mut world = imported();
     for command in [
         put("k", "v"),
@@ -120,7 +120,7 @@ fn while_it_lasts_nobody_else_changes_anything() {
 }
 
 #[test]
-fn leases_do_not_run_before_the_end_and_have_their_whole_time_after_it() {
+fn leases_do_not_expire_during_an_import_and_get_their_full_ttl_after_it() {
     let mut world = imported();
     world.tick_at(1_000_000);
     assert_eq!(world.store.key_count(), 4);
@@ -156,7 +156,7 @@ fn only_an_empty_store_is_filled_and_only_from_one_source() {
 }
 
 #[test]
-fn a_step_that_comes_twice_or_out_of_place_changes_nothing() {
+fn a_repeated_or_out_of_order_step_changes_nothing() {
     let mut world = imported();
     for command in [
         pairs(9, vec![pair("e", 13, 13, 1, 0)]),
@@ -179,7 +179,7 @@ fn a_step_that_comes_twice_or_out_of_place_changes_nothing() {
 }
 
 #[test]
-fn pairs_that_no_source_can_have_are_refused_whole() {
+fn a_step_with_invalid_pairs_is_refused_as_a_whole() {
     let mut world = imported();
     let good = || pair("e", 13, 13, 1, 0);
     for bad in [
@@ -206,7 +206,7 @@ fn pairs_that_no_source_can_have_are_refused_whole() {
 }
 
 #[test]
-fn an_interrupted_import_goes_on_with_what_the_source_has_now() {
+fn an_interrupted_import_resumes_with_the_current_data_of_the_source() {
     let mut world = imported();
     // Meanwhile, the source deleted `b`, wrote `d` again, and ended lease 6.
     world.done(step(Import::Forget { keys: vec![bytes("b"), bytes("d"), bytes("never")] }));
@@ -229,7 +229,7 @@ fn an_interrupted_import_goes_on_with_what_the_source_has_now() {
 }
 
 #[test]
-fn a_snapshot_of_a_half_imported_store_can_be_gone_on_with() {
+fn an_import_can_resume_from_a_snapshot_taken_halfway() {
     let mut world = imported();
     let chunks = {
         let mut walk: SnapshotWalk = world.store.snapshot_begin();
@@ -258,7 +258,7 @@ fn there_are_no_imports_before_format_two() {
 }
 
 #[test]
-fn an_operator_who_holds_writes_back_and_a_full_quota_hold_imports_back() {
+fn read_only_mode_and_a_full_quota_block_imports() {
     let mut world = imported();
     let read_only = Settings { read_only: true, ..Settings::default() };
     world.done(Command::Configure(read_only));

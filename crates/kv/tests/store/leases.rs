@@ -22,7 +22,7 @@ fn keep_alive(world: &mut World, ids: &[u64]) -> Vec<Option<u64>> {
 }
 
 #[test]
-fn a_lease_is_granted_at_least_the_smallest_time_and_at_most_the_largest() {
+fn a_granted_ttl_lies_between_the_minimum_and_the_maximum() {
     let mut world = World::new();
     let granted = |id, ttl_ms| Ok(Outcome::LeaseGranted { id, ttl_ms });
     assert_eq!(world.run(grant(1, 0)), granted(1, 1_000));
@@ -35,7 +35,7 @@ fn a_lease_is_granted_at_least_the_smallest_time_and_at_most_the_largest() {
 }
 
 #[test]
-fn an_id_is_made_from_the_sequence_the_same_everywhere() {
+fn an_id_is_derived_deterministically_from_the_sequence() {
     let ids = || {
         let mut world = World::new();
         [(); 50].map(|()| match world.run(grant(0, 5_000)) {
@@ -51,7 +51,7 @@ fn an_id_is_made_from_the_sequence_the_same_everywhere() {
 }
 
 #[test]
-fn keys_are_attached_moved_and_let_go() {
+fn keys_are_attached_moved_and_detached() {
     let mut world = World::new();
     for id in [1, 2] {
         world.done(grant(id, 5_000));
@@ -111,7 +111,7 @@ fn a_lease_ends_at_its_deadline_unless_it_is_kept_alive_before() {
 }
 
 #[test]
-fn the_entry_that_brings_the_deadline_expires_the_lease_before_its_own_command() {
+fn the_entry_that_reaches_the_deadline_expires_the_lease_before_its_own_command() {
     let mut world = World::new();
     world.done(grant(1, 5_000));
     world.done(put_leased("k", "", 1));
@@ -164,7 +164,7 @@ fn at_most_a_thousand_leases_end_with_one_entry() {
 }
 
 #[test]
-fn a_waiting_lease_takes_no_keys_and_may_be_revoked() {
+fn an_expired_lease_that_awaits_removal_takes_no_keys_and_may_be_revoked() {
     let mut world = World::new();
     for id in 1..=2_001 {
         world.done(grant(id, 1_000));
@@ -217,7 +217,7 @@ fn the_wall_clock_is_noted_and_never_goes_back() {
 }
 
 #[test]
-fn a_lease_of_the_longest_time_at_the_end_of_time_does_not_overflow() {
+fn the_maximum_ttl_at_the_end_of_the_clock_range_does_not_overflow() {
     let mut world = World::new();
     world.tick_at(u64::MAX - 5);
     world.done(grant(1, LEASE_TTL_MS_MAX));

@@ -67,7 +67,7 @@ fn old_revisions_are_read_as_they_were() {
 }
 
 #[test]
-fn revisions_that_cannot_be_read_are_refused_by_name() {
+fn unreadable_revisions_are_refused_with_a_specific_error() {
     let mut world = five_keys();
     assert_eq!(
         world.store.range(&RangeQuery { revision: 8, ..all() }),
@@ -82,7 +82,7 @@ fn revisions_that_cannot_be_read_are_refused_by_name() {
 }
 
 #[test]
-fn a_limit_cuts_the_answer_and_leaves_the_count() {
+fn a_limit_truncates_the_pairs_but_not_the_count() {
     let world = five_keys();
     for (limit, expected, more) in
         [(0, 5, false), (2, 2, true), (5, 5, false), (u64::MAX, 5, false)]
@@ -137,7 +137,7 @@ fn orders_and_targets() {
 }
 
 #[test]
-fn without_an_order_the_limit_goes_before_the_sort_with_one_pair_to_spare() {
+fn without_an_order_only_the_first_limit_plus_one_pairs_are_sorted() {
     let world = five_keys();
     let query = RangeQuery { target: SortTarget::CreateRevision, limit: 2, ..all() };
     // Over all keys, c and a were created first, and likewise over a, b and c. Over a and b alone,
@@ -148,7 +148,7 @@ fn without_an_order_the_limit_goes_before_the_sort_with_one_pair_to_spare() {
 }
 
 #[test]
-fn filters_choose_by_revision_before_the_limit_and_not_for_the_count() {
+fn revision_filters_apply_before_the_limit_and_do_not_affect_the_count() {
     let world = five_keys();
     let cases: [(RangeQuery, &str); 5] = [
         (RangeQuery { min_mod_revision: 6, ..all() }, "bd"),
@@ -170,7 +170,7 @@ fn filters_choose_by_revision_before_the_limit_and_not_for_the_count() {
 }
 
 #[test]
-fn a_page_is_the_same_answer_with_a_count_of_its_own() {
+fn a_page_equals_the_range_answer_but_counts_only_its_own_pairs() {
     let world = five_keys();
     for limit in 0..7 {
         for order in [SortOrder::None, SortOrder::Ascend, SortOrder::Descend] {

@@ -26,7 +26,7 @@ fn a_repeated_write_gets_the_first_answer_and_does_nothing() {
 }
 
 #[test]
-fn a_failed_compare_and_a_refusal_by_rule_are_answers_too() {
+fn a_failed_compare_and_a_permanent_refusal_are_kept_for_retries() {
     let mut world = World::new();
     let session = world.open_session();
     let missing = compare("k", Relation::Greater, Operand::Version(0));
@@ -147,7 +147,7 @@ fn a_session_ends_after_its_time_without_a_write_and_its_writes_are_never_run() 
 }
 
 #[test]
-fn ended_sessions_are_asked_to_be_removed_and_leave_nothing() {
+fn an_expired_session_requests_a_tick_that_removes_it_completely() {
     let mut world = World::new();
     let before = world.store.space().bytes;
     let session = world.open_session();

@@ -47,7 +47,7 @@ pub(crate) fn restore(chunks: &[impl AsRef<[u8]>]) -> Result<Store, RestoreError
 }
 
 #[test]
-fn a_restored_store_is_the_same_in_every_way_and_goes_on_the_same() {
+fn a_restored_store_equals_the_original_and_applies_later_entries_identically() {
     let mut world = full_world();
     for budget in [0, 100, 4_096, usize::MAX] {
         let mut restored = restore(&chunks(&mut world.store, budget)).expect("whole");
@@ -77,7 +77,7 @@ fn a_restored_store_is_the_same_in_every_way_and_goes_on_the_same() {
 }
 
 #[test]
-fn the_first_chunk_says_where_a_snapshot_stands() {
+fn the_first_chunk_states_the_position_of_the_snapshot() {
     let mut world = full_world();
     let chunks = chunks(&mut world.store, 4_096);
     let mut restore = StoreRestore::new();
@@ -97,7 +97,7 @@ fn an_empty_store_has_a_snapshot_too() {
 }
 
 #[test]
-fn chunks_keep_to_the_budget_but_for_one_row() {
+fn chunks_exceed_the_budget_by_at_most_one_row() {
     let mut world = full_world();
     let all = chunks(&mut world.store, 300);
     assert!(all.len() > 10, "{} chunks", all.len());
@@ -105,7 +105,7 @@ fn chunks_keep_to_the_budget_but_for_one_row() {
 }
 
 #[test]
-fn what_is_freed_during_a_walk_is_still_in_it() {
+fn rows_freed_during_a_walk_are_still_in_the_snapshot() {
     let mut world = full_world();
     let hash = world.store.hash();
     let mut walk = world.store.snapshot_begin();
@@ -226,7 +226,7 @@ fn reseal(chunk: &mut [u8]) {
 }
 
 #[test]
-fn damage_under_a_right_checksum_never_makes_another_store() {
+fn corruption_with_a_valid_checksum_never_restores_a_different_store() {
     let mut world = full_world();
     let hash = world.store.hash();
     let all = chunks(&mut world.store, 1_500);
@@ -246,7 +246,7 @@ fn damage_under_a_right_checksum_never_makes_another_store() {
 }
 
 #[test]
-fn a_newer_format_is_named() {
+fn a_newer_format_is_refused_with_its_number() {
     let mut store = Store::new();
     let mut header = chunks(&mut store, 100)[0].to_vec();
     // The format follows checksum, number, kind and the row's length.

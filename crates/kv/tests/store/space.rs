@@ -51,7 +51,7 @@ fn a_warning_comes_before_the_quota_is_reached() {
 }
 
 #[test]
-fn at_the_quota_only_what_grows_is_refused() {
+fn at_the_quota_only_commands_that_grow_the_store_are_refused() {
     let mut world = full_store();
     let Space { bytes, quota_bytes, .. } = world.store.space();
     let refused = Err(Refusal::SpaceExceeded { bytes, quota_bytes });
@@ -98,7 +98,7 @@ fn set_read_only(world: &mut World, read_only: bool) {
 }
 
 #[test]
-fn an_operator_holds_back_what_clients_begin_and_nothing_else() {
+fn read_only_mode_refuses_only_writes_that_clients_initiate() {
     let mut world = World::new();
     world.put("k", "v");
     world.done(Command::LeaseGrant { id: 1, ttl_ms: 5_000 });
@@ -127,7 +127,7 @@ fn an_operator_holds_back_what_clients_begin_and_nothing_else() {
 }
 
 #[test]
-fn a_write_that_was_done_before_is_answered_while_an_operator_holds_writes_back() {
+fn a_retry_of_an_applied_write_is_answered_in_read_only_mode() {
     let mut world = World::new();
     let key = || Origin::Key(crate::world::bytes("once"));
     let first = world.apply(key(), put("k", "v"));

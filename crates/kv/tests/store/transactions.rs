@@ -50,7 +50,7 @@ fn a_put_creates_then_counts_versions_and_a_delete_starts_over() {
 }
 
 #[test]
-fn a_put_tells_what_was_there_if_asked() {
+fn a_put_returns_the_previous_pair_on_request() {
     let mut world = World::new();
     let asking = |value| Command::Put(Put { want_previous: true, ..put_of("k", value) });
     assert_eq!(
@@ -88,7 +88,7 @@ fn a_put_may_keep_value_or_lease_of_a_key_that_exists() {
 }
 
 #[test]
-fn a_delete_counts_and_returns_and_deleting_nothing_leaves_the_revision() {
+fn a_delete_returns_count_and_pairs_and_deleting_nothing_keeps_the_revision() {
     let mut world = World::new();
     for key in ["a", "b", "c"] {
         world.put(key, "v");
@@ -242,7 +242,7 @@ fn all_writes_of_a_transaction_share_a_revision_and_reads_see_them() {
 }
 
 #[test]
-fn nested_compares_look_at_the_state_before_the_transaction() {
+fn nested_compares_see_the_state_before_the_transaction() {
     let mut world = World::new();
     let created = |key| vec![compare(key, Relation::Equal, Operand::CreateRevision(0))];
     let nested = txn(created("k"), vec![op_put("new", "")], vec![op_put("old", "")]);
@@ -330,7 +330,7 @@ fn no_path_changes_a_key_twice() {
 }
 
 #[test]
-fn the_longest_list_counts_and_a_nested_transaction_gets_what_is_left() {
+fn the_longest_list_counts_against_the_limit_and_a_nested_transaction_gets_the_rest() {
     let mut world = World::with(Settings { txn_operations_max: 4, ..Settings::default() });
     let gets = |count: usize| vec![op_get("k"); count];
     let compares = |count: usize| vec![compare("k", Relation::Equal, Operand::Version(0)); count];
@@ -366,7 +366,7 @@ fn nesting_has_a_limit() {
 }
 
 #[test]
-fn whatever_is_refused_on_the_path_is_refused_before_anything_is_done() {
+fn a_refused_operation_on_the_path_fails_the_transaction_before_any_write() {
     let mut world = World::new();
     world.put("k", "1");
     world.put("k", "2");
@@ -391,7 +391,7 @@ fn whatever_is_refused_on_the_path_is_refused_before_anything_is_done() {
 }
 
 #[test]
-fn an_answer_too_large_to_be_carried_is_refused_and_changes_nothing() {
+fn a_command_with_an_oversized_answer_is_refused_and_changes_nothing() {
     let mut world = World::new();
     let large = "x".repeat(1_500_000);
     for number in 0..12 {
