@@ -1,4 +1,5 @@
-//! What the door adds to a request on a running node: [`Door::enter`] and giving the pass back.
+//! The overhead of the door for a request on a running node: [`Door::enter`] and releasing the
+//! pass.
 //!
 //! Run `cargo bench -p mainstay-service`. The targets: 350 ns for the whole stack, and 300 ns for the
 //! permission check of a user with 100 roles. Requests come from 1,000 addresses in turn.

@@ -10,13 +10,14 @@ use tokio::sync::Semaphore;
 
 use crate::{cost::Cost, error::DoorError, limit::Limit, tally::Tally};
 
-/// Urgent requests may exceed a limit by this fraction of it.
+/// Urgent requests may exceed a limit by the limit divided by this.
 const URGENT_RESERVE: usize = 8;
 
-/// Answers, and the queues of watches, may each take this fraction of the node's memory.
+/// Answers, and the queues of watches, may each take the node's memory divided by this.
 const BUFFER_SHARE: u64 = 4;
 
-/// Slices of long reads between two turns of all other tasks, however many such reads run.
+/// The most slices of long reads that run before all other tasks get a turn, however many such
+/// reads there are.
 const SLICES_MAX: usize = 4;
 
 /// The limits of one node.
@@ -115,7 +116,7 @@ impl Admission {
         })
     }
 
-    /// Whether more than three quarters of the room for such requests is taken.
+    /// Whether more than three quarters of the capacity for such requests is in use.
     pub(crate) fn is_crowded(&self, cost: Cost) -> bool {
         let above =
             |counter: &AtomicUsize, max: usize| counter.load(Ordering::Relaxed) > max - max / 4;
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn one_kind_of_work_leaves_room_for_the_others_and_gives_its_place_back() {
+    fn each_kind_of_work_has_its_own_limit_and_releases_its_permits() {
         let admission = admission();
         let read = admission.read().expect("fits");
         assert_eq!(overloaded(admission.read()), Some(Limit::Reads));

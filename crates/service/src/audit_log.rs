@@ -1,9 +1,9 @@
 //! The audit log: who did what, and whether it was allowed.
 //!
 //! The lines are `tracing` events with the target [`AUDIT_TARGET`], which the program writes to a
-//! place of their own. Administration, logins and refusals have the level `info`, and writes the
-//! level `debug`. While nobody listens, a line costs one atomic load. Lines contain keys, but no
-//! values and no secrets.
+//! separate destination. Administration, logins and refusals have the level `info`, and writes the
+//! level `debug`. While the target is disabled, a line costs one atomic load. Lines contain keys,
+//! but no values and no secrets.
 
 use std::{fmt, net::SocketAddr};
 
@@ -18,7 +18,7 @@ pub const AUDIT_TARGET: &str = "mainstay_audit";
 /// The longest text about one request, in bytes.
 const SUBJECT_BYTES_MAX: usize = 1_024;
 
-/// Records that a request was carried out; `user` is only asked if somebody listens.
+/// Records that a request was carried out; `user` is only called if the event is enabled.
 pub(crate) fn allowed(
     operation: &'static str,
     user: impl Fn() -> String,
@@ -59,7 +59,7 @@ const fn is_write(command: &Command) -> bool {
     !matches!(command, Command::Auth(_) | Command::Configure(_) | Command::Import(_))
 }
 
-/// What a command is about.
+/// Describes the subject of a command, such as its keys.
 fn subject(command: &Command) -> String {
     let mut text = match command {
         Command::Put(put) => put.key.escape_ascii().to_string(),

@@ -2,7 +2,7 @@
 //!
 //! An operation is checked for everything that it accesses: the operations nested in a transaction,
 //! its compares, the previous values that an answer includes, the lease that a key is attached to,
-//! and the keys of a lease. The rules are etcd's, and stricter where etcd forgets something:
+//! and the keys of a lease. The rules are etcd's, and stricter where etcd omits a check:
 //! `docs/security.md` shows them for every call.
 //!
 //! Who the client is, and when a check has to be repeated, is decided in
@@ -57,7 +57,7 @@ pub enum Denied {
     /// The token is unknown, has ended, or belongs to credentials that were changed.
     #[error("the token is not valid, or no longer; nothing was done: log in again")]
     InvalidToken,
-    /// The user or the password is wrong; it is not said which.
+    /// The user or the password is wrong; the error does not reveal which.
     #[error("there is no such user with that password; nothing was done")]
     WrongPassword,
     /// Too many wrong passwords in a row.
@@ -66,7 +66,7 @@ pub enum Denied {
         retry_after.as_millis()
     )]
     TooManyFailures {
-        /// The time after which the next attempt is made.
+        /// The time until the next attempt is allowed.
         retry_after: Duration,
     },
     /// The user lacks a permission.
@@ -78,7 +78,7 @@ pub enum Denied {
     /// Too many passwords wait to be checked.
     #[error("too many logins are running; retry")]
     Busy,
-    /// The permissions changed again and again while the request was on its way.
+    /// The permissions changed repeatedly while the request was in flight.
     #[error("the permissions keep changing; nothing was done: retry")]
     Outdated,
     /// This node has not heard from the cluster for too long to know the permissions.
@@ -95,7 +95,7 @@ pub(crate) struct Rights {
     pub(crate) user: String,
     pub(crate) stored: StoredUser,
     pub(crate) grants: Grants,
-    /// The auth revision at which these are the rights.
+    /// The auth revision at which these rights are valid.
     pub(crate) auth_revision: u64,
 }
 
@@ -127,7 +127,7 @@ impl Rights {
             Command::Put(put) => self.may_put(put, leases),
             Command::Delete(delete) => self.may_delete(delete),
             Command::Txn(txn) => self.may_txn(txn, leases),
-            // It takes old versions of all keys away from everybody.
+            // A compaction removes old versions of all keys, for all users.
             Command::Compact { .. } => self.grants.may_write(&KeyRange::all()),
             Command::LeaseGrant { id, .. } => *id < RESERVED_LEASES,
             Command::LeaseRevoke { id } => self.may_use_lease(*id, leases),
@@ -165,7 +165,8 @@ impl Rights {
             })
     }
 
-    /// Whoever attaches a key to a lease, renews it or ends it decides about all of its keys.
+    /// Attaching a key to a lease, renewing it or revoking it affects all of its keys, so all of
+    /// them must be writable.
     fn may_use_lease(&self, id: u64, leases: &impl Leases) -> bool {
         id < RESERVED_LEASES && leases.every_key(id, &|key| self.grants.may_write_key(key))
     }
@@ -173,7 +174,7 @@ impl Rights {
 
 /// Access to the keys of leases.
 pub(crate) trait Leases {
-    /// Whether all keys of a lease fulfil a condition; also if there is no such lease.
+    /// Whether all keys of a lease fulfil a condition; true if there is no such lease.
     fn every_key(&self, lease: u64, holds: &dyn Fn(&[u8]) -> bool) -> bool;
 }
 

@@ -1,7 +1,7 @@
 //! Reads all changes of the store, in order and without gaps.
 //!
-//! They come from the [feed](mainstay_consensus::Feed) of applied entries. What the feed lacks,
-//! because the reader fell behind or a snapshot replaced the store, is read from the store.
+//! They come from the [feed](mainstay_consensus::Feed) of applied entries. Changes that the feed
+//! lacks, because the reader fell behind or a snapshot replaced the store, are read from the store.
 
 use std::sync::Arc;
 

@@ -95,7 +95,7 @@ impl Listener {
 /// authentication is on and which tokens are valid.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Identity {
-    /// It did not, as most clients while authentication is off.
+    /// No credentials, as with most clients while authentication is off.
     Anonymous,
     /// By the token of an earlier login, not verified yet.
     Token(Bytes),
@@ -111,7 +111,7 @@ pub enum Identity {
 }
 
 impl Identity {
-    /// The identity of a request with these credentials. A token comes first, as in etcd.
+    /// The identity of a request with these credentials. A token takes precedence, as in etcd.
     #[must_use]
     pub fn of(token: Option<Bytes>, certificate: Option<&CertificateUser>) -> Self {
         match (token, certificate) {
@@ -122,7 +122,7 @@ impl Identity {
     }
 }
 
-/// Without tokens and passwords.
+/// Omits tokens and passwords.
 impl fmt::Debug for Identity {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,6 +1,6 @@
-//! What a request takes from a node, as the limits count it.
+//! The resources that a request uses on a node, as the limits count them.
 
-/// A write takes one more place for each of these bytes.
+/// A write takes one more place in the queue for every this many bytes.
 pub(crate) const BYTES_PER_PLACE: usize = 4 * 1024;
 
 /// What a request occupies while it runs.

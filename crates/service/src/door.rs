@@ -432,7 +432,7 @@ impl Door {
         (self.0.admission.watches(), self.0.hub.slow_total())
     }
 
-    /// The first `limit` clients that watch `key` on this node, and the number of all.
+    /// The first `limit` clients that watch `key` on this node, and their total number.
     #[must_use]
     pub fn watchers(&self, key: &[u8], limit: usize) -> (Vec<Watcher>, usize) {
         self.0.watchers.of(key, limit)

@@ -19,7 +19,7 @@ impl Door {
     /// turn. Every read and write of the door starts with this.
     ///
     /// A read is not denied here, because its permission is only known after its read index. Until
-    /// then, one that seems to lack it counts for its address and not for a user.
+    /// then, a read that seems to lack the permission is charged to its address and not to a user.
     ///
     /// # Errors
     /// [`DoorError::Overloaded`], or [`DoorError::Denied`] for a write. The refusal is recorded.
@@ -35,7 +35,8 @@ impl Door {
     }
 
     /// Admits a read, waits until this node's store is as fresh as `consistency` requires, and then
-    /// checks the permissions: only now those are known that were revoked before the request.
+    /// checks the permissions: only then does this node know every revocation that preceded the
+    /// request.
     pub(crate) async fn enter_read(
         &self,
         context: &RequestContext,
@@ -47,7 +48,7 @@ impl Door {
         let (writes, consensus) = (self.writes(), self.consensus());
         let freshness = match (consistency, context.stale_if_error) {
             (Consistency::Stale, _) => Freshness::Stale(consensus.staleness_across_sites()),
-            // Only answers with keys say that they are degraded.
+            // Only reads of keys may fall back: other answers cannot be marked as degraded.
             (Consistency::Linearizable, Some(staleness_max))
                 if pass.may_fall_back && matches!(access, Access::Read(_)) =>
             {
@@ -78,8 +79,8 @@ impl Door {
         self.at_this_site(context, freshness, std::future::ready(freshness)).await
     }
 
-    /// Runs a read. A linearizable one counts only if no other site has taken over, and none does
-    /// while a standby waits for the state of its primary.
+    /// Runs a read. A linearizable read is valid only if no other site has taken over. No read is
+    /// served while a standby waits for the state of its primary.
     pub(crate) async fn at_this_site<T>(
         &self,
         context: &RequestContext,
@@ -100,8 +101,8 @@ impl Door {
         Ok(answer)
     }
 
-    /// Whether the check at the entrance holds. The right to read keys depends on the permissions
-    /// alone; other rights also depend on the keys of leases.
+    /// Whether the permission check made at admission is still valid. The right to read keys
+    /// depends on the permissions alone; other rights also depend on the keys of leases.
     fn is_still_permitted(&self, pass: &Pass<'_>, access: Access<'_>) -> bool {
         let in_force = self.consensus().auth_in_force();
         match (&pass.caller, access) {

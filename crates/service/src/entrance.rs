@@ -5,9 +5,10 @@
 //!        └──────────────── urgent ──────────────────────────^
 //! ```
 //!
-//! Waiting comes before refusing. A refusal costs a node nearly as much as an answer and brings the
-//! client back at once, while a request that waits costs nothing and slows its client down. No
-//! request waits for more than half of the time to its deadline, so one that starts can finish.
+//! Delaying a request is preferred to refusing it. A refusal costs a node nearly as much as an
+//! answer and makes the client retry at once, while a request that waits costs nothing and slows
+//! its client down. No request waits for more than half of the time to its deadline, so one that
+//! starts can finish.
 //!
 //! Reads and writes have separate queues, so writes that wait for a disk do not hold up reads. All
 //! decisions are made under one lock, which is never held across a wait.
@@ -51,17 +52,17 @@ pub(crate) use self::{memory::Sizes, request::Request};
 /// The longest wait for a token. etcd's clients do not retry a refusal, so a burst is delayed.
 const THROTTLE_MAX: Duration = Duration::from_millis(100);
 
-/// Further refusals by rates are held back, or a client that retries at once would use up the
-/// processor with them.
+/// Rate-limit refusals beyond this many per second are delayed; otherwise a client that retries at
+/// once would saturate the CPU with them.
 const REFUSALS_PER_SECOND: NonZeroU32 = NonZeroU32::new(200).expect("is not zero");
 
-/// The time after which a request may retry that was shed or has waited in vain.
+/// The retry delay for a request that was shed or timed out in the queue.
 const RETRY_LATER: Duration = Duration::from_secs(1);
 
-/// Fewer writes are admitted while every proposal waits longer than this behind others.
+/// Fewer writes are admitted while the queue delay of every proposal exceeds this.
 const QUEUE_DELAY_TARGET: Duration = Duration::from_millis(50);
 
-/// How long a client is held to its share after a request of another one.
+/// How long a client stays limited to its share after a request from another client.
 const SHARED_FOR: Duration = Duration::from_secs(1);
 
 /// While a client is held back, its places stay idle for this long between two requests. Without
@@ -75,7 +76,7 @@ type Queue = FairQueue<oneshot::Sender<()>>;
 pub(crate) struct Entrance {
     admission: Arc<Admission>,
     sabotage: Sabotage,
-    /// The origin of the times that patterns get.
+    /// The origin of the timestamps that are passed to the resilience patterns.
     opened: Instant,
     refusals: TokenBucket,
     state: Mutex<State>,
@@ -89,7 +90,7 @@ struct State {
     writes: SharedQueue,
     write_places: AdaptiveLimit,
     last_client: Option<u64>,
-    /// Whether the client has changed since the last upkeep.
+    /// Whether more than one client was active since the last upkeep.
     has_company: bool,
     shared_until: Duration,
     memory_bytes_max: Option<u64>,
@@ -109,7 +110,7 @@ pub struct Pass<'a> {
     /// When it started, if it is timed as the request of a light client.
     started: Option<Instant>,
     permits: Option<Permits<'a>>,
-    /// Who was permitted; `None` for a read that is denied unless newer permissions allow it.
+    /// The authorized caller; `None` for a read that is denied unless newer permissions allow it.
     pub(crate) caller: Option<Caller>,
     /// Whether it takes the urgent lane.
     pub(crate) is_urgent: bool,
@@ -228,8 +229,8 @@ impl Entrance {
         Ok(())
     }
 
-    /// Running requests count on top of the last measurement, because a burst is faster than the
-    /// next one.
+    /// The memory in use. The bytes of running requests are added to the last measurement, because
+    /// a burst can arrive before the next one.
     fn memory_bytes(&self, state: &State) -> u64 {
         state
             .memory
@@ -241,7 +242,7 @@ impl Entrance {
         let action = state.action(Pattern::Rates, request);
         let rates = state.rates.as_mut().filter(|_rates| action != Action::Skip)?;
         let now = Instant::now();
-        // Not by the deadline, which has long passed for a watch on an old stream.
+        // Local requests ignore the deadline: for a watch on an old stream it has long passed.
         let patience = match request.cost {
             Cost::Local => THROTTLE_MAX,
             Cost::Read | Cost::Write { .. } => THROTTLE_MAX.min(request.context.patience(now)),
@@ -272,7 +273,8 @@ impl Entrance {
                     pass.started = is_timed.then(Instant::now);
                 }
                 None if action == Action::Observe => self.admission.tally.observe(limit),
-                // The rest of the waiting room is kept for the clients that are not in it yet.
+                // The remaining queue capacity is reserved for clients that have no request
+                // waiting.
                 None if queue.has_backlog(client) && self.admission.is_crowded(cost) => {
                     return Err(self.admission.tally.refuse_for(limit, None, RETRY_LATER));
                 }
@@ -335,7 +337,7 @@ impl Entrance {
     }
 
     fn refuse(&self, Throttled { limit, of, wait, .. }: Throttled) -> DoorError {
-        // Rounded up, since clients are told whole milliseconds.
+        // Rounded up, since clients receive the delay in whole milliseconds.
         self.admission.tally.refuse_for(limit, of, wait + Duration::from_micros(999))
     }
 
@@ -358,7 +360,7 @@ impl Entrance {
         self.state().protection.clone()
     }
 
-    /// Takes in the periodic measurements: the memory of the process, and the delay of proposals.
+    /// Records the periodic measurements: the memory of the process, and the delay of proposals.
     pub(crate) fn upkeep(&self, sizes: Sizes, queue_delay: Option<Duration>) {
         let (mut state, now) = (self.state(), self.opened.elapsed());
         let limit = state.memory_bytes_max;
@@ -438,7 +440,7 @@ impl State {
         while let Some(waker) =
             self.writes.queue.start_next().or_else(|| self.reads.queue.start_next())
         {
-            // A request that has just given up returns its places with its pass.
+            // If the request has just been cancelled, dropping its pass releases its places.
             self.admitted += u64::from(waker.send(()).is_ok());
         }
     }

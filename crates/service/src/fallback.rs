@@ -23,7 +23,7 @@ const LEADER_WAIT_MAX: Duration = Duration::from_millis(500);
 /// See the module comment.
 #[derive(Debug, Default)]
 pub(crate) struct Fallback {
-    /// A moment, and the staleness then.
+    /// The time of the last measurement, and the staleness at that time.
     known: Mutex<Option<(Instant, Duration)>>,
     taken: AtomicU64,
 }

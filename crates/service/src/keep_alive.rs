@@ -6,7 +6,7 @@
 //! flight while the next one is collected.
 //!
 //! Permissions are checked before. A command has one auth revision, so keep-alives are grouped by
-//! it, not by user: ten thousand users need no ten thousand entries.
+//! it, not by user: ten thousand users do not need ten thousand entries.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -64,7 +64,7 @@ impl KeepAlives {
         Self { waiting, admission }
     }
 
-    /// Renews the lease `id`, which `caller` may do.
+    /// Renews the lease `id`; the permission of `caller` was checked already.
     pub(crate) async fn keep_alive(
         &self,
         context: RequestContext,
@@ -155,11 +155,12 @@ async fn propose(writes: &Writes, mut waiting: Vec<Waiting>) {
     }
 }
 
-/// Checks the permissions again after they have changed, and answers whoever lacks them now.
+/// Checks the permissions again after they have changed, and refuses the keep-alives that have lost
+/// theirs.
 async fn check_again(writes: &Writes, waiting: Vec<Waiting>) -> Vec<Waiting> {
     let mut allowed = Vec::with_capacity(waiting.len());
     for one in waiting {
-        // Catches up with the change, too, since this node would check the old permissions.
+        // Catch up with the change first; otherwise this node would check the old permissions.
         let checked = match writes.permissions.catch_up(&one.context).await {
             Ok(()) => {
                 let access = Access::KeepAlive(one.id);

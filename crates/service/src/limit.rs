@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// The time after which a refused client should retry, unless the limit knows better.
+/// The time after which a refused client should retry, unless the limit provides a more precise
+/// one.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 macro_rules! limits {

@@ -1,4 +1,4 @@
-//! What an operator sets and sees of the door's protection.
+//! The operations with which an operator configures and monitors the door's protection.
 
 use mainstay_consensus::{Span, StageTimes};
 

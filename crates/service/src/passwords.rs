@@ -1,9 +1,9 @@
 //! Hashing and checking passwords.
 //!
 //! bcrypt takes about 60 ms on purpose, longer than a heartbeat. So it runs on a thread of its own,
-//! a limited number of passwords may wait, and one that was right is remembered until it is
-//! changed. After a few wrong ones in a row, a client has to wait before the next attempt for the
-//! same user; others can still log in.
+//! a limited number of passwords may wait, and a correct password is cached until it is changed.
+//! After a few wrong ones in a row, a client has to wait before the next attempt for the same user;
+//! others can still log in.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,13 +33,13 @@ const PASSWORD_LEN_MAX: usize = 72;
 /// Passwords that may wait to be hashed.
 const WAITING_MAX: usize = 64;
 
-/// Right passwords and failing clients that are remembered at most.
+/// The most correct passwords, and the most failing clients, that are remembered.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// Wrong passwords in a row without a delay.
+/// The number of consecutive wrong passwords that cause no delay.
 const FREE_FAILURES: u32 = 5;
 
-/// The delay after one more, which doubles with each, and the longest.
+/// The first delay, which doubles with each further wrong password, and its maximum.
 const DELAY: Duration = Duration::from_secs(1);
 const DELAY_MAX: Duration = Duration::from_secs(60);
 
@@ -50,7 +50,7 @@ const NOBODYS_HASH: &str = "$2a$10$abcdefghijklmnopqrstuunobody.has.this.passwor
 /// Checks passwords for one node.
 pub(crate) struct Passwords {
     worker: Worker,
-    /// Keys the digests of remembered passwords.
+    /// The key for the digests of remembered passwords.
     key: OnceLock<[u8; 32]>,
     right: Mutex<BTreeSet<Digest>>,
     failures: Mutex<BTreeMap<(IpAddr, String), Failures>>,
@@ -88,7 +88,7 @@ pub(crate) fn salt(origin: &Origin, user: &str) -> Salt {
 #[derive(Debug, Clone, Copy)]
 struct Failures {
     count: u32,
-    /// No attempt is made before.
+    /// The earliest time of the next attempt.
     next: Instant,
 }
 

@@ -1,4 +1,4 @@
-//! Verifies who makes a request, and that it may, against the users and roles of this node's store.
+//! Authenticates and authorizes requests against the users and roles of this node's store.
 //!
 //! While authentication is disabled, that is one atomic load. Otherwise verified tokens and the
 //! merged permissions of users are remembered until the auth revision changes, so a check is two
@@ -33,19 +33,20 @@ use crate::{
     tokens::{Claims, TokenPolicy},
 };
 
-/// The auth revision of a proposal without a user: any but 0, which marks the cluster's own.
+/// The auth revision of a proposal without a user: any value but 0, which marks the cluster's own
+/// proposals.
 const WITHOUT_USER: u64 = 1;
 
-/// Verified tokens that are remembered at most.
+/// The most verified tokens that are cached.
 const TOKENS_MAX: usize = 10_000;
 
 /// Logins that may wait for the signature of their JWT.
 const SIGNATURES_MAX: usize = 1_024;
 
-/// How long a node without news from the leader answers what needs no leader.
+/// How long a node that has not heard from the leader keeps serving requests that need no leader.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(60);
 
-/// How often that is checked.
+/// How often the node checks whether it is cut off.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The permissions as this node knows them.
@@ -57,16 +58,16 @@ pub(crate) struct Permissions {
     pub(crate) policy: OnceLock<TokenPolicy>,
     /// Signs JWTs: with RSA that takes milliseconds.
     signer: Worker,
-    /// Whether the permissions may be outdated for too long.
+    /// Whether this node has been unable to confirm its permissions for too long.
     is_cut_off: AtomicBool,
 }
 
-/// What was found out at one auth revision.
+/// The cache of rights and verified tokens for one auth revision.
 #[derive(Default)]
 struct Known {
     auth: Arc<Auth>,
     users: RwLock<BTreeMap<String, Arc<Rights>>>,
-    /// By the end of the token, which is the end of its signature.
+    /// Keyed by the last bytes of the token, which are part of its signature.
     tokens: RwLock<BTreeMap<[u8; 8], VerifiedToken>>,
 }
 
@@ -142,7 +143,7 @@ impl Permissions {
         self.check_user(identity, access)
     }
 
-    /// As [`Self::check`]; what is denied is checked again once this node has caught up.
+    /// As [`Self::check`]; a denied request is checked again once this node has caught up.
     pub(crate) async fn admit(
         &self,
         context: &RequestContext,
@@ -165,8 +166,8 @@ impl Permissions {
         context: &RequestContext,
         access: Access<'_>,
     ) -> Result<Caller, Denied> {
-        // Without a quorum the password is checked against what this node has, as a remembered one
-        // is: operators need the status most then.
+        // Without a quorum the password is checked against this node's copy, as a cached one is:
+        // that is when operators need the status most.
         let _caught_up = self.catch_up(context).await;
         if let Identity::Password { user, password } = &context.identity {
             let auth = self.auth();
@@ -176,7 +177,8 @@ impl Permissions {
         self.check(&context.identity, access)
     }
 
-    /// Checks what this node answers without asking the leader.
+    /// Refuses a request that is answered without the leader if this node has been cut off for too
+    /// long.
     pub(crate) fn check_freshness(&self) -> Result<(), Denied> {
         if self.is_cut_off.load(Ordering::Relaxed) { Err(Denied::CutOff) } else { Ok(()) }
     }
@@ -216,7 +218,7 @@ impl Permissions {
     }
 
     /// Whether a caller that was checked before still has `access`; returns it with its present
-    /// rights. Changed credentials end it, as they end its tokens.
+    /// rights. Changed credentials invalidate the caller, as they do its tokens.
     pub(crate) fn check_again(&self, caller: &Caller, access: Access<'_>) -> Option<Caller> {
         let known = self.known();
         if !known.auth.is_enabled() {
@@ -268,7 +270,7 @@ impl Permissions {
         self.consensus.read(|store| Arc::clone(store.auth()))
     }
 
-    /// What is known about the present auth revision.
+    /// The cache for the present auth revision.
     fn known(&self) -> Arc<Known> {
         let in_force = self.consensus.auth_in_force();
         let known = Arc::clone(&self.known.read().unwrap_or_else(PoisonError::into_inner));
@@ -287,8 +289,8 @@ fn end_after(ttl: Duration) -> u64 {
     wall_clock_ms().saturating_add(whole_ms(ttl))
 }
 
-/// Notes when a node may not know the present permissions for too long. Ends with the door or with
-/// consensus.
+/// Marks the node as cut off when its permissions may have been outdated for too long. Ends with
+/// the door or with consensus.
 pub(crate) async fn look_after(permissions: Weak<Permissions>, mut changes: watch::Receiver<u64>) {
     let mut fresh_at = Instant::now();
     while let Some(known) = permissions.upgrade() {

@@ -19,7 +19,7 @@ const CONCURRENCIES: RangeInclusive<u32> = 1..=16_384;
 const RATES: RangeInclusive<u32> = 1..=10_000_000;
 const MEMORY_BYTES_MIN: u64 = 1 << 20;
 
-/// Users and prefixes with a rate of their own. Each request is compared with every prefix.
+/// The most users and prefixes with their own rate. Each request is compared with every prefix.
 const USERS_MAX: usize = 1_024;
 const PREFIXES_MAX: usize = 64;
 
@@ -92,7 +92,7 @@ pub enum ProtectionError {
         /// The most entries.
         limit: usize,
     },
-    /// A part is allowed more than the whole.
+    /// The limit of a part exceeds the limit of the whole.
     #[error(
         "protection.{} = {} is above protection.{} = {}; lower the first or raise the second",
         part.0, part.1, whole.0, whole.1
@@ -119,7 +119,7 @@ impl Default for Protection {
 }
 
 impl Protection {
-    /// Changes one setting; the value `default` takes an earlier change back.
+    /// Changes one setting; the value `default` resets it.
     ///
     /// # Errors
     /// [`ProtectionError`] for an unknown key or an invalid value.
@@ -198,8 +198,9 @@ impl Protection {
         }
     }
 
-    /// The places that one client may hold. A setting holds without company, too, because the client
-    /// also competes with those of other nodes, which this node does not see.
+    /// The places that one client may hold. An explicit setting applies even while no other client
+    /// is active, because the client also competes with those of other nodes, which this node does
+    /// not see.
     pub(crate) fn share(&self, by_default: u32) -> u32 {
         self.client_concurrency.unwrap_or(by_default.min(self.concurrency))
     }
@@ -327,7 +328,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_error_names_the_setting_and_a_contradiction_both() {
+    fn an_error_names_the_setting_and_a_contradiction_names_both_settings() {
         for (text, expected) in [
             ("clientrate=1", "there is no setting protection.clientrate;"),
             ("rollout.rates.grpc=on", "there is no setting protection.rollout.rates.grpc;"),
@@ -347,7 +348,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn default_takes_a_setting_back() {
+    fn the_value_default_resets_a_setting() {
         let text = "prefix_rate.a/=5 memory_bytes=2GiB prefix_rate.a/=default memory_bytes=default";
         assert_eq!(protection(text), Ok(Protection::default()));
     }

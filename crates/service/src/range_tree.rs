@@ -54,7 +54,7 @@ impl RangeTree {
         self.root = merge(merge(left, Some(node)), right);
     }
 
-    /// Takes `id` from the range again.
+    /// Removes `id` from the range.
     pub(crate) fn remove(&mut self, start: &Bytes, end: &End, id: u64) {
         let Some(node) = find(&mut self.root, start, end) else { return };
         node.ids.remove(&id);

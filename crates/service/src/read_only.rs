@@ -98,7 +98,7 @@ mod tests {
         Look { consensus: None, permitted: true, operator: false, importing: false, full: false };
 
     #[test]
-    fn of_several_reasons_the_one_that_takes_the_most_to_pass_is_told() {
+    fn of_several_reasons_the_one_that_is_hardest_to_clear_is_reported() {
         use ReadOnlyReason::{DisasterRecovery, DiskReserve, Import, NoQuorum, Operator, Quota};
         let all = Look {
             consensus: Some(ReadOnlyReason::StorageFailed),
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reason_has_a_refusal_that_says_so_and_that_the_data_is_safe() {
+    fn every_refusal_names_its_reason_and_says_that_the_data_is_safe() {
         let full = Refusal::SpaceExceeded { bytes: 2, quota_bytes: 1 };
         let mut refusals = vec![
             (DoorError::Refused(full), ReadOnlyReason::Quota),

@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_range_in_slices_is_the_range_at_once() {
+    async fn a_range_read_in_slices_equals_a_single_read() {
         let keys = usize::try_from(SLICE_KEYS).expect("fits") * 2 + 10;
         let store = filled(keys);
         let all = RangeQuery::new(KeyRange::all());
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_slices_are_of_one_moment() {
+    async fn all_slices_are_read_at_one_revision() {
         let store = filled(usize::try_from(SLICE_KEYS).expect("fits") + 10);
         let query = RangeQuery::new(KeyRange::all());
         let before = naive(&store, &query);
@@ -296,13 +296,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_count_is_of_one_moment() {
+    async fn a_count_is_taken_at_one_revision() {
         let store = filled(COUNT_STEPS * 3);
         let revision = store.read(Store::revision);
         let limited = RangeQuery { limit: 10, ..RangeQuery::new(KeyRange::all()) };
         let count_only = RangeQuery { count_only: true, ..limited.clone() };
         for query in [limited, count_only] {
-            // The whole store is known at once; a range in its middle is walked.
+            // The count of the whole store is known without a scan; a range that starts in its
+            // middle has to be scanned.
             let middle = KeyRange { start: Bytes::from("k012000"), end: RangeEnd::Unbounded };
             let query = RangeQuery { range: middle, ..query };
             let before = naive(&store, &query);
@@ -354,7 +355,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_read_that_takes_too_long_is_given_up() {
+    async fn a_read_that_takes_too_long_times_out() {
         let store = filled(usize::try_from(SLICE_KEYS).expect("fits") + 1);
         let query = RangeQuery::new(KeyRange::all());
         let admission = Admission::new(Limits::default());

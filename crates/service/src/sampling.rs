@@ -20,7 +20,7 @@ use crate::context::RequestContext;
 /// The shortest time between two timed writes.
 const TIMING_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Timings that wait to be taken.
+/// The most timings that are buffered until they are collected.
 const TIMINGS_MAX: usize = 4_096;
 
 const MILLION: u32 = 1_000_000;
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn the_decision_of_the_clients_trace_comes_before_the_ratio() {
+    fn the_sampling_decision_of_the_client_overrides_the_ratio() {
         let sampler = Sampler::new(Arc::default());
         let parent = |flags| format!("00-{}-{}-{flags}", "a".repeat(32), "b".repeat(16));
         let contexts = [context(&parent("01")), context(&parent("00")), context("")];

@@ -113,7 +113,7 @@ mod tests {
         store_for_tests::TestStore,
     };
 
-    /// A store that counts how often it is held.
+    /// A store that counts how often it is locked.
     struct Counted(TestStore, AtomicUsize);
 
     impl Replica for Counted {
@@ -123,7 +123,7 @@ mod tests {
         }
     }
 
-    /// How often the store is held to sort this many keys.
+    /// How often the store is locked to sort this many keys.
     async fn holds(keys: usize, query: RangeQuery) -> usize {
         let counted = Counted(TestStore::new(), AtomicUsize::new(0));
         for number in 0..keys {
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_few_keys_are_sorted_at_once_and_many_in_turns_with_others() {
+    async fn a_few_keys_are_read_under_one_lock_and_many_in_slices() {
         let oldest = RangeQuery {
             limit: 1,
             order: SortOrder::Ascend,

@@ -1,4 +1,4 @@
-//! A store without consensus: what is done to it is applied at once.
+//! A store without consensus: commands are applied at once.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -59,7 +59,7 @@ impl TestStore {
         self.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes a key; the revision.
+    /// Writes a key; returns the revision.
     pub(crate) fn put(&self, key: &str, value: &str) -> u64 {
         let (key, value) =
             (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
@@ -67,13 +67,13 @@ impl TestStore {
         self.apply(Command::Put(put)).revision
     }
 
-    /// Deletes a key; the revision.
+    /// Deletes a key; returns the revision.
     pub(crate) fn delete(&self, key: &str) -> u64 {
         let range = KeyRange::key(Bytes::copy_from_slice(key.as_bytes()));
         self.apply(Command::Delete(Delete { range, want_previous: false })).revision
     }
 
-    /// Deletes every key; the revision.
+    /// Deletes every key; returns the revision.
     pub(crate) fn delete_all(&self) -> u64 {
         self.apply(Command::Delete(Delete { range: KeyRange::all(), want_previous: false }))
             .revision
@@ -82,7 +82,7 @@ impl TestStore {
     pub(crate) fn compact(&self, revision: u64) {
         let applied = self.apply(Command::Compact { revision });
         assert!(applied.result.is_ok(), "the revision can be compacted");
-        // What is compacted is freed with the entries that follow.
+        // Compacted versions are freed by the following entries.
         for _ in 0..100 {
             self.apply(Command::Tick);
         }

@@ -1,9 +1,9 @@
 //! The tokens that clients get for a login.
 //!
-//! A token names its user, the credentials of the login and its end, and is signed with a key that
-//! is part of the replicated state. So no node keeps a list of tokens, and each accepts the tokens
-//! of all, also after a change of leader or a restart. A token ends with the credentials: with a
-//! new password, with its user, and when authentication is disabled.
+//! A token names its user, the credentials of the login and its expiry, and is signed with a key
+//! that is part of the replicated state. So no node keeps a list of tokens, and each accepts the
+//! tokens of all, also after a change of leader or a restart. A token becomes invalid when the
+//! password changes, when its user is deleted, and when authentication is disabled.
 
 mod jwt;
 
@@ -23,7 +23,7 @@ const PREFIX: &[u8] = b"mainstay.";
 /// The first byte of the claims.
 const VERSION: u8 = 1;
 
-/// Version, login revision and end.
+/// The length of version, login revision and expiry.
 const HEAD_LEN: usize = 17;
 
 const SIGNATURE_LEN: usize = 32;
@@ -59,7 +59,7 @@ pub(crate) struct Claims {
     pub(crate) user: String,
     /// Identifies the credentials, see [`mainstay_kv::auth::User::login_revision`].
     pub(crate) login_revision: u64,
-    /// When the token ends, in milliseconds since 1970.
+    /// When the token expires, in milliseconds since 1970.
     pub(crate) ends_ms: u64,
 }
 
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_read_as_it_was_signed_and_not_when_it_was_changed() {
+    fn a_signed_token_verifies_and_a_modified_one_does_not() {
         let auth = Auth::default();
         let claims = Claims { user: "ann".to_owned(), login_revision: 7, ends_ms: 8 };
         let token = claims.sign(&auth);

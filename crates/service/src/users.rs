@@ -19,7 +19,7 @@ use crate::{
 /// The length of the key that signs tokens.
 const TOKEN_KEY_LEN: usize = 32;
 
-/// How long a change waits for the format that has users, and how often it looks.
+/// How long a change waits for the format that has users, and the polling interval.
 const FORMAT_WAIT: Duration = Duration::from_millis(1_500);
 const FORMAT_CHECK: Duration = Duration::from_millis(50);
 
@@ -154,8 +154,8 @@ impl Door {
         }))
     }
 
-    /// Waits a moment for the format that has users: a new cluster goes over to the newest one about
-    /// a second after its birth.
+    /// Waits briefly for the format that has users: a new cluster upgrades to the newest format
+    /// about a second after it is created.
     async fn await_format(&self, context: &RequestContext) {
         let until = context.deadline.min(Instant::now() + FORMAT_WAIT);
         while self.settings().format < AUTH_FORMAT && Instant::now() < until {
@@ -163,7 +163,7 @@ impl Door {
         }
     }
 
-    /// Hashes a new password for somebody who may set it.
+    /// Hashes a new password, if the caller may set it.
     async fn hash(
         &self,
         context: &RequestContext,

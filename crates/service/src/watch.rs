@@ -181,7 +181,7 @@ impl Watch {
         watch
     }
 
-    /// Ends the watch with the permission of its owner.
+    /// Ties the watch to its owner's permission: it ends when that is revoked.
     pub(crate) fn with_permit(mut self, permit: WatchPermit) -> Self {
         self.permit = Some(permit);
         self
@@ -279,7 +279,7 @@ impl Watch {
         self.permit.as_mut().is_none_or(|permit| permit.allows(&self.request.range))
     }
 
-    /// Ends the watch because its permission has ended; drops what was not returned.
+    /// Ends the watch because its permission was revoked; drops the changes not yet returned.
     fn withdraw(&mut self) -> Option<WatchMessage> {
         let next_revision = match &self.state {
             State::Ended => return None,
@@ -310,7 +310,8 @@ impl Watch {
                 Ok(changes) => {
                     changes.revisions.into_iter().for_each(|revision| self.add_past(revision));
                     let next_revision = changes.next_revision;
-                    // At once: after a pause, new changes would have to be read here again.
+                    // Follow without yielding: after a pause, new changes would have to be read
+                    // from the store again.
                     match self.hub.follow(&self.request, next_revision) {
                         Ok(followed) => State::Following(followed),
                         Err(Behind { .. }) => State::CatchingUp { next_revision },

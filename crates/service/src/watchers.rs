@@ -42,7 +42,7 @@ impl Watchers {
         Listed { watchers: self.clone(), id }
     }
 
-    /// The first `limit` watchers of `key`, and the number of all.
+    /// The first `limit` watchers of `key`, and their total number.
     pub(crate) fn of(&self, key: &[u8], limit: usize) -> (Vec<Watcher>, usize) {
         let all = self.all();
         let watching = all.values().filter(|watcher| watcher.range.contains(key));

@@ -119,8 +119,8 @@ impl Writes {
         audit_log::allowed(operation, user, context, command);
     }
 
-    /// Proposes with the auth revision of the check. If the permissions have changed until the entry
-    /// is applied, it is refused, and checked and proposed again.
+    /// Proposes with the auth revision of the check. If the permissions change before the entry is
+    /// applied, it is refused, and checked and proposed again.
     async fn write_checked(
         &self,
         context: &RequestContext,
@@ -184,8 +184,8 @@ impl Writes {
         handling: &Handling,
         deadline: mainstay_world::Instant,
     ) -> Result<Written<Outcome>, DoorError> {
-        // Saves a log entry for invalid input. `apply` checks again with the settings in force
-        // then.
+        // Refusing invalid input here avoids a log entry. `apply` checks again with the settings in
+        // force then.
         check(proposal, &self.consensus.settings())?;
         let applied = self.consensus.propose_as(proposal, handling, deadline).await?;
         self.acknowledged.fetch_max(applied.revision, Ordering::Relaxed);

@@ -67,7 +67,7 @@ fn txn(compares: Vec<Compare>, operation: Operation) -> Txn {
 }
 
 #[test]
-fn a_command_needs_what_it_reads_and_writes() {
+fn a_command_needs_permissions_for_all_keys_that_it_reads_and_writes() {
     let store = store();
     let ann = ann(&store);
     let leased = |name, lease| Command::Put(Put { lease: Some(lease), ..put(name) });

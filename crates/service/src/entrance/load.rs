@@ -21,7 +21,7 @@ pub struct Load {
     pub memory_bytes: u64,
     /// Its limit, if one is set or the system reports one.
     pub memory_bytes_max: Option<u64>,
-    /// Spans that were dropped because earlier ones were not taken.
+    /// Spans that were dropped because the buffer of uncollected spans was full.
     pub spans_dropped: u64,
 }
 
@@ -32,7 +32,7 @@ pub struct Compartment {
     pub running: u64,
     /// The requests that wait for a place.
     pub waiting: u64,
-    /// The places that there are now.
+    /// The present number of places.
     pub places: u64,
     /// The clients whose requests run or wait.
     pub clients: u64,

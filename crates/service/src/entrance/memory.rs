@@ -1,9 +1,10 @@
 //! Estimates the memory in use from the resident size of the process.
 //!
-//! An allocator keeps freed memory for later, so the resident size may never fall. A node that went
-//! by it alone would shed requests for ever after one peak. Two corrections prevent that:
+//! An allocator keeps freed memory for later, so the resident size may never fall. A node that
+//! relied on it alone would shed requests for ever after one peak. Two corrections prevent that:
 //!
-//! - What the store has freed counts as free, until it is used again or returned to the system.
+//! - Memory that the store has freed counts as free, until it is used again or returned to the
+//!   system.
 //! - A size near the limit that no longer grows, and that the store does not explain, is presumed to
 //!   contain free memory. If that is wrong, the size grows and shedding resumes.
 
@@ -12,13 +13,13 @@ use std::time::Duration;
 /// How long the size must not have grown to count as settled.
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
 
-/// Growth by less than this fraction of the limit is ignored.
+/// Growth by less than the limit divided by this is ignored.
 const NOISE: u64 = 400;
 
 /// The percentage of the limit that a settled size counts as: below the first threshold.
 const SETTLED_PERCENT: u64 = 80;
 
-/// The store explains up to this multiple of its size.
+/// Resident memory up to this multiple of the store's size is attributed to the store.
 const STORE_OVERHEAD: u64 = 2;
 
 /// One measurement, in bytes.
@@ -79,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_compaction_frees_counts_as_free_once() {
+    fn memory_freed_by_a_compaction_counts_as_free_only_once() {
         assert_estimates(&[
             (0, 960, 700, 960),
             (60, 960, 700, 960),

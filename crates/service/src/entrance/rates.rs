@@ -1,7 +1,7 @@
 //! The rate limits of a node: one token bucket for each client, each prefix and the node.
 //!
-//! A bucket holds the requests of one second. The client's is charged first, so what a client sends
-//! beyond its own rate takes nothing from the buckets that it shares with others.
+//! A bucket holds the requests of one second. The client's is charged first, so requests beyond a
+//! client's own rate take no tokens from the buckets that it shares with others.
 
 use std::{collections::BTreeMap, num::NonZeroU32, sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
     protection::RateSettings,
 };
 
-/// Clients with a bucket of their own; further ones share one. Full buckets are forgotten.
+/// The most clients with their own bucket; further clients share one. Full buckets are evicted.
 const CLIENTS_MAX: usize = 65_536;
 
 /// The key of that shared bucket.

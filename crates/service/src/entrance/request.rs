@@ -48,8 +48,8 @@ impl<'a> Request<'a> {
         self.context.priority == Priority::Urgent && self.cost.bytes() <= URGENT_BYTES_MAX
     }
 
-    /// The percentage of the memory limit from which this request is shed; `None` if it is part of
-    /// the remedy.
+    /// The percentage of the memory limit from which this request is shed; `None` for writes that
+    /// do not grow the store, since they may free memory.
     pub(super) fn shed_from(&self) -> Option<u64> {
         match (self.context.priority, self.cost) {
             (_, Cost::Write { grows: false, .. }) => None,

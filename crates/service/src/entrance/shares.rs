@@ -46,7 +46,7 @@ impl SharedQueue {
     }
 }
 
-/// Adjusts both shares to how light clients have fared since the last call.
+/// Adjusts both shares to the latency of light clients since the last call.
 pub(super) fn adjust(reads: &mut SharedQueue, writes: &mut SharedQueue, now: Duration) {
     let (read, written) = (reads.take_traffic(now), writes.take_traffic(now));
     let pressure = reads.share.pressure(read).max(writes.share.pressure(written));

@@ -71,7 +71,7 @@ impl Entrance {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_waits_for_half_of_its_time_and_leaves_nothing_behind() {
+async fn a_request_waits_for_half_of_its_timeout_and_leaks_no_place() {
     let (entrance, began) = (entrance("concurrency=1"), Instant::now());
     let running = entrance.ask(WRITE).await.expect("has room");
     assert_eq!(entrance.refusal(OTHER).await, Some(Limit::Concurrency));
@@ -134,7 +134,7 @@ async fn a_client_that_works_off_a_backlog_stays_held_to_its_share() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_client_cannot_fill_the_waiting_room() {
+async fn one_client_cannot_fill_the_wait_queue() {
     let entrance = Arc::new(entrance("concurrency=1"));
     let running = entrance.ask(WRITE).await.expect("has room");
     for _write in 0..20 {
@@ -184,7 +184,7 @@ async fn each_rate_refuses_its_own_requests_and_names_its_setting() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn scans_are_shed_first_and_what_frees_memory_never() {
+async fn scans_are_shed_first_and_writes_that_free_memory_never() {
     let entrance = entrance("memory_bytes=100MiB");
     let delete = Asked { cost: Cost::Write { bytes: 0, grows: false }, ..WRITE };
     let large = Asked { cost: Cost::Write { bytes: 8 << 20, grows: true }, ..WRITE };

@@ -1,8 +1,9 @@
 //! Tokens as JSON Web Tokens (RFC 7519), which a proxy can verify with the public key.
 //!
-//! The claims have etcd's names. `jti` is the MAC that a simple token would have. It binds the token
-//! to this cluster's replicated key: a JWT ends when a simple token would, and the private key alone
-//! cannot make one. The header is compared, never interpreted, so a token cannot choose its algorithm.
+//! The claims have etcd's names. `jti` is the MAC that a simple token would have. It binds the
+//! token to this cluster's replicated key: a JWT becomes invalid when a simple token would, and the
+//! private key alone cannot make one. The header is compared, never interpreted, so a token cannot
+//! choose its algorithm.
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use bytes::Bytes;
@@ -37,7 +38,7 @@ struct Payload {
 }
 
 impl Claims {
-    /// The signed JWT. Its end is rounded up to a whole second.
+    /// The signed JWT. Its expiry is rounded up to a whole second.
     pub(crate) fn sign_jwt(self, auth: &Auth, key: &dyn JwtKey) -> Option<Bytes> {
         let exp = self.ends_ms.div_ceil(1_000);
         let claims = Self { ends_ms: exp.checked_mul(1_000)?, ..self };
@@ -57,7 +58,7 @@ impl Claims {
         let Payload { username, revision, exp, jti } = serde_json::from_slice(&payload).ok()?;
         let claims =
             Self { user: username, login_revision: revision, ends_ms: exp.checked_mul(1_000)? };
-        // The MAC first: an invented token then costs no public-key operation.
+        // Verify the MAC first, so that a forged token costs no public-key operation.
         signing(auth, &claims.to_bytes()).verify_slice(&BASE64.decode(jti).ok()?).ok()?;
         key.verify(signed.as_bytes(), &BASE64.decode(signature).ok()?).then_some(claims)
     }
@@ -99,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jwt_is_read_as_it_was_signed_and_not_when_it_was_changed() {
+    fn a_signed_jwt_verifies_and_a_modified_one_does_not() {
         let auth = Auth::default();
         let token = claims().sign_jwt(&auth, &KEY).expect("is signed");
         assert_eq!(Claims::verify_jwt(&auth, &KEY, &token), Some(claims()));
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn the_private_key_alone_makes_no_token() {
+    fn the_private_key_alone_cannot_forge_a_token() {
         let auth = Auth::default();
         let token = claims().sign_jwt(&auth, &KEY).expect("is signed");
         let payload = token.split(|byte| *byte == b'.').nth(1).expect("has three parts");

@@ -249,8 +249,8 @@ impl WatchHub {
         HeldRevision::new(Arc::new(revision), &self.held)
     }
 
-    /// Lets a watch follow that has received all changes before `next_revision`; 0 stands for the
-    /// revision after the present one.
+    /// Registers a watch as following. It has received all changes before `next_revision`; 0 stands
+    /// for the revision after the present one.
     pub(crate) fn follow(
         &self,
         request: &WatchRequest,

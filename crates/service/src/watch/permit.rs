@@ -1,7 +1,7 @@
-//! The permission of a running watch, which ends with it.
+//! The permission of a running watch; the watch ends when it is revoked.
 //!
-//! A watch asks before every message that it returns whether permissions have changed, so it returns
-//! nothing that was written after this node applied the revocation.
+//! A watch checks before every message that it returns whether permissions have changed, so it
+//! returns nothing that was written after this node applied the revocation.
 
 use std::{
     fmt,
@@ -39,7 +39,7 @@ impl WatchPermit {
 
     /// Whether the watch may continue to read `range`.
     pub(crate) fn allows(&mut self, range: &KeyRange) -> bool {
-        // An atomic load. It fails once consensus has ended, which ends the watch for itself.
+        // An atomic load. It fails once consensus has ended, but then the watch ends anyway.
         if !self.changes.has_changed().unwrap_or(false) {
             return true;
         }
@@ -50,7 +50,7 @@ impl WatchPermit {
                 true
             }
             None => {
-                // Stays withdrawn.
+                // Keep the change marked, so that later calls are refused, too.
                 self.changes.mark_changed();
                 false
             }
@@ -64,8 +64,8 @@ impl fmt::Debug for WatchPermit {
     }
 }
 
-/// Wakes all watches when permissions change, so that those end which have lost theirs. Ends with
-/// the hub or with consensus.
+/// Wakes all watches when permissions change, so that watches that have lost their permission end.
+/// Ends with the hub or with consensus.
 pub(crate) async fn wake_watches(hub: Weak<WatchHub>, mut changes: watch::Receiver<u64>) {
     while changes.changed().await.is_ok() {
         let Some(hub) = hub.upgrade() else { return };

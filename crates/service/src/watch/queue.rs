@@ -142,7 +142,7 @@ impl WatchQueue {
         waiting.revisions.is_empty() && waiting.end.is_none()
     }
 
-    /// Lets the owner check more than the queue.
+    /// Wakes the owner without a new element, so that it rechecks its other conditions.
     pub(crate) fn wake(&self) {
         self.filled.notify_one();
     }
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_comes_after_what_waits_and_the_first_end_counts() {
+    fn the_end_follows_the_queued_revisions_and_only_the_first_end_counts() {
         let queue = WatchQueue::new(2, 1_000);
         queue.push(revision(1, 1), true).expect("fits");
         queue.end(WatchEnd::Compacted { compact_revision: 5 });
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn without_room_elsewhere_only_an_empty_queue_takes_one() {
+    fn at_the_shared_limit_only_an_empty_queue_accepts_a_revision() {
         let queue = WatchQueue::new(9, 1_000);
         assert_eq!(queue.push(revision(1, 1), false), Ok(()));
         assert_eq!(queue.push(revision(2, 1), false), Err(Full));
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_that_is_emptied_says_from_where_to_go_on() {
+    fn a_cleared_queue_reports_the_revision_to_resume_from() {
         let queue = WatchQueue::new(9, 1_000);
         for number in 4..7 {
             queue.push(revision(number, 1), true).expect("fits");

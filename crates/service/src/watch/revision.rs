@@ -163,7 +163,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn changes_that_many_hold_are_counted_once_until_the_last_lets_go() {
+    fn shared_changes_are_counted_once_until_the_last_holder_drops_them() {
         let bytes = HeldBytes::default();
         let revision = held(2, vec![put(2, 5)], &bytes);
         let watched: Vec<_> =
@@ -179,7 +179,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_event_is_encoded_once_in_each_form_and_only_if_somebody_wants_it() {
+    fn an_event_is_encoded_once_in_each_form_and_only_on_demand() {
         let events = (0..3).map(|size| put(2, size)).collect();
         let revision = held(2, events, &HeldBytes::default());
         let encoded = Cell::new(0);

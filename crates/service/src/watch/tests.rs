@@ -43,7 +43,7 @@ impl Setup {
         self
     }
 
-    /// Hands out everything that was applied.
+    /// Dispatches all applied changes.
     fn dispatch(&self) {
         while self.hub.dispatch_slice() {}
     }
@@ -105,7 +105,7 @@ async fn a_watch_goes_from_the_past_into_the_present_without_a_gap() {
 }
 
 #[tokio::test]
-async fn a_revision_of_very_many_keys_is_read_in_turns_and_told_as_a_whole() {
+async fn a_revision_of_very_many_keys_is_read_in_slices_and_delivered_whole() {
     const KEYS: usize = 20_000;
     let setup = Setup::with(Limits::default());
     for number in 0..KEYS {
@@ -137,7 +137,7 @@ async fn a_revision_of_very_many_keys_is_read_in_turns_and_told_as_a_whole() {
 }
 
 #[tokio::test]
-async fn changes_that_the_hub_went_past_are_told_once() {
+async fn changes_that_the_hub_already_passed_are_delivered_once() {
     let setup = Setup::new();
     // The hub goes past the change before the watch starts, so the watch reads it.
     let first = setup.store.put("a", "1");
@@ -164,7 +164,7 @@ async fn a_start_in_the_future_waits() {
 }
 
 #[tokio::test]
-async fn a_compacted_start_is_told_and_ends_the_watch() {
+async fn a_compacted_start_is_reported_and_ends_the_watch() {
     let setup = Setup::new().run();
     for _ in 0..4 {
         setup.store.put("a", "1");
@@ -179,7 +179,7 @@ async fn a_compacted_start_is_told_and_ends_the_watch() {
 }
 
 #[tokio::test]
-async fn what_is_written_and_compacted_before_the_hub_wakes_is_told_to_those_who_are_up_to_date() {
+async fn changes_compacted_before_the_hub_wakes_still_reach_up_to_date_watches() {
     let setup = Setup::new();
     let mut polled = setup.watch(key("a"), 0);
     assert!(now(&mut polled).is_none());
@@ -197,7 +197,8 @@ async fn what_is_written_and_compacted_before_the_hub_wakes_is_told_to_those_who
         }
         assert!(now(watch).is_none());
     }
-    // One who starts at what is compacted is not helped by what was kept for others.
+    // A watch that starts at a compacted revision does not get the changes that were retained for
+    // other watches.
     let mut late = setup.watch(key("a"), 3);
     let told = next(&mut late).await;
     assert!(matches!(told, Some(WatchMessage::Compacted { compact_revision: 6 })), "{told:?}");
@@ -224,7 +225,7 @@ async fn a_snapshot_with_compacted_history_ends_only_watches_that_lack_some_of_i
 }
 
 #[tokio::test]
-async fn a_slow_watch_is_cancelled_and_goes_on_from_where_it_is_told() {
+async fn a_slow_watch_is_cancelled_and_resumes_from_the_reported_revision() {
     let setup = Setup::new();
     let mut slow = setup.watch(key("a"), 0);
     let mut quick = setup.watch(prefix("a"), 0);
@@ -252,7 +253,7 @@ async fn a_slow_watch_is_cancelled_and_goes_on_from_where_it_is_told() {
 }
 
 #[tokio::test]
-async fn a_slow_watch_that_may_reads_again_what_it_missed() {
+async fn a_slow_watch_with_catch_up_rereads_the_changes_that_it_missed() {
     let setup = Setup::new();
     let mut watch = setup.watch_with(WatchRequest {
         range: key("a"),
@@ -294,7 +295,7 @@ async fn a_slow_watch_is_bounded_by_bytes_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn progress_is_never_ahead_of_what_was_told() {
+async fn progress_is_never_ahead_of_the_delivered_changes() {
     let setup = Setup::new();
     let mut watch = setup.watch_with(WatchRequest {
         range: key("a"),
@@ -312,11 +313,11 @@ async fn progress_is_never_ahead_of_what_was_told() {
     assert_eq!(progress(&mut watch).await, 1);
     setup.store.put("b", "1");
     setup.store.put("a", "1");
-    // Nothing is handed out yet, so the watch may not claim it.
+    // Nothing is dispatched yet, so the watch must not report progress up to these writes.
     assert_eq!(progress(&mut watch).await, 1);
     setup.dispatch();
     mainstay_world::sleep(Duration::from_secs(2)).await;
-    // What waits comes before the progress that includes it.
+    // Queued changes are delivered before the progress message that covers them.
     assert_eq!(next_revision(&mut watch).await, 3);
     assert_eq!(progress(&mut watch).await, 3);
 }
@@ -339,7 +340,7 @@ async fn all_watches_end_when_the_node_stops_and_no_new_one_starts() {
 }
 
 #[tokio::test]
-async fn a_store_that_went_back_ends_the_watches() {
+async fn replacing_the_store_by_an_older_one_ends_the_watches() {
     let setup = Setup::new();
     let mut watch = setup.watch(key("a"), 0);
     assert!(now(&mut watch).is_none());
@@ -358,7 +359,7 @@ async fn a_store_that_went_back_ends_the_watches() {
 }
 
 #[tokio::test]
-async fn ten_thousand_watches_hear_of_their_own_keys_only() {
+async fn ten_thousand_watches_receive_only_their_own_keys() {
     let setup = Setup::new();
     let mut watches = Vec::new();
     for number in 0..10_000 {
@@ -376,13 +377,13 @@ async fn ten_thousand_watches_hear_of_their_own_keys_only() {
 }
 
 #[tokio::test]
-async fn ten_thousand_watches_of_one_key_take_turns_with_everything_else() {
+async fn dispatching_to_ten_thousand_watches_of_one_key_yields_to_other_tasks() {
     let setup = Setup::new();
     let mut watches: Vec<Watch> = (0..10_000).map(|_| setup.watch(key("a"), 0)).collect();
     for _ in 0..2 {
         setup.store.put("a", "1");
     }
-    // One revision at a time, whatever was read: others have their turn in between.
+    // One revision is dispatched at a time, however many were read, so other tasks run in between.
     assert!(setup.hub.dispatch_slice());
     assert_eq!(setup.hub.dispatched_revision(), 2);
     let mut between = setup.watch(key("a"), 3);
@@ -401,7 +402,7 @@ async fn ten_thousand_watches_of_one_key_take_turns_with_everything_else() {
 }
 
 #[tokio::test]
-async fn a_thousand_watches_that_are_not_read_hold_a_bounded_share_and_nobody_up() {
+async fn a_thousand_unread_watches_use_bounded_memory_and_delay_no_other_watch() {
     let setup = Setup::new();
     let slow = |number: usize| WatchRequest {
         range: KeyRange::key(Bytes::from(format!("key{number}"))),
@@ -420,7 +421,7 @@ async fn a_thousand_watches_that_are_not_read_hold_a_bounded_share_and_nobody_up
             setup.dispatch();
             assert_eq!(reader.ready_changes().map(|told| told.revision()), Some(revision));
         }
-        // What one queue always takes, and what may wait beyond that.
+        // The one revision that each queue always accepts, plus the shared limit on further ones.
         let bound = 1_000 * if round == 0 { 1_200 } else { 2_300 } + 100_000;
         assert!(setup.hub.held_bytes() <= bound, "{} in round {round}", setup.hub.held_bytes());
     }
@@ -435,9 +436,9 @@ async fn a_thousand_watches_that_are_not_read_hold_a_bounded_share_and_nobody_up
     assert_eq!(setup.hub.held_bytes(), 0);
 }
 
-/// What the watch has to say at once, if anything.
+/// The watch's next message, if one is ready.
 fn now(watch: &mut Watch) -> Option<WatchMessage> {
-    // Without tokio's budget, which would have ten thousand watches take turns.
+    // Disables tokio's cooperative budget, which would make polls of ten thousand watches yield.
     let mut next = std::pin::pin!(tokio::task::unconstrained(watch.next()));
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     match next.as_mut().poll(&mut context) {
@@ -481,7 +482,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A watcher and everything it was told.
+/// A watcher and everything that it received.
 struct Told {
     watch: Watch,
     range: KeyRange,
@@ -508,10 +509,10 @@ impl Told {
 }
 
 proptest! {
-    /// Whatever the order of writing, handing out and taking, and however often a watch is too
-    /// slow and resumes: in the end it was told each change of its keys once, in order.
+    /// In any order of writing, dispatching and receiving, and however often a watch is too slow
+    /// and resumes, it receives each change of its keys exactly once and in order.
     #[test]
-    fn watches_tell_every_change_once_and_in_order(steps in prop::collection::vec(step(), 1..120)) {
+    fn watches_get_every_change_once_and_in_order(steps in prop::collection::vec(step(), 1..120)) {
         let setup = Setup::new();
         let mut history: Vec<(u64, Bytes, EventKind)> = Vec::new();
         let mut watchers: Vec<Option<Told>> = (0..4).map(|_| None).collect();
@@ -562,7 +563,7 @@ proptest! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_revision_with_many_watches_makes_the_next_ones_gather() {
+async fn the_hub_pauses_to_batch_only_after_a_revision_with_many_watches() {
     let setup = Setup::new().run();
     let mut single = setup.watch(key("single"), 0);
     let mut many: Vec<_> = (0..16).map(|_| setup.watch(key("many"), 0)).collect();
