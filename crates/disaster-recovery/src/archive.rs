@@ -1,7 +1,7 @@
 //! Reads and writes the objects of one chain.
 //!
-//! Calls that change nothing are repeated while the store may recover. What is read is verified: an
-//! object is returned only if it is undamaged, of this cluster, and what its name says.
+//! Read-only calls are retried after temporary errors. Every read is verified: an object is
+//! returned only if it is undamaged, of this cluster, and what its name says.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -23,7 +23,7 @@ use crate::{
 /// How long one call to the store may take.
 const CALL_DEADLINE: Duration = Duration::from_secs(30);
 
-/// How long a call is repeated while the store cannot serve it.
+/// How long a call is retried while the store cannot serve it.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Objects may be longer than their content by this many bytes.
@@ -46,11 +46,11 @@ pub enum ArchiveError {
     Store {
         /// Where the archive is.
         place: String,
-        /// What the store says.
+        /// The store's error.
         #[source]
         source: ObjectError,
     },
-    /// An object is not what was written there.
+    /// An object is corrupt or is not the expected one.
     #[error("the object {name} of the archive cannot be used")]
     Object {
         /// Its name.
@@ -59,7 +59,7 @@ pub enum ArchiveError {
         #[source]
         source: ObjectFault,
     },
-    /// An object that must be there is not.
+    /// A required object is missing.
     #[error("the object {name} of the archive is missing")]
     Missing {
         /// Its name.
@@ -99,7 +99,7 @@ impl Archive {
             let mut after = String::new();
             while let Some(entry) = calls.list("", &after).await?.first() {
                 clusters.extend(cluster_of(&entry.name));
-                // The first name behind everything in this folder.
+                // The first name that sorts after everything in this folder.
                 let folder = entry.name.split('/').next().unwrap_or_default();
                 after = format!("{folder}0");
             }
@@ -113,7 +113,7 @@ impl Archive {
         self.cluster_id
     }
 
-    /// Where the archive is, for people.
+    /// The location of the archive, for messages.
     #[must_use]
     pub fn place(&self) -> &str {
         self.store.place()
@@ -155,11 +155,11 @@ impl Archive {
     }
 
     /// Writes a segment, and returns its digest, or `None` if its number is taken: read that
-    /// segment then, and continue behind it. It may be this one.
+    /// segment then, and continue after it. It may be this very segment, from an earlier attempt.
     ///
     /// # Errors
-    /// [`ArchiveError`]. Unless the store has refused it, the segment may be there, or come into
-    /// being at any later time.
+    /// [`ArchiveError`]. Unless the store has refused it, the segment may exist, or appear at any
+    /// later time.
     pub fn create_segment(
         &self,
         segment: Arc<Segment>,
@@ -187,7 +187,7 @@ impl Archive {
         Box::pin(async move {
             let (mut low, mut step) = (known, PAGE);
             let mut newest = None;
-            // Nothing comes after it.
+            // An upper bound: no segment has a higher number.
             let mut high = SEGMENT_NUMBER_MAX;
             let mut probe = known;
             loop {
@@ -245,14 +245,14 @@ impl Archive {
         let mut after = String::new();
         while let Some(entry) = self.list(&all, &after).await?.first() {
             let folder = entry.name[all.len()..].split('/').next().unwrap_or_default();
-            // The first name behind everything in this folder.
+            // The first name that sorts after everything in this folder.
             after = format!("{all}{folder}0");
             bases.extend(self.names.base_of_part(&entry.name));
         }
         Ok(bases)
     }
 
-    /// What a base consists of.
+    /// Reads the description of a base: its point and its list of parts.
     ///
     /// # Errors
     /// [`ArchiveError`].
@@ -302,7 +302,7 @@ impl Archive {
         listed.map_err(|source| self.failed(source))
     }
 
-    /// All objects below a folder that has few of them.
+    /// All objects in a folder; only for folders with few objects.
     pub(crate) async fn list_all(&self, folder: &str) -> Result<Vec<ObjectEntry>, ArchiveError> {
         let mut all: Vec<ObjectEntry> = Vec::new();
         loop {
@@ -342,7 +342,7 @@ impl Archive {
         ArchiveError::Store { place: self.place().to_owned(), source }
     }
 
-    /// Repeats a call that may be repeated, for as long as this may help.
+    /// Retries an idempotent call for as long as a retry may succeed.
     async fn repeat<'a, T: Send>(
         &self,
         call: impl Fn() -> BoxFuture<'a, Result<T, ObjectError>> + Send + Sync,
@@ -388,7 +388,7 @@ pub struct BaseReader {
 }
 
 impl BaseReader {
-    /// The next chunk, for [`StoreRestore::push`](mainstay_kv::StoreRestore::push); `None` behind
+    /// The next chunk, for [`StoreRestore::push`](mainstay_kv::StoreRestore::push); `None` after
     /// the last one.
     ///
     /// # Errors

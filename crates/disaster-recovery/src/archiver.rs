@@ -49,7 +49,7 @@ impl Archiver {
         self.state.borrow().status.clone()
     }
 
-    /// Where the archive is, for people.
+    /// The location of the archive, for messages.
     #[must_use]
     pub fn place(&self) -> &str {
         self.store.place()
@@ -89,7 +89,7 @@ impl Archiver {
         })
     }
 
-    /// Archives what is still missing, for a few seconds at most, and ends.
+    /// Archives the remaining entries, for a few seconds at most, and stops.
     pub fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.stopping.send_replace(true);

@@ -32,16 +32,16 @@ pub(crate) const PART_BYTES: usize = 4 * 1024 * 1024;
 pub(crate) const PART_BYTES_MAX: usize =
     PART_BYTES + mainstay_storage::SNAPSHOT_CHUNK_BYTES_MAX + 1024;
 
-/// What a base consists of.
+/// The description of a base: its point in the history and its list of parts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Base {
     /// The node that wrote it, its cluster and its epoch.
     pub written_by: Identity,
     /// Its name.
     pub name: BaseName,
-    /// The point whose state it is; its revision and hash are known.
+    /// The point whose state it holds; its revision and hash are known.
     pub at: Point,
-    /// The first segment that can have entries from behind it.
+    /// The first segment that can have entries after the base.
     pub next_segment: u64,
     /// Its content.
     pub parts: Vec<BasePart>,
@@ -73,7 +73,7 @@ impl Base {
         seal(FileKind::ArchiveBase, BASE_FORMAT, self.written_by, &head, &[]).0
     }
 
-    /// Reads and verifies what a base consists of.
+    /// Reads and verifies the description of a base.
     ///
     /// # Errors
     /// [`ObjectFault`]; it never panics, whatever the bytes are.
@@ -94,7 +94,7 @@ impl Base {
     }
 }
 
-/// Collects chunks of a snapshot to parts.
+/// Groups the chunks of a snapshot into parts.
 #[derive(Default)]
 pub(crate) struct PartBuffer {
     content: BytesMut,
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_come_back_from_their_parts_and_damage_is_found() {
+    fn chunks_round_trip_through_parts_and_damage_is_detected() {
         let chunks: Vec<Bytes> = (0..40_u8).map(|at| vec![at; 300_000].into()).collect();
         let mut buffer = PartBuffer::default();
         let mut parts: Vec<Bytes> = chunks.iter().filter_map(|chunk| buffer.push(chunk)).collect();

@@ -43,7 +43,7 @@ pub enum BaseError {
     /// The snapshot cannot be read.
     #[error("the snapshot cannot be read")]
     Read(#[from] SnapshotReadError),
-    /// The snapshot is not one of a store.
+    /// The snapshot does not contain a valid store.
     #[error("the snapshot cannot be used")]
     Content(#[from] RestoreError),
     /// This node is behind the archive.
@@ -110,7 +110,7 @@ impl BaseWriter {
         Ok(())
     }
 
-    /// Checks that the state of this node is one of the chain that it is to be written to.
+    /// Checks that this node's state belongs to the chain that the base will be written to.
     fn check_chain(&self, written_by: Identity) -> Result<(), BaseError> {
         let site = self.consensus.site();
         let is_own = self.consensus.gate().rules().is_primary(&site)
@@ -125,7 +125,7 @@ impl BaseWriter {
     }
 }
 
-/// One base on its way.
+/// The upload of one base.
 struct Upload {
     archive: Archive,
     reader: SnapshotReader,
@@ -190,7 +190,7 @@ impl Upload {
     }
 }
 
-/// What the first chunk of a snapshot says of the state in it.
+/// The position of the state, as the first chunk of a snapshot declares it.
 fn stated(first: &[u8]) -> Result<StatedPosition, BaseError> {
     let mut restore = StoreRestore::new();
     restore.push(first)?;

@@ -1,4 +1,4 @@
-//! Deletes what the retention rule leaves over.
+//! Deletes the objects that the retention rule does not keep.
 //!
 //! An object is deleted before those that it refers to, so that an interruption leaves objects that
 //! nothing refers to, which the next run finds, and never a base without its content.
@@ -28,8 +28,8 @@ pub(crate) struct CleanUp {
     pub(crate) bases: u64,
 }
 
-/// Deletes what `rule` does not keep at `now_ms`. `newest` is the number of a segment that is known
-/// to exist; none from there on is deleted.
+/// Deletes the objects that `rule` does not keep at `now_ms`. `newest` is the number of a segment
+/// that is known to exist; none from there on is deleted.
 pub(crate) async fn clean_up(
     archive: &Archive,
     rule: RetentionRule,
@@ -51,8 +51,8 @@ pub(crate) async fn clean_up(
     Ok(done)
 }
 
-/// The same for a chain that has ended. When its end has reached the age of a daily base, only END
-/// and the report of lost writes are left.
+/// Cleans up a chain that has ended. Once its end is older than the retention of daily bases, only
+/// END and the report of lost writes are left.
 pub(crate) async fn clean_up_ended(
     archive: &Archive,
     rule: RetentionRule,
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_kept_can_be_restored_and_the_end_stays() {
+    async fn retained_points_can_be_restored_and_the_end_is_kept() {
         let (store, archive) = chain(50).await;
         let rule = RetentionRule { every_point_days: 7, daily_base_days: 30 };
         let now = 50 * DAY_MS;
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_base_from_behind_the_end_does_not_count() {
+    async fn a_base_after_the_end_does_not_count() {
         let (_store, archive) = chain(3).await;
         add_base(&archive, 4, 9).await;
         assert_eq!(archive.bases_before_end().await.expect("lists").len(), 3);

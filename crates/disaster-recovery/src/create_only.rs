@@ -1,4 +1,4 @@
-//! Checks that an object store keeps what is there: the chain depends on nothing else.
+//! Checks that an object store supports create-only puts, the only guarantee that the chain needs.
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ mod tests {
 
     use super::*;
 
-    /// Ignores that there is an object already.
+    /// A store that overwrites existing objects.
     struct Overwriting(MemoryObjects);
 
     impl ObjectStore for Overwriting {

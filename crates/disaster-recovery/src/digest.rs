@@ -8,7 +8,7 @@ const LEN: usize = 16;
 /// XXH3 with 128 bits, big endian.
 ///
 /// It detects damage and mixed-up objects. It does not protect against someone who may write to the
-/// object store: who can replace an object can also replace all that follow.
+/// object store: anyone who can replace an object can also replace all that follow.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digest([u8; LEN]);
 
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_digest_is_xxh3_as_others_compute_it() {
+    fn a_digest_matches_other_xxh3_implementations() {
         assert_eq!(Digest::of(b"").to_string(), "99aa06d3014798d86001c324468d497f");
         assert_eq!(Digest::of(b"123456789").to_string(), "33119477ede5dcd5e9716427681d5860");
     }

@@ -1,5 +1,5 @@
-//! What is done for the archive now and then, beside archiving: the leader writes bases and deletes
-//! what is not needed, and every node finds out what can be restored.
+//! Periodic maintenance of the archive: the leader writes bases and deletes expired objects, and
+//! every node determines which points can be restored.
 
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, Buggify};
@@ -54,7 +54,7 @@ impl Housekeeping {
         Ok(self.look().await?)
     }
 
-    /// Writes a base if one is due, then deletes what is not needed any more.
+    /// Writes a base if one is due, then deletes expired objects.
     async fn write_and_delete(&self) -> Result<(), BaseError> {
         let names = self.archive.bases().await?;
         let is_due = match names.last() {

@@ -1,20 +1,21 @@
 //! Keeps a cluster's archive up to date.
 //!
 //! Every node runs it. The leader writes a segment a second, with the entries that were applied
-//! since the last one. The others look at the end of the chain every few seconds: they keep their
-//! log from there on, and go on behind it when they lead.
+//! since the last one. The other nodes poll the end of the chain every few seconds: they keep their
+//! log from there on, and continue after it when they become leader.
 //!
 //! A segment is written with a create-only put. If its number is taken, by another node or by an
-//! own put whose answer was lost, that segment is read and the next one continues behind it. So the
-//! chain is right even if a deposed leader still writes; whatever it writes is committed.
+//! earlier put of this node whose answer was lost, that segment is read and the next one continues
+//! after it. So the chain is correct even if a deposed leader still writes; whatever it writes is
+//! committed.
 //!
-//! Between two segments nothing may be missing. The leader may lack the next entries, because it was
-//! sent a snapshot instead, so a follower writes them when the chain stands still. If no node has
+//! Between two segments nothing may be missing. The leader may lack the next entries, because it
+//! was sent a snapshot instead, so a follower writes them when the chain stalls. If no node has
 //! them, a new base closes the gap.
 //!
 //! The write gate learns from here what the chain holds, and that it has no END. While an
 //! acknowledgement waits for that, segments follow each other at once. At a standby, all nodes only
-//! look.
+//! read the chain.
 
 mod writing;
 
@@ -42,16 +43,16 @@ use crate::{
     writer::writer,
 };
 
-/// The time between two segments, and between two looks at what was applied.
+/// The time between two segments, and between two checks for newly applied entries.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often a node looks at the end of the chain, unless the write gate depends on it.
+/// How often a node polls the end of the chain, unless the write gate depends on it.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time between two rounds of housekeeping.
 const HOUSE_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
-/// The same after a round that failed: a standby may be waiting for the first base.
+/// The time until the next round after a failed one: a standby may be waiting for the first base.
 const HOUSE_RETRY: Duration = Duration::from_secs(10);
 
 /// The shortest time between two turns, which bounds the number of segments.
@@ -66,15 +67,15 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// The time to archive the last entries when the node stops.
 pub(crate) const LAST_DEADLINE: Duration = Duration::from_secs(5);
 
-/// What an archiver works with.
+/// The dependencies and settings of an archiver.
 pub struct ArchiverTask {
-    /// The node's part in its cluster.
+    /// The node's consensus handle.
     pub consensus: Consensus,
     /// Where the archive is.
     pub store: Arc<dyn ObjectStore>,
     /// The floor that `consensus` was started with.
     pub floor: ArchiveFloor,
-    /// How long what is archived is kept.
+    /// How long archived objects are kept.
     pub retention: RetentionRule,
     /// Planted bugs; empty in production.
     pub buggify: Buggify,
@@ -122,20 +123,21 @@ pub(crate) struct Keeper {
     site: Arc<Site>,
     /// The end of the chain, as far as it is known.
     tail: Option<Tail>,
-    /// When the end was last read, by this node as what it is now.
+    /// When the end of the chain was last read, and whether this node was the leader then.
     looked_at: Option<(Instant, bool)>,
-    /// Whether the store is known to keep what is there.
+    /// Whether the store is known to support create-only puts.
     is_checked: bool,
     /// The base from which the next segment continues, if it cannot continue from the tail.
     base: Option<Point>,
-    /// The newest segment, and since when it has been seen to be that while writes were waiting.
+    /// The number of the newest segment, and since when the chain has stalled there with writes
+    /// waiting.
     stalled: Option<(u64, Instant)>,
     /// Whether this node archives in place of the leader, until the chain has caught up.
     stands_in: bool,
     /// When this node last wrote a segment.
     written_at: Option<Instant>,
     house: Option<JoinHandle<Result<Bases, BaseError>>>,
-    /// When the next round is due; `None` for now.
+    /// When the next round is due; `None` if it is due immediately.
     house_at: Option<Instant>,
 }
 
@@ -200,7 +202,7 @@ impl Keeper {
             }
         }
         let last = async { while matches!(self.turn().await, Ok(pause) if pause.is_zero()) {} };
-        // What remains is archived by the next leader, or after the next start.
+        // The remaining entries are archived by the next leader, or after the next start.
         let _complete = world::timeout(LAST_DEADLINE, last).await;
     }
 
@@ -220,11 +222,12 @@ impl Keeper {
         matches!(self.site.role, SiteRole::Primary | SiteRole::Closed(_))
     }
 
-    /// Takes in what was applied, and begins anew if the site has another chain. Returns who writes
-    /// which chain; `None` while there is none.
+    /// Collects the newly applied points, and resets the state if the site has another chain.
+    /// Returns the identity to write into the chain's objects; `None` while there is no chain.
     fn catch_up(&mut self) -> Option<Identity> {
         self.marks.collect();
-        // Read after the marks, so that none of them is from behind a change that it does not show.
+        // Read the site after the marks, so that it reflects every site change that precedes a
+        // mark.
         self.site = self.consensus.site();
         let awaits_chain =
             self.site.is_primary() && !self.consensus.gate().rules().is_primary(&self.site);
@@ -261,7 +264,7 @@ impl Keeper {
         let started = Instant::now();
         let Some(identity) = self.catch_up() else { return Ok(INTERVAL) };
         let archive = Archive::new(Arc::clone(&self.store), identity.cluster_id);
-        // What fails is tried again in the next turn.
+        // A failed call is retried in the next turn.
         let archive = archive.without_patience();
         let leads = self.consensus.standing().role == Role::Leader && self.is_own_chain();
         let is_needed =
@@ -272,7 +275,7 @@ impl Keeper {
             state.status.waiting_since.take_if(|_since| !leads);
         });
         if self.looked_at.is_some_and(|(_at, led)| led != leads) {
-            // A new leader looks at once, and a deposed one only looks.
+            // A new leader reads the end of the chain at once, and a deposed one stops writing.
             (self.looked_at, self.house_at) = (None, None);
         }
         let is_known = self.looked_at.is_some_and(|(at, _led)| at.elapsed() < enough);
@@ -306,7 +309,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Takes a segment for the end of the chain.
+    /// Adopts a segment as the end of the chain.
     fn adopt(&mut self, segment: &Segment, digest: Digest) -> Result<(), Failure> {
         let (number, theirs) = (segment.number, segment.to.position);
         let follows = self
@@ -349,7 +352,7 @@ impl Keeper {
         self.tail.as_ref().is_some_and(|tail| tail.end.is_some())
     }
 
-    /// Starts a round of housekeeping when it is due, and takes in the result of the last one.
+    /// Starts a round of housekeeping when it is due, and collects the result of the last one.
     async fn keep_house(&mut self, identity: Identity, may_write: bool) -> Result<(), Failure> {
         if let Some(house) = self.house.take_if(|house| house.is_finished()) {
             match house.await {

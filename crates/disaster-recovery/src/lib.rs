@@ -1,6 +1,6 @@
 //! The continuous archive of a cluster in an object store: the *chain*.
 //!
-//! Backup, point-in-time restore, replication to another site and fencing all stand on it. A chain
+//! Backup, point-in-time restore, replication to another site and fencing all build on it. A chain
 //! belongs to one cluster in one epoch and consists of:
 //!
 //! - *segments*, numbered from 1 without gaps, each with the committed entries that follow the
@@ -8,9 +8,9 @@
 //! - *bases*, snapshots of the store, from which a restore starts
 //!
 //! Every object is written with a create-only put and never changes. That is all the coordination
-//! there is: whoever finds a number taken reads that segment and continues behind it. So it is safe
-//! if several nodes archive at once, if a deposed leader has not noticed it yet, and if a put takes
-//! effect long after its sender has given up.
+//! there is: a writer that finds a number taken reads that segment and continues after it. So it is
+//! safe if several nodes archive at once, if a deposed leader has not noticed it yet, and if a put
+//! takes effect long after its sender has given up.
 //!
 //! ```text
 //! sites          a standby site, failover and switchover

@@ -79,7 +79,8 @@ impl Archive {
         })
     }
 
-    /// This chain or the later one that has `target`. One without a base yet does not count.
+    /// This chain, or the later one that contains `target`. A chain that has no base yet is
+    /// skipped.
     ///
     /// # Errors
     /// [`ArchiveError`].
@@ -103,7 +104,8 @@ impl Archive {
         })
     }
 
-    /// The END of this chain and its point; `None` if the newest segment is none, or is damaged.
+    /// The END of this chain and its point; `None` if the newest segment is not an END, or is
+    /// damaged.
     pub(crate) async fn end(&self) -> Result<Option<(End, Point)>, ArchiveError> {
         let Some(newest) = self.newest_segment(0).await? else { return Ok(None) };
         match self.segment(newest).await {
@@ -113,7 +115,7 @@ impl Archive {
         }
     }
 
-    /// The bases, without those that a replaced primary wrote of a state behind END.
+    /// The bases, without those that a replaced primary wrote of a state after END.
     pub(crate) async fn bases_before_end(&self) -> Result<Vec<BaseName>, ArchiveError> {
         let mut bases = self.bases().await?;
         if let Some((_end, at)) = self.end().await? {

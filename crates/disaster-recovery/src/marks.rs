@@ -1,4 +1,4 @@
-//! Points of the near past whose state is known: where a segment can end.
+//! Recent points whose state is known, at which a segment can end.
 //!
 //! The feed of applied entries publishes the store's position and hash after each turn. Some of
 //! them are kept, about two a second, so that an archiver that was cut off from the object store for
@@ -11,10 +11,10 @@ use mainstay_storage::LogPosition;
 
 use crate::point::{Point, StoreState};
 
-/// Kept points: more than an hour of them.
+/// The most points that are kept: more than an hour of them.
 const MARKS_MAX: usize = 8 * 1024;
 
-/// Time and entries between two kept points. One of both is enough.
+/// The minimum distance between two kept points, in time and in entries. Either one is enough.
 const DISTANCE_MS: u64 = 500;
 const DISTANCE_ENTRIES: u64 = 2 * 1024;
 
@@ -30,7 +30,7 @@ impl Marks {
         Self { turns, kept: VecDeque::new() }
     }
 
-    /// Takes in what was applied since the last call.
+    /// Collects the points that were applied since the last call.
     pub(crate) fn collect(&mut self) {
         while let Some(turn) = self.turns.take() {
             self.push(point(&turn));
@@ -51,7 +51,7 @@ impl Marks {
 
     fn push(&mut self, mark: Point) {
         let newest = self.kept.back().map_or(0, |newest| newest.position.index);
-        // After a turn without entries.
+        // A turn without entries adds no point.
         if !self.kept.is_empty() && mark.position.index <= newest {
             return;
         }
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_in_one_moment_keeps_points_by_the_number_of_entries() {
+    fn entries_with_the_same_time_get_points_by_their_count() {
         let marks = marks((1..=100).map(|turn| (turn * 1_000, 5)));
         assert_eq!(marks.kept.len(), 51);
     }

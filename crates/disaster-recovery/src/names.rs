@@ -48,7 +48,7 @@ impl BaseName {
             wall_ms: wall_ms.parse().ok()?,
             upload: u32::from_str_radix(upload, 16).ok()?,
         };
-        // Only the one way to write it counts.
+        // Only the canonical spelling is accepted.
         (name.to_string() == text).then_some(name)
     }
 }
@@ -109,7 +109,7 @@ impl ChainNames {
         format!("{}/lost-writes/", self.cluster)
     }
 
-    /// An object that exists for a moment only.
+    /// The name of a short-lived object that tests create-only puts.
     pub(crate) fn probe(&self, random: u64) -> String {
         format!("{}/probe/{random:016x}", self.cluster)
     }
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn other_names_are_none_of_ours() {
+    fn foreign_names_are_not_recognised() {
         let names = ChainNames::new(1);
         for name in ["", "x", "0000000000000001/segments/1/2", "0000000000000001/segments/00000000"]
         {

@@ -1,4 +1,4 @@
-//! What an archiver puts into the next segment.
+//! Selects the entries of the next segment, and the point at which it ends.
 
 use mainstay_kv::{Command, Envelope};
 use mainstay_storage::LogEntry;
@@ -19,7 +19,7 @@ pub(crate) fn cut(entries: &mut Vec<LogEntry>, from: &Point, marks: &Marks) -> O
     counted(entries, from)
 }
 
-/// The point after `entries`, which follow `from`, as far as it can be told without the store.
+/// The point after `entries`, which follow `from`, as far as it can be computed without the store.
 pub(crate) fn counted(entries: &[LogEntry], from: &Point) -> Option<Point> {
     let last = entries.last()?.position();
     let envelopes = entries.iter().filter(|entry| !entry.payload.is_empty());
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn ticks_are_told_from_everything_else() {
+    fn ticks_are_distinguished_from_other_entries() {
         let tick = envelope(Command::Tick, 1);
         assert!(are_only_ticks(&entries(vec![tick.clone(), Bytes::new()])));
         assert!(!are_only_ticks(&entries(vec![tick, envelope(Command::SessionOpen, 1)])));

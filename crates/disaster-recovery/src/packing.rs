@@ -1,4 +1,4 @@
-//! Compression of what objects contain.
+//! Compression of the content of objects.
 //!
 //! ```text
 //! 0   1 if compressed as an LZ4 block, 0 if not     u8
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn content_comes_back_compressed_or_not() {
+    fn content_round_trips_compressed_or_not() {
         for content in [&b""[..], b"abc", &[7; 10_000]] {
             let packed = pack(content);
             assert!(packed.len() <= content.len() + HEADER_LEN);

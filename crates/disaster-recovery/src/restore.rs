@@ -1,6 +1,6 @@
 //! Restores the state of a cluster at any point of its archive.
 //!
-//! The newest base before the wanted point is read, and the entries behind it are applied with the
+//! The newest base before the wanted point is read, and the entries after it are applied with the
 //! ordinary [`Store::apply`]. At every segment that has a state hash, the store must have the same
 //! one, so a restored state is the state that the cluster had. If a base is damaged, the one before
 //! it is used, which only takes longer.
@@ -13,8 +13,8 @@
 //! failure     why a point cannot be restored, and which ones can
 //! ```
 //!
-//! The result is a store in memory, with the highest numbers that the archive has seen. What is made
-//! of it (a new cluster, a comparison, nothing) is the caller's concern.
+//! The result is a store in memory, with the highest numbers that the archive has seen. How it is
+//! used (a new cluster, a comparison, nothing) is the caller's concern.
 
 mod bases;
 mod failure;
@@ -58,7 +58,7 @@ pub enum Progress {
     },
 }
 
-/// Hears how far a restore has come.
+/// A callback for the progress of a restore.
 pub type OnProgress<'a> = &'a (dyn Fn(Progress) + Send + Sync);
 
 /// A restored state.
@@ -76,7 +76,7 @@ pub struct Restored {
     pub newest: Point,
     /// The base that it started from.
     pub base: Point,
-    /// How many entries were applied behind the base.
+    /// How many entries were applied after the base.
     pub entries: u64,
     /// How often the state hash was compared with a recorded one.
     pub comparisons: u64,
@@ -110,7 +110,7 @@ pub fn restore<'a>(
                     tracing::warn!(%failure, "a base cannot be used; trying the one before it");
                     of_bases.get_or_insert(failure);
                 }
-                // An earlier base leads to the same place.
+                // A restore from an earlier base would fail in the same way.
                 Err(Stopped { failure, last }) => return Err(bases.explain(failure, last).await),
             }
         }
@@ -126,7 +126,7 @@ struct Stopped {
     last: Option<Point>,
 }
 
-/// Whether the object store failed, and not what is in it.
+/// Whether the object store itself failed, as opposed to an object being damaged or missing.
 const fn is_of_the_store(failure: &Failure) -> bool {
     matches!(failure, Failure::Base(ArchiveError::Store { .. }))
 }

@@ -1,4 +1,4 @@
-//! Which objects of a chain no wanted point needs any more.
+//! Decides which objects of a chain are not needed to restore any retained point.
 //!
 //! Every point of the last days can be restored; before that, one base a day is kept. The decision
 //! depends only on what is listed and on the time, and keeps whatever the same decision at an
@@ -11,7 +11,7 @@ use crate::names::BaseName;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// How long what is archived is kept.
+/// How long archived objects are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetentionRule {
     /// Every point of this many days can be restored.
@@ -26,7 +26,7 @@ impl Default for RetentionRule {
     }
 }
 
-/// What can be deleted.
+/// The objects that can be deleted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Surplus {
     /// Bases, the oldest first.
@@ -38,7 +38,7 @@ pub struct Surplus {
 }
 
 impl RetentionRule {
-    /// What of `bases`, which are in order, is not needed at the time `now_ms`.
+    /// The objects that are not needed at the time `now_ms`; `bases` must be sorted.
     #[must_use]
     pub fn surplus(&self, bases: &[BaseName], now_ms: u64) -> Surplus {
         let before = |days: u64| now_ms.saturating_sub(days.saturating_mul(DAY_MS));
@@ -86,7 +86,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_wanted_point_loses_its_base_whoever_cleans_up_when(
+        fn no_retained_point_loses_its_base_whichever_node_cleans_up_at_any_time(
             gaps in vec(1_u64..40, 1..60),
             now in 0_u64..3_000,
             earlier in 0_u64..3_000,

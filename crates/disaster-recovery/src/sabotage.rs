@@ -13,7 +13,7 @@ use crate::{
     segment::{End, EndKind, Segment},
 };
 
-/// `archive-uncommitted`: a segment ends with the last entry that was read, even behind `applied`.
+/// `archive-uncommitted`: a segment ends with the last entry that was read, even beyond `applied`.
 /// Otherwise `None`.
 pub(crate) fn end_of_segment(
     buggify: &Buggify,

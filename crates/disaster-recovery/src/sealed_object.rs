@@ -29,12 +29,12 @@ pub enum ObjectFault {
     /// The bytes are not those that were written.
     #[error("it is damaged: its digest is {computed}, it says {found}")]
     Digest {
-        /// What it says.
+        /// The stored digest.
         found: Digest,
-        /// What its bytes have.
+        /// The digest computed from the bytes.
         computed: Digest,
     },
-    /// Written by a program with other ideas.
+    /// The content violates the format.
     #[error("its content {0}")]
     Content(&'static str),
 }
@@ -47,7 +47,7 @@ pub(crate) struct Opened<'a, H> {
     pub(crate) digest: Digest,
 }
 
-/// Puts an object together; with its digest.
+/// Assembles an object; returns its bytes and its digest.
 pub(crate) fn seal(
     kind: FileKind,
     format: u16,
@@ -71,7 +71,7 @@ pub(crate) fn seal(
     (bytes.into(), digest)
 }
 
-/// Takes an object apart and verifies its digest.
+/// Parses an object and verifies its digest.
 pub(crate) fn open<H: DeserializeOwned>(
     bytes: &[u8],
     kind: FileKind,

@@ -2,7 +2,7 @@
 //!
 //! A segment says between which points of the history its entries are. Usually it begins where the
 //! previous one ended. If it begins later, the entries between are lost to the archive (because the
-//! log was purged before they could be archived), and a restore needs a base from behind the gap.
+//! log was purged before they could be archived), and a restore needs a base from after the gap.
 //!
 //! The body is the codec's list of (term, envelope) of the entries, compressed. Entries of Raft's
 //! own (memberships and blank ones) have an empty envelope: they mean nothing in another cluster.
@@ -74,9 +74,9 @@ pub struct End {
 pub enum EndKind {
     /// The successor ended it; its cluster may have applied further entries.
     Failover,
-    /// Its cluster ended it behind its last entry.
+    /// Its cluster ended it after its last entry.
     Switchover,
-    /// The same, and the successor is to hand back.
+    /// A switchover after which the successor is to switch back.
     Drill,
 }
 
@@ -150,7 +150,7 @@ impl Segment {
     }
 }
 
-/// Reads the entries between two points, and checks that they are those.
+/// Reads the entries between two points, and checks that they match these points.
 fn read_entries(body: &[u8], from: &Point, to: &Point) -> Result<Vec<LogEntry>, ObjectFault> {
     let rows = unpack(body, SEGMENT_BYTES_MAX)?;
     let rows: Vec<(u64, Bytes)> = mainstay_codec::decode(&rows, SEGMENT_BYTES_MAX)
@@ -279,7 +279,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_segment_comes_back_as_it_was_written(
+        fn a_segment_round_trips(
             payloads in vec(vec(any::<u8>(), 0..200), 1..50),
             number in 1..u64::MAX,
             wall_ms in any::<u64>(),
@@ -308,7 +308,7 @@ mod tests {
         #[test]
         fn any_bytes_are_read_without_a_panic(bytes in vec(any::<u8>(), 0..300)) {
             let _refused = Segment::from_bytes(&bytes);
-            // Behind a valid header and digest, too.
+            // Also inside an object with a valid header and digest.
             let head = (1_u8, bytes.as_slice());
             let forged = seal(FileKind::ArchiveSegment, SEGMENT_FORMAT, WRITTEN_BY, &head, &bytes);
             let _refused = Segment::from_bytes(&forged.0);

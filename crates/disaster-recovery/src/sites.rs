@@ -1,8 +1,9 @@
 //! A primary and a standby site: following, failover, switchover and failback.
 //!
 //! Each site is an ordinary cluster. They never talk to each other, only to the archive and the
-//! witness. What a site is and what it is in the middle of is its replicated [`Site`]; its leader
-//! derives the next step from that, so any step can be interrupted and is resumed by the next leader.
+//! witness. A site's role and any transition in progress are stored in its replicated [`Site`]; its
+//! leader derives the next step from that, so any step can be interrupted and is resumed by the
+//! next leader.
 //!
 //! ```text
 //! witness       what the sites keep at the witness
@@ -55,9 +56,9 @@ pub enum FailoverMode {
     On,
 }
 
-/// What the tasks of a site work with.
+/// The dependencies and settings of a site's tasks.
 pub struct SitesTask {
-    /// The node's part in its cluster.
+    /// The node's consensus handle.
     pub consensus: Consensus,
     /// The archive that both sites use.
     pub archiver: Archiver,
@@ -71,7 +72,7 @@ pub struct SitesTask {
     pub buggify: Buggify,
 }
 
-/// What a node has found out about the sites.
+/// A node's latest observations of the sites.
 #[derive(Debug, Clone, Default)]
 pub struct Findings {
     /// The last answer of the witness.
@@ -82,7 +83,7 @@ pub struct Findings {
     pub trouble: Option<String>,
 }
 
-/// A node's part in a pair of sites; cheap to clone.
+/// A node's handle to its pair of sites; cheap to clone.
 #[derive(Clone)]
 pub struct Sites {
     task: Arc<SitesTask>,
@@ -118,7 +119,7 @@ enum StepError {
         "the primary follows format {}, which this program does not know; upgrade the standby", .0.format
     )]
     Newer(#[from] UnknownRules),
-    /// A sentence with the remedy.
+    /// The step cannot proceed; the message names the remedy.
     #[error("{0}")]
     Blocked(String),
 }
@@ -135,7 +136,7 @@ impl Sites {
         sites
     }
 
-    /// What this node has found out.
+    /// This node's latest observations.
     #[must_use]
     pub fn findings(&self) -> Findings {
         self.findings.borrow().clone()
@@ -147,7 +148,7 @@ impl Sites {
         self.task.failover
     }
 
-    /// The node's part in its cluster.
+    /// The node's consensus handle.
     #[must_use]
     pub fn consensus(&self) -> &Consensus {
         &self.task.consensus
@@ -192,7 +193,7 @@ impl Sites {
         })
     }
 
-    /// Waits for `pause`, or until the leader or the role of the site is another than at `since`.
+    /// Waits for `pause`, or until the leader or the role of the site differs from that at `since`.
     async fn rest(&self, since: Option<&Moment>, pause: Duration) {
         let (mut leader, mut site) =
             (self.consensus().status_changes(), self.consensus().site_changes());
@@ -206,7 +207,7 @@ impl Sites {
         }
     }
 
-    /// What fails there is tried again in the next step.
+    /// The archive of a chain, without retries: a failed call is retried in the next step.
     fn archive(&self, chain_id: u64) -> Archive {
         Archive::new(self.task.archiver.store(), chain_id).without_patience()
     }
@@ -221,7 +222,7 @@ impl Sites {
         Ok(())
     }
 
-    /// What this site tells the other one.
+    /// This site's report for the other site.
     fn report(&self, now: &Moment) -> SiteReport {
         let (reached, status) =
             (self.consensus().read(Store::reached), self.consensus().own_record());

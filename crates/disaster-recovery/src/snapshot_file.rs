@@ -25,10 +25,10 @@ pub const SNAPSHOT_FILE_FORMAT: u16 = 1;
 const HEAD_LEN: usize = FILE_HEADER_LEN + 16;
 const LENGTH_LEN: usize = 4;
 
-/// The first bytes of such a file, by which it is told from others.
+/// The magic bytes that identify such a file.
 pub const SNAPSHOT_FILE_MAGIC: &[u8; 12] = b"MAINSTAYSAVE";
 
-/// Whose state the file contains.
+/// The origin of the state in the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotFileHead {
     /// The node that wrote it, its cluster and its epoch.
@@ -54,7 +54,7 @@ pub enum SnapshotFileFault {
     /// Another kind of file, or one of a newer version.
     #[error(transparent)]
     Header(#[from] FileHeaderError),
-    /// A chunk that is longer than any may be.
+    /// A chunk over the maximum length.
     #[error("it is damaged: a chunk of {len} bytes")]
     Length {
         /// The stated length.
@@ -63,12 +63,12 @@ pub enum SnapshotFileFault {
     /// The bytes are not those that were written.
     #[error("it is damaged: its digest is {computed}, and it says {stated}")]
     Digest {
-        /// What it says.
+        /// The stored digest.
         stated: Digest,
-        /// What its bytes have.
+        /// The digest computed from the bytes.
         computed: Digest,
     },
-    /// There are bytes behind the end.
+    /// There are bytes after the end.
     #[error("it has bytes behind its end")]
     Surplus,
     /// The end is missing.
@@ -135,7 +135,7 @@ impl SnapshotFileWriter {
     }
 }
 
-/// Takes a file apart while its bytes arrive.
+/// Parses a file incrementally, as its bytes arrive.
 pub struct SnapshotFileReader {
     /// The bytes that were not read yet.
     rest: BytesMut,

@@ -6,7 +6,7 @@ use mainstay_world::Instant;
 
 use crate::{point::Point, segment::End};
 
-/// What a node knows of its cluster's archive. A follower looks there every few seconds.
+/// What a node knows of its cluster's archive. A follower polls it every few seconds.
 #[derive(Debug, Clone, Default)]
 pub struct ArchiveStatus {
     /// The id of the chain that the site writes or follows; 0 if there is none yet.

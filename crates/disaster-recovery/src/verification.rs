@@ -68,7 +68,7 @@ pub fn verify<'a>(
     })
 }
 
-/// Restores a base and applies the segments behind it; returns how often the hash was compared.
+/// Restores a base and applies the segments after it; returns how often the hash was compared.
 async fn check(
     archive: &Archive,
     base: &Base,

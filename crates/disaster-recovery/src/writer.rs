@@ -6,7 +6,8 @@ use mainstay_storage::Identity;
 
 use crate::lineage::chain_of;
 
-/// What objects say of who wrote them: this node, and the chain of `site` in place of its cluster.
+/// The writer's identity in archived objects: this node, with the chain of `site` in place of its
+/// cluster.
 pub(crate) fn writer(consensus: &Consensus, site: &Site) -> Option<Identity> {
     let own = identity(consensus)?;
     let chain = chain_of(site, own);

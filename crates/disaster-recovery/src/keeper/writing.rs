@@ -1,4 +1,4 @@
-//! The part of the keeper that writes: which node does, and the next segment or END.
+//! The writing side of the keeper: decides which node writes, and writes the next segment or END.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,20 +21,22 @@ use crate::{
 /// Bytes of entries in a segment; the next one follows at once if there are more.
 const SEGMENT_BYTES: usize = 4 * 1024 * 1024;
 
-/// Entries that change nothing but the store's clock wait for others for this long.
+/// How long entries that only advance the store's clock wait to be archived with other entries.
 const TICKS_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The time limit for a put. After it, the segment may still come into being.
+/// The time limit for a put. After it, the segment may still be created.
 const PUT_DEADLINE: Duration = Duration::from_secs(10);
 
-/// For how long what is known of the end of the chain is true enough to write behind it. Retention
-/// deletes only what is days old, so a number that was the next one is not free again so soon.
+/// How long the known end of the chain may be trusted for writing the next segment. Retention
+/// deletes only segments that are days old, so a number that was taken meanwhile cannot be free
+/// again this soon.
 const TRUST: Duration = Duration::from_secs(60 * 60);
 
-/// For how long a chain that can be reached may stand still before a follower writes it.
+/// How long a reachable chain may stall before a follower writes it.
 const STAND_IN_AFTER: Duration = Duration::from_secs(8);
 
-/// The same before a leader that lacks the next entries leaves a gap: several looks of the followers.
+/// How long the chain may stall before a leader that lacks the next entries leaves a gap: several
+/// polling intervals of the followers.
 const GAP_AFTER: Duration = Duration::from_secs(35);
 
 impl Keeper {
@@ -132,7 +134,8 @@ impl Keeper {
                 self.note_look(started);
                 return self.adopt(segment, digest);
             }
-            // This process was asleep; the number may be long gone.
+            // This process was suspended for long; retention may have deleted an earlier segment
+            // with this number.
             Ok(Some(_digest)) => {
                 self.looked_at = None;
                 return Ok(());
@@ -146,8 +149,8 @@ impl Keeper {
         }
     }
 
-    /// The point behind which the next segment continues: the end of the chain, or a base if the
-    /// log does not reach back to there.
+    /// The point after which the next segment continues: the end of the chain, or a base if the log
+    /// does not reach back to there.
     async fn start(&mut self, archive: &Archive, identity: Identity) -> Result<Point, Failure> {
         let purged = self.consensus.standing().purged.unwrap_or(0);
         let is_kept = |point: &Point| point.position.index >= purged;

@@ -57,7 +57,7 @@ impl<'a> Bases<'a> {
     /// Adds the nearest points that can be restored; `last` is the last one that was reached.
     pub(super) async fn explain(&self, failure: Failure, last: Option<Point>) -> RestoreFailure {
         let behind = match (&failure, last) {
-            // Nothing is behind the newest point.
+            // No point follows the newest one.
             (Failure::NothingThatFar { .. }, _) => None,
             (_, Some(last)) => self.names.iter().find(|base| base.index > last.position.index),
             (_, None) => self.names.get(self.before_target),
@@ -70,7 +70,8 @@ impl<'a> Bases<'a> {
         RestoreFailure { failure: Box::new(failure), nearest }
     }
 
-    /// The number of bases that are not behind a revision. Bases that cannot be read are left out.
+    /// The number of bases that are at or before a revision. Bases that cannot be read are left
+    /// out.
     async fn up_to_revision(&mut self, wanted: u64) -> Result<usize, Failure> {
         let (mut low, mut high) = (0, self.names.len());
         while low < high {
@@ -95,7 +96,7 @@ impl<'a> Bases<'a> {
     async fn point_of(&self, name: &BaseName) -> Point {
         match self.archive.base(name).await {
             Ok(base) => base.at,
-            // What its name says.
+            // Fall back to the index and time in its name.
             Err(_unreadable) => Point {
                 position: LogPosition { index: name.index, term: 0 },
                 sequence: 0,

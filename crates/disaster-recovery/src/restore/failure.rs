@@ -23,11 +23,11 @@ pub struct RestoreFailure {
 pub struct Nearest {
     /// The last one before the wanted point.
     pub before: Option<Point>,
-    /// The first one behind it.
+    /// The first one after it.
     pub after: Option<Point>,
 }
 
-/// What is in the way of a restore.
+/// The cause of a failed restore.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// The archive holds nothing that a restore could begin with.
@@ -42,7 +42,7 @@ pub enum Failure {
         /// The point.
         wanted: Target,
     },
-    /// The point lies behind everything that was archived.
+    /// The point lies after everything that was archived.
     #[error("{wanted} lies behind everything that was archived")]
     NothingThatFar {
         /// The point.
@@ -63,7 +63,7 @@ pub enum Failure {
         #[source]
         source: RestoreError,
     },
-    /// A base contains another store than it says.
+    /// The store in a base does not match the point that the base declares.
     #[error("the base {base} of the archive has another state hash than it says")]
     OtherBase {
         /// The base.
@@ -72,7 +72,7 @@ pub enum Failure {
     /// Entries are missing.
     #[error("the archive lacks the entries between {last} and segment {segment}")]
     Gap {
-        /// The first segment behind the gap.
+        /// The first segment after the gap.
         segment: u64,
         /// The last entry before it.
         last: LogPosition,

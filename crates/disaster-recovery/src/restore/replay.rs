@@ -18,7 +18,7 @@ use crate::{
 /// How many of the last segments may be damaged.
 const NEWEST_TRIED_MAX: usize = 100;
 
-/// This many entries are looked up together before they are applied.
+/// The number of entries whose keys are prefetched together before they are applied.
 const LOOK_AHEAD: usize = 1_000;
 
 /// A restore under way.
@@ -42,8 +42,8 @@ pub(super) struct Newest {
 }
 
 impl Newest {
-    /// Finds it between two segments. Damaged ones are left out, because damage behind the wanted
-    /// point does not matter.
+    /// Finds the newest point in the segments from `first` to `last`. Damaged ones are skipped,
+    /// because damage after the wanted point does not matter.
     async fn find(archive: &Archive, (first, last): (u64, u64)) -> Result<Self, Failure> {
         let mut failure = None;
         for number in (first..=last).rev().take(NEWEST_TRIED_MAX) {
@@ -102,8 +102,8 @@ impl Replay {
             return Ok(Some(newest));
         }
         let is_reached = match self.segments(archive, (first, last), on_progress).await {
-            // What is behind a point may be damaged or deleted. The point itself can be restored,
-            // also by its time, as an earlier refusal may have said.
+            // Segments after a point may be damaged or deleted. The point itself can still be
+            // restored, also by its time, which an earlier error may have suggested.
             Err(failure) if self.stands_at_the_target() && !failure.spoils_the_store() => true,
             is_reached => is_reached?,
         };
@@ -196,7 +196,7 @@ impl Replay {
         Ok(self.target.is_met_by(&self.store))
     }
 
-    /// Applies an entry, unless it lies behind the wanted point; returns whether it was applied.
+    /// Applies an entry, unless it lies after the wanted point; returns whether it was applied.
     fn entry(&mut self, entry: IncomingEntry, whole: bool) -> Result<bool, Failure> {
         let IncomingEntry { position, envelope } = entry;
         let Some(envelope) = envelope else {
@@ -230,8 +230,8 @@ impl Replay {
         let own = self.store.reached();
         let revision = newest.state.map_or_else(
             || {
-                // Unknown: each entry adds one revision, and one for each lease that ends, which
-                // was granted by an entry or is in the store.
+                // The revision is unknown, so use an upper bound: each entry adds one revision, and
+                // one for each lease that ends, which was granted by an entry or is in the store.
                 let entries = newest.sequence.saturating_sub(own.sequence);
                 own.revision.saturating_add(2 * entries).saturating_add(self.store.lease_count())
             },

@@ -1,8 +1,8 @@
 //! The wanted point of a restore, and where exactly that is among the entries.
 //!
 //! An entry is atomic, and one entry can make several revisions: one for each lease that ends, and
-//! one for its command. A restore never goes beyond the wanted point, because what comes behind it
-//! may be the mistake that is to be undone.
+//! one for its command. A restore never goes beyond the wanted point, because the next entry may be
+//! the mistake that is to be undone.
 
 use std::fmt;
 

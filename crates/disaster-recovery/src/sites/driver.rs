@@ -117,7 +117,7 @@ async fn enrol(sites: &Sites, now: &Moment) -> Result<(), StepError> {
     let Some(name) = archive.bases().await?.pop() else {
         return blocked(format!("there is no base of cluster {id} at {place} yet"));
     };
-    // The base tells the home of the pair when it has arrived.
+    // The home of the pair is taken from the base once that has arrived.
     let chain = Chain { id, epoch: archive.base(&name).await?.written_by.epoch, home: 0 };
     let event = sites.event(SiteEventKind::Fill, format!("became the standby of {place}"));
     let event = Some(SiteEvent { epoch: chain.epoch, ..event });

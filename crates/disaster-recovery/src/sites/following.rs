@@ -18,10 +18,11 @@ use crate::{
     sites::{Moment, Sites, StepError, takeover},
 };
 
-/// How often the next segment is asked for.
+/// How often the next segment is polled.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// How often a listing makes sure that the next segment is still to come, and not deleted.
+/// How often a listing verifies that the next segment has not been written yet, rather than
+/// deleted.
 const LISTING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The most segments that are read at once.
@@ -121,18 +122,20 @@ async fn apply(sites: &Sites, now: &Moment, segment: &Segment) -> Result<(), Ste
     Ok(())
 }
 
-/// Goes on behind the end of the chain: as the primary if it names this site, else in the next chain.
+/// Continues after the end of the chain: as the primary if it names this site, else in the next
+/// chain.
 async fn pass_end(sites: &Sites, now: &Moment, end: &End) -> Result<(), StepError> {
     if end.successor == now.identity.cluster_id {
         return takeover::resume(sites, now, end).await;
     }
-    // The jump of a failover is in no chain.
+    // The revision jump of a failover is not recorded in any chain, so the standby needs a new
+    // base.
     let role = if end.kind == EndKind::Failover { SiteRole::Filling } else { SiteRole::Standby };
     let chain = chain_after(now.chain, end);
     sites.change(SiteChange { role, chain, takeover: None, ..now.site.change() }).await
 }
 
-/// Gets past entries that cannot be read, if there is a base behind them.
+/// Skips entries that cannot be read, if there is a base after them.
 async fn skip_to_base(
     sites: &Sites,
     now: &Moment,

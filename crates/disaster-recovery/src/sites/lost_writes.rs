@@ -1,4 +1,4 @@
-//! The report of a former primary on the writes behind END, before a base replaces them.
+//! The report of a former primary on the writes after END, before a base replaces them.
 //!
 //! It is text in the archive, one write a line: time, user and command. The log has requests and no
 //! outcomes, so the report includes writes that were refused or never acknowledged.
@@ -26,7 +26,7 @@ pub(super) struct LostWrites {
     count: u64,
     /// The times of the first and the last one.
     times_ms: Option<(u64, u64)>,
-    /// Entries behind END that were purged from the log.
+    /// Entries after END that were purged from the log.
     purged: u64,
     place: String,
 }
@@ -91,7 +91,7 @@ pub(super) async fn report(
     }
 }
 
-/// `None` for commands that nobody would repeat.
+/// The report's line for an envelope; `None` for commands that a user would not need to redo.
 fn line(envelope: &Envelope) -> Option<String> {
     let Proposal { principal, command, .. } = &envelope.proposal;
     let what = match command {

@@ -1,5 +1,5 @@
-//! What operators ask of a site. An order is checked, becomes a [`Plan`], and is carried out by one
-//! replicated change; the leaders of both sites do the rest, whoever waits for it.
+//! Operators' orders to a site. An order is checked, becomes a [`Plan`], and is carried out by one
+//! replicated change; the leaders of both sites do the rest, whether or not a caller waits for it.
 
 use std::time::Duration;
 
@@ -21,14 +21,14 @@ const COMPLETION_MAX: Duration = Duration::from_secs(30);
 /// How often its progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What an operator asks of a site.
+/// An operator's order to a site.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
     /// The primary hands over to the standby.
     Switchover,
-    /// The same, if the standby is the site that was the first primary.
+    /// A switchover, allowed only if the standby is the site that was the first primary.
     Failback,
-    /// The same, and the standby hands back.
+    /// A switchover after which the standby switches back.
     Drill,
     /// The standby takes over from a primary whose permit has expired.
     Failover,
@@ -155,7 +155,8 @@ impl Sites {
             let endpoint = |report: Option<SiteReport>| report.unwrap_or_default().endpoint;
             match now.site.role {
                 SiteRole::Closed(_) => Err(OrderError::Busy),
-                // Force gets a failover past a witness that was lost in its middle.
+                // A forced failover may replace one that is stuck because the witness became
+                // unreachable.
                 _ if now.site.takeover.is_some() && order != Order::ForcedFailover => {
                     Err(OrderError::Busy)
                 }

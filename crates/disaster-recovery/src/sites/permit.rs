@@ -1,4 +1,4 @@
-//! Every node's dealings with the witness.
+//! Every node's calls to the witness.
 //!
 //! At the primary, each node renews the permit itself, so a new leader has it already. It does so
 //! after a read index, so a site without a quorum lets it expire, and counts it from before it sent
@@ -37,7 +37,7 @@ struct PermitTask {
     witness: Arc<dyn Witness>,
     /// The epoch and term in which this node leads the primary, and since when.
     leading: Option<((u64, u64), Instant)>,
-    /// Until when this node has acknowledged writes whatever the lag.
+    /// Until when this node has acknowledged writes regardless of the lag.
     unbounded_until: Option<Instant>,
 }
 
@@ -108,7 +108,7 @@ impl PermitTask {
         Ok(INTERVAL)
     }
 
-    /// Whether the site has a quorum, and is as it was at `now`.
+    /// Whether the site has a quorum, and is unchanged since `now`.
     async fn is_confirmed(&self, now: &Moment) -> bool {
         let consensus = self.sites.consensus();
         let has_quorum = consensus.read_index(Instant::now() + INTERVAL).await.is_ok();

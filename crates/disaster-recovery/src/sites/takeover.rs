@@ -1,9 +1,9 @@
 //! A standby becomes the primary.
 //!
-//! A failover has four steps: the decision is replicated, the permit is taken, END is created at the
-//! next free number of the chain, and the site opens with a jump of its revision. END is the point of
-//! no return. Whoever finds one that names its own site opens, also if the put was given up long ago.
-//! In a switchover the primary creates END, and only the last step is left, without the jump.
+//! A failover has four steps: the decision is replicated, the permit is taken, END is created at
+//! the next free number of the chain, and the site opens with a jump of its revision. END is the
+//! point of no return. A site that finds an END naming it opens, even if the put was given up long
+//! ago. In a switchover the primary creates END, and only the last step is left, without the jump.
 
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ pub(super) async fn step(
     Ok(())
 }
 
-/// Opens behind an END that was found in the chain.
+/// Opens the site as the primary after an END that was found in the chain.
 pub(super) async fn resume(sites: &Sites, now: &Moment, end: &End) -> Result<(), StepError> {
     if sabotage::forgets_own_end(&sites.task.buggify, end) {
         return Err(StepError::Blocked("the chain has ended".to_owned()));
@@ -104,7 +104,7 @@ async fn take_permit(sites: &Sites, now: &Moment) -> Result<bool, StepError> {
         sites.change(SiteChange { takeover: None, event, ..now.site.change() }).await?;
         return Ok(false);
     }
-    // Time and bound stay those of the old primary, for the record of the failover.
+    // Keep the old primary's time and loss bound, for the event that records the failover.
     let SiteReport { wall_ms, loss_ms_max, .. } = last;
     let report = SiteReport { epoch, wall_ms, loss_ms_max, ..sites.report(now) };
     Ok(witness.report_primary(now.chain.home, state.version, report, true).await?)
@@ -158,7 +158,8 @@ async fn open(sites: &Sites, now: &Moment, end: &End) -> Result<(), StepError> {
             let last = sites.findings().witness.primary;
             SiteEvent {
                 rto_ms: last.as_ref().map(|last| since(last.wall_ms.max(written_ms))),
-                // Anything more is known only to the old primary.
+                // Only an RPO of zero is certain; the size of any loss is known only to the old
+                // primary.
                 rpo_ms: last.and_then(|last| last.loss_ms_max).filter(|bound| *bound == 0),
                 ..sites.event(SiteEventKind::Failover, detail)
             }

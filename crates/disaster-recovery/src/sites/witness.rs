@@ -1,8 +1,8 @@
-//! What a pair of sites keeps at the witness, which is an ordinary cluster.
+//! The state that a pair of sites keeps at the witness, which is an ordinary cluster.
 //!
 //! The permit is a key with a lease. The primary's report has none, so it outlives the permit and
-//! keeps a site of an earlier epoch from taking that again. Whoever takes the permit replaces the
-//! report in the same transaction, on condition that it is unchanged.
+//! keeps a site of an earlier epoch from taking the permit again. A site that takes the permit
+//! replaces the report in the same transaction, on condition that it is unchanged.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ type Called<'a, T> = BoxFuture<'a, Result<T, WitnessError>>;
 #[error("the witness cannot be used: {0}")]
 pub struct WitnessError(pub String);
 
-/// What a witness holds of one pair of sites.
+/// The state of one pair of sites at the witness.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WitnessState {
     /// The permit, unless it has expired.
@@ -65,7 +65,7 @@ pub struct Permit {
     pub lease: u64,
 }
 
-/// What the leader of a site says of it, about once a second.
+/// The status that the leader of a site reports, about once a second.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteReport {
     /// Its cluster.
@@ -80,7 +80,7 @@ pub struct SiteReport {
     pub term: u64,
     /// The revision of its store.
     pub revision: u64,
-    /// The leader's wall clock, in milliseconds since 1970; for people.
+    /// The leader's wall clock, in milliseconds since 1970; informational only.
     pub wall_ms: u64,
     /// The longest time span of acknowledged writes that the chain lacks, in milliseconds. `None` if
     /// there is no bound, which makes the standby ineligible.

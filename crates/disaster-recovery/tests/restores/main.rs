@@ -198,7 +198,7 @@ async fn the_newest_state_is_that_of_the_cluster_in_every_way() {
 }
 
 #[tokio::test]
-async fn an_earlier_state_knows_how_far_the_archive_goes() {
+async fn a_restore_to_an_earlier_point_reports_the_highest_numbers_of_the_archive() {
     let recorded = small().await;
     let restored = recorded.restored(Target::Revision(3)).await;
     assert_eq!(restored.store.revision(), 3);
@@ -207,7 +207,7 @@ async fn an_earlier_state_knows_how_far_the_archive_goes() {
 }
 
 #[tokio::test]
-async fn a_damaged_base_costs_time_and_nothing_else() {
+async fn a_restore_falls_back_to_an_earlier_base_if_one_is_damaged() {
     let recorded = small().await;
     let names = recorded.objects.names();
     let part = names.iter().rfind(|name| name.contains("/parts/")).expect("there are bases");
@@ -257,7 +257,7 @@ async fn a_missing_or_damaged_segment_is_named_with_the_points_around_it() {
 }
 
 #[tokio::test]
-async fn a_damaged_end_of_the_archive_does_not_keep_earlier_points_away() {
+async fn a_damaged_end_of_the_archive_does_not_prevent_restoring_earlier_points() {
     let recorded = small().await;
     recorded.spoil(&segment_name(4), |bytes| bytes[90] ^= 1).await;
     let restored = recorded.restored(Target::Revision(9)).await;
@@ -268,12 +268,12 @@ async fn a_damaged_end_of_the_archive_does_not_keep_earlier_points_away() {
 }
 
 #[tokio::test]
-async fn a_state_that_is_not_the_clusters_is_refused() {
+async fn a_state_that_diverges_from_the_cluster_is_refused() {
     let mut recorded = Recorded::begin().await;
     recorded.put("a", "1");
     recorded.cut().await;
     recorded.put("a", "2");
-    // What is archived is not what was applied.
+    // The archived entry differs from the applied one.
     let last = recorded.entries.last_mut().expect("there is one");
     let mut other = Envelope::from_bytes(&last.payload).expect("decodes");
     other.proposal.command = put("a", "3", 0);
@@ -284,7 +284,7 @@ async fn a_state_that_is_not_the_clusters_is_refused() {
     assert_eq!(refusal.nearest.before.map(|point| point.position.index), Some(1));
 }
 
-/// What a client can do, with the time that passes before it.
+/// Random client commands, each with the time that passes before it.
 fn commands() -> impl Strategy<Value = Vec<(u64, Command, bool, bool)>> {
     let key = || (0..12_u8).prop_map(|key| format!("key{key}"));
     let command = prop_oneof![
@@ -367,15 +367,15 @@ async fn a_verification_reads_everything_and_reports_every_problem() {
     assert_eq!(spoilt.problems.len(), 2, "{spoilt:?}");
 }
 
-/// Whether a client that comes with any revision of the old cluster is told that it is compacted.
+/// Whether every revision of the old cluster reads as compacted in the new one.
 fn no_revision_goes_back(new: &Store, old_revision: u64) -> bool {
     (1..=old_revision + 1).all(|revision| new.changes(revision, 1_000).is_err())
 }
 
-/// How a new cluster begins.
+/// A way to begin the epoch of a new cluster.
 type Beginning = fn(&mut Store, Reached);
 
-/// The last two beginnings are planted mistakes, which the check must notice.
+/// The last two ways to begin an epoch are planted bugs, which the check must detect.
 #[tokio::test]
 async fn clients_of_the_old_cluster_are_told_that_their_revision_is_compacted() {
     let recorded = small().await;
