@@ -1,5 +1,5 @@
-//! What each pattern adds to a call, and all of them together. Time is passed in, so reading the
-//! clock is not included; one reading serves a whole request.
+//! The overhead of each pattern for a call, and of all of them together. Time is passed in, so
+//! reading the clock is not included; one reading serves a whole request.
 //!
 //! Run `cargo bench -p mainstay-resilience`. The targets: 1 ns for the state of a breaker, 25 ns
 //! for a call through a closed one, 8 ns for a rejection, 350 ns for the whole stack.
@@ -14,7 +14,7 @@ use mainstay_resilience::{
     rollout::{Action, Step},
 };
 
-/// The time between two requests: fewer than the rate limit allows.
+/// The time between two requests: long enough to stay below the rate limit.
 const STEP: Duration = Duration::from_micros(10);
 
 /// A clock that costs nothing.

@@ -1,7 +1,7 @@
 //! Protects a call that fails for a while: retries within a budget, and a breaker behind them.
 //!
 //! `cargo run -p mainstay-resilience --example protected_call` makes a call every 20 ms for a
-//! second. The dependency is away from 200 ms to 600 ms; the output shows how the breaker opens,
+//! second. The dependency is down from 200 ms to 600 ms; the output shows how the breaker opens,
 //! probes and closes, and how few calls reach the dependency meanwhile.
 
 #![expect(clippy::disallowed_methods, reason = "a program has a clock, unlike the crate")]
@@ -41,7 +41,7 @@ impl Dependency {
         }
     }
 
-    /// What is to be protected; here, a call that fails while the dependency is away.
+    /// The call to protect; here, one that fails while the dependency is down.
     fn call(&mut self) -> Result<&'static str, &'static str> {
         self.reached += 1;
         let away = Duration::from_millis(200)..Duration::from_millis(600);

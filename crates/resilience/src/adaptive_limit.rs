@@ -22,7 +22,7 @@ use std::time::Duration;
 /// The time between two changes of the limit.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// A limit that follows the delay in a queue. It belongs to whoever takes requests off that queue.
+/// A limit that follows the delay in a queue. It is owned by the consumer of that queue.
 #[derive(Debug, Clone)]
 pub struct AdaptiveLimit {
     max: u32,

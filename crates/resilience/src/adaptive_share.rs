@@ -1,36 +1,39 @@
-//! An adaptive share: holds busy clients back while light ones suffer from them.
+//! An adaptive share: throttles busy clients while they slow down light ones.
 //!
 //! A [`FairQueue`](crate::FairQueue) bounds the wait for a place, but a saturated server is slow
 //! behind the queue, too. [`Neighbours`] compares the latency of light clients with their usual one,
 //! and [`AdaptiveShare`] turns its verdict into the places that one client may hold.
 //!
-//! The cause may lie elsewhere, and a busy client may need what it asks for. So the share always
-//! suffices for about 500 requests a second, and for working off the queue in half a second: a
-//! client that sends as fast as it is answered slows down, and one with a fixed rate keeps it.
+//! The cause may lie elsewhere, and a busy client may need the throughput that it asks for. So the
+//! share always suffices for about 500 requests a second, and for working off the queue in half a
+//! second: a client that sends as fast as it is answered slows down, and one with a fixed rate
+//! keeps it.
 
 use std::{ops::RangeInclusive, time::Duration};
 
-/// The latencies for one verdict, and the time in which they must come: a probe is no neighbour.
+/// The number of latency samples for one verdict, and the window in which they must arrive, so that
+/// an occasional probe does not count as a light client.
 const SAMPLES: RangeInclusive<usize> = 5..=32;
 const SAMPLES_WITHIN: Duration = Duration::from_millis(500);
-/// The verdicts in a row after which the lowest share is taken not to help.
+/// The number of consecutive bad verdicts after which the lowest share is considered ineffective.
 const IN_VAIN_MAX: u32 = 20;
 /// The good verdicts in a row after which a lowered share rises again.
 const HOLD: u32 = 5;
 
 /// Requests a second, of all clients together, below which nobody is held back.
 const BUSY_RATE: u64 = 1_000;
-/// The same for the places that one client wants at a time.
+/// The concurrent demand of one client, in places, below which no client is held back.
 const BUSY_DEMAND: u64 = 16;
 /// Requests a second that a client gets in any case.
 const ASSURED_RATE: u64 = 500;
-/// The queue is worked off this many times a second.
+/// The share suffices to drain the queue this many times a second.
 const DRAINS_PER_SECOND: u64 = 2;
 
-/// How light clients fare. Of several verdicts, the greatest counts.
+/// The latency of light clients relative to their usual one. Of several verdicts, the greatest
+/// counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
-    /// There are none.
+    /// There are no light clients.
     Absent,
     /// More latencies are needed.
     Pending,
@@ -138,8 +141,8 @@ impl Traffic {
     }
 }
 
-/// The places that one client may hold: at least halved while neighbours are slowed, raised by
-/// an eighth while they are well.
+/// The places that one client may hold: at least halved while neighbours are slowed, raised by an
+/// eighth while their latency is normal.
 #[derive(Debug, Clone)]
 pub struct AdaptiveShare {
     max: u32,
@@ -173,7 +176,7 @@ impl AdaptiveShare {
         }
     }
 
-    /// Follows a verdict.
+    /// Adjusts the share to a verdict.
     pub fn adjust(&mut self, verdict: Verdict, traffic: Traffic) {
         match verdict {
             Verdict::Slowed(_) => self.hold = HOLD,
@@ -183,7 +186,7 @@ impl AdaptiveShare {
         let wanted = match verdict {
             _ if traffic.is_calm() => self.max,
             Verdict::Absent => self.max,
-            // Ordinary variation must not start it.
+            // Less than a doubled latency is ordinary variation and must not start the throttling.
             Verdict::Slowed(0 | 1) if self.share == self.max => self.max,
             Verdict::Well if self.hold == 0 => self.share.saturating_add(self.share.div_ceil(8)),
             Verdict::Well | Verdict::Pending => self.share,
@@ -206,7 +209,7 @@ mod tests {
     }
 
     impl Server {
-        /// One that has learned a usual latency of 2 ms.
+        /// A server that has learned a usual latency of 2 ms.
         fn new() -> Self {
             let (neighbours, share) = (Neighbours::default(), AdaptiveShare::new(256));
             let mut server = Self { idle_us: 2_000, neighbours, share, now: Duration::ZERO };

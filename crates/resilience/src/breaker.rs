@@ -60,7 +60,7 @@ pub enum State {
     Closed,
     /// Calls are rejected until the open time has passed.
     Open,
-    /// One probe is on its way; other calls are rejected.
+    /// One probe is in flight; other calls are rejected.
     HalfOpen,
     /// An operator rejects all calls.
     ForcedOpen,
@@ -99,8 +99,8 @@ impl Permit {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the circuit breaker is open, the call was not made")]
 pub struct Rejected {
-    /// The time until a probe is let through; `None` if that is not known, because a probe on its
-    /// way or an operator decides.
+    /// The time until a probe is let through; `None` if that is not known, because it depends on a
+    /// probe in flight or on an operator.
     pub retry_after: Option<Duration>,
 }
 
@@ -134,7 +134,7 @@ impl Breaker {
     /// Requests permission for a call.
     ///
     /// # Errors
-    /// [`Rejected`] if the breaker is open, or half-open with its probe on its way.
+    /// [`Rejected`] if the breaker is open, or half-open with its probe in flight.
     #[inline]
     pub fn enter(&self, now: Duration) -> Result<Permit, Rejected> {
         let phase = Phase::unpack(self.phase.load(Relaxed));
@@ -236,8 +236,8 @@ impl Breaker {
     }
 }
 
-/// What changes in a breaker, packed into one word so that it changes as a whole: 3 bits of state,
-/// 20 bits of generation and 41 bits of value.
+/// The mutable state of a breaker, packed into one word so that it changes atomically: 3 bits of
+/// state, 20 bits of generation and 41 bits of value.
 ///
 /// The generation wraps after a million changes of state. The value holds 69 years of
 /// milliseconds; a later time is capped, at which point every call of an open breaker is a probe.

@@ -153,7 +153,8 @@ impl<T> FairQueue<T> {
         std::mem::replace(&mut self.demand, present.unwrap_or(0))
     }
 
-    /// Whether `client` has a single request, and has had no other beside it.
+    /// Whether `client` has a single request, and has had no concurrent ones since it was last
+    /// idle.
     #[must_use]
     pub fn is_light(&self, client: u64) -> bool {
         self.clients.get(&client).is_some_and(|own| !own.has_overlapped)
@@ -253,7 +254,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
         #[test]
-        fn nobody_waits_while_there_is_room_and_nothing_is_left_behind(
+        fn no_request_waits_while_there_is_room_and_no_state_leaks(
             steps in vec((0..6_u8, 0..4_u64, 1..5_u32, any::<usize>()), 0..200),
         ) {
             let (mut queue, mut tickets) = (FairQueue::new(6, 3), Vec::new());

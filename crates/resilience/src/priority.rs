@@ -1,4 +1,4 @@
-//! The priority of a request: what is refused first when there is too little room for all.
+//! The priority of a request: which requests are refused first under overload.
 //!
 //! Each priority may use a part of a limit, and the rest is reserved for the ones above it. So a
 //! flood of low priority fills its part and is refused, while urgent requests still find room. One

@@ -52,7 +52,7 @@ impl Rollout {
         Self { step, listeners: BTreeMap::new() }
     }
 
-    /// What to do for a request at `listener`. `caller` is a hash of who makes it.
+    /// What to do for a request at `listener`. `caller` is a hash of the caller's identity.
     #[inline]
     #[must_use]
     pub fn action(&self, listener: &str, caller: u64) -> Action {

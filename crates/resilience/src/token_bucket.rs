@@ -7,8 +7,8 @@
 //!
 //! In any period, the bucket gives at most rate × time + burst tokens, even if the clock goes
 //! backwards. It does not queue: a request that does not fit gets the time after which it would.
-//! There is no map of clients; who limits each client keeps one bucket for each, and bounds their
-//! number.
+//! There is no map of clients; a caller that limits each client keeps one bucket for each, and
+//! bounds their number.
 
 use std::{
     num::NonZeroU32,
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_request_fits_after_the_time_it_is_told() {
+    fn a_refused_request_fits_after_the_reported_retry_time() {
         let bucket = bucket(10, 20);
         bucket.take(15, Duration::ZERO).unwrap();
         let refused = bucket.take(10, Duration::ZERO).unwrap_err();
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_for_more_than_the_burst_is_not_told_to_come_back() {
+    fn a_request_for_more_than_the_burst_gets_no_retry_time() {
         let never = Err(Exceeded { retry_after: None });
         assert_eq!(bucket(10, 20).take(21, Duration::ZERO), never);
         assert_eq!(bucket(10, 16).take_as(Priority::Low, 13, Duration::ZERO), never);

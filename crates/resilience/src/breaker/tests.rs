@@ -152,7 +152,7 @@ fn of_many_threads_one_gets_the_probe() {
 enum Step {
     Wait(u64),
     Enter,
-    /// Reports the result of one of the calls on their way.
+    /// Reports the result of one of the calls in flight.
     Report(usize, bool),
     Force(State),
 }
@@ -175,7 +175,7 @@ proptest! {
     ) {
         let breaker = breaker();
         let mut now = Duration::ZERO;
-        // The calls on their way, each with the epoch it began in; a new epoch begins with every
+        // The calls in flight, each with the epoch it began in; a new epoch begins with every
         // change of state and with every probe.
         let (mut calls, mut epoch) = (Vec::new(), 0);
         let mut last_probe = None::<Duration>;
