@@ -161,7 +161,7 @@ fn client_options(endpoint: Option<&str>) -> ClientOptions {
         .with_allow_http(endpoint.is_some_and(|endpoint| endpoint.starts_with("http://")))
 }
 
-/// The caller decides what is repeated: it has to know the outcome of each attempt.
+/// The caller decides what to retry: it has to know the outcome of each attempt.
 fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }
@@ -174,7 +174,8 @@ fn finish(
     location: &CloudLocation,
     built: object_store::Result<Arc<dyn ObjectStore>>,
 ) -> Result<Arc<dyn ObjectStore>, OpenError> {
-    // What is wrong with settings, such as a missing account; values are not repeated.
+    // The error says what is wrong with the settings, such as a missing account, without their
+    // values.
     built.map_err(|error| OpenError::Settings { place: location.place(), why: first_line(&error) })
 }
 
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn without_credentials_nothing_is_opened_and_the_remedy_is_named() {
+    fn opening_without_credentials_fails_and_names_the_remedy() {
         for (url, remedy) in [
             ("s3://bucket/path", "AWS_ACCESS_KEY_ID"),
             ("gs://bucket/path", "GOOGLE_APPLICATION_CREDENTIALS"),

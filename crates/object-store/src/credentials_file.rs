@@ -46,7 +46,7 @@ impl CredentialsFile {
 impl CredentialProvider for CredentialsFile {
     type Credential = AwsCredential;
 
-    // The file is small and read for calls that go over the network.
+    // Reading the small file for each call is cheap compared with the call's network round trip.
     fn get_credential<'life, 'call>(
         &'life self,
     ) -> BoxFuture<'call, object_store::Result<Arc<AwsCredential>>>
@@ -92,7 +92,7 @@ mod tests {
                         aws_session_token=E\n[half]\naws_access_key_id=F\n";
 
     #[test]
-    fn a_profile_is_found_with_all_it_has() {
+    fn a_profile_is_read_with_all_its_fields() {
         let found = credential(FILE, "default").expect("it is there");
         assert_eq!((found.key_id.as_str(), found.secret_key.as_str()), ("A", "B"));
         assert_eq!(found.token, None);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Environment(BTreeMap<String, String>);
 
 impl Environment {
-    /// Those of this process. Variables that are not UTF-8 are left out.
+    /// The variables of this process. Variables that are not UTF-8 are left out.
     #[must_use]
     pub fn of_process() -> Self {
         let text = std::env::vars_os().filter_map(|(name, value)| {

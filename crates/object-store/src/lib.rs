@@ -1,9 +1,9 @@
 //! Opens an object store by its URL: a folder, S3 and what is compatible with it, Google Cloud
 //! Storage, Azure.
 //!
-//! The cloud protocols are the crate `object_store`'s. Here are the URL, the choice of credentials,
-//! and the translation of errors. A crate of its own, because it is slow to compile and only the
-//! program that opens an archive needs it.
+//! The cloud protocols are implemented by the crate `object_store`. This crate parses the URL,
+//! chooses credentials and translates errors. It is separate because it is slow to compile and only
+//! the program that opens an archive needs it.
 //!
 //! Credentials come from the environment, from a file, or from the instance the process runs on;
 //! the latter only if the URL asks for it, so that a missing key is an error and not a request to a

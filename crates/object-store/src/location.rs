@@ -29,7 +29,7 @@ pub struct CloudLocation {
     pub bucket: String,
     /// The folder, without slashes around it; may be empty.
     pub folder: String,
-    /// Settings behind the `?`.
+    /// Settings after the `?`.
     pub settings: BTreeMap<String, String>,
 }
 
@@ -47,10 +47,10 @@ pub enum Service {
 /// A text that is not the URL of an object store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LocationError {
-    /// Nothing was written.
+    /// The URL is empty.
     #[error("the URL of the archive is empty; write a folder, or s3://BUCKET/PATH")]
     Empty,
-    /// Another scheme.
+    /// An unsupported scheme.
     #[error("{scheme}:// is no archive: use file://, s3://, gs:// or az://")]
     Scheme {
         /// The scheme.
@@ -68,13 +68,13 @@ pub enum LocationError {
         /// The scheme.
         scheme: String,
     },
-    /// Something that only credentials can be.
+    /// The URL contains credentials.
     #[error(
         "the URL of the archive contains credentials; take them out of it and set them in the \
          environment, where neither logs nor process lists show them"
     )]
     Credentials,
-    /// A setting behind the `?` that does not exist.
+    /// An unknown setting after the `?`.
     #[error("the URL of the archive has the unknown setting {name}; known are {}", SETTINGS.join(", "))]
     Setting {
         /// Its name.
@@ -87,12 +87,12 @@ pub enum LocationError {
         name: &'static str,
         /// Its value.
         value: String,
-        /// What it can be.
+        /// The allowed values.
         why: &'static str,
     },
 }
 
-/// The settings behind the `?`.
+/// The settings after the `?`.
 const SETTINGS: [&str; 5] = ["account", "credentials", "endpoint", "path_style", "region"];
 
 impl Service {
@@ -161,7 +161,7 @@ impl Location {
         }))
     }
 
-    /// Where it is, for people; without settings.
+    /// The location without settings, for messages.
     #[must_use]
     pub fn place(&self) -> String {
         match self {
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_gets_a_sentence_without_secrets() {
+    fn an_invalid_url_gets_an_error_message_without_secrets() {
         for (text, part) in [
             ("", "is empty"),
             ("http://x/y", "use file://, s3://"),

@@ -10,7 +10,7 @@ use object_store::{
     client::{HttpError, HttpErrorKind},
 };
 
-/// Codes that mean the credentials are wrong or have ended, whatever the status.
+/// Codes that mean the credentials are wrong or have expired, whatever the status.
 const CREDENTIAL_CODES: [&str; 7] = [
     "ExpiredToken",
     "InvalidAccessKeyId",
@@ -44,7 +44,8 @@ pub(crate) fn translate(error: &Error, changes: bool) -> ObjectError {
             ObjectError::new(ObjectErrorKind::NotFound, "there is no such object")
         }
         (Error::Unauthenticated { source, .. }, None) if source.source().is_none() => {
-            // Of this crate: the credentials file, without its content.
+            // This crate's own error about the credentials file; it contains none of the file's
+            // content.
             ObjectError::new(ObjectErrorKind::Refused, source.to_string())
         }
         (Error::PermissionDenied { .. } | Error::Unauthenticated { .. }, _) => {
@@ -102,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expired_token_is_refused_and_nothing_of_the_request_is_repeated() {
+    fn an_expired_token_is_refused_and_the_error_does_not_echo_the_request() {
         let answer = "status code: 400 Bad Request: <Error><Code>ExpiredToken</Code>\
                       <Token-0>hunter2</Token-0></Error>";
         let error = translate(&generic(answer), true);
