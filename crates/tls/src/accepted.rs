@@ -73,7 +73,7 @@ enum Stage {
     Secured(Box<TlsStream<Begun>>),
     /// Plain text.
     Plain(Begun),
-    /// The client is told why it is refused.
+    /// The reason for the refusal is being sent to the client.
     Refusal(Box<Refusal>),
     /// The connection failed.
     Over,
@@ -171,7 +171,7 @@ impl AcceptedStream {
     }
 }
 
-/// Why a handshake failed, with the stream if its client can still be told.
+/// Why a handshake failed, with the stream if the reason can still be sent to the client.
 type Failed = (io::Error, Option<Begun>);
 
 impl Handshake {
@@ -316,7 +316,7 @@ impl AsyncWrite for AcceptedStream {
         when_open!(self, context, poll_write_vectored, parts)
     }
 
-    /// Asked before the handshake. TLS and TCP both can.
+    /// This is called before the handshake. Both TLS and TCP support vectored writes.
     fn is_write_vectored(&self) -> bool {
         true
     }

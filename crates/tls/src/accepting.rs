@@ -91,7 +91,7 @@ impl Accepting {
     }
 }
 
-/// What is made from the files.
+/// The TLS configuration that is built from the files.
 struct Side {
     acceptor: TlsAcceptor,
     certificate: Option<Certificate>,

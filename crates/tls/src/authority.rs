@@ -28,7 +28,7 @@ const AUTHORITY: &str = "ca";
 /// The file with the revoked certificates.
 const REVOKED: &str = "revoked.pem";
 
-/// For how many days the authority is valid, and what it signs.
+/// The days of validity of the authority, and of the certificates that it signs.
 const AUTHORITY_DAYS: i64 = 3_650;
 const CERTIFICATE_DAYS: i64 = 730;
 
@@ -234,7 +234,7 @@ fn issued(folder: &Path, file: &str) -> Issued {
     }
 }
 
-/// Writes both files. A running node may read them meanwhile, so each is replaced at once.
+/// Writes both files. A running node may read them meanwhile, so each is replaced atomically.
 fn write(
     folder: &Path,
     file: &str,

@@ -54,9 +54,9 @@ fn text(name: &GeneralName) -> Option<String> {
     }
 }
 
-/// A time since 1970 as people read it.
+/// Formats a time since 1970 as a readable date.
 pub(crate) fn date(since_1970: Duration) -> String {
-    // Only years after 9999 have no text.
+    // Only years after 9999 cannot be formatted.
     let date = DateTime::from_unix_duration(Duration::from_secs(since_1970.as_secs()));
     date.map_or_else(|_too_late| "the end of time".to_owned(), |date| date.to_string())
 }

@@ -30,12 +30,12 @@ use crate::{
 /// The longest handshake. Callers have shorter timeouts for all of connecting.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
-/// A protocol that nobody speaks, to lengthen the first message to a peer. A peer without TLS reads
-/// the beginning of that message as the length of a frame. From 512 bytes on, this length is above
-/// its limit, so it closes the connection at once; otherwise it would wait for the rest.
+/// A dummy ALPN protocol that lengthens the first message to a peer. A peer without TLS reads the
+/// beginning of that message as the length of a frame. From 512 bytes on, this length is above its
+/// limit, so it closes the connection at once; otherwise it would wait for the rest.
 const PADDING: &[u8] = &[b'-'; 255];
 
-/// What is spoken inside TLS; both ends agree on it in the handshake (ALPN, RFC 7301).
+/// The application protocol inside TLS; both ends agree on it in the handshake (ALPN, RFC 7301).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
     /// HTTP/1.1.
@@ -47,7 +47,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// As both ends write it.
+    /// The protocol's ALPN name.
     pub(crate) fn name(self) -> Vec<u8> {
         let name: &[u8] = match self {
             Self::Http1 => b"http/1.1",
@@ -213,8 +213,8 @@ fn connector(
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
-/// A dialled connection. With TLS 1.3 the other end checks the certificate of this one when the
-/// handshake is over here, so its refusal is the result of the first read.
+/// A dialled connection. With TLS 1.3 the server checks the client's certificate after the client
+/// has finished its handshake, so a refusal surfaces on the first read.
 struct DialledStream(TlsStream<Stream>);
 
 impl AsyncRead for DialledStream {

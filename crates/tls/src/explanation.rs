@@ -1,4 +1,4 @@
-//! Errors of TLS in words that say what to do.
+//! Turns TLS errors into messages that say what to do.
 //!
 //! Each text continues a sentence about the other end: "https://n1:2379 cannot be reached: its
 //! certificate expired on 2026-01-01T00:00:00Z". An alert is all that the other end tells about its

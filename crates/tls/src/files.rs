@@ -115,7 +115,7 @@ impl Files {
 }
 
 impl Contents {
-    /// Tells contents apart without keeping the private key.
+    /// A hash that detects changed contents without keeping the private key.
     pub(crate) fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.hash(&mut hasher);

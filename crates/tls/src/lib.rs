@@ -46,8 +46,9 @@ use rustls::crypto::{
 
 /// The cryptography of all connections.
 ///
-/// Without P-384 for the exchange of keys: rustls prefers it whatever the order is, ring computes
-/// ten times as long with it, and most clients have to begin again. All clients have the other two.
+/// P-384 is left out of the key exchange: rustls prefers it regardless of the order, it takes ring
+/// ten times as long, and most clients would have to retry their hello. All clients support X25519
+/// and P-256.
 #[expect(deprecated, reason = "ring lacks post-quantum algorithms, and the others need cmake")]
 fn cryptography() -> Arc<CryptoProvider> {
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];

@@ -1,4 +1,4 @@
-//! A value made from files, and made again when their content changes.
+//! A value built from files, and rebuilt when their content changes.
 //!
 //! The files are compared by content, because tools replace them in many ways: in place, by
 //! renaming, or through symbolic links. A thread of its own reads them, so that a file system that
@@ -32,7 +32,7 @@ pub(crate) struct Reloaded<T> {
     seen: Mutex<Seen>,
 }
 
-/// What the last looks at the files found.
+/// The results of the last polls of the files.
 #[derive(Default)]
 struct Seen {
     /// The fingerprint of the files in force.

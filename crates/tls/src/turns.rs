@@ -1,4 +1,4 @@
-//! Lets only a few TLS handshakes compute between other tasks.
+//! Limits how many TLS handshake steps run before other tasks get a turn.
 //!
 //! A step of a handshake takes 0.1 ms of processor time, and up to 1 ms with an RSA key. After a
 //! change of leader thousands of clients may connect at once; their handshakes would delay the

@@ -1,4 +1,4 @@
-//! Connections over real sockets: who is served, and what both ends learn if somebody is not.
+//! Connections over real sockets: which clients are served, and what both ends report on a refusal.
 
 use std::{fs, io, sync::Arc, time::Duration};
 
@@ -149,7 +149,7 @@ fn a_client_with_a_certificate_is_known_by_its_name() {
 }
 
 #[test]
-fn a_certificate_that_is_no_good_has_its_reason_told_on_both_ends() {
+fn the_reason_for_an_invalid_certificate_is_reported_on_both_ends() {
     run(async {
         let (office, foreign) = (Office::open(), Office::open());
         let expired = Days { from: -30, to: -1 };
@@ -194,7 +194,7 @@ fn self_signed(office: &Office) -> Issued {
 }
 
 #[test]
-fn the_certificate_of_a_client_is_judged_as_strictly() {
+fn a_client_certificate_is_verified_as_strictly_as_a_server_certificate() {
     run(async {
         let (office, foreign) = (Office::open(), Office::open());
         let revoked = office.issue("mallory", "localhost", Days::default());
@@ -364,7 +364,7 @@ impl Listener for OneStream {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handshake_that_does_not_go_on_ends_after_ten_seconds() {
+async fn a_stalled_handshake_times_out_after_ten_seconds() {
     let office = Office::open();
     let options = ServerOptions {
         mode: Mode::Require,
@@ -383,7 +383,7 @@ async fn a_handshake_that_does_not_go_on_ends_after_ten_seconds() {
 }
 
 #[test]
-fn an_authority_is_kept_and_one_of_others_is_left_alone() {
+fn reopening_keeps_an_authority_and_a_foreign_one_is_refused() {
     let office = Office::open();
     let before = fs::read(office.authority.certificate()).expect("reads");
     Authority::open(office.folder.path()).expect("opens again");
