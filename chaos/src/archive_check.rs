@@ -4,13 +4,23 @@
 //! The replay here is independent of the product's restore, which is compared with it at random
 //! revisions.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, error::Error, sync::Arc};
 
-use mainstay_disaster_recovery::{Archive, ArchiveError, Base, Segment, Target};
+use mainstay_consensus::{MemberRecord, NewCluster, Seed, Survivor};
+use mainstay_disaster_recovery::{
+    Archive, Base, Restored, Segment, Target, restore as restore_point,
+};
 use mainstay_kv::{Envelope, KeyRange, KeyValue, RangeQuery, Store, StoreRestore};
-use mainstay_world::{MemoryObjects, ObjectStore};
+use mainstay_storage::FolderReading;
+use mainstay_world::{MemoryObjects, ObjectStore, with_causes};
 
-use crate::dice::Dice;
+use crate::{
+    cluster::{Shape, storage_options, task_ids},
+    dice::Dice,
+    disk::SimulatedDisk,
+    saboteur::planting,
+    trace::Trace,
+};
 
 /// The maximum number of random revisions per run that are checked with the product's restore.
 const RANDOM_POINTS: usize = 50;
@@ -35,6 +45,33 @@ pub(crate) fn restore_all(objects: Arc<MemoryObjects>) -> Result<Held, String> {
     on_the_side(restore_each(objects))
 }
 
+/// Restores `revision` into a new data folder as `mainstay restore` does, and returns the store
+/// that a node finds in that folder.
+///
+/// # Errors
+/// The step that failed, as a sentence.
+pub(crate) fn restore_cluster(
+    objects: Arc<MemoryObjects>,
+    revision: u64,
+    shape: &Shape,
+) -> Result<Store, String> {
+    let store = on_the_side(async {
+        let archive = only_archive(objects).await?;
+        let restored = restore_point(&archive, Target::Revision(revision), &|_step| {}).await;
+        let Restored { store, last, epoch, reached, newest, .. } = restored.map_err(explained)?;
+        let (term, member) = (newest.position.term, MemberRecord::default());
+        let seed = Seed { store, last, term, reached, epoch, member };
+        let disk = SimulatedDisk::new(revision, 0, Trace::default()).lane();
+        let (options, buggify) = (storage_options(shape), planting(shape.planted));
+        NewCluster::write(&disk, seed, options, buggify, &|_bytes| {}).await.map_err(explained)?;
+        let folder = FolderReading::open(disk).await.map_err(explained)?;
+        Ok(Survivor::of(&folder).await.map_err(explained)?.store)
+    });
+    // The number of tasks that the storage has started must not influence the rest of the run.
+    task_ids::align();
+    store
+}
+
 /// Reads an archive between two steps of a simulation.
 pub(crate) fn on_the_side<T>(reading: impl Future<Output = T>) -> T {
     // The objects are in memory, so nothing blocks; the runtime only provides timers for timeouts.
@@ -42,17 +79,21 @@ pub(crate) fn on_the_side<T>(reading: impl Future<Output = T>) -> T {
     runtime.expect("a runtime without I/O needs nothing that could fail").block_on(reading)
 }
 
-async fn restore_each(objects: Arc<dyn ObjectStore>) -> Result<Held, String> {
-    let clusters = Archive::clusters(Arc::clone(&objects)).await.map_err(told)?;
+async fn only_archive(objects: Arc<dyn ObjectStore>) -> Result<Archive, String> {
+    let clusters = Archive::clusters(Arc::clone(&objects)).await.map_err(explained)?;
     let [cluster] = clusters[..] else {
         return Err(format!("there are chains of {} clusters", clusters.len()));
     };
-    let archive = Archive::new(objects, cluster).without_patience();
+    Ok(Archive::new(objects, cluster).without_patience())
+}
+
+async fn restore_each(objects: Arc<dyn ObjectStore>) -> Result<Held, String> {
+    let archive = only_archive(objects).await?;
     let segments = segments(&archive).await?;
     let first = segments.first().ok_or("there is no segment")?;
     let mut bases = Vec::new();
-    for name in archive.bases().await.map_err(told)? {
-        bases.push(archive.base(&name).await.map_err(told)?);
+    for name in archive.bases().await.map_err(explained)? {
+        bases.push(archive.base(&name).await.map_err(explained)?);
     }
     let start = first.from.position.index;
     if !bases.iter().any(|base| base.at.position.index <= start) {
@@ -65,7 +106,7 @@ async fn restore_each(objects: Arc<dyn ObjectStore>) -> Result<Held, String> {
         held.revision = held.revision.max(restored.revision);
         held.points += restored.points;
     }
-    restore_random_points(&archive, &states, &mut Dice::new(cluster)).await?;
+    restore_random_points(&archive, &states, &mut Dice::new(archive.cluster_id())).await?;
     Ok(held)
 }
 
@@ -77,8 +118,7 @@ async fn restore_random_points(
     let mut points: Vec<_> = states.iter().collect();
     dice.shuffle(&mut points);
     for (&revision, wanted) in points.into_iter().take(RANDOM_POINTS) {
-        let restored =
-            mainstay_disaster_recovery::restore(archive, Target::Revision(revision), &|_step| {});
+        let restored = restore_point(archive, Target::Revision(revision), &|_step| {});
         let store = restored.await.map_err(|error| format!("revision {revision}: {error}"))?.store;
         if store.revision() != revision || pairs(&store) != *wanted {
             let reached = store.revision();
@@ -99,7 +139,7 @@ async fn segments(archive: &Archive) -> Result<Vec<Segment>, String> {
     let mut segments: Vec<Segment> = Vec::new();
     let mut digest = None;
     while let Some(number) = next_number(archive, &segments).await? {
-        let found = archive.segment(number).await.map_err(told)?;
+        let found = archive.segment(number).await.map_err(explained)?;
         let (segment, own) = found.ok_or("a listed segment is not there")?;
         if digest.is_some_and(|digest| digest != segment.previous) {
             return Err(format!("segment {number} does not refer to the one before it"));
@@ -112,7 +152,7 @@ async fn segments(archive: &Archive) -> Result<Vec<Segment>, String> {
 
 async fn next_number(archive: &Archive, known: &[Segment]) -> Result<Option<u64>, String> {
     let last = known.last().map_or(0, |last| last.number);
-    let next = archive.segments_after(last).await.map_err(told)?.first().copied();
+    let next = archive.segments_after(last).await.map_err(explained)?.first().copied();
     match next {
         Some(next) if last > 0 && next != last + 1 => {
             Err(format!("segment {} is missing before segment {next}", last + 1))
@@ -130,7 +170,7 @@ async fn restore(
 ) -> Result<Held, String> {
     let mut reader = archive.read_base(base);
     let mut restoring = StoreRestore::new();
-    while let Some(chunk) = reader.next_chunk().await.map_err(told)? {
+    while let Some(chunk) = reader.next_chunk().await.map_err(explained)? {
         restoring.push(&chunk).map_err(|error| error.to_string())?;
     }
     let mut store = restoring.finish().map_err(|error| error.to_string())?;
@@ -181,9 +221,6 @@ fn check(
     }
 }
 
-fn told(error: ArchiveError) -> String {
-    match std::error::Error::source(&error) {
-        Some(cause) => format!("{error}: {cause}"),
-        None => error.to_string(),
-    }
+fn explained(error: impl Error) -> String {
+    with_causes(&error)
 }

@@ -347,6 +347,12 @@ pub const PLANTS: &[Plant] = &[
         scenario: "archive",
         rules: &[Rule::ArchiveTruth],
     },
+    Plant {
+        name: "restore-without-jump",
+        summary: "a restored cluster uses the revisions after its restored point again",
+        scenario: "archive",
+        rules: &[Rule::Revisions],
+    },
 ];
 
 /// The bug with this name.

@@ -183,6 +183,24 @@ fn is_active(seed: u64, site: &str) -> bool {
     Dice::derive(seed, site, 0).percent(25)
 }
 
+/// A hook that only activates the planted bug.
+pub(crate) fn planting(bug: Option<&'static str>) -> Buggify {
+    Buggify::with(Arc::new(Planted(bug)))
+}
+
+/// The planted bug of the run, for code that runs outside the nodes.
+struct Planted(Option<&'static str>);
+
+impl Saboteur for Planted {
+    fn is_planted(&self, bug: &'static str) -> bool {
+        self.0 == Some(bug)
+    }
+
+    fn delay(&self, _site: &'static str) -> Option<Duration> {
+        None
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use mainstay_world::{Buggify, NodeClock, Saboteur, Scope};
+use mainstay_world::{NodeClock, Scope};
 
 use super::Cluster;
 use crate::{
     crowd::{Crowd, Tally},
     hosts::EPOCH_MS,
     network::SimulatedNet,
+    saboteur::planting,
 };
 
 /// The number of the crowds' hosts in the trace.
@@ -20,7 +21,7 @@ impl Cluster {
         self.note(format!("{crowd:?}"));
         let (tally, seed) = (Tally::default(), self.dice.next_u64());
         let net = SimulatedNet::new(CROWDS_IN_TRACE, self.trace.clone());
-        let buggify = Buggify::with(Arc::new(Planted(self.shape.planted)));
+        let buggify = planting(self.shape.planted);
         let calls = Box::pin(crowd.run(net, buggify, tally.clone()));
         self.sim.client(format!("crowd-{seed:x}"), async move {
             Scope::simulated(seed, Arc::new(NodeClock::simulated(EPOCH_MS, 1.0))).run(calls).await;
@@ -33,18 +34,5 @@ impl Cluster {
     /// Changes a protection setting of all processes that start from now on.
     pub fn protect(&self, key: &str, value: &str) {
         self.seats.iter().for_each(|seat| seat.protect(key, value));
-    }
-}
-
-/// The planted bug of the run, for clients.
-struct Planted(Option<&'static str>);
-
-impl Saboteur for Planted {
-    fn is_planted(&self, bug: &'static str) -> bool {
-        self.0 == Some(bug)
-    }
-
-    fn delay(&self, _site: &'static str) -> Option<std::time::Duration> {
-        None
     }
 }

@@ -11,7 +11,7 @@ mod observation;
 mod processes;
 mod seat;
 mod shape;
-mod task_ids;
+pub(crate) mod task_ids;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,8 +46,8 @@ use crate::{
 };
 
 pub use self::hardship::FaultId;
-pub(crate) use self::shape::WITNESS;
 pub use self::shape::{Shape, SitesShape};
+pub(crate) use self::shape::{WITNESS, storage_options};
 
 /// The host name of all clients.
 pub(crate) const CLIENTS: &str = "clients";

@@ -128,7 +128,7 @@ pub(super) fn config(shape: &Shape, node: u32) -> Config {
 }
 
 /// Small files, so that segments are rotated and snapshots taken within seconds.
-pub(super) fn storage_options(shape: &Shape) -> StorageOptions {
+pub(crate) fn storage_options(shape: &Shape) -> StorageOptions {
     StorageOptions {
         segment_bytes: 64 * 1024,
         first_segment_bytes: 16 * 1024,

@@ -9,7 +9,7 @@
 const PERIOD: u64 = 1024;
 
 /// Consumes task ids until the next one is a multiple of the period.
-pub(super) fn align() {
+pub(crate) fn align() {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()
         .expect("a runtime without drivers needs nothing that could fail");

@@ -5,7 +5,7 @@
 
 use super::{Scenario, usual};
 use crate::{
-    archive_check::restore_all,
+    archive_check::{restore_all, restore_cluster},
     bucket::BucketHardship,
     checkers::Rule,
     cluster::Shape,
@@ -32,6 +32,7 @@ fn shape(_dice: &mut Dice) -> Shape {
 fn story(story: &mut Story) -> Result<(), Stuck> {
     story.begin()?;
     story.run_ms(2_000);
+    let early_revision = story.newest_revision();
     let hard = BucketHardship {
         slow_ms: 300,
         lost_answers: 20,
@@ -62,6 +63,7 @@ fn story(story: &mut Story) -> Result<(), Stuck> {
     story.bucket().set(BucketHardship::default());
     story.wait_for_writes(10)?;
     archive_is_whole(story);
+    no_revision_goes_back(story, early_revision);
     Ok(())
 }
 
@@ -79,6 +81,23 @@ fn archive_is_whole(story: &mut Story) {
     match held {
         Ok(held) => story.demand(held.revision >= wanted, Rule::ArchiveComplete, || {
             format!("revision {wanted} was acknowledged, the archive ends with {}", held.revision)
+        }),
+        Err(why) => story.demand(false, Rule::ArchiveTruth, || why),
+    }
+}
+
+/// Restores a cluster as of `revision`. Every revision that a client has seen must read as
+/// compacted there, so that its watch fails instead of waiting or missing changes.
+fn no_revision_goes_back(story: &mut Story, revision: u64) {
+    let seen = story.newest_revision();
+    match restore_cluster(story.bucket().objects(), revision, story.shape()) {
+        Ok(store) => story.demand(store.compact_revision() > seen, Rule::Revisions, || {
+            format!(
+                "clients have seen revision {seen}; a cluster restored to {revision} is at {} and \
+                 compacted below {}",
+                store.revision(),
+                store.compact_revision()
+            )
         }),
         Err(why) => story.demand(false, Rule::ArchiveTruth, || why),
     }

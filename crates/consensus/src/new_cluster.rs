@@ -24,6 +24,7 @@ use mainstay_world::{self as world, BoxFuture, Buggify, Disk};
 use openraft::Membership;
 
 use crate::{
+    sabotage,
     state_machine::{SNAPSHOT_CHUNK_BYTES, SnapshotMark},
     status::MemberRecord,
     type_config::{StoredMembership, log_id},
@@ -96,11 +97,14 @@ impl NewCluster {
         disk: &'a Arc<dyn Disk>,
         seed: Seed,
         options: StorageOptions,
+        buggify: Buggify,
         on_written: &'a (dyn Fn(u64) + Sync),
     ) -> BoxFuture<'a, Result<Self, NewClusterError>> {
         Box::pin(async move {
             let Seed { mut store, last, term, reached, epoch, member } = seed;
-            store.begin_epoch_above(reached);
+            if sabotage::begins_epoch(&buggify) {
+                store.begin_epoch_above(reached);
+            }
             let identity = Identity {
                 cluster_id: world::random_u64().max(1),
                 node_id: world::random_u64().max(1),
@@ -115,8 +119,7 @@ impl NewCluster {
                 hash: store.hash(),
             };
             let (log, side) = (Arc::clone(disk), Arc::clone(disk));
-            let (storage, _new) =
-                Storage::open(log, side, identity, options, Buggify::none()).await?;
+            let (storage, _new) = Storage::open(log, side, identity, options, buggify).await?;
             let member = MemberRecord { folder_id: identity.node_id, ..member };
             let mark = sole_member(last, identity.node_id, member);
             let written = write_snapshot(&storage, &mut store, last, &mark, on_written).await;

@@ -43,6 +43,11 @@ pub(crate) async fn enter_uninvited<T>(buggify: &Buggify, enter: impl Future<Out
     }
 }
 
+/// `restore-without-jump`: a restored cluster continues with the revision of the restored state.
+pub(crate) fn begins_epoch(buggify: &Buggify) -> bool {
+    !buggify.is_planted("restore-without-jump")
+}
+
 // Peers
 
 /// `count-vote-twice`: the candidate's own vote is counted again as the answer of each peer.

@@ -14,7 +14,7 @@ use std::{
 
 use mainstay_consensus::{MemberRecord, NewCluster, NewClusterError, Seed, Survivor};
 use mainstay_storage::{FolderReading, StorageOptions};
-use mainstay_world::{Disk, FolderError, FolderLock, RealDisk, Scope, free_bytes};
+use mainstay_world::{Buggify, Disk, FolderError, FolderLock, RealDisk, Scope, free_bytes};
 
 use crate::offline::{Progress, read_only, readable_bytes};
 
@@ -190,7 +190,8 @@ async fn write(
     let disk: Arc<dyn Disk> = Arc::new(disk);
     progress.begin(format!("writing {}", path.display()), seed.store.space().bytes);
     let on_written = |bytes| progress.advance(bytes);
-    let writing = NewCluster::write(&disk, seed, StorageOptions::default(), &on_written);
+    let writing =
+        NewCluster::write(&disk, seed, StorageOptions::default(), Buggify::none(), &on_written);
     let written = Scope::production().run(writing).await;
     progress.end();
     written.map_err(|source| NewFolderError::Write { path: path.to_path_buf(), source })

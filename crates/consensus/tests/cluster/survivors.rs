@@ -92,7 +92,14 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
         let reached = Reached::default();
         let seed = Seed { store, last, term, reached, epoch: old.epoch, member };
         let disk = disk(folder.path());
-        let new = NewCluster::write(&disk, seed, StorageOptions::default(), &|_bytes| {}).await;
+        let new = NewCluster::write(
+            &disk,
+            seed,
+            StorageOptions::default(),
+            Buggify::none(),
+            &|_bytes| {},
+        )
+        .await;
         let new = new.expect("is written");
         assert_ne!((new.cluster_id, new.node_id), (old.cluster_id, old.node_id));
         assert_eq!(new.epoch, old.epoch + 1);
