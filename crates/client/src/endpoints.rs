@@ -205,7 +205,7 @@ impl Endpoints {
             tracing::warn!(
                 known = known.cluster_id,
                 told = cluster.cluster_id,
-                "an endpoint tells of the members of another cluster; they are not taken over"
+                "an endpoint reports the members of another cluster; they are ignored"
             );
             return;
         }

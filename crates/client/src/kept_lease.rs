@@ -140,7 +140,7 @@ async fn renew(
                 pause = (ttl / RENEWALS).saturating_sub(asked.elapsed());
             }
             Err(error) if is_over(&error) => {
-                tracing::warn!(lease = id, "a lease that was to be kept alive is over");
+                tracing::warn!(lease = id, "a lease that was being kept alive has ended");
                 told.send_replace(Life::Over);
                 return;
             }

@@ -59,7 +59,7 @@ pub(crate) async fn step_down(core: &Core) {
             _ => HAND_OVER_PATIENCE,
         };
         if started.elapsed() >= patience {
-            warn!(%error, "this node leads to its end: the others will elect a leader");
+            warn!(%error, "this node stops without handing over: the others will elect a leader");
             return;
         }
         tokio::select! {
@@ -81,7 +81,7 @@ pub(crate) async fn part(core: &Core, running: &Running) {
         info!("a peer has not heard of the next leader yet");
     }
     if world::timeout(ANSWERS_MAX, core.peer_calls.idle()).await.is_err() {
-        warn!("what peers passed on is not answered yet; its outcome is unknown to them");
+        warn!("forwarded requests are not answered yet; their outcome is unknown to the peers");
     }
 }
 

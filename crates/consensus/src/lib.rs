@@ -361,7 +361,7 @@ impl Consensus {
                 leaving::part(&self.core, &running).await;
                 running.elections.settle_told();
                 if let Err(error) = running.raft.shutdown().await {
-                    warn!(%error, "consensus did not end in order");
+                    warn!(%error, "consensus did not shut down cleanly");
                 }
                 running.storage.shutdown().await;
             }

@@ -36,8 +36,12 @@ pub(crate) async fn keep_current(consensus: Consensus) {
             let wish = MemberWish::Describe(record.clone());
             let request = MemberRequest { wish, force: false, dry_run: false };
             match consensus.change_members(&request, Instant::now() + DEADLINE).await {
-                Ok(_changed) => info!(?record, "the cluster records this node anew"),
-                Err(error) => warn!(%error, "the cluster could not record this node anew yet"),
+                Ok(_changed) => {
+                    info!(?record, "the cluster has updated the member record of this node")
+                }
+                Err(error) => {
+                    warn!(%error, "the member record of this node could not be updated yet")
+                }
             }
         }
         tokio::select! {

@@ -166,7 +166,8 @@ impl Drills {
         if let Err(error) = std::fs::remove_dir_all(&self.scratch)
             && error.kind() != std::io::ErrorKind::NotFound
         {
-            warn!(%error, folder = %self.scratch.display(), "the rest of a drill cannot be removed");
+            warn!(%error, folder = %self.scratch.display(),
+                "the scratch folder of a drill cannot be removed");
         }
     }
 }

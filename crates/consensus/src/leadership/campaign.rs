@@ -417,7 +417,7 @@ impl Campaigns {
             if let Err(error) = outcome
                 && error != HandOverError::NoLeader
             {
-                warn!(%error, %cause, "this leader is in trouble and leads on");
+                warn!(%error, %cause, "this leader is in trouble and could not hand over");
             }
         });
     }

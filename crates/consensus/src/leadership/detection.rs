@@ -133,7 +133,7 @@ impl Detector {
         }
         for peer in peers {
             if let Err(error) = state.detector.watch(peer, now) {
-                tracing::warn!(%error, "a member is not watched");
+                tracing::warn!(%error, "the failure detector cannot watch a member");
             }
         }
     }
@@ -219,7 +219,8 @@ impl Detector {
             };
             let silence_ms = change.silence.as_millis();
             info!(peer = change.peer, from = ?change.from,
-                to = ?change.to, phi = change.phi, silence_ms, "a peer is taken for another");
+                to = ?change.to, phi = change.phi, silence_ms,
+                "the failure detector changed its judgement of a peer");
         }
     }
 

@@ -370,7 +370,7 @@ impl MemberChanges {
             return Err(MembershipError::OutcomeUnknown);
         };
         let Err(error) = outcome else { return Ok(()) };
-        warn!(%error, "a change of members did not come about");
+        warn!(%error, "a change of members failed");
         let is_untouched = *context.peers.membership.borrow().log_id() == before;
         Err(match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) if is_untouched => {

@@ -115,7 +115,7 @@ impl Route {
             Ok(Err(error)) if error.is_of_versions() => {
                 let why: Arc<str> = with_causes(&error).into();
                 if self.announced.note_obstacle(&self.address, &why) {
-                    warn!(peer = %self.address, %why, "nothing can be said to a peer");
+                    warn!(peer = %self.address, %why, "no connection to a peer can be established");
                 }
                 Err(why)
             }

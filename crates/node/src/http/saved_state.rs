@@ -82,7 +82,7 @@ async fn next_piece(sending: Option<Sending>) -> Option<(Bytes, Option<Sending>)
         }
         Ok(None) => Some((sending.writer.finish(), None)),
         Err(error) => {
-            warn!(%error, "a snapshot could not be sent to its end");
+            warn!(%error, "a snapshot could not be sent completely");
             None
         }
     }
