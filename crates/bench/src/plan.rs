@@ -1,4 +1,4 @@
-//! What is measured.
+//! The parameters of a benchmark: its mode, clients, keys, rate and duration.
 
 use std::time::Duration;
 
