@@ -144,19 +144,19 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     always(
         "bodies-that-are-no-json",
         "json: cannot unmarshal array into Go value of type map[string]json.RawMessage",
-        "invalid type: sequence, expected a map at line 1 column 0",
+        "expected an object",
         "the text is our own",
     ),
     always(
         "bodies-that-are-no-json",
         "illegal base64 data at input byte 3",
-        "invalid base64: Invalid symbol 32, offset 3. at line 1 column 20",
+        "key: invalid base64",
         "the text is our own",
     ),
     always(
         "bodies-that-are-no-json",
         "json: cannot unmarshal number into Go value of type []uint8",
-        "invalid type: integer `7`, expected a base64-encoded string at line 1 column 8",
+        "key: expected a string",
         "the text is our own",
     ),
     always(
