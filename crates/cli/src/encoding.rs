@@ -1,4 +1,4 @@
-//! Formats bytes, durations and times for people, and parses durations.
+//! Formats bytes, counts, durations and times for people, and parses durations.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -170,6 +170,11 @@ const fn date(days: u64) -> (u64, u64, u64) {
     let day = day - (153 * month + 2) / 5 + 1;
     let (month, turn) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
     (cycle * 400 + year + turn, month, day)
+}
+
+/// A number with the singular or the plural of its noun.
+pub(crate) fn count(number: u64, one: &str, many: &str) -> String {
+    format!("{number} {}", if number == 1 { one } else { many })
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ pub enum SnapshotFileFault {
         computed: Digest,
     },
     /// There are bytes after the end.
-    #[error("it has bytes behind its end")]
+    #[error("it has bytes after its end")]
     Surplus,
     /// The end is missing.
     #[error("it is not complete: it ends after {bytes} bytes")]

@@ -69,7 +69,7 @@ pub enum SavedDatabaseError {
     #[error("{0}")]
     File(#[source] ReadError<io::Error>),
     /// The hash that follows the database does not match its content.
-    #[error("it is damaged: its bytes do not have the hash that etcd wrote behind them")]
+    #[error("it is damaged: its bytes do not have the hash that etcd appended to them")]
     Hash,
     /// A database of another program.
     #[error("it is a database file, but not one of etcd: it has no bucket {bucket:?}")]

@@ -98,7 +98,7 @@ async fn twenty_points_of_an_archive_answer_byte_for_byte_as_the_cluster_did() {
     let into = commands.folder().join("never");
     let words = ["restore", "--from", text(&archive), "--revision", &late, "--yes", "--into"];
     let refused = commands.run(&[&words[..], &[text(&into)]].concat()).await;
-    assert_refused(&refused, FAILED, &["lies behind everything", "the nearest point", "revision"]);
+    assert_refused(&refused, FAILED, &["lies after everything", "the nearest point", "revision"]);
     assert!(!into.exists());
 }
 

@@ -18,7 +18,7 @@ use serde_json::json;
 
 use crate::{
     commands::recover::Bar,
-    encoding::{show_ms, show_time},
+    encoding::{count, show_ms, show_time},
     exit::{Exit, Refusal, UsageError},
     output::Output,
     screen::{Screen, line},
@@ -230,7 +230,7 @@ fn drills_table(drills: &[Drill]) -> String {
             drill.revision.to_string(),
             show_ms(drill.restore_ms),
             show_ms(drill.lost_ms),
-            drill.error.clone().unwrap_or_else(|| format!("{} hashes", drill.hashes_compared)),
+            drill.error.clone().unwrap_or_else(|| count(drill.hashes_compared, "hash", "hashes")),
         ]);
     }
     table.render()

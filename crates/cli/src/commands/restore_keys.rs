@@ -25,7 +25,7 @@ use crate::{
         restore::SourceArguments,
     },
     complaint::note,
-    encoding::escaped,
+    encoding::{count, escaped},
     exit::{Exit, Refusal, UsageError},
     output::Output,
     point_in_time::parse_point_in_time,
@@ -135,7 +135,7 @@ fn report(
     if arguments.dry_run || difference.changes.is_empty() {
         return Ok(());
     }
-    line(&format!("{written} keys were put back"))?;
+    line(&format!("{} put back", count(written as u64, "key was", "keys were")))?;
     if overtaken > 0 {
         let text = format!(
             "{overtaken} keys were not, because some of them were written meanwhile: repeat the \

@@ -43,7 +43,7 @@ pub enum Failure {
         wanted: Target,
     },
     /// The point lies after everything that was archived.
-    #[error("{wanted} lies behind everything that was archived")]
+    #[error("{wanted} lies after everything that was archived")]
     NothingThatFar {
         /// The point.
         wanted: Target,

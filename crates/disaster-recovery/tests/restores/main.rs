@@ -221,7 +221,7 @@ async fn a_restore_falls_back_to_an_earlier_base_if_one_is_damaged() {
 async fn a_point_outside_the_archive_is_refused_with_the_nearest_one() {
     let recorded = small().await;
     let late = recorded.refused(Target::Revision(14)).await.to_string();
-    assert!(late.contains("revision 14 lies behind everything that was archived"), "{late}");
+    assert!(late.contains("revision 14 lies after everything that was archived"), "{late}");
     assert!(late.contains("the nearest point that can be restored is revision 13"), "{late}");
     let first = recorded.objects.names().into_iter().find(|name| name.contains("/bases/"));
     recorded.spoil(&first.expect("there are bases"), Vec::clear).await;

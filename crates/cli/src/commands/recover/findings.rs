@@ -9,7 +9,7 @@ use mainstay_node::{
 };
 use serde_json::{Value, json};
 
-use crate::table::Table;
+use crate::{encoding::count, table::Table};
 
 /// The information on which the user decides.
 pub(super) fn text(findings: &Findings, into: &Path) -> String {
@@ -208,10 +208,6 @@ fn age(wall_ms: u64) -> String {
 
 fn place(position: Option<LogPosition>) -> String {
     position.map_or_else(|| "none".to_owned(), |position| position.to_string())
-}
-
-fn count(number: u64, one: &str, many: &str) -> String {
-    format!("{number} {}", if number == 1 { one } else { many })
 }
 
 #[cfg(test)]

@@ -9,7 +9,10 @@ use mainstay_node::{
 };
 use serde_json::{Value, json};
 
-use crate::{commands::recover, encoding::show_time};
+use crate::{
+    commands::recover,
+    encoding::{count, show_time},
+};
 
 /// The information on which the user decides.
 pub(super) fn text(restored: &Summary, into: Option<&Path>) -> String {
@@ -36,8 +39,8 @@ pub(super) fn text(restored: &Summary, into: Option<&Path>) -> String {
             ));
             if newest_revision > restored.revision {
                 say(format!(
-                    "  the archive goes on to revision {newest_revision} of {} UTC; what is behind \
-                     the point is left out",
+                    "  the archive goes on to revision {newest_revision} of {} UTC; later writes \
+                     are left out",
                     show_time(newest_wall_ms)
                 ));
             }
@@ -111,10 +114,6 @@ pub(super) fn json(restored: &Summary, into: Option<&Path>, new: Option<&NewClus
         "into": into.map(|into| into.display().to_string()),
         "new_cluster": new.map(recover::new_cluster_json),
     })
-}
-
-fn count(number: u64, one: &str, many: &str) -> String {
-    format!("{number} {}", if number == 1 { one } else { many })
 }
 
 #[cfg(test)]
