@@ -1,10 +1,10 @@
 //! The client port of a node: connections, routing, and the native API of the store.
 //!
 //! ```text
-//!   server -> dispatch-+--> store::keys                        single keys
-//!                      +--> mainstay_etcd                      gRPC and its JSON gateway
-//!                      +--> router --+--> store                listings, transactions, leases, watches
-//!                                    +--> routes of the node   administration, health, console
+//! server --> dispatch --+--> store::keys             single keys
+//!                       +--> mainstay_etcd           gRPC and its JSON gateway
+//!                       +--> router --+--> store     listings, transactions, leases, watches
+//!                                     +--> the node  administration, health, console
 //! ```
 //!
 //! [`context`], [`Query`] and [`json`] parse requests strictly; [`answer`] and [`Problem`] format

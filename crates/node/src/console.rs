@@ -178,10 +178,8 @@ async fn state_of(console: &Console, mut request: Asked) -> Result<Html, Problem
     let credentials = token.and_then(bearer).map(Credentials::of_header);
     let status = node.door.consensus().status();
     let examined = console.examined(&status.members, credentials).await;
-    let (backup, drills) = (
-        crate::archive::report(node.archiver(), node.door.consensus()),
-        node.reliability.drills.newest(1),
-    );
+    let backup = crate::archive::report(node.archiver(), node.door.consensus());
+    let drills = node.reliability.drills.newest(1);
     let samples = console.samples.all();
     let report = node.reliability.report();
     let site = node.sites.as_ref().map(sites::status::of);
