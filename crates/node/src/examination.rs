@@ -7,12 +7,12 @@
 use std::{path::Path, sync::Arc};
 
 use mainstay_consensus::Survivor;
-use mainstay_storage::{FolderReading, LogPosition};
+use mainstay_storage::LogPosition;
 use mainstay_world::{FolderError, FolderLock};
 
 use crate::{
     offline::{Progress, readable_bytes},
-    recovery::{FolderFinding, RecoveryError, disk_of, finding_of},
+    recovery::{FolderFinding, RecoveryError, finding_of, open_folder},
 };
 
 /// The result of the check of a valid data folder.
@@ -61,16 +61,12 @@ impl Examination {
     pub async fn of(path: &Path, progress: &Arc<dyn Progress>) -> Result<Self, ExaminationError> {
         let _lock = FolderLock::take_existing(path).map_err(RecoveryError::from)?;
         progress.begin(format!("checking the log of {}", path.display()), readable_bytes(path));
-        let reading = FolderReading::open(disk_of(path, progress)?).await;
-        progress.end();
-        let owned = || path.to_path_buf();
-        let reading =
-            reading.map_err(|source| RecoveryError::Unreadable { path: owned(), source })?;
+        let reading = open_folder(path, progress).await?;
         progress.begin(format!("applying {}", path.display()), readable_bytes(path));
         let survivor = Survivor::of(&reading).await;
         progress.end();
-        let survivor =
-            survivor.map_err(|source| RecoveryError::Unusable { path: owned(), source })?;
+        let survivor = survivor
+            .map_err(|source| RecoveryError::Unusable { path: path.to_path_buf(), source })?;
         let snapshot = reading.snapshot();
         Ok(Self {
             folder: finding_of(path, &reading),

@@ -19,7 +19,7 @@ use std::{
 use mainstay_consensus::{PeerAnswer, Seed, Survivor, SurvivorError, ask_peer, completeness};
 use mainstay_kv::{EPOCH_JUMP, Reached};
 use mainstay_storage::{FolderReading, FolderReadingError, LogPosition};
-use mainstay_world::{Disk, FolderError, FolderLock, Net};
+use mainstay_world::{FolderError, FolderLock, Net};
 
 use crate::{
     config::{ConfigError, check_name},
@@ -336,10 +336,7 @@ async fn read_folder(
 ) -> Result<SurveyedFolder, RecoveryError> {
     let lock = FolderLock::take_existing(path)?;
     progress.begin(format!("reading {}", path.display()), readable_bytes(path));
-    let reading = FolderReading::open(disk_of(path, progress)?).await;
-    progress.end();
-    let reading =
-        reading.map_err(|source| RecoveryError::Unreadable { path: path.to_path_buf(), source })?;
+    let reading = open_folder(path, progress).await?;
     if reading.folder().cluster_id == 0 {
         return Err(RecoveryError::NoCluster { path: path.to_path_buf() });
     }
@@ -368,11 +365,14 @@ fn check_they_go_together(
     Ok(())
 }
 
-/// Opens the folder read-only.
-pub(crate) fn disk_of(
+/// Opens the folder read-only, and ends the step of `progress` that the caller has begun.
+pub(crate) async fn open_folder(
     path: &Path,
     progress: &Arc<dyn Progress>,
-) -> Result<Arc<dyn Disk>, RecoveryError> {
-    read_only(path, progress)
-        .map_err(|source| RecoveryError::Thread { path: path.to_path_buf(), source })
+) -> Result<FolderReading, RecoveryError> {
+    let disk = read_only(path, progress)
+        .map_err(|source| RecoveryError::Thread { path: path.to_path_buf(), source })?;
+    let reading = FolderReading::open(disk).await;
+    progress.end();
+    reading.map_err(|source| RecoveryError::Unreadable { path: path.to_path_buf(), source })
 }

@@ -45,7 +45,7 @@ pub(crate) async fn run(
 
 /// The exit code. Done means that the named node is the leader, or, if none was named, that the
 /// leader has changed.
-pub(crate) fn exit(change: &LeaderChange, named: bool) -> Exit {
+fn exit(change: &LeaderChange, named: bool) -> Exit {
     let is_done = if named { change.leader == change.wanted } else { change.leader != change.from };
     // It is also done if the named node was the leader already.
     if is_done || !change.changed { Exit::Done } else { Exit::NotHeld }
