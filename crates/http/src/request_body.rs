@@ -6,13 +6,18 @@
 //! HTTP/2 can cancel a single stream and needs none of this.
 
 use std::{
+    error::Error,
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
 use bytes::Bytes;
-use http::{Request, Version, header::EXPECT};
+use h2::RecvStream;
+use http::{
+    Request,
+    header::{CONTENT_LENGTH, EXPECT},
+};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -24,53 +29,85 @@ const READ_OVER_BYTES_MAX: usize = 16 * 1024 * 1024;
 const READ_OVER_MAX: Duration = Duration::from_secs(30);
 
 /// The body of a request.
-pub struct RequestBody {
-    /// `None` once the rest is being discarded.
-    incoming: Option<Incoming>,
-    is_http1: bool,
-    /// Whether the client is going to send the rest in any case.
-    sends_more: bool,
+pub struct RequestBody(Kind);
+
+enum Kind {
+    Http1 {
+        /// `None` once the rest is being discarded.
+        incoming: Option<Incoming>,
+        /// Whether the client is going to send the rest in any case.
+        sends_more: bool,
+    },
+    Http2 {
+        stream: RecvStream,
+        /// The bytes that are announced and not yet read; h2 enforces the announced length.
+        left: Option<u64>,
+    },
 }
 
 impl RequestBody {
-    /// Wraps the body of a request.
-    pub(crate) fn of(request: Request<Incoming>) -> Request<Self> {
-        let is_http1 = request.version() <= Version::HTTP_11;
-        let sends_more =
-            is_http1 && !request.body().is_end_stream() && !request.headers().contains_key(EXPECT);
-        request.map(|incoming| Self { incoming: Some(incoming), is_http1, sends_more })
+    /// Wraps the body of a request of HTTP/1.1.
+    pub(crate) fn of_http1(request: Request<Incoming>) -> Request<Self> {
+        let sends_more = !request.body().is_end_stream() && !request.headers().contains_key(EXPECT);
+        request.map(|incoming| Self(Kind::Http1 { incoming: Some(incoming), sends_more }))
+    }
+
+    /// Wraps the body of a request of HTTP/2.
+    pub(crate) fn of_http2(request: Request<RecvStream>) -> Request<Self> {
+        let length = request.headers().get(CONTENT_LENGTH);
+        let left = length.and_then(|length| length.to_str().ok()?.parse().ok());
+        request.map(|stream| Self(Kind::Http2 { stream, left }))
     }
 }
 
 impl Body for RequestBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = Box<dyn Error + Send + Sync>;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        let Some(incoming) = &mut self.incoming else { return Poll::Ready(None) };
-        let frame = Pin::new(incoming).poll_frame(context);
-        // Reading the body makes hyper send `100 Continue`.
-        self.sends_more = self.is_http1 && !matches!(frame, Poll::Ready(None | Some(Err(_))));
-        frame
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        match &mut self.0 {
+            Kind::Http1 { incoming: None, .. } => Poll::Ready(None),
+            Kind::Http1 { incoming: Some(incoming), sends_more } => {
+                let frame = Pin::new(incoming).poll_frame(context);
+                // Reading the body makes hyper send `100 Continue`.
+                *sends_more = !matches!(frame, Poll::Ready(None | Some(Err(_))));
+                frame.map_err(Into::into)
+            }
+            // No route reads trailers, so the body ends with its data.
+            Kind::Http2 { stream, left } => {
+                let Some(data) = ready!(stream.poll_data(context)?) else {
+                    return Poll::Ready(None);
+                };
+                stream.flow_control().release_capacity(data.len())?;
+                *left = left.map(|left| left.saturating_sub(data.len() as u64));
+                Poll::Ready(Some(Ok(Frame::data(data))))
+            }
+        }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.incoming.as_ref().is_none_or(Incoming::is_end_stream)
+        match &self.0 {
+            Kind::Http1 { incoming, .. } => incoming.as_ref().is_none_or(Incoming::is_end_stream),
+            Kind::Http2 { stream, .. } => stream.is_end_stream(),
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.incoming.as_ref().map_or_else(SizeHint::default, Incoming::size_hint)
+        let known = match &self.0 {
+            Kind::Http1 { incoming, .. } => incoming.as_ref().map(Incoming::size_hint),
+            Kind::Http2 { left, .. } => left.map(SizeHint::with_exact),
+        };
+        known.unwrap_or_default()
     }
 }
 
 impl Drop for RequestBody {
     fn drop(&mut self) {
-        if self.sends_more
-            && !self.is_end_stream()
-            && let Some(rest) = self.incoming.take()
+        if let Kind::Http1 { incoming, sends_more: true } = &mut self.0
+            && let Some(rest) = incoming.take_if(|rest| !rest.is_end_stream())
         {
             mainstay_world::spawn(read_over(rest));
         }

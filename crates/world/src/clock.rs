@@ -44,18 +44,6 @@ impl Instant {
     pub fn elapsed(self) -> Duration {
         Self::now().since(self)
     }
-
-    /// Converts to the standard type, for libraries that require it.
-    #[must_use]
-    pub fn into_std(self) -> std::time::Instant {
-        self.0.into_std()
-    }
-
-    /// Converts back from [`Instant::into_std`].
-    #[must_use]
-    pub fn from_std(instant: std::time::Instant) -> Self {
-        Self(tokio::time::Instant::from_std(instant))
-    }
 }
 
 impl Add<Duration> for Instant {

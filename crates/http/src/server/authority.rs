@@ -7,7 +7,7 @@
 //! the node does not use it.
 //!
 //! ```text
-//!   connection --> AuthorityStream --> hyper --> h2
+//!   connection --> AuthorityStream --> h2
 //!                    frames   finds the header blocks
 //!                    hpack    encodes them again
 //!                    huffman  decodes strings
@@ -15,8 +15,8 @@
 //!
 //! A client uses the same authority for all requests of a connection, so the first request decides.
 //! If h2 accepts it, the rest of the connection passes unchanged, at the cost of one comparison per
-//! read; HTTP/1.1 passes from its first byte. Otherwise every header block of the connection is
-//! encoded again. Malformed input is passed on for h2 to refuse.
+//! read. Otherwise every header block of the connection is encoded again. Malformed input is passed
+//! on for h2 to refuse.
 
 mod frames;
 mod hpack;
@@ -33,11 +33,9 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use self::frames::Frames;
+use super::watched_stream::HTTP2_PREFACE as PREFACE;
 
-/// The connection preface of HTTP/2 (RFC 9113, section 3.4).
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-
-/// A connection without authorities that h2 refuses.
+/// A connection of HTTP/2 without authorities that h2 refuses.
 pub(crate) struct AuthorityStream<S> {
     stream: S,
     stage: Stage,
@@ -59,14 +57,10 @@ impl<S> AuthorityStream<S> {
 }
 
 impl Stage {
-    /// Examines the first bytes of a connection; returns how many of them can be passed on.
+    /// Counts the bytes of the preface; returns how many of those that `arrived` belong to it.
     fn begin(&mut self, read: usize, arrived: &[u8]) -> usize {
         let preface = &PREFACE[read..];
         let len = arrived.len().min(preface.len());
-        if arrived[..len] != preface[..len] {
-            *self = Self::Passing;
-            return arrived.len();
-        }
         *self = if len < preface.len() {
             Self::Preface(read + len)
         } else {

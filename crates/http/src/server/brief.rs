@@ -19,7 +19,7 @@ use mainstay_etcd::EtcdApi;
 use mainstay_world::Stream;
 use tokio::sync::{Semaphore, watch};
 
-use super::{Responder, Stage, connection::Connections, serve};
+use super::{Stage, connection::Connections, responder::Responder, serve};
 use crate::{answer, body::Body, problem::Problem, request_body::RequestBody, stamp};
 
 /// Refuses clients.
@@ -45,7 +45,7 @@ impl BriefAnswers {
         let place = Arc::clone(&self.places).acquire_owned().await;
         let Some(open) = self.connections.open() else { return };
         let (stage, stages) = watch::channel(Stage::Serving);
-        let responder = Responder::Refusal(Arc::new(Refusal { why: self.why.clone(), stage }));
+        let responder = Responder::Refusal(Refusal { why: self.why.clone(), stage });
         let within = self.within;
         mainstay_world::spawn(async move {
             let serving = serve(responder, stream, client, open, stages);

@@ -76,7 +76,7 @@ pub struct Connections {
 #[derive(Debug)]
 pub(crate) struct ConnectionState {
     clock: Arc<AtomicU64>,
-    /// Requests whose answers are not complete.
+    /// Requests of HTTP/1.1 whose answers are not complete.
     answering: AtomicU32,
     /// The client speaks HTTP/2.
     multiplexed: AtomicBool,
@@ -234,9 +234,9 @@ impl ConnectionState {
         self.multiplexed.store(true, Ordering::Relaxed);
     }
 
-    /// Whether it can carry several requests at a time (HTTP/2).
-    pub(crate) fn is_multiplexed(&self) -> bool {
-        self.multiplexed.load(Ordering::Relaxed)
+    /// The time since the last read or write, in whole ticks.
+    pub(crate) fn idle_for(&self) -> Duration {
+        Duration::from_secs(self.now().saturating_sub(self.active.load(Ordering::Relaxed)))
     }
 
     /// Waits until the connection has to be closed.
@@ -281,7 +281,8 @@ impl ConnectionState {
         if older(&self.stuck_since, STUCK_SECONDS_MAX) {
             return true;
         }
-        let is_used = self.is_multiplexed() || self.answering.load(Ordering::Relaxed) > 0;
+        let is_used =
+            self.multiplexed.load(Ordering::Relaxed) || self.answering.load(Ordering::Relaxed) > 0;
         let idle = now.saturating_sub(self.active.load(Ordering::Relaxed));
         !is_used && (older(&self.head_since, patience.head_seconds) || idle > patience.idle_seconds)
     }

@@ -1,16 +1,15 @@
-//! Runs the requests of a connection in the task of the connection.
+//! Runs the requests of an HTTP/2 connection in the task of the connection.
 //!
-//! hyper hands each HTTP/2 request to an executor. In a task of its own, a small request costs more
-//! in the scheduler than in the handler: it may move to another thread, and its answer has to wake
-//! the connection. Here one task polls the connection and all of its requests, each only when it was
-//! woken. When none is left to poll, it sends what they have written.
+//! In a task of its own, a small request costs more in the scheduler than in the handler: it may
+//! move to another thread, and its answer has to wake the connection. Here one task polls the
+//! connection and all of its requests, each only when it was woken. When none is left to poll, it
+//! sends what they have written.
 //!
 //! A request that computes for long delays the others of its connection, so such work belongs into
 //! a task of its own. A panic of a request closes the connection, as with HTTP/1.1.
 
 use std::{
-    future::{Future, poll_fn},
-    pin::Pin,
+    future::poll_fn,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -23,37 +22,27 @@ use tokio::{io::AsyncWrite, task::coop};
 
 use crate::server::gathered_stream::GatheredStream;
 
-type Request = BoxFuture<'static, ()>;
-
-/// hyper's executor for one connection: keeps new requests until the connection's task takes them.
-#[derive(Clone, Default)]
-pub(crate) struct ConnectionExecutor(Arc<Mutex<Vec<Request>>>);
-
-impl<F> hyper::rt::Executor<F> for ConnectionExecutor
-where
-    F: Future<Output = ()> + Send + 'static,
-{
-    fn execute(&self, request: F) {
-        lock(&self.0).push(Box::pin(request));
-    }
-}
-
-/// The running requests of a connection.
-pub(crate) struct ConnectionTask<S> {
+/// Polls a connection and its requests.
+pub(crate) struct ConnectionTask<'a, S> {
     stream: GatheredStream<S>,
-    arrived: ConnectionExecutor,
-    /// Places and their wakers are reused, so a request only allocates its future.
-    places: Vec<Place>,
-    free: Vec<usize>,
-    woken: Arc<Woken>,
+    requests: RunningRequests<'a>,
     /// The children that are being polled; a field, so that its allocation is reused.
     turn: Vec<usize>,
     connection: Arc<Child>,
     connection_waker: Waker,
 }
 
-struct Place {
-    request: Option<Request>,
+/// The running requests of a connection.
+#[derive(Default)]
+pub(crate) struct RunningRequests<'a> {
+    /// Places and their wakers are reused, so a request only allocates its future.
+    places: Vec<Place<'a>>,
+    free: Vec<usize>,
+    woken: Arc<Woken>,
+}
+
+struct Place<'a> {
+    request: Option<BoxFuture<'a, ()>>,
     child: Arc<Child>,
     waker: Waker,
 }
@@ -108,46 +97,38 @@ impl Child {
     }
 }
 
-impl<S: AsyncWrite + Unpin> ConnectionTask<S> {
-    /// Runs the requests that hyper gives to `arrived`, and sends what is written to `stream`.
-    pub(crate) fn new(arrived: ConnectionExecutor, stream: GatheredStream<S>) -> Self {
-        let woken = Arc::<Woken>::default();
-        let connection = Child::new(CONNECTION, &woken);
+impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
+    /// A task that sends what is written to `stream`.
+    pub(crate) fn new(stream: GatheredStream<S>) -> Self {
+        let requests = RunningRequests::default();
+        let connection = Child::new(CONNECTION, &requests.woken);
         let connection_waker = Waker::from(Arc::clone(&connection));
-        let (places, free, turn) = (Vec::new(), Vec::new(), Vec::new());
-        Self { stream, arrived, places, free, woken, turn, connection, connection_waker }
+        Self { stream, requests, turn: Vec::new(), connection, connection_waker }
     }
 
-    /// Polls `connection` and its requests until the connection ends. May be cancelled and called
-    /// again.
-    pub(crate) async fn run<C: Future>(&mut self, mut connection: Pin<&mut C>) -> C::Output {
+    /// Polls the connection and the requests that it starts, until the connection ends. May be
+    /// cancelled and called again.
+    pub(crate) async fn run<T>(
+        &mut self,
+        mut poll_connection: impl FnMut(&mut RunningRequests<'a>, &mut Context<'_>) -> Poll<T>,
+    ) -> T {
         // The caller may have changed the connection.
         self.connection.wake_by_ref();
-        poll_fn(|context| self.poll(connection.as_mut(), context)).await
+        poll_fn(|context| self.poll(&mut poll_connection, context)).await
     }
 
-    fn poll<C: Future>(
+    fn poll<T>(
         &mut self,
-        mut connection: Pin<&mut C>,
+        mut poll_connection: impl FnMut(&mut RunningRequests<'a>, &mut Context<'_>) -> Poll<T>,
         context: &mut Context<'_>,
-    ) -> Poll<C::Output> {
-        // Without concurrent requests, as in HTTP/1.1, there is nothing to schedule.
-        if self.places.is_empty() {
-            let polled = connection.as_mut().poll(context);
-            self.stream.send(context);
-            if polled.is_ready() || lock(&self.arrived.0).is_empty() {
-                return polled;
-            }
-            // `run` has woken the connection, so it is polled again and gets its own waker.
-            self.start_arrived();
-        }
+    ) -> Poll<T> {
         // Turns since the last sending; 0 if nothing was written after it.
         let mut unsent = 1;
         loop {
             // Bounds the turns of the task: children may wake themselves again and again.
             let Poll::Ready(budget) = coop::poll_proceed(context) else { return Poll::Pending };
             {
-                let mut woken = lock(&self.woken.0);
+                let mut woken = lock(&self.requests.woken.0);
                 if woken.numbers.is_empty() && unsent == 0 {
                     woken.task = Some(context.waker().clone());
                     return Poll::Pending;
@@ -164,29 +145,41 @@ impl<S: AsyncWrite + Unpin> ConnectionTask<S> {
             }
             budget.made_progress();
             let mut is_connection_woken = false;
-            for index in 0..self.turn.len() {
-                match self.turn[index].checked_sub(1) {
-                    Some(place) => self.poll_request(place),
+            for child in self.turn.drain(..) {
+                match child.checked_sub(1) {
+                    Some(place) => self.requests.poll(place),
                     None => is_connection_woken = true,
                 }
             }
-            self.turn.clear();
             // Last, since the requests wake it.
             if is_connection_woken {
                 self.connection.is_woken.store(false, Ordering::Release);
                 let mut context = Context::from_waker(&self.connection_waker);
-                let polled = connection.as_mut().poll(&mut context);
+                let polled = poll_connection(&mut self.requests, &mut context);
                 if polled.is_ready() {
                     self.stream.send(&mut context);
                     return polled;
                 }
-                self.start_arrived();
                 unsent += 1;
             }
         }
     }
+}
 
-    fn poll_request(&mut self, number: usize) {
+impl<'a> RunningRequests<'a> {
+    /// Adds a request and polls it for the first time.
+    pub(crate) fn start(&mut self, request: BoxFuture<'a, ()>) {
+        let number = self.free.pop().unwrap_or_else(|| {
+            let child = Child::new(self.places.len() + 1, &self.woken);
+            let waker = Waker::from(Arc::clone(&child));
+            self.places.push(Place { request: None, child, waker });
+            self.places.len() - 1
+        });
+        self.places[number].request = Some(request);
+        self.poll(number);
+    }
+
+    fn poll(&mut self, number: usize) {
         let Place { request, child, waker } = &mut self.places[number];
         child.is_woken.store(false, Ordering::Release);
         // A waker may outlive its request.
@@ -196,29 +189,6 @@ impl<S: AsyncWrite + Unpin> ConnectionTask<S> {
             self.free.push(number);
         }
     }
-
-    fn start_arrived(&mut self) {
-        let mut arrived = lock(&self.arrived.0);
-        for request in arrived.drain(..) {
-            let place = self.free.pop().unwrap_or_else(|| {
-                let child = Child::new(self.places.len() + 1, &self.woken);
-                let waker = Waker::from(Arc::clone(&child));
-                self.places.push(Place { request: None, child, waker });
-                self.places.len() - 1
-            });
-            let place = &mut self.places[place];
-            place.request = Some(request);
-            place.child.wake_by_ref();
-        }
-    }
-}
-
-impl<S> Drop for ConnectionTask<S> {
-    fn drop(&mut self) {
-        // Breaks a reference cycle: requests hold the executor, which holds those not yet started.
-        let arrived = std::mem::take(&mut *lock(&self.arrived.0));
-        drop(arrived);
-    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -227,41 +197,35 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::{Cell, RefCell};
-
-    use hyper::rt::Executor as _;
     use tokio::sync::oneshot;
 
     use super::*;
+
+    type Request = BoxFuture<'static, ()>;
 
     /// Runs a connection that starts `requests` when it is first polled, and ends when `ends` says
     /// so. Like h2, a request wakes the connection when it has an answer. Returns how often the
     /// connection was polled.
     async fn polls_of_connection(
-        requests: Vec<Request>,
+        mut requests: Vec<Request>,
         ends: impl Fn() -> bool,
         meanwhile: impl Future<Output = ()>,
     ) -> u32 {
-        let executor = ConnectionExecutor::default();
-        let (polls, requests) = (Cell::new(0), RefCell::new(requests));
-        let waker = Arc::new(Mutex::new(Waker::noop().clone()));
-        let connection = poll_fn(|context| {
-            polls.set(polls.get() + 1);
-            *lock(&waker) = context.waker().clone();
-            for request in requests.take() {
-                let waker = Arc::clone(&waker);
-                executor.execute(async move {
+        let mut polls = 0;
+        let mut task = ConnectionTask::new(GatheredStream::new(tokio::io::sink()));
+        let running = task.run(|running, context| {
+            polls += 1;
+            for request in requests.drain(..) {
+                let connection = context.waker().clone();
+                running.start(Box::pin(async move {
                     request.await;
-                    lock(&waker).wake_by_ref();
-                });
+                    connection.wake();
+                }));
             }
             if ends() { Poll::Ready(()) } else { Poll::Pending }
         });
-        let mut connection = std::pin::pin!(connection);
-        let mut task =
-            ConnectionTask::new(executor.clone(), GatheredStream::new(tokio::io::sink()));
-        tokio::join!(task.run(connection.as_mut()), meanwhile);
-        polls.get()
+        tokio::join!(running, meanwhile);
+        polls
     }
 
     #[tokio::test]
@@ -284,8 +248,8 @@ mod tests {
             }
         };
         let ends = || answered.load(Ordering::Relaxed);
-        // Two polls start the first requests of a connection.
-        assert_eq!(polls_of_connection(requests.collect(), ends, answering).await, 2 + 1);
+        // The first poll starts the requests.
+        assert_eq!(polls_of_connection(requests.collect(), ends, answering).await, 2);
     }
 
     #[tokio::test]
@@ -304,29 +268,5 @@ mod tests {
             done.store(true, Ordering::Relaxed);
         };
         polls_of_connection(vec![restless], || done.load(Ordering::Relaxed), other).await;
-    }
-
-    #[tokio::test]
-    async fn requests_end_with_their_connection() {
-        let held = Arc::new(());
-        let request = |held: Arc<()>| async move {
-            std::future::pending::<()>().await;
-            drop(held);
-        };
-        let executor = ConnectionExecutor::default();
-        let mut task =
-            ConnectionTask::new(executor.clone(), GatheredStream::new(tokio::io::sink()));
-        executor.execute(request(Arc::clone(&held)));
-        let mut polls = 0;
-        let ended = poll_fn(|context| {
-            polls += 1;
-            context.waker().wake_by_ref();
-            if polls == 3 { Poll::Ready(()) } else { Poll::Pending }
-        });
-        task.run(std::pin::pin!(ended)).await;
-        executor.execute(request(Arc::clone(&held)));
-        assert_eq!(Arc::strong_count(&held), 3);
-        drop(task);
-        assert_eq!(Arc::strong_count(&held), 1);
     }
 }

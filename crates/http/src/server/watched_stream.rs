@@ -1,5 +1,5 @@
-//! A stream that records its activity in the [`ConnectionState`] of its connection, and counts its
-//! bytes.
+//! A stream that detects the protocol of its client, records its activity in the
+//! [`ConnectionState`] of its connection, and counts its bytes.
 
 use std::{
     io,
@@ -8,21 +8,29 @@ use std::{
     task::{Context, Poll},
 };
 
+use bytes::{Buf as _, Bytes};
 use mainstay_world::Stream;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
 use crate::{server::connection::ConnectionState, traffic::ClientTraffic};
 
 /// The connection preface of HTTP/2 (RFC 9113, section 3.4).
-const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(super) const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// The version of HTTP on a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Http1,
+    Http2,
+}
 
 /// The stream of a client.
 pub(crate) struct WatchedStream {
     stream: Stream,
     state: Arc<ConnectionState>,
     traffic: Arc<ClientTraffic>,
-    /// The rest of the preface that is still expected; empty once the protocol is known.
-    preface: &'static [u8],
+    /// The bytes that told the protocol, until they are read again.
+    first: Bytes,
 }
 
 impl WatchedStream {
@@ -31,21 +39,24 @@ impl WatchedStream {
         state: Arc<ConnectionState>,
         traffic: Arc<ClientTraffic>,
     ) -> Self {
-        Self { stream, state, traffic, preface: HTTP2_PREFACE }
+        Self { stream, state, traffic, first: Bytes::new() }
     }
 
-    /// Detects the protocol of the client.
-    fn listen(&mut self, bytes: &[u8]) {
-        let compared = bytes.len().min(self.preface.len());
-        let (next, rest) = self.preface.split_at(compared);
-        if bytes[..compared] != *next {
-            self.preface = &[];
-            return;
+    /// Reads until the protocol is known. The following reads start at the first byte again.
+    pub(crate) async fn detect_protocol(&mut self) -> io::Result<Protocol> {
+        let (mut first, mut len) = ([0; HTTP2_PREFACE.len()], 0);
+        while len < first.len() && HTTP2_PREFACE.starts_with(&first[..len]) {
+            match self.read(&mut first[len..]).await? {
+                0 => break,
+                read => len += read,
+            }
         }
-        self.preface = rest;
-        if rest.is_empty() {
-            self.state.multiplex();
+        self.first = Bytes::copy_from_slice(&first[..len]);
+        if self.first != HTTP2_PREFACE {
+            return Ok(Protocol::Http1);
         }
+        self.state.multiplex();
+        Ok(Protocol::Http2)
     }
 
     fn note_write(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -66,15 +77,18 @@ impl AsyncRead for WatchedStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if !self.first.is_empty() {
+            let len = self.first.len().min(buffer.remaining());
+            buffer.put_slice(&self.first[..len]);
+            self.first.advance(len);
+            return Poll::Ready(Ok(()));
+        }
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
-        let bytes = &buffer.filled()[before..];
-        if !bytes.is_empty() {
+        let len = buffer.filled().len() - before;
+        if len > 0 {
             self.state.read();
-            self.traffic.count_received(bytes.len());
-            if !self.preface.is_empty() {
-                self.listen(bytes);
-            }
+            self.traffic.count_received(len);
         }
         read
     }
@@ -114,31 +128,37 @@ impl AsyncWrite for WatchedStream {
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::io::AsyncWriteExt as _;
 
     use super::*;
     use crate::server::connection::Connections;
 
-    /// Whether a connection counts as HTTP/2 after its client has sent `pieces`.
-    async fn is_http2_after(pieces: &[&[u8]]) -> bool {
-        let open = Arc::new(Connections::new(1)).open().expect("there is room");
-        let (mut client, server) = tokio::io::duplex(64);
-        let mut stream =
-            WatchedStream::new(Box::new(server), Arc::clone(&open.state), Arc::default());
-        for piece in pieces {
-            client.write_all(piece).await.expect("is sent");
-            let mut read = vec![0; piece.len()];
-            stream.read_exact(&mut read).await.expect("arrives");
-        }
-        open.state.is_multiplexed()
-    }
-
     #[tokio::test]
-    async fn a_client_that_speaks_http2_is_known_by_its_preface_before_its_first_call() {
-        assert!(is_http2_after(&[HTTP2_PREFACE]).await);
-        assert!(is_http2_after(&[&HTTP2_PREFACE[..5], &HTTP2_PREFACE[5..], b"frames"]).await);
-        assert!(!is_http2_after(&[&HTTP2_PREFACE[..23]]).await, "it is not whole yet");
-        assert!(!is_http2_after(&[b"PUT / HTTP/1.1\r\n", HTTP2_PREFACE]).await);
-        assert!(!is_http2_after(&[]).await);
+    async fn the_protocol_is_detected_however_the_bytes_arrive_and_none_of_them_is_lost() {
+        for (sent, wanted) in [
+            (HTTP2_PREFACE.to_vec(), Protocol::Http2),
+            ([HTTP2_PREFACE, b"frames"].concat(), Protocol::Http2),
+            (HTTP2_PREFACE[..23].to_vec(), Protocol::Http1),
+            ([b"PUT / HTTP/1.1\r\n", HTTP2_PREFACE].concat(), Protocol::Http1),
+            (Vec::new(), Protocol::Http1),
+        ] {
+            for bytes_at_once in [1, 5, 64] {
+                let open = Arc::new(Connections::new(1)).open().expect("there is room");
+                let (mut client, server) = tokio::io::duplex(bytes_at_once);
+                let mut stream =
+                    WatchedStream::new(Box::new(server), Arc::clone(&open.state), Arc::default());
+                let sending = async {
+                    client.write_all(&sent).await.expect("is sent");
+                    drop(client);
+                };
+                let reading = async {
+                    assert_eq!(stream.detect_protocol().await.expect("is read"), wanted);
+                    let mut read = Vec::new();
+                    stream.read_to_end(&mut read).await.expect("is read");
+                    assert_eq!(read, sent);
+                };
+                tokio::join!(sending, reading);
+            }
+        }
     }
 }

@@ -355,16 +355,6 @@ proptest! {
     }
 
     #[test]
-    fn bytes_that_are_not_http_2_pass_unchanged(
-        preface_bytes in 0..PREFACE.len(),
-        rest in prop::collection::vec(any::<u8>(), 0..300),
-        lens in prop::collection::vec(1..30_usize, 1..6),
-    ) {
-        let bytes = [&PREFACE[..preface_bytes], b"\n", &rest].concat();
-        prop_assert!(read_through(bytes.clone(), &lens) == bytes, "it was changed");
-    }
-
-    #[test]
     fn a_stream_of_damaged_frames_is_read_to_its_end(
         requests in requests(),
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..10),

@@ -1,0 +1,52 @@
+//! Serves a connection of HTTP/1.1 with hyper.
+
+use std::{convert::Infallible, future::poll_fn, pin::pin, sync::Arc};
+
+use futures_util::FutureExt as _;
+use hyper::{server::conn::http1::Builder, service::service_fn};
+use hyper_util::rt::TokioIo;
+use mainstay_world::WhenWoken;
+
+use super::{
+    connection::AnsweringBody,
+    gathered_stream::GatheredStream,
+    responder::{Caller, HEAD_BYTES_MAX},
+    watched_stream::WatchedStream,
+};
+use crate::request_body::RequestBody;
+
+/// Answers the requests of `caller` until the connection ends. After `closing`, it is closed as
+/// soon as it is idle.
+pub(super) async fn serve(
+    stream: WatchedStream,
+    caller: &Caller,
+    closing: impl Future<Output = ()> + Send,
+) -> hyper::Result<()> {
+    let service = service_fn(|request| {
+        let answering = Arc::clone(&caller.open.state).answer();
+        caller.answer(RequestBody::of_http1(request)).map(|response| {
+            Ok::<_, Infallible>(response.map(|body| AnsweringBody::new(body, answering)))
+        })
+    });
+    let stream = GatheredStream::new(stream);
+    // `stamp` writes the date, since hyper would read the clock of the OS instead of the node's.
+    // `pipeline_flush` must stay off. It delays answers while input is pending, so the errors for
+    // malformed input and for too large heads would never be sent.
+    let connection = Builder::new()
+        .auto_date_header(false)
+        .max_buf_size(HEAD_BYTES_MAX as usize)
+        .serve_connection(TokioIo::new(stream.clone()), service);
+    let mut connection = pin!(connection);
+    let mut closing = WhenWoken::new(closing).fuse();
+    poll_fn(|context| {
+        let mut served = connection.as_mut().poll(context);
+        // After the poll, so that a request that has already arrived is answered.
+        if served.is_pending() && closing.poll_unpin(context).is_ready() {
+            connection.as_mut().graceful_shutdown();
+            served = connection.as_mut().poll(context);
+        }
+        stream.send(context);
+        served
+    })
+    .await
+}

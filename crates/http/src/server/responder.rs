@@ -1,0 +1,94 @@
+//! Answers the requests of a connection, whichever version of HTTP it speaks.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use futures_util::{FutureExt as _, future::ready};
+use http::{
+    HeaderValue, Request, Response, Version,
+    header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
+};
+use mainstay_service::CertificateUser;
+use mainstay_tls::CertifiedClient;
+use mainstay_world::BoxFuture;
+
+use super::{brief::Refusal, connection::OpenConnection, web_pages::WebPages};
+use crate::{
+    body::Body, front::Front, problem::Problem, request_body::RequestBody, route::Route,
+    router::Router,
+};
+
+/// The largest head of a request.
+pub(super) const HEAD_BYTES_MAX: u32 = 64 * 1024;
+
+const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
+
+/// What a running node answers with.
+pub(super) struct Handlers {
+    pub(super) front: Arc<Front>,
+    pub(super) router: Router,
+    pub(super) web_pages: WebPages,
+}
+
+/// The source of the answers on a connection. Both variants share one type, because the generic
+/// code of hyper and h2 is compiled for each type.
+pub(super) enum Responder {
+    Handlers(Arc<Handlers>),
+    Refusal(Refusal),
+}
+
+/// The client of a connection, and who answers it.
+pub(super) struct Caller {
+    pub(super) responder: Responder,
+    pub(super) address: SocketAddr,
+    pub(super) certified: Option<CertifiedClient>,
+    pub(super) open: OpenConnection,
+}
+
+impl Caller {
+    /// Answers one request. Not `async`, for the reason given at [`Front::answer`].
+    pub(super) fn answer(
+        &self,
+        mut request: Request<RequestBody>,
+    ) -> impl Future<Output = Response<Body>> {
+        let is_grpc = is_grpc(&request);
+        if let Some(name) = self.certified.as_ref().and_then(CertifiedClient::name) {
+            request.extensions_mut().insert(CertificateUser(Arc::clone(name)));
+        }
+        let refused = |response| (Box::pin(ready(response)) as BoxFuture<'_, _>).left_future();
+        let answering = match &self.responder {
+            Responder::Refusal(refusal) => refused(refusal.respond(&request)),
+            Responder::Handlers(handlers) => match handlers.web_pages.check(&request) {
+                Ok(()) => {
+                    handlers.front.answer(&handlers.router, self.address, request).right_future()
+                }
+                Err(problem) => refused(handlers.refuse(&request, problem)),
+            },
+        };
+        answering.map(move |mut response| {
+            // Keeps browsers from sniffing a stored value and rendering it as a page.
+            if !is_grpc {
+                response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
+            }
+            response
+        })
+    }
+}
+
+impl Handlers {
+    /// Answers a request that is refused before it is dispatched.
+    fn refuse<B>(&self, request: &Request<B>, problem: Problem) -> Response<Body> {
+        let response = problem.respond(self.front.stamp.now());
+        let route = Route::of(request.uri().path());
+        self.front.requests.count(route, request.method(), response.status(), Duration::ZERO);
+        response
+    }
+}
+
+/// Whether this is a call of gRPC, which browsers cannot make.
+fn is_grpc<B>(request: &Request<B>) -> bool {
+    request.version() == Version::HTTP_2
+        && request
+            .headers()
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
