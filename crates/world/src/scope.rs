@@ -20,7 +20,8 @@ use std::{
 use crate::node_clock::NodeClock;
 
 tokio::task_local! {
-    static SCOPE: ScopeState;
+    /// `None` in a task that was spawned outside any scope.
+    static SCOPE: Option<ScopeState>;
 }
 
 /// The task-local state.
@@ -51,7 +52,7 @@ impl Scope {
 
     /// Runs `future` and everything it [`spawn`]s inside this scope.
     pub async fn run<F: Future>(self, future: F) -> F::Output {
-        let state = ScopeState { seed: Cell::new(self.seed), clock: Arc::clone(&self.clock) };
+        let state = Some(ScopeState { seed: Cell::new(self.seed), clock: Arc::clone(&self.clock) });
         if self.clock.is_real() {
             SCOPE.scope(state, future).await
         } else {
@@ -78,19 +79,19 @@ where
 
 #[track_caller]
 fn spawn_boxed<T: Send + 'static>(future: BoxFuture<'static, T>) -> JoinHandle<T> {
-    let child = SCOPE.try_with(|scope| ScopeState {
+    let child = with_scope(|scope| ScopeState {
         seed: Cell::new(split_mix(draw(&scope.seed), FORK)),
         clock: Arc::clone(&scope.clock),
     });
-    let future: BoxFuture<'static, T> = match child {
-        Ok(child) if child.clock.is_real() => Box::pin(SCOPE.scope(child, future)),
-        Ok(child) => {
-            let future = gated(Arc::clone(&child.clock), future);
-            Box::pin(SCOPE.scope(child, future))
-        }
-        Err(_outside) => future,
+    let future = match &child {
+        Some(child) if !child.clock.is_real() => Box::pin(gated(Arc::clone(&child.clock), future)),
+        Some(_) | None => future,
     };
-    tokio::spawn(future)
+    tokio::spawn(SCOPE.scope(child, future))
+}
+
+fn with_scope<T>(read: impl FnOnce(&ScopeState) -> T) -> Option<T> {
+    SCOPE.try_with(|scope| scope.as_ref().map(read)).ok().flatten()
 }
 
 /// A boxed future.
@@ -121,7 +122,7 @@ async fn gated<F: Future>(clock: Arc<NodeClock>, future: F) -> F::Output {
 /// system.
 #[must_use]
 pub fn random_u64() -> u64 {
-    SCOPE.try_with(|scope| draw(&scope.seed)).unwrap_or_else(|_outside| os_entropy())
+    with_scope(|scope| draw(&scope.seed)).unwrap_or_else(os_entropy)
 }
 
 /// Fills `bytes` with random numbers of the calling task.
@@ -133,7 +134,7 @@ pub fn random_bytes(bytes: &mut [u8]) {
 
 /// The clock of the calling task; `None` outside any scope.
 pub(crate) fn with_clock<T>(read: impl FnOnce(&NodeClock) -> T) -> Option<T> {
-    SCOPE.try_with(|scope| read(&scope.clock)).ok()
+    with_scope(|scope| read(&scope.clock))
 }
 
 /// The increments of SplitMix64 for drawing and for forking; they differ so that the streams of two
