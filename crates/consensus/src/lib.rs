@@ -60,6 +60,7 @@ mod versions;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use mainstay_kv::{Settings, Store};
 use mainstay_storage::Storage;
 use mainstay_world::{self as world, BoxFuture, Instant, Listener, World};
@@ -169,17 +170,33 @@ impl Consensus {
     /// # Errors
     /// [`ReadIndexError`]: no leader, or the deadline passed.
     pub async fn read_index(&self, deadline: Instant) -> Result<(), ReadIndexError> {
-        let outcome = self.try_read_index(deadline).await;
+        self.read_index_for(None, deadline).await
+    }
+
+    /// As [`Self::read_index`], for a caller that reads `key` next, which is prefetched.
+    ///
+    /// # Errors
+    /// As [`Self::read_index`].
+    pub async fn read_index_for(
+        &self,
+        key: Option<&Bytes>,
+        deadline: Instant,
+    ) -> Result<(), ReadIndexError> {
+        let outcome = self.try_read_index(key, deadline).await;
         if outcome.is_err() {
             self.counters.read_indexes_failed.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         }
         outcome
     }
 
-    async fn try_read_index(&self, deadline: Instant) -> Result<(), ReadIndexError> {
+    async fn try_read_index(
+        &self,
+        key: Option<&Bytes>,
+        deadline: Instant,
+    ) -> Result<(), ReadIndexError> {
         let running = self.core.running().ok_or(ReadIndexError::NotReady)?;
         let left = deadline.since(Instant::now());
-        match world::timeout(left, running.reads.catch_up()).await {
+        match world::timeout(left, running.reads.catch_up(key.cloned())).await {
             Ok(outcome) => outcome,
             Err(_elapsed) if self.core.signals.leadership.borrow().leader.is_none() => {
                 Err(ReadIndexError::NoLeader)

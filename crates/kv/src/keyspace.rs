@@ -187,14 +187,26 @@ impl Keyspace {
         self.prefetch(&self.index.closest_to_each(keys));
     }
 
+    /// As [`Self::read_ahead`], with the beginnings of their values.
+    pub(crate) fn read_ahead_with_values(&self, keys: &[&[u8]]) {
+        let newest = self.index.closest_to_each(keys);
+        self.prefetch(&newest);
+        let versions = newest.iter().filter_map(|newest| self.log.get(newest.ordinal()));
+        let values: Vec<_> = versions.map(|version| version.value.as_slice()).collect();
+        // One byte of each cache line; the processor follows longer values by itself.
+        let lines = values.iter().flat_map(|value| value.iter().step_by(64).take(4));
+        std::hint::black_box(lines.fold(0, |sum, byte| sum ^ byte));
+    }
+
     /// Prefetches versions into the processor's caches.
     pub(crate) fn prefetch(&self, newest: &[VersionRef]) {
         // The slots are found without reading the versions. The loop below does nothing but read
         // them, so the CPU has many cache misses in flight at once.
         let slots: Vec<_> = newest.iter().filter_map(|it| self.log.slot(it.ordinal())).collect();
-        let looked_at = slots.iter().filter_map(|slot| slot.as_ref());
-        let sum =
-            looked_at.fold(0, |sum, version| sum ^ version.chain_number ^ version.sub_revision);
+        // A version lies in up to three cache lines, so its three parts are read.
+        let sum = slots.iter().filter_map(|slot| slot.as_ref()).fold(0, |sum, version| {
+            sum ^ (version.key.len() ^ version.value.len()) as u64 ^ u64::from(version.chain_number)
+        });
         std::hint::black_box(sum);
     }
 

@@ -55,7 +55,8 @@ impl Door {
                 Box::pin(writes.fallback.catch_up(consensus, context, staleness_max)).await?
             }
             (Consistency::Linearizable, _) => {
-                consensus.read_index(context.deadline).await?;
+                let key = if let Access::Read(range) = access { Some(&range.start) } else { None };
+                consensus.read_index_for(key, context.deadline).await?;
                 Freshness::Linearizable
             }
         };

@@ -15,8 +15,9 @@
 //! Reads never rely on the leader lease: a restarted follower has forgotten that it granted one.
 //! Confirmations are not counted by openraft alone, see [`Contact`](crate::peer::contact::Contact).
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use futures_util::{FutureExt as _, future};
 use mainstay_storage::Storage;
 use mainstay_world::{self as world, Buggify};
@@ -51,6 +52,10 @@ const STAGGER: Duration = Duration::from_millis(5);
 /// The longest wait for the leader's answer; readers ask again after it.
 const ROUND_DEADLINE: Duration = Duration::from_secs(1);
 
+/// The numbers of readers whose keys are prefetched together, so that their cache misses overlap.
+/// Fewer gain nothing, and more would be evicted before they are read.
+const PREFETCHED: Range<usize> = 4..256;
+
 /// The pause before a node without a leader asks again, unless one appears sooner.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -81,8 +86,12 @@ enum Waiting {
     Follower(oneshot::Sender<Option<u64>>),
 }
 
-/// Receives an answer when this node's store is up to date.
-type Reader = oneshot::Sender<Result<(), ReadIndexError>>;
+/// A reader that waits until this node's store is up to date.
+struct Reader {
+    answer: oneshot::Sender<Result<(), ReadIndexError>>,
+    /// The key that it reads then.
+    key: Option<Bytes>,
+}
 
 /// The task's dependencies.
 pub(crate) struct ReadTask {
@@ -106,9 +115,9 @@ impl Reads {
 
     /// Returns when the local store holds all that was committed when this was called. The caller
     /// sets the deadline.
-    pub(crate) async fn catch_up(&self) -> Result<(), ReadIndexError> {
+    pub(crate) async fn catch_up(&self, key: Option<Bytes>) -> Result<(), ReadIndexError> {
         let (answer, outcome) = oneshot::channel();
-        let queued = self.queue.try_send(Waiting::Reader(answer));
+        let queued = self.queue.try_send(Waiting::Reader(Reader { answer, key }));
         queued.map_err(|_full| ReadIndexError::Timeout)?;
         outcome.await.map_err(|_ended| ReadIndexError::ShuttingDown)?
     }
@@ -182,7 +191,7 @@ impl ReadTask {
         }
         let mut leadership = self.leadership.clone();
         loop {
-            readers.retain(|reader| !reader.is_closed());
+            readers.retain(|reader| !reader.answer.is_closed());
             let seen = *leadership.borrow_and_update();
             if !seen.leads {
                 followers.clear();
@@ -210,8 +219,13 @@ impl ReadTask {
             Ok(_applied) => Ok(()),
             Err(_ended) => Err(ReadIndexError::ShuttingDown),
         };
+        if readers.len() >= PREFETCHED.start {
+            let keys = readers.iter().filter_map(|reader| reader.key.as_deref());
+            let keys: Vec<_> = keys.take(PREFETCHED.end).collect();
+            self.store.read(|store| store.prefetch(&keys));
+        }
         for reader in readers {
-            let _ = reader.send(outcome.clone());
+            let _ = reader.answer.send(outcome.clone());
         }
     }
 

@@ -23,6 +23,11 @@ impl Store {
         self.keyspace.range(query)
     }
 
+    /// Prefetches keys that are about to be read, as [`Self::read_ahead`] does for commands.
+    pub fn prefetch(&self, keys: &[&[u8]]) {
+        self.keyspace.read_ahead_with_values(keys);
+    }
+
     /// As [`Self::range`], but `count` is the number of returned pairs: counting all keys of a
     /// large range costs far more than reading a page of it.
     ///
