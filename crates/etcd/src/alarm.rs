@@ -107,16 +107,15 @@ impl Shared {
     /// The member does not exist, or the write failed.
     pub(crate) async fn raise(
         &self,
-        context: RequestContext,
+        context: &RequestContext,
         alarm: &AlarmMember,
     ) -> Result<(), Status> {
         let is_member = self.consensus().status().members.contains_key(&alarm.member_id);
         if alarm.member_id != NO_MEMBER && !is_member {
             return Err(error::member_not_found());
         }
-        let raised =
-            self.door.lease_grant(context.clone(), lease_of(alarm), LEASE_TTL_MS_MAX).await;
-        self.see_alarms(&context).await;
+        let raised = self.door.lease_grant(context, lease_of(alarm), LEASE_TTL_MS_MAX).await;
+        self.see_alarms(context).await;
         match raised {
             Ok(_) | Err(DoorError::Refused(Refusal::LeaseExists { .. })) => Ok(()),
             Err(error) => Err(error::of_door(error)),
@@ -129,11 +128,11 @@ impl Shared {
     /// The write failed.
     pub(crate) async fn end(
         &self,
-        context: RequestContext,
+        context: &RequestContext,
         alarm: &AlarmMember,
     ) -> Result<bool, Status> {
-        let ended = self.door.lease_revoke(context.clone(), lease_of(alarm)).await;
-        self.see_alarms(&context).await;
+        let ended = self.door.lease_revoke(context, lease_of(alarm)).await;
+        self.see_alarms(context).await;
         match ended {
             Ok(_) => Ok(true),
             Err(DoorError::Refused(Refusal::LeaseNotFound { .. })) => Ok(false),

@@ -36,7 +36,7 @@ const BCRYPT_LEN: usize = 60;
 /// Runs a command; returns the header of its answer.
 async fn change(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     command: AuthCommand,
 ) -> Result<Option<ResponseHeader>, Status> {
     let changed = api.door.change_auth(context, command).await.map_err(error::of_door)?;
@@ -45,7 +45,7 @@ async fn change(
 
 pub(crate) async fn enable(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     _request: AuthEnableRequest,
 ) -> Result<AuthEnableResponse, Status> {
     let enabled = api.door.enable_auth(context).await.map_err(error::of_door)?;
@@ -55,7 +55,7 @@ pub(crate) async fn enable(
 
 pub(crate) async fn disable(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     _request: AuthDisableRequest,
 ) -> Result<AuthDisableResponse, Status> {
     let header = change(api, context, AuthCommand::Disable).await?;
@@ -64,10 +64,10 @@ pub(crate) async fn disable(
 
 pub(crate) async fn status(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     _request: AuthStatusRequest,
 ) -> Result<AuthStatusResponse, Status> {
-    let status = api.door.auth_status(&context).await;
+    let status = api.door.auth_status(context).await;
     let (enabled, auth_revision) = status.map_err(error::of_door)?;
     let header = Some(api.header());
     Ok(AuthStatusResponse { header, enabled, auth_revision })
@@ -75,11 +75,11 @@ pub(crate) async fn status(
 
 pub(crate) async fn authenticate(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: AuthenticateRequest,
 ) -> Result<AuthenticateResponse, Status> {
     let AuthenticateRequest { name, password } = request;
-    let token = api.door.log_in(&context, &name, &secret(password)).await;
+    let token = api.door.log_in(context, &name, &secret(password)).await;
     let token = token.map_err(|error| of_login(error::of_door(error)))?;
     let token = String::from_utf8(token.to_vec())
         .map_err(|_no_text| Status::internal("a token is text"))?;
@@ -88,7 +88,7 @@ pub(crate) async fn authenticate(
 
 pub(crate) async fn user_add(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: AuthUserAddRequest,
 ) -> Result<AuthUserAddResponse, Status> {
     let AuthUserAddRequest { name, password, options, hashed_password } = request;
@@ -106,11 +106,11 @@ pub(crate) async fn user_add(
 
 pub(crate) async fn user_get(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: AuthUserGetRequest,
 ) -> Result<AuthUserGetResponse, Status> {
     let AuthUserGetRequest { name } = request;
-    let auth = api.door.auth(&context, Access::User(&name)).await.map_err(error::of_door)?;
+    let auth = api.door.auth(context, Access::User(&name)).await.map_err(error::of_door)?;
     let user = auth.user(&name).ok_or_else(error::user_not_found)?;
     let roles = user.roles().map(str::to_owned).collect();
     Ok(AuthUserGetResponse { header: Some(api.header()), roles })
@@ -118,17 +118,17 @@ pub(crate) async fn user_get(
 
 pub(crate) async fn user_list(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     _request: AuthUserListRequest,
 ) -> Result<AuthUserListResponse, Status> {
-    let auth = api.door.auth(&context, Access::Administer).await.map_err(error::of_door)?;
+    let auth = api.door.auth(context, Access::Administer).await.map_err(error::of_door)?;
     let users = auth.users().map(|(name, _user)| name.to_owned()).collect();
     Ok(AuthUserListResponse { header: Some(api.header()), users })
 }
 
 pub(crate) async fn user_delete(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: AuthUserDeleteRequest,
 ) -> Result<AuthUserDeleteResponse, Status> {
     let AuthUserDeleteRequest { name } = request;
@@ -138,7 +138,7 @@ pub(crate) async fn user_delete(
 
 pub(crate) async fn user_change_password(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: AuthUserChangePasswordRequest,
 ) -> Result<AuthUserChangePasswordResponse, Status> {
     let AuthUserChangePasswordRequest { name, password, hashed_password } = request;
@@ -153,7 +153,7 @@ pub(crate) async fn user_change_password(
 
 pub(crate) async fn user_grant_role(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: AuthUserGrantRoleRequest,
 ) -> Result<AuthUserGrantRoleResponse, Status> {
     let AuthUserGrantRoleRequest { user, role } = request;
@@ -163,7 +163,7 @@ pub(crate) async fn user_grant_role(
 
 pub(crate) async fn user_revoke_role(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: AuthUserRevokeRoleRequest,
 ) -> Result<AuthUserRevokeRoleResponse, Status> {
     let AuthUserRevokeRoleRequest { name, role } = request;
@@ -173,7 +173,7 @@ pub(crate) async fn user_revoke_role(
 
 pub(crate) async fn role_add(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: AuthRoleAddRequest,
 ) -> Result<AuthRoleAddResponse, Status> {
     let AuthRoleAddRequest { name } = request;
@@ -183,11 +183,11 @@ pub(crate) async fn role_add(
 
 pub(crate) async fn role_get(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: AuthRoleGetRequest,
 ) -> Result<AuthRoleGetResponse, Status> {
     let AuthRoleGetRequest { role } = request;
-    let auth = api.door.auth(&context, Access::Role(&role)).await.map_err(error::of_door)?;
+    let auth = api.door.auth(context, Access::Role(&role)).await.map_err(error::of_door)?;
     let permissions = auth.role(&role).ok_or_else(error::role_not_found)?;
     let perm = if role == ROOT {
         vec![all_keys()]
@@ -199,17 +199,17 @@ pub(crate) async fn role_get(
 
 pub(crate) async fn role_list(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     _request: AuthRoleListRequest,
 ) -> Result<AuthRoleListResponse, Status> {
-    let auth = api.door.auth(&context, Access::Administer).await.map_err(error::of_door)?;
+    let auth = api.door.auth(context, Access::Administer).await.map_err(error::of_door)?;
     let roles = auth.roles().map(|(name, _permissions)| name.to_owned()).collect();
     Ok(AuthRoleListResponse { header: Some(api.header()), roles })
 }
 
 pub(crate) async fn role_delete(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: AuthRoleDeleteRequest,
 ) -> Result<AuthRoleDeleteResponse, Status> {
     let AuthRoleDeleteRequest { role } = request;
@@ -219,7 +219,7 @@ pub(crate) async fn role_delete(
 
 pub(crate) async fn role_grant_permission(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: AuthRoleGrantPermissionRequest,
 ) -> Result<AuthRoleGrantPermissionResponse, Status> {
     let AuthRoleGrantPermissionRequest { name, perm } = request;
@@ -232,7 +232,7 @@ pub(crate) async fn role_grant_permission(
 
 pub(crate) async fn role_revoke_permission(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: AuthRoleRevokePermissionRequest,
 ) -> Result<AuthRoleRevokePermissionResponse, Status> {
     let AuthRoleRevokePermissionRequest { role, key, range_end } = request;

@@ -20,26 +20,26 @@ const SCHEMES: [&str; 2] = ["http://", "https://"];
 
 pub(crate) async fn member_list(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: MemberListRequest,
 ) -> Result<MemberListResponse, Status> {
     if request.linearizable {
-        api.catch_up(&context).await?;
+        api.catch_up(context).await?;
     }
-    api.require(&context, "member_list", Access::Status).await?;
+    api.require(context, "member_list", Access::Status).await?;
     let members = members(api);
     Ok(MemberListResponse { header: header(api), members })
 }
 
 pub(crate) async fn member_add(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: MemberAddRequest,
 ) -> Result<MemberAddResponse, Status> {
     let MemberAddRequest { peer_ur_ls, .. } = request;
-    api.require(&context, "change_members", Access::Administer).await?;
+    api.require(context, "change_members", Access::Administer).await?;
     let peer_address = address(&peer_ur_ls)?;
-    let change = change(api, &context, MemberWish::Add { peer_address, id: None }).await?;
+    let change = change(api, context, MemberWish::Add { peer_address, id: None }).await?;
     let members = members(api);
     let added = |member: &&Member| member.id == change.id;
     let member = members.iter().find(added).cloned().unwrap_or_else(|| Member {
@@ -54,40 +54,40 @@ pub(crate) async fn member_add(
 
 pub(crate) async fn member_remove(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: MemberRemoveRequest,
 ) -> Result<MemberRemoveResponse, Status> {
     let MemberRemoveRequest { id } = request;
-    change(api, &context, MemberWish::Remove { id }).await?;
+    change(api, context, MemberWish::Remove { id }).await?;
     let members = members(api).into_iter().filter(|member| member.id != id).collect();
     Ok(MemberRemoveResponse { header: header(api), members })
 }
 
 pub(crate) async fn member_update(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse, Status> {
     let MemberUpdateRequest { id, peer_ur_ls } = request;
-    api.require(&context, "change_members", Access::Administer).await?;
+    api.require(context, "change_members", Access::Administer).await?;
     let mut record = member(api, id)?.record;
     record.peer_address = address(&peer_ur_ls)?;
-    change(api, &context, MemberWish::Describe(record)).await?;
+    change(api, context, MemberWish::Describe(record)).await?;
     let members = members(api);
     Ok(MemberUpdateResponse { header: header(api), members })
 }
 
 pub(crate) async fn member_promote(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: MemberPromoteRequest,
 ) -> Result<MemberPromoteResponse, Status> {
     let MemberPromoteRequest { id } = request;
-    api.require(&context, "change_members", Access::Administer).await?;
+    api.require(context, "change_members", Access::Administer).await?;
     if member(api, id)?.voter {
         return Err(error::not_a_learner());
     }
-    change(api, &context, MemberWish::Promote { id }).await?;
+    change(api, context, MemberWish::Promote { id }).await?;
     let members = members(api);
     Ok(MemberPromoteResponse { header: header(api), members })
 }

@@ -22,7 +22,7 @@ use crate::{
 
 pub(crate) async fn campaign(
     api: &Arc<Shared>,
-    context: RequestContext,
+    context: &RequestContext,
     request: CampaignRequest,
 ) -> Result<CampaignResponse, Status> {
     let CampaignRequest { name, lease, value } = request;
@@ -48,7 +48,7 @@ pub(crate) async fn campaign(
 
 pub(crate) async fn proclaim(
     api: &Arc<Shared>,
-    context: RequestContext,
+    context: &RequestContext,
     request: ProclaimRequest,
 ) -> Result<ProclaimResponse, Status> {
     let ProclaimRequest { leader, value } = request;
@@ -63,7 +63,7 @@ pub(crate) async fn proclaim(
 
 pub(crate) async fn leader(
     api: &Arc<Shared>,
-    context: RequestContext,
+    context: &RequestContext,
     request: LeaderRequest,
 ) -> Result<LeaderResponse, Status> {
     let LeaderRequest { name } = request;
@@ -79,7 +79,7 @@ pub(crate) fn observe(
     request: LeaderRequest,
 ) -> Result<Answers<LeaderResponse>, Status> {
     let LeaderRequest { name } = request;
-    let observer = Observer { client: Client::new(api, context), name, leader: None };
+    let observer = Observer { client: Client::new(api, &context), name, leader: None };
     let leaders = stream::try_unfold(observer, |mut observer| async move {
         Ok::<_, Status>(Some((observer.next().await?, observer)))
     });
@@ -88,7 +88,7 @@ pub(crate) fn observe(
 
 pub(crate) async fn resign(
     api: &Arc<Shared>,
-    context: RequestContext,
+    context: &RequestContext,
     request: ResignRequest,
 ) -> Result<ResignResponse, Status> {
     let ResignRequest { leader } = request;

@@ -41,7 +41,7 @@ const LEASE: &str = "etcdserverpb.Lease";
 
 pub(crate) async fn check(
     api: &Shared,
-    _context: RequestContext,
+    _context: &RequestContext,
     request: HealthCheckRequest,
 ) -> Result<HealthCheckResponse, Status> {
     match Serving::look(api).of(&request.service) {
@@ -52,7 +52,7 @@ pub(crate) async fn check(
 
 pub(crate) async fn list(
     api: &Shared,
-    _context: RequestContext,
+    _context: &RequestContext,
     _request: HealthListRequest,
 ) -> Result<HealthListResponse, Status> {
     let serving = Serving::look(api);

@@ -22,25 +22,24 @@ use crate::{
 
 pub(crate) async fn range(
     api: &Shared,
-    mut context: RequestContext,
+    context: &RequestContext,
     request: RangeRequest,
 ) -> Result<RangeResponse, Status> {
-    if !request.range_end.is_empty() {
-        context.priority = Priority::Scan;
-    }
+    let scan = (!request.range_end.is_empty()).then(|| context.with_priority(Priority::Scan));
+    let context = scan.as_deref().unwrap_or(context);
     let consistency = consistency(request.serializable);
     let query = range_query(request)?;
-    let read = api.door.range(&context, consistency, &query).await.map_err(error::of_door)?;
+    let read = api.door.range(context, consistency, &query).await.map_err(error::of_door)?;
     let header = Some(api.header_at(read.revision));
     Ok(RangeResponse { header, ..range_response(read.answer) })
 }
 
 pub(crate) async fn put(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: PutRequest,
 ) -> Result<PutResponse, Status> {
-    api.may_write(&context, Write::Grows).await?;
+    api.may_write(context, Write::Grows).await?;
     check_size(&request)?;
     let written = api.door.put(context, put_command(request)?).await.map_err(error::of_door)?;
     let header = Some(api.header_at(written.revision));
@@ -50,10 +49,10 @@ pub(crate) async fn put(
 
 pub(crate) async fn delete_range(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: DeleteRangeRequest,
 ) -> Result<DeleteRangeResponse, Status> {
-    api.may_write(&context, Write::Frees).await?;
+    api.may_write(context, Write::Frees).await?;
     let written =
         api.door.delete(context, delete_command(request)?).await.map_err(error::of_door)?;
     let header = Some(api.header_at(written.revision));
@@ -64,12 +63,12 @@ pub(crate) async fn delete_range(
 
 pub(crate) async fn txn(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: TxnRequest,
 ) -> Result<TxnResponse, Status> {
     if !txn::only_reads(&request) {
         let write = if txn::has_put(&request) { Write::Grows } else { Write::Frees };
-        api.may_write(&context, write).await?;
+        api.may_write(context, write).await?;
         check_size(&request)?;
     }
     let consistency = consistency(txn::is_serializable(&request));
@@ -82,11 +81,11 @@ pub(crate) async fn txn(
 
 pub(crate) async fn compact(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: CompactionRequest,
 ) -> Result<CompactionResponse, Status> {
     let CompactionRequest { revision, .. } = request;
-    api.may_write(&context, Write::Frees).await?;
+    api.may_write(context, Write::Frees).await?;
     // A negative revision is refused like revision 0.
     let revision = u64::try_from(revision).unwrap_or_default();
     let written = api.door.compact(context, revision).await.map_err(error::of_door)?;

@@ -33,11 +33,11 @@ const MS_PER_SECOND: u64 = 1_000;
 
 pub(crate) async fn grant(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: LeaseGrantRequest,
 ) -> Result<LeaseGrantResponse, Status> {
     let LeaseGrantRequest { ttl, id } = request;
-    api.may_write(&context, Write::Grows).await?;
+    api.may_write(context, Write::Grows).await?;
     // A negative time to live becomes the minimum, like all that are too short.
     let ttl_ms = u64::try_from(ttl).unwrap_or_default().saturating_mul(MS_PER_SECOND);
     let granted = api.door.lease_grant(context, id.cast_unsigned(), ttl_ms).await;
@@ -53,11 +53,11 @@ pub(crate) async fn grant(
 
 pub(crate) async fn revoke(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: LeaseRevokeRequest,
 ) -> Result<LeaseRevokeResponse, Status> {
     let LeaseRevokeRequest { id } = request;
-    api.may_write(&context, Write::Frees).await?;
+    api.may_write(context, Write::Frees).await?;
     let revoked =
         api.door.lease_revoke(context, id.cast_unsigned()).await.map_err(error::of_door)?;
     let header = Some(api.header_at(revoked.revision));
@@ -79,13 +79,13 @@ pub(crate) fn keep_alive(
 
 pub(crate) async fn time_to_live(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Status> {
     let LeaseTimeToLiveRequest { id, keys } = request;
     let read = api
         .door
-        .lease(&context, Consistency::Linearizable, id.cast_unsigned(), keys)
+        .lease(context, Consistency::Linearizable, id.cast_unsigned(), keys)
         .await
         .map_err(error::of_door)?;
     let header = Some(api.header_at(read.revision));
@@ -104,11 +104,10 @@ pub(crate) async fn time_to_live(
 
 pub(crate) async fn leases(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     _request: LeaseLeasesRequest,
 ) -> Result<LeaseLeasesResponse, Status> {
-    let read =
-        api.door.leases(&context, Consistency::Linearizable).await.map_err(error::of_door)?;
+    let read = api.door.leases(context, Consistency::Linearizable).await.map_err(error::of_door)?;
     let header = Some(api.header_at(read.revision));
     let leases = read.answer.into_iter().filter(|id| !is_alarm(*id));
     let leases = leases.map(|id| LeaseStatus { id: signed(id) }).collect();

@@ -12,7 +12,7 @@ use crate::{error, queue::Client, shared::Shared};
 
 pub(crate) async fn lock(
     api: &Arc<Shared>,
-    context: RequestContext,
+    context: &RequestContext,
     request: LockRequest,
 ) -> Result<LockResponse, Status> {
     let LockRequest { name, lease } = request;
@@ -25,7 +25,7 @@ pub(crate) async fn lock(
 
 pub(crate) async fn unlock(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: UnlockRequest,
 ) -> Result<UnlockResponse, Status> {
     let UnlockRequest { key } = request;

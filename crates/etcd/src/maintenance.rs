@@ -27,10 +27,10 @@ use crate::{
 
 pub(crate) async fn status(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     _request: StatusRequest,
 ) -> Result<StatusResponse, Status> {
-    api.require(&context, "status", Access::Status).await?;
+    api.require(context, "status", Access::Status).await?;
     let status = api.consensus().status();
     let space = api.door.store(mainstay_kv::Store::space);
     let mut errors = Vec::new();
@@ -58,7 +58,7 @@ pub(crate) async fn status(
 
 pub(crate) async fn alarm(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: AlarmRequest,
 ) -> Result<AlarmResponse, Status> {
     let AlarmRequest { action, member_id, alarm } = request;
@@ -66,11 +66,11 @@ pub(crate) async fn alarm(
     let kind = AlarmType::try_from(alarm).map_err(|_unknown| unknown("kind", alarm))?;
     let reads = action == AlarmAction::Get;
     let access = if reads { Access::Status } else { Access::Administer };
-    api.require(&context, "alarm", access).await?;
+    api.require(context, "alarm", access).await?;
     let alarm = AlarmMember { member_id, alarm };
     let alarms = match action {
         AlarmAction::Get => {
-            api.catch_up(&context).await?;
+            api.catch_up(context).await?;
             let wanted = |alarm: &AlarmMember| kind == AlarmType::None || alarm.alarm() == kind;
             api.alarms().into_iter().filter(wanted).collect()
         }
@@ -90,20 +90,20 @@ pub(crate) async fn alarm(
 
 pub(crate) async fn defragment(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     _request: DefragmentRequest,
 ) -> Result<DefragmentResponse, Status> {
-    api.require(&context, "defragment", Access::Administer).await?;
+    api.require(context, "defragment", Access::Administer).await?;
     // etcd sends no header here.
     Ok(DefragmentResponse { header: None })
 }
 
 pub(crate) async fn hash(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     _request: HashRequest,
 ) -> Result<HashResponse, Status> {
-    api.require(&context, "hash", Access::Administer).await?;
+    api.require(context, "hash", Access::Administer).await?;
     let (hash, revision) = api.door.store(|store| (store.hash(), store.revision()));
     let folded = hash
         .to_le_bytes()
@@ -116,11 +116,11 @@ pub(crate) async fn hash(
 
 pub(crate) async fn hash_kv(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: HashKvRequest,
 ) -> Result<HashKvResponse, Status> {
     let HashKvRequest { revision } = request;
-    api.require(&context, "hash_kv", Access::Administer).await?;
+    api.require(context, "hash_kv", Access::Administer).await?;
     let revision = u64::try_from(revision).unwrap_or_default();
     let found = key_hash(&api.door, revision, context.deadline).await?;
     Ok(HashKvResponse {
@@ -141,15 +141,15 @@ pub(crate) fn snapshot(
 
 pub(crate) async fn move_leader(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: MoveLeaderRequest,
 ) -> Result<MoveLeaderResponse, Status> {
     let MoveLeaderRequest { target_id } = request;
-    api.require(&context, "transfer_leadership", Access::Administer).await?;
+    api.require(context, "transfer_leadership", Access::Administer).await?;
     if api.consensus().status().role != Role::Leader {
         return Err(error::not_leader());
     }
-    match api.door.transfer_leadership(&context, Some(target_id)).await {
+    match api.door.transfer_leadership(context, Some(target_id)).await {
         Ok(_) | Err(TransferError::HandOver(HandOverError::AlreadyLeads { .. })) => {
             // etcd sends no header here.
             Ok(MoveLeaderResponse { header: None })
@@ -160,11 +160,11 @@ pub(crate) async fn move_leader(
 
 pub(crate) async fn downgrade(
     api: &Shared,
-    context: RequestContext,
+    context: &RequestContext,
     request: DowngradeRequest,
 ) -> Result<DowngradeResponse, Status> {
     let DowngradeRequest { action, version } = request;
-    api.require(&context, "downgrade", Access::Administer).await?;
+    api.require(context, "downgrade", Access::Administer).await?;
     let numbers: Vec<&str> = version.split('.').collect();
     let is_version = (2..=3).contains(&numbers.len())
         && numbers.iter().all(|number| number.parse::<u32>().is_ok());

@@ -7,11 +7,11 @@ use crate::{
     health, kv, lease, lock, maintenance, range_stream, watch_stream,
 };
 
-/// Adapts an `async fn(api, context, Request) -> Result<Answer, Status>`.
+/// Adapts an `async fn(api, &context, Request) -> Result<Answer, Status>`.
 macro_rules! unary {
     ($function:path) => {
         Handler::Unary(|api, context, message| {
-            Box::pin(async move { framed(&$function(api, context, decode(message)?).await?) })
+            Box::pin(async move { framed(&$function(api, &context, decode(message)?).await?) })
         })
     };
 }

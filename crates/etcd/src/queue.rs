@@ -51,8 +51,8 @@ pub(crate) struct Place {
 }
 
 impl Client {
-    pub(crate) fn new(api: &Arc<Shared>, context: RequestContext) -> Self {
-        Self { api: Arc::clone(api), context }
+    pub(crate) fn new(api: &Arc<Shared>, context: &RequestContext) -> Self {
+        Self { api: Arc::clone(api), context: context.clone() }
     }
 
     /// Joins the queue `name`, or returns the place that the lease already has.
@@ -66,7 +66,7 @@ impl Client {
         api.may_write(context, Write::Grows).await?;
         let lease = match lease.cast_unsigned() {
             0 => {
-                let granted = api.door.lease_grant(next_step(context), 0, LEASE_TTL_MS).await;
+                let granted = api.door.lease_grant(&next_step(context), 0, LEASE_TTL_MS).await;
                 granted.map_err(error::of_door)?.outcome.0
             }
             lease => lease,
@@ -221,7 +221,7 @@ impl Client {
 
     async fn txn(&self, txn: Txn) -> Result<TxnAnswer, Status> {
         let context = next_step(&self.context);
-        let answer = self.api.door.txn(context, Consistency::Linearizable, txn).await;
+        let answer = self.api.door.txn(&context, Consistency::Linearizable, txn).await;
         answer.map_err(error::of_door)
     }
 

@@ -73,7 +73,7 @@ impl Front {
             let context = context::read(client, started, priority, method, headers, extensions)?;
             if route == Route::KEY {
                 let (head, body) = request.into_parts();
-                return Ok(Box::pin(keys::answer(self, context, head, body)));
+                return keys::answer(self, context, &head, body);
             }
             request.extensions_mut().insert(context);
         }

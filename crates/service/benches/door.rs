@@ -90,17 +90,17 @@ async fn user_with_many_roles(door: &Door) -> Outcome<Identity> {
     let grant =
         |user: &str, role: &str| AuthCommand::GrantRole { user: user.into(), role: role.into() };
     let password = Secret::new(Bytes::from_static(b"bench"));
-    door.add_user(anybody(), "root".into(), None).await?;
-    door.add_user(anybody(), "app".into(), Some(password.clone())).await?;
-    door.change_auth(anybody(), grant("root", "root")).await?;
+    door.add_user(&anybody(), "root".into(), None).await?;
+    door.add_user(&anybody(), "app".into(), Some(password.clone())).await?;
+    door.change_auth(&anybody(), grant("root", "root")).await?;
     for role in (0..ROLES).map(|number| format!("{number:03}")) {
         let range = KeyRange::prefix(Bytes::from(format!("team/{role}/")));
         let permission = Permission { range, access: KeyAccess::ReadWrite };
-        door.change_auth(anybody(), AuthCommand::AddRole { name: role.clone() }).await?;
-        door.change_auth(anybody(), grant("app", &role)).await?;
-        door.change_auth(anybody(), AuthCommand::GrantPermission { role, permission }).await?;
+        door.change_auth(&anybody(), AuthCommand::AddRole { name: role.clone() }).await?;
+        door.change_auth(&anybody(), grant("app", &role)).await?;
+        door.change_auth(&anybody(), AuthCommand::GrantPermission { role, permission }).await?;
     }
-    door.enable_auth(anybody()).await?;
+    door.enable_auth(&anybody()).await?;
     Ok(Identity::Token(door.log_in(&anybody(), "app", &password).await?))
 }
 

@@ -23,7 +23,7 @@ impl Door {
     /// As [`Door::put`].
     pub async fn configure(
         &self,
-        context: RequestContext,
+        context: &RequestContext,
         settings: Settings,
     ) -> Result<Written<()>, DoorError> {
         let command = Command::Configure(settings);
@@ -37,7 +37,7 @@ impl Door {
     /// As [`Door::put`].
     pub async fn import(
         &self,
-        context: RequestContext,
+        context: &RequestContext,
         step: Import,
     ) -> Result<Written<(u64, u64)>, DoorError> {
         let written = self.writes().write("import", context, Command::Import(step)).await?;

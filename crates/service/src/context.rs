@@ -55,6 +55,13 @@ impl RequestContext {
         }
     }
 
+    /// A copy with another priority. Boxed: few requests need it, and it keeps the futures of all
+    /// others small.
+    #[must_use]
+    pub fn with_priority(&self, priority: Priority) -> Box<Self> {
+        Box::new(Self { priority, ..self.clone() })
+    }
+
     /// Reads a W3C `traceparent` header. A malformed one is ignored, because tracing must not fail
     /// a request.
     pub fn join_trace(&mut self, traceparent: &[u8]) {

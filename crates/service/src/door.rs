@@ -96,7 +96,7 @@ impl Door {
     /// [`DoorError`]; the write had no effect, except with [`DoorError::OutcomeUnknown`].
     pub async fn put(
         &self,
-        context: RequestContext,
+        context: &RequestContext,
         put: Put,
     ) -> Result<Written<PutOutcome>, DoorError> {
         let written = self.0.writes.write("put", context, Command::Put(put)).await?;
@@ -112,7 +112,7 @@ impl Door {
     /// As [`Door::put`].
     pub async fn delete(
         &self,
-        context: RequestContext,
+        context: &RequestContext,
         delete: Delete,
     ) -> Result<Written<DeleteOutcome>, DoorError> {
         check_range(&delete.range, &self.settings())?;
@@ -129,13 +129,13 @@ impl Door {
     /// As [`Door::put`] and [`Door::range`].
     pub async fn txn(
         &self,
-        context: RequestContext,
+        context: &RequestContext,
         consistency: Consistency,
         txn: Txn,
     ) -> Result<TxnAnswer, DoorError> {
         if txn.is_read_only() && context.origin == Origin::Unnumbered {
             let asked = ("txn", Access::Txn(&txn));
-            let read = self.read(&context, asked, consistency, |store| store.read(&txn)).await?;
+            let read = self.read(context, asked, consistency, |store| store.read(&txn)).await?;
             return Ok(TxnAnswer {
                 outcome: read.answer?,
                 revision: read.revision,
@@ -159,7 +159,7 @@ impl Door {
     /// As [`Door::put`].
     pub async fn compact(
         &self,
-        context: RequestContext,
+        context: &RequestContext,
         revision: u64,
     ) -> Result<Written<u64>, DoorError> {
         let command = Command::Compact { revision };
@@ -177,7 +177,7 @@ impl Door {
     /// As [`Door::put`].
     pub async fn lease_grant(
         &self,
-        context: RequestContext,
+        context: &RequestContext,
         id: u64,
         ttl_ms: u64,
     ) -> Result<Written<(u64, u64)>, DoorError> {
@@ -195,7 +195,7 @@ impl Door {
     /// As [`Door::put`].
     pub async fn lease_revoke(
         &self,
-        context: RequestContext,
+        context: &RequestContext,
         id: u64,
     ) -> Result<Written<u64>, DoorError> {
         let command = Command::LeaseRevoke { id };
@@ -259,7 +259,7 @@ impl Door {
     ///
     /// # Errors
     /// As [`Door::put`].
-    pub async fn session_open(&self, context: RequestContext) -> Result<Written<u64>, DoorError> {
+    pub async fn session_open(&self, context: &RequestContext) -> Result<Written<u64>, DoorError> {
         let written = self.0.writes.write("session_open", context, Command::SessionOpen).await?;
         Ok(written.map(|outcome| match outcome {
             Outcome::SessionOpened { session } => session,

@@ -98,7 +98,7 @@ impl Door {
     ///
     /// # Errors
     /// As [`Door::put`].
-    pub async fn enable_auth(&self, context: RequestContext) -> Result<Written<u64>, DoorError> {
+    pub async fn enable_auth(&self, context: &RequestContext) -> Result<Written<u64>, DoorError> {
         let mut token_key = [0; TOKEN_KEY_LEN];
         secret_bytes(&mut token_key);
         let token_key = Secret::new(Bytes::copy_from_slice(&token_key));
@@ -111,12 +111,12 @@ impl Door {
     /// As [`Door::put`].
     pub async fn add_user(
         &self,
-        context: RequestContext,
+        context: &RequestContext,
         name: String,
         password: Option<Secret>,
     ) -> Result<Written<u64>, DoorError> {
         let password = match password {
-            Some(password) => Some(self.hash(&context, &name, password).await?),
+            Some(password) => Some(self.hash(context, &name, password).await?),
             None => None,
         };
         self.change_auth(context, AuthCommand::AddUser { name, password }).await
@@ -128,11 +128,11 @@ impl Door {
     /// As [`Door::put`].
     pub async fn change_password(
         &self,
-        context: RequestContext,
+        context: &RequestContext,
         name: String,
         password: Secret,
     ) -> Result<Written<u64>, DoorError> {
-        let password = self.hash(&context, &name, password).await?;
+        let password = self.hash(context, &name, password).await?;
         self.change_auth(context, AuthCommand::ChangePassword { name, password }).await
     }
 
@@ -142,10 +142,10 @@ impl Door {
     /// As [`Door::put`].
     pub async fn change_auth(
         &self,
-        context: RequestContext,
+        context: &RequestContext,
         command: AuthCommand,
     ) -> Result<Written<u64>, DoorError> {
-        self.await_format(&context).await;
+        self.await_format(context).await;
         let command = Command::Auth(command);
         let written = self.writes().write("change_auth", context, command).await?;
         Ok(written.map(|outcome| match outcome {

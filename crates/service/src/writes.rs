@@ -66,28 +66,31 @@ impl Writes {
     }
 
     /// Checks the permissions for `command`, proposes it, and returns its outcome once it is applied.
-    pub(crate) async fn write(
+    ///
+    /// Not an `async fn`, whose future would have room for the command three times.
+    pub(crate) fn write(
         &self,
         operation: &'static str,
-        mut context: RequestContext,
+        context: &RequestContext,
         command: Command,
-    ) -> Result<Written<Outcome>, DoorError> {
-        let mut sample = self.sampler.sample(&context);
-        if self.is_unlock(&command) {
-            context.priority = Priority::Urgent;
-        }
-        let origin = std::mem::replace(&mut context.origin, Origin::Unnumbered);
-        let (principal, trace_id) = (String::new(), context.trace_id);
+    ) -> impl Future<Output = Result<Written<Outcome>, DoorError>> {
+        let mut sample = self.sampler.sample(context);
+        let unlock = self.is_unlock(&command).then(|| context.with_priority(Priority::Urgent));
+        let (principal, origin, trace_id) =
+            (String::new(), context.origin.clone(), context.trace_id);
         let mut proposal = Proposal { principal, auth_revision: 0, origin, trace_id, command };
-        let written = self.write_checked(&context, &mut proposal, sample.as_mut()).await;
-        match &written {
-            Ok(_outcome) => self.allowed(operation, &context, Some(&proposal.command)),
-            Err(_refused) => self.note(operation, &context, &written),
+        async move {
+            let context = unlock.as_deref().unwrap_or(context);
+            let written = self.write_checked(context, &mut proposal, sample.as_mut()).await;
+            match &written {
+                Ok(_outcome) => self.allowed(operation, context, Some(&proposal.command)),
+                Err(_refused) => self.note(operation, context, &written),
+            }
+            if let Some(sample) = &sample {
+                self.sampler.finish(sample, operation, written.is_err());
+            }
+            written
         }
-        if let Some(sample) = &sample {
-            self.sampler.finish(sample, operation, written.is_err());
-        }
-        written
     }
 
     /// Whether the command deletes one key that has a lease, which is how client libraries release
@@ -128,10 +131,12 @@ impl Writes {
         sample: Option<&mut Sample>,
     ) -> Result<Written<Outcome>, DoorError> {
         let command = &proposal.command;
-        let entered = self.enter(context, Access::Run(command), cost(command)).await;
-        let was_throttled = entered.as_ref().is_ok_and(|pass| pass.was_throttled);
-        let stopwatch = sample.map(|sample| sample.admitted(was_throttled));
-        let mut pass = entered?;
+        let (mut pass, stopwatch) = {
+            let entered = self.enter(context, Access::Run(command), cost(command)).await;
+            let was_throttled = entered.as_ref().is_ok_and(|pass| pass.was_throttled);
+            let stopwatch = sample.map(|sample| sample.admitted(was_throttled));
+            (entered?, stopwatch)
+        };
         let handling = Handling { is_urgent: pass.is_urgent, stopwatch };
         for _attempt in 0..ATTEMPTS_MAX {
             let caller = match pass.caller.take() {

@@ -20,7 +20,7 @@ pub(crate) async fn post(front: SharedFront, mut request: Asked) -> Answered {
     Query::parse(head.uri.query(), &[])?;
     let body = front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
     let request: CompactRequest = json::parse(&body)?;
-    let written = front.door.compact(context, request.revision).await.map_err(not_compacted)?;
+    let written = front.door.compact(&context, request.revision).await.map_err(not_compacted)?;
     let answer = Compacted { revision: written.revision, compact_revision: written.outcome };
     let response = answer::json(front.stamp.at(written.revision), &answer);
     Ok(answer::repeated(response, written.repeated))

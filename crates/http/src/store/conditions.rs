@@ -37,24 +37,38 @@ impl Condition {
     }
 }
 
-/// Refuses a read with the condition of a write.
-pub(crate) fn refuse_if_match(headers: &HeaderMap) -> Result<(), Problem> {
-    if headers.contains_key(IF_MATCH) {
-        return Err(Problem::bad_header("If-Match", "works with writes only"));
-    }
-    Ok(())
+/// The mod revisions of a key whose value the reader has already, as `If-None-Match` says: `*`, or
+/// a list of tags, weak ones included (RFC 9110, 13.1.2), which may be spread over several lines
+/// (5.3). A cache may hold tags that are not ours; they match nothing.
+#[derive(Debug)]
+pub(crate) enum KnownRevisions {
+    All,
+    Listed(Vec<u64>),
 }
 
-/// Whether the reader has a key's value of that mod revision already, as `If-None-Match` says:
-/// `*`, or a list of tags, weak ones included (RFC 9110, 13.1.2), which may be spread over several
-/// lines (5.3). A cache may hold tags that are not ours; they match nothing.
-pub(crate) fn knows(headers: &HeaderMap, revision: u64) -> bool {
-    let lines = headers.get_all(IF_NONE_MATCH).iter();
-    let mut tags = lines.filter_map(|line| line.to_str().ok()).flat_map(|line| line.split(','));
-    tags.any(|tag| {
-        let tag = tag.trim();
-        tag == "*" || mod_revision(tag.strip_prefix("W/").unwrap_or(tag)) == Some(revision)
-    })
+impl KnownRevisions {
+    /// Reads the conditions of a read, and refuses that of a write.
+    pub(crate) fn of_read(headers: &HeaderMap) -> Result<Self, Problem> {
+        if headers.contains_key(IF_MATCH) {
+            return Err(Problem::bad_header("If-Match", "works with writes only"));
+        }
+        let lines = headers.get_all(IF_NONE_MATCH).iter().filter_map(|line| line.to_str().ok());
+        let mut listed = Vec::new();
+        for tag in lines.flat_map(|line| line.split(',')).map(str::trim) {
+            if tag == "*" {
+                return Ok(Self::All);
+            }
+            listed.extend(mod_revision(tag.strip_prefix("W/").unwrap_or(tag)));
+        }
+        Ok(Self::Listed(listed))
+    }
+
+    pub(crate) fn contains(&self, revision: u64) -> bool {
+        match self {
+            Self::All => true,
+            Self::Listed(listed) => listed.contains(&revision),
+        }
+    }
 }
 
 /// The value of a header that may occur once.
@@ -110,7 +124,7 @@ mod tests {
     fn if_none_match_matches_any_tag_of_its_list() {
         let knows = |lines: &[&'static str]| {
             let pairs: Vec<_> = lines.iter().map(|line| ("if-none-match", *line)).collect();
-            knows(&headers(&pairs), 7)
+            KnownRevisions::of_read(&headers(&pairs)).expect("is allowed").contains(7)
         };
         for lines in [
             &["\"7\""][..],

@@ -40,7 +40,7 @@ pub(crate) async fn post(front: SharedFront, mut request: Asked) -> Answered {
     let ImportRequest(step) = json::parse(&body)?;
     // Frees the memory of the JSON while the step waits.
     drop(body);
-    let written = front.door.import(context, step).await?;
+    let written = front.door.import(&context, step).await?;
     let (keys, leases) = written.outcome;
     let answer = ImportProgress { revision: written.revision, keys, leases };
     let response = answer::json(front.stamp.at(written.revision), &answer);

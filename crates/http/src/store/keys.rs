@@ -3,7 +3,7 @@
 //! An unconditional write is a single command. A conditional one is a transaction that compares and
 //! writes, or reads the key if the condition fails, to report its state.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, future::ready};
 
 use bytes::{Bytes, BytesMut};
 use http::{
@@ -17,6 +17,7 @@ use mainstay_kv::{
     Relation, Txn,
 };
 use mainstay_service::{Consistency, RequestContext};
+use mainstay_world::BoxFuture;
 
 use crate::{
     answer,
@@ -27,7 +28,7 @@ use crate::{
     request_body::RequestBody,
     route::{KEY_PREFIX, Route},
     router::Answered,
-    store::conditions::{self, Condition},
+    store::conditions::{Condition, KnownRevisions},
 };
 
 const CREATE_REVISION: HeaderName = HeaderName::from_static("mainstay-create-revision");
@@ -41,31 +42,35 @@ const DESCRIPTION_BYTES: usize = 64;
 /// The values of `?consistency=`, in the order of [`consistency`].
 const CONSISTENCIES: [&str; 2] = ["linearizable", "stale"];
 
-/// Answers a request for one key.
-pub(crate) async fn answer(
-    front: &Front,
+/// Reads the head of a request for one key, and returns the future of its answer.
+///
+/// Each method has a future of its own, which holds only what is left to do: a future is copied
+/// when it is boxed, and stays in memory while the request waits for its batch.
+pub(crate) fn answer<'a>(
+    front: &'a Front,
     context: RequestContext,
-    head: Parts,
+    head: &Parts,
     body: RequestBody,
-) -> Answered {
+) -> Result<BoxFuture<'a, Answered>, Problem> {
     let raw_key = head.uri.path().strip_prefix(KEY_PREFIX).unwrap_or_default();
     let raw_query = head.uri.query();
-    let headers = &head.headers;
-    // Writes are boxed, or every request would copy their large futures.
-    match head.method {
+    Ok(match head.method {
         Method::PUT => {
             let query = Query::parse(raw_query, &["key_base64", "lease"])?;
-            let key = key(raw_key, &query)?;
-            Box::pin(put(front, context, key, &query, headers, body)).await
+            let (key, lease) = (key(raw_key, &query)?, query.lease()?);
+            let condition = Condition::of_write(&head.headers)?;
+            Box::pin(put(front, context, key, lease, condition, body))
         }
         Method::GET | Method::HEAD => {
-            let known = ["key_base64", "revision", "consistency"];
-            let query = Query::parse(raw_query, &known)?;
-            get(front, &context, key(raw_key, &query)?, &query, headers).await
+            let query = Query::parse(raw_query, &["key_base64", "revision", "consistency"])?;
+            let key = key(raw_key, &query)?;
+            let revision = query.number("revision")?.unwrap_or_default();
+            let known = KnownRevisions::of_read(&head.headers)?;
+            Box::pin(get(front, context, consistency(&query)?, key, revision, known))
         }
         Method::DELETE => {
-            let query = Query::parse(raw_query, &["key_base64"])?;
-            Box::pin(delete(front, context, key(raw_key, &query)?, headers)).await
+            let key = key(raw_key, &Query::parse(raw_query, &["key_base64"])?)?;
+            Box::pin(delete(front, context, key, Condition::of_write(&head.headers)?))
         }
         Method::OPTIONS => {
             let mut response = Response::new(Body::empty());
@@ -73,10 +78,10 @@ pub(crate) async fn answer(
             *response.headers_mut() = front.stamp.now();
             let methods = Route::KEY.methods().unwrap_or_default();
             response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
-            Ok(response)
+            Box::pin(ready(Ok(response)))
         }
-        ref other => Err(Problem::method_not_allowed(other.as_str(), Route::KEY.methods())),
-    }
+        ref other => return Err(Problem::method_not_allowed(other.as_str(), Route::KEY.methods())),
+    })
 }
 
 /// The key from the path or the parameter.
@@ -105,14 +110,13 @@ pub fn consistency(query: &Query<'_>) -> Result<Consistency, Problem> {
 
 async fn get(
     front: &Front,
-    context: &RequestContext,
+    context: RequestContext,
+    consistency: Consistency,
     key: Bytes,
-    query: &Query<'_>,
-    asked: &HeaderMap,
+    revision: u64,
+    known: KnownRevisions,
 ) -> Answered {
-    let revision = query.number("revision")?.unwrap_or_default();
-    conditions::refuse_if_match(asked)?;
-    let read = front.door.get(context, consistency(query)?, key, revision).await?;
+    let read = front.door.get(&context, consistency, key, revision).await?;
     let mut headers = front.stamp.read(read.revision, read.freshness);
     let Some(pair) = read.answer else {
         let at = if revision == 0 { read.revision } else { revision };
@@ -121,7 +125,7 @@ async fn get(
         return Ok(problem.respond(headers));
     };
     describe(&mut headers, &pair);
-    if conditions::knows(asked, pair.mod_revision) {
+    if known.contains(pair.mod_revision) {
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         *response.headers_mut() = headers;
@@ -158,25 +162,23 @@ async fn put(
     front: &Front,
     context: RequestContext,
     key: Bytes,
-    query: &Query<'_>,
-    headers: &HeaderMap,
+    lease: u64,
+    condition: Option<Condition>,
     body: RequestBody,
 ) -> Answered {
-    let lease = Some(query.lease()?);
-    let condition = Condition::of_write(headers)?;
     let limit = front.door.settings().value_bytes_max;
-    let value = front.read_body(body, usize::try_from(limit).unwrap_or(usize::MAX)).await;
-    let value = value.map_err(|problem| problem.of_setting("value_bytes_max"))?;
-    let put = Put { key, value: Some(value), lease, want_previous: false };
+    let value = front.read_body(body, usize::try_from(limit).unwrap_or(usize::MAX));
+    let value = value.await.map_err(|problem| problem.of_setting("value_bytes_max"))?;
+    let put = Put { key, value: Some(value), lease: Some(lease), want_previous: false };
     let (revision, created, repeated) = match condition {
         None => {
-            let written = front.door.put(context, put).await?;
+            let written = front.door.put(&context, put).await?;
             (written.revision, written.outcome.created, written.repeated)
         }
         Some(condition) => {
             let key = put.key.clone();
             let txn = conditional(condition, key, Operation::Put(put));
-            let written = front.door.txn(context, Consistency::Linearizable, txn).await?;
+            let written = front.door.txn(&context, Consistency::Linearizable, txn).await?;
             let created = match single(written.outcome.operations) {
                 Some(OperationOutcome::Put(outcome)) => outcome.created,
                 other => {
@@ -194,19 +196,18 @@ async fn delete(
     front: &Front,
     context: RequestContext,
     key: Bytes,
-    headers: &HeaderMap,
+    condition: Option<Condition>,
 ) -> Answered {
-    let condition = Condition::of_write(headers)?;
     let delete = Delete { range: KeyRange::key(key), want_previous: false };
     let (revision, deleted, repeated) = match condition {
         None => {
-            let written = front.door.delete(context, delete).await?;
+            let written = front.door.delete(&context, delete).await?;
             (written.revision, written.outcome.deleted, written.repeated)
         }
         Some(condition) => {
             let key = delete.range.start.clone();
             let txn = conditional(condition, key, Operation::Delete(delete));
-            let written = front.door.txn(context, Consistency::Linearizable, txn).await?;
+            let written = front.door.txn(&context, Consistency::Linearizable, txn).await?;
             let deleted = match single(written.outcome.operations) {
                 Some(OperationOutcome::Deleted(outcome)) => outcome.deleted,
                 other => {

@@ -20,7 +20,7 @@ pub(crate) async fn grant(front: SharedFront, mut request: Asked) -> Answered {
     Query::parse(head.uri.query(), &[])?;
     let body = front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
     let request: GrantRequest = json::parse(&body)?;
-    let written = front.door.lease_grant(context, request.id, request.ttl_ms).await?;
+    let written = front.door.lease_grant(&context, request.id, request.ttl_ms).await?;
     let (id, ttl_ms) = written.outcome;
     let answer = AtRevision { answer: LeaseGranted { id, ttl_ms }, revision: written.revision };
     let response = answer::json(front.stamp.at(written.revision), &answer);
@@ -59,7 +59,7 @@ pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
 pub(crate) async fn revoke(front: SharedFront, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     Query::parse(request.uri().query(), &[])?;
-    let written = front.door.lease_revoke(context, lease_id(request.uri().path())?).await?;
+    let written = front.door.lease_revoke(&context, lease_id(request.uri().path())?).await?;
     let answer = Deleted { deleted: written.outcome, revision: written.revision };
     let response = answer::json(front.stamp.at(written.revision), &answer);
     Ok(answer::repeated(response, written.repeated))
@@ -86,7 +86,7 @@ pub(crate) async fn open_session(front: SharedFront, mut request: Asked) -> Answ
     Query::parse(head.uri.query(), &[])?;
     let body = front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
     json::parse_nothing(&body)?;
-    let written = front.door.session_open(context).await?;
+    let written = front.door.session_open(&context).await?;
     let ttl_ms = front.door.store(|store| store.settings().session_ttl_ms);
     let answer = SessionOpened { session: written.outcome, ttl_ms };
     let response = answer::json(front.stamp.at(written.revision), &answer);

@@ -29,7 +29,7 @@ pub(crate) async fn post(front: SharedFront, mut request: Asked) -> Answered {
     }
     // Frees the memory of the JSON while the transaction waits.
     drop(body);
-    let done = front.door.txn(context, consistency, txn).await?;
+    let done = front.door.txn(&context, consistency, txn).await?;
     let headers = front.stamp.read(done.revision, done.freshness);
     let answer = TxnAnswer { revision: done.revision, outcome: done.outcome };
     Ok(answer::repeated(answer::json(headers, &answer), done.repeated))

@@ -42,7 +42,7 @@ pub(super) async fn page(console: &Console, mut request: Asked) -> Answered {
     html.raw(BEGIN);
     let command = Command::parse(request.uri().query())?;
     match command {
-        Some(command) if is_confirmed => match command.run(&node.door, context).await {
+        Some(command) if is_confirmed => match command.run(&node.door, &context).await {
             Ok(effect) => verdict(&mut html, "ok", "Done", effect),
             Err(why) => verdict(&mut html, "fail", "The command failed", why),
         },

@@ -97,15 +97,15 @@ impl Command {
     }
 
     /// Carries the command out.
-    pub(super) async fn run(self, door: &Door, context: RequestContext) -> Effect {
+    pub(super) async fn run(self, door: &Door, context: &RequestContext) -> Effect {
         match self {
             Self::Leader(id) => {
-                let done = door.transfer_leadership(&context, Some(id)).await?;
+                let done = door.transfer_leadership(context, Some(id)).await?;
                 let name = MemberNames::of(&door.consensus().status()).spoken(done.leader);
                 Ok(format!("{name} leads, in term {}", done.term))
             }
-            Self::Promote(id) => change(door, &context, MemberWish::Promote { id }, false).await,
-            Self::Remove(id) => change(door, &context, MemberWish::Remove { id }, false).await,
+            Self::Promote(id) => change(door, context, MemberWish::Promote { id }, false).await,
+            Self::Remove(id) => change(door, context, MemberWish::Remove { id }, false).await,
             Self::Compact(revision) => {
                 door.compact(context, revision).await?;
                 Ok(format!("The history begins at revision {revision}"))

@@ -32,7 +32,7 @@ pub(crate) async fn change(node: Arc<RunningNode>, mut request: Asked) -> Answer
     let (head, body) = request.into_parts();
     Query::parse(head.uri.query(), &[])?;
     let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
-    let written = run(&node.door, context, json::parse(&body)?).await?;
+    let written = run(&node.door, &context, json::parse(&body)?).await?;
     let answer = AuthChanged { auth_revision: written.outcome };
     let response = answer::json(node.front.stamp.at(written.revision), &answer);
     Ok(answer::repeated(response, written.repeated))
@@ -94,7 +94,7 @@ pub(crate) async fn get_role(node: Arc<RunningNode>, mut request: Asked) -> Answ
 
 async fn run(
     door: &Door,
-    context: RequestContext,
+    context: &RequestContext,
     change: AuthChange,
 ) -> Result<Written<u64>, DoorError> {
     let command = match change {

@@ -94,7 +94,7 @@ pub(crate) async fn put_settings(node: Arc<RunningNode>, mut request: Asked) -> 
     }
     let mut settings = node.door.store(|store| store.settings().clone());
     change.apply(&mut settings);
-    let written = node.door.configure(context, settings.clone()).await?;
+    let written = node.door.configure(&context, settings.clone()).await?;
     let response = answer::json(node.front.stamp.at(written.revision), &AllSettings(settings));
     Ok(answer::repeated(response, written.repeated))
 }
