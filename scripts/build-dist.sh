@@ -59,6 +59,9 @@ build "$target/counting" "-Cprofile-generate=$counts"
 mainstay="$target/counting/$host/dist/mainstay"
 generator="$target/counting/$host/dist/examples/etcd-load"
 
+scripts/etcd-client.sh build --quiet --release --bin mainstay-etcd-client-load
+ordinary_client="$target/etcd-client/release/mainstay-etcd-client-load"
+
 echo "counting" >&2
 # Code that does not run here is optimised for size, so the loads include the archive and TLS.
 for n in 0 1 2; do MAINSTAY_ARCHIVE="$work/archive" start_mainstay_node "$n" "$work"; done
@@ -69,9 +72,13 @@ for load in "put --clients 256 --preload" "get --clients 256" "mixed --clients 2
   "$mainstay" bench --endpoints "$endpoints" --output json --seconds "$seconds" --mode $load \
     >/dev/null
 done
-for load in put get watch {put,get}" --clients 256 --connections 256" "watch --clients 1"; do
+for load in put get watch; do
+  "$generator" --endpoints "$endpoints" --seconds "$seconds" --mode "$load" >/dev/null
+done
+# A gRPC library sends other frames and headers than our generator, on a connection for each client.
+for load in put get "watch --clients 1"; do
   # shellcheck disable=SC2086
-  "$generator" --endpoints "$endpoints" --seconds "$seconds" --mode $load >/dev/null
+  "$ordinary_client" --endpoints "$endpoints" --seconds "$seconds" --mode $load >/dev/null
 done
 # The profile is written when a process exits normally.
 for n in 0 1 2; do end_process "${mainstay_pids[$n]}"; done
