@@ -220,7 +220,8 @@ failover() {
 
 start_up() {
   local side round begun
-  for round in $(seq 5); do
+  # Founders poll each other, so single starts differ by multiples of that interval.
+  for round in $(seq 15); do
     for side in "${sides[@]}"; do
       begun="$(now_ms)"
       start "$side" "$work/start-$side-$round"
@@ -269,20 +270,22 @@ clients() {
 # 10,000 watchers of one key each on one node, with and without a watcher of all keys that never
 # reads.
 watchers() {
-  local side deaf pid through_api etcd_endpoints
+  local side round deaf pid through_api etcd_endpoints
   through_api="127.0.0.1:$(mainstay_port 0)"
   etcd_endpoints="127.0.0.1:$(etcd_port 0)"
-  for side in "${sides[@]}"; do
-    start "$side" "$work/watchers-$side"
-    local -n nodes="${side}_pids"
-    pid="${nodes[0]}"
-    for deaf in 0 1; do
-      measure "$side" "watchers-$deaf" watch --clients 64 --rate 1000 --keys 10000 \
-        --watchers 10000 --streams 100 --one-key-each --deaf "$deaf"
-      awk '/VmHWM/ { printf "%.0f\n", $2 / 1024 }' "/proc/$pid/status" >"$work/$side.watchers-$deaf.memory"
-      echo "  $side at most $(<"$work/$side.watchers-$deaf.memory") MiB" >&2
+  for round in $(seq "$rounds"); do
+    for side in "${sides[@]}"; do
+      start "$side" "$work/watchers-$side-$round"
+      local -n nodes="${side}_pids"
+      pid="${nodes[0]}"
+      for deaf in 0 1; do
+        measure "$side" "watchers-$deaf" watch --clients 64 --rate 1000 --keys 10000 \
+          --watchers 10000 --streams 100 --one-key-each --deaf "$deaf"
+        awk '/VmHWM/ { printf "%.0f\n", $2 / 1024 }' "/proc/$pid/status" >>"$work/$side.watchers-$deaf.memory"
+        echo "  $side at most $(tail -n 1 "$work/$side.watchers-$deaf.memory") MiB" >&2
+      done
+      stop "$side"
     done
-    stop "$side"
   done
 }
 
