@@ -125,3 +125,59 @@ fn over_http2_a_refusal_leaves_the_connection_as_it_was() {
         node
     });
 }
+
+/// A connection of HTTP/2 on which a test decides about every frame.
+async fn http2(node: &Node) -> (h2::client::SendRequest<Bytes>, h2::PingPong) {
+    let stream = RealNet.connect(&node.address).await.expect("connects");
+    let (sender, mut connection) = h2::client::handshake(stream).await.expect("speaks HTTP/2");
+    let pings = connection.ping_pong().expect("is not taken");
+    mainstay_world::spawn(connection);
+    (sender, pings)
+}
+
+fn put_of(node: &Node, key: &str) -> http::Request<()> {
+    http::Request::put(format!("http://{}/v1/kv/{key}", node.address)).body(()).expect("is valid")
+}
+
+#[test]
+fn over_http2_a_value_that_is_cut_off_by_a_reset_is_not_written() {
+    with_node(async |node| {
+        let (mut sender, mut pings) = http2(&node).await;
+        for reason in [h2::Reason::NO_ERROR, h2::Reason::CANCEL] {
+            let (_answer, mut body) = sender.send_request(put_of(&node, "a"), false).expect("asks");
+            body.send_data(Bytes::from_static(b"half"), false).expect("sends");
+            // A ping may overtake the frames before it, but not those before an earlier ping.
+            for _twice in 0..2 {
+                pings.ping(h2::Ping::opaque()).await.expect("is answered");
+            }
+            body.send_reset(reason);
+            for _twice in 0..2 {
+                pings.ping(h2::Ping::opaque()).await.expect("is answered");
+            }
+        }
+        // Writes are applied in the order of their arrival.
+        let mut request = put_of(&node, "a");
+        request.headers_mut().insert("if-none-match", http::HeaderValue::from_static("*"));
+        let (answer, _body) = sender.send_request(request, true).expect("asks");
+        assert_eq!(answer.await.expect("is answered").status(), 200, "the key exists");
+        node
+    });
+}
+
+#[test]
+fn over_http2_a_body_may_end_with_trailers_and_a_large_one_is_refused_before_it_is_sent() {
+    with_node(async |node| {
+        let (mut sender, _pings) = http2(&node).await;
+        let (answer, mut body) = sender.send_request(put_of(&node, "a"), false).expect("asks");
+        body.send_data(Bytes::from_static(b"whole"), false).expect("sends");
+        body.send_trailers(http::HeaderMap::new()).expect("sends");
+        assert_eq!(answer.await.expect("is answered").status(), 200);
+
+        let mut request = put_of(&node, "a");
+        request.headers_mut().insert("content-length", 5_000_000.into());
+        let (answer, _unsent) = sender.send_request(request, false).expect("asks");
+        assert_eq!(answer.await.expect("is answered").status(), 413);
+        assert_eq!(node.get("/v1/kv/a").await.body, "whole");
+        node
+    });
+}
