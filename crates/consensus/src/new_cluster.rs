@@ -103,7 +103,7 @@ impl NewCluster {
         Box::pin(async move {
             let Seed { mut store, last, term, reached, epoch, member } = seed;
             if sabotage::begins_epoch(&buggify) {
-                store.begin_epoch_above(reached);
+                store.begin_epoch(reached);
             }
             let identity = Identity {
                 cluster_id: world::random_u64().max(1),

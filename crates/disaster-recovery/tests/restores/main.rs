@@ -381,7 +381,7 @@ async fn clients_of_the_old_cluster_are_told_that_their_revision_is_compacted() 
     let recorded = small().await;
     let old_revision = recorded.store.revision();
     let begin: [(bool, Beginning); 3] = [
-        (true, |store, reached| store.begin_epoch_above(reached)),
+        (true, |store, reached| store.begin_epoch(reached)),
         (false, |_store, _reached| {}),
         (false, |store, _reached| {
             let revision = store.revision();

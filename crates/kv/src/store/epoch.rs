@@ -44,19 +44,12 @@ impl Store {
         ending.filter(|id| self.leases.key_count(*id) > 0).count() as u64
     }
 
-    /// Makes this the initial state of a new epoch; see the comment of this module.
+    /// Makes this the initial state of a new epoch, above everything that the old cluster is known
+    /// to have `reached`; see the comment of this module.
     ///
     /// # Panics
     /// If a snapshot of the store is being taken.
-    pub fn begin_epoch(&mut self) {
-        self.begin_epoch_above(Reached::default());
-    }
-
-    /// As [`Self::begin_epoch`], and above everything that the old cluster is known to have used.
-    ///
-    /// # Panics
-    /// As [`Self::begin_epoch`].
-    pub fn begin_epoch_above(&mut self, reached: Reached) {
+    pub fn begin_epoch(&mut self, reached: Reached) {
         self.release_abandoned_walk();
         assert!(self.pin.is_none(), "a new epoch begins with a store that stands still");
         // The new cluster is a primary without a standby, whatever the old one was.

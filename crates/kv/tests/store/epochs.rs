@@ -18,7 +18,7 @@ fn world_of_two_keys() -> World {
 fn keys_stay_and_every_earlier_revision_reads_as_compacted() {
     let mut world = world_of_two_keys();
     let a = world.get("a");
-    world.store.begin_epoch();
+    world.store.begin_epoch(Reached::default());
     let revision = 4 + EPOCH_JUMP;
     assert_eq!((world.store.revision(), world.store.compact_revision()), (revision, revision));
     assert_eq!(world.get("a"), a, "key, value and its own revisions are what they were");
@@ -39,12 +39,12 @@ fn keys_stay_and_every_earlier_revision_reads_as_compacted() {
 fn a_state_from_an_archive_begins_above_the_newest_numbers_that_the_archive_has() {
     let mut world = world_of_two_keys();
     let reached = Reached { sequence: 70_000_000, revision: 50_000_000 };
-    world.store.begin_epoch_above(reached);
+    world.store.begin_epoch(reached);
     let revision = reached.revision + EPOCH_JUMP;
     assert_eq!((world.store.revision(), world.store.compact_revision()), (revision, revision));
     assert_eq!(world.store.sequence(), reached.sequence + EPOCH_JUMP);
     // Numbers below those of the state itself change nothing.
-    world.store.begin_epoch_above(Reached { sequence: 1, revision: 1 });
+    world.store.begin_epoch(Reached { sequence: 1, revision: 1 });
     assert_eq!(world.store.revision(), revision + EPOCH_JUMP);
 }
 
@@ -52,7 +52,7 @@ fn a_state_from_an_archive_begins_above_the_newest_numbers_that_the_archive_has(
 fn unreadable_versions_are_freed_after_the_jump() {
     let mut world = world_of_two_keys();
     world.delete("b");
-    world.store.begin_epoch();
+    world.store.begin_epoch(Reached::default());
     assert_eq!(world.store.version_count(), 4);
     world.settle();
     assert_eq!(world.store.version_count(), 1);
@@ -65,7 +65,7 @@ fn leases_get_their_full_time_to_live_and_expire_after_it() {
     world.done(Command::LeaseGrant { id: 7, ttl_ms: 10_000 });
     world.done(put_leased("k", "v", 7));
     world.tick_at(9_999);
-    world.store.begin_epoch();
+    world.store.begin_epoch(Reached::default());
     assert_eq!(world.store.lease(7).map(|lease| lease.remaining_ms), Some(10_000));
     world.tick_at(19_998);
     assert_eq!(world.value("k").as_deref(), Some("v"));
@@ -79,7 +79,7 @@ fn a_write_that_took_effect_is_recognised_and_ids_are_not_reused() {
     let session = world.open_session();
     let origin = Origin::Session { session, number: 1, lowest_awaited: 1 };
     let first = world.apply(origin.clone(), put("k", "v"));
-    world.store.begin_epoch();
+    world.store.begin_epoch(Reached::default());
     let again = world.apply(origin, put("k", "v"));
     assert!(again.repeated, "{again:?}");
     assert_eq!(again.revision, first.revision);
@@ -96,7 +96,7 @@ fn a_write_that_took_effect_is_recognised_and_ids_are_not_reused() {
 fn no_epoch_begins_while_a_snapshot_is_taken() {
     let mut world = world_of_two_keys();
     let _walk = world.store.snapshot_begin();
-    world.store.begin_epoch();
+    world.store.begin_epoch(Reached::default());
 }
 
 #[test]

@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use mainstay_kv::{
     Applied, Command, ENVELOPE_FORMAT, EPOCH_JUMP, Envelope, KeyRange, Operation, Preparation,
-    Proposal, Put, RangeQuery, RevisionChanges, Scrub, ScrubProgress, Stamp, Store, StoreRestore,
-    Txn,
+    Proposal, Put, RangeQuery, Reached, RevisionChanges, Scrub, ScrubProgress, Stamp, Store,
+    StoreRestore, Txn,
 };
 use proptest::{collection::vec, prelude::*};
 
@@ -304,7 +304,7 @@ proptest! {
             }
         }
         let (sequence, revision) = (store.sequence(), store.revision());
-        store.begin_epoch();
+        store.begin_epoch(Reached::default());
         model.begin_epoch();
         prop_assert!(store.sequence() >= sequence + EPOCH_JUMP);
         prop_assert!(store.revision() >= revision + EPOCH_JUMP);

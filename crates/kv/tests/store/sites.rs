@@ -117,7 +117,7 @@ fn a_snapshot_keeps_the_role_and_a_restored_cluster_does_not() {
     );
     let mut restored = restore(&chunks).expect("is whole");
     assert_eq!(restored.site(), standby.store.site());
-    restored.begin_epoch();
+    restored.begin_epoch(Reached::default());
     assert!(restored.site().is_primary());
 }
 
