@@ -68,7 +68,9 @@ fn a_voter_that_the_leader_alone_cannot_reach_gets_a_leader_that_reaches_it() {
     let cause = wait_for("a leader that reaches everybody", || {
         let status = cluster.node(between).status();
         let newest = cluster.node(between).elections(1).pop()?;
-        (status.leader == Some(status.node_id)).then_some(newest.cause)
+        // The election is recorded after the status has changed.
+        (newest.leader == status.node_id && status.leader == Some(newest.leader))
+            .then_some(newest.cause)
     });
     assert_eq!(cause, ElectionCause::Unheard { voters: 1 });
     for at in 0..3 {
