@@ -26,7 +26,7 @@ use tracing::{debug, warn};
 use self::{
     brief::BriefAnswers,
     connection::{Connections, OpenConnection},
-    responder::{Caller, Handlers, Responder},
+    responder::{Handlers, Responder, ServedClient},
     watched_stream::{Protocol, WatchedStream},
     web_pages::WebPages,
 };
@@ -155,23 +155,23 @@ async fn serve(
         Responder::Handlers(handlers) => Arc::clone(&handlers.front.requests.traffic),
         Responder::Refusal(_) => Arc::default(),
     };
-    let caller = Caller { responder, address, certified: certified_client(&stream), open };
-    let stream = WatchedStream::new(stream, Arc::clone(&caller.open.state), traffic);
+    let client = ServedClient { responder, address, certified: certified_client(&stream), open };
+    let stream = WatchedStream::new(stream, Arc::clone(&client.open.state), traffic);
     tokio::select! {
         biased;
-        served = speak(stream, &caller, stages) => {
+        served = speak(stream, &client, stages) => {
             if let Err(error) = served {
                 debug!(error, "a connection broke off");
             }
         }
-        () = WhenWoken::new(caller.open.state.ended()) => {}
+        () = WhenWoken::new(client.open.state.ended()) => {}
     }
 }
 
 /// Serves a connection in the version of HTTP that its client begins with.
 async fn speak(
     mut stream: WatchedStream,
-    caller: &Caller,
+    client: &ServedClient,
     stages: watch::Receiver<Stage>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let protocol = tokio::select! {
@@ -182,8 +182,8 @@ async fn speak(
     // HTTP/2 can announce the shutdown at any time. With HTTP/1.1 the next answer does, and
     // connections without one are closed in the next stage.
     match protocol {
-        Protocol::Http1 => http1::serve(stream, caller, reached(stages, Stage::Closing)).await?,
-        Protocol::Http2 => http2::serve(stream, caller, reached(stages, Stage::Leaving)).await?,
+        Protocol::Http1 => http1::serve(stream, client, reached(stages, Stage::Closing)).await?,
+        Protocol::Http2 => http2::serve(stream, client, reached(stages, Stage::Leaving)).await?,
     }
     Ok(())
 }

@@ -15,7 +15,7 @@
 //! Reads never rely on the leader lease: a restarted follower has forgotten that it granted one.
 //! Confirmations are not counted by openraft alone, see [`Contact`](crate::peer::contact::Contact).
 
-use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future};
@@ -54,7 +54,8 @@ const ROUND_DEADLINE: Duration = Duration::from_secs(1);
 
 /// The numbers of readers whose keys are prefetched together, so that their cache misses overlap.
 /// Fewer gain nothing, and more would be evicted before they are read.
-const PREFETCHED: Range<usize> = 4..256;
+const PREFETCHED_MIN: usize = 4;
+const PREFETCHED_MAX: usize = 256;
 
 /// The pause before a node without a leader asks again, unless one appears sooner.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -219,9 +220,9 @@ impl ReadTask {
             Ok(_applied) => Ok(()),
             Err(_ended) => Err(ReadIndexError::ShuttingDown),
         };
-        if readers.len() >= PREFETCHED.start {
+        if readers.len() >= PREFETCHED_MIN {
             let keys = readers.iter().filter_map(|reader| reader.key.as_deref());
-            let keys: Vec<_> = keys.take(PREFETCHED.end).collect();
+            let keys: Vec<_> = keys.take(PREFETCHED_MAX).collect();
             self.store.read(|store| store.prefetch(&keys));
         }
         for reader in readers {

@@ -283,7 +283,7 @@ impl ConnectionState {
         }
         let is_used =
             self.multiplexed.load(Ordering::Relaxed) || self.answering.load(Ordering::Relaxed) > 0;
-        let idle = now.saturating_sub(self.active.load(Ordering::Relaxed));
+        let idle = self.idle_for().as_secs();
         !is_used && (older(&self.head_since, patience.head_seconds) || idle > patience.idle_seconds)
     }
 }

@@ -10,21 +10,21 @@ use mainstay_world::WhenWoken;
 use super::{
     connection::AnsweringBody,
     gathered_stream::GatheredStream,
-    responder::{Caller, HEAD_BYTES_MAX},
+    responder::{HEAD_BYTES_MAX, ServedClient},
     watched_stream::WatchedStream,
 };
 use crate::request_body::RequestBody;
 
-/// Answers the requests of `caller` until the connection ends. After `closing`, it is closed as
+/// Answers the requests of `client` until the connection ends. After `closing`, it is closed as
 /// soon as it is idle.
 pub(super) async fn serve(
     stream: WatchedStream,
-    caller: &Caller,
+    client: &ServedClient,
     closing: impl Future<Output = ()> + Send,
 ) -> hyper::Result<()> {
     let service = service_fn(|request| {
-        let answering = Arc::clone(&caller.open.state).answer();
-        caller.answer(RequestBody::of_http1(request)).map(|response| {
+        let answering = Arc::clone(&client.open.state).answer();
+        client.answer(RequestBody::of_http1(request)).map(|response| {
             Ok::<_, Infallible>(response.map(|body| AnsweringBody::new(body, answering)))
         })
     });

@@ -16,7 +16,7 @@ use super::{
     connection_task::{ConnectionTask, RunningRequests},
     gathered_stream::GatheredStream,
     http2_answer,
-    responder::{Caller, HEAD_BYTES_MAX},
+    responder::{HEAD_BYTES_MAX, ServedClient},
     watched_stream::WatchedStream,
 };
 use crate::request_body::RequestBody;
@@ -36,11 +36,11 @@ const PING_MAX: Duration = Duration::from_secs(20);
 
 type Connection = h2::server::Connection<GatheredStream<AuthorityStream<WatchedStream>>, Bytes>;
 
-/// Answers the requests of `caller` until the connection ends or the client has vanished. After
+/// Answers the requests of `client` until the connection ends or the client has vanished. After
 /// `leaving`, the client is told to send no new ones.
 pub(super) async fn serve(
     stream: WatchedStream,
-    caller: &Caller,
+    client: &ServedClient,
     leaving: impl Future<Output = ()> + Send,
 ) -> Result<(), h2::Error> {
     let stream = GatheredStream::new(AuthorityStream::new(stream));
@@ -54,12 +54,12 @@ pub(super) async fn serve(
         .handshake(stream.clone())
         .await?;
     let pings = connection.ping_pong().expect("they are taken only here");
-    let mut vanished = WhenWoken::new(vanished(pings, &caller.open));
+    let mut vanished = WhenWoken::new(vanished(pings, &client.open));
     let mut leaving = WhenWoken::new(leaving).fuse();
     let mut task = ConnectionTask::new(stream);
     loop {
         let serving =
-            task.run(|requests, context| accept(&mut connection, caller, requests, context));
+            task.run(|requests, context| accept(&mut connection, client, requests, context));
         tokio::select! {
             biased;
             served = serving => return served,
@@ -73,12 +73,12 @@ pub(super) async fn serve(
 /// Reads and writes frames, and starts the requests that have arrived.
 fn accept<'a>(
     connection: &mut Connection,
-    caller: &'a Caller,
+    client: &'a ServedClient,
     requests: &mut RunningRequests<'a>,
     context: &mut Context<'_>,
 ) -> Poll<Result<(), h2::Error>> {
     while let Some((request, stream)) = ready!(connection.poll_accept(context)).transpose()? {
-        let answering = caller.answer(RequestBody::of_http2(request));
+        let answering = client.answer(RequestBody::of_http2(request));
         // An error here concerns one stream, and its client has caused it or is told by h2.
         requests.start(Box::pin(http2_answer::send(answering, stream).map(drop)));
     }

@@ -37,14 +37,14 @@ pub(super) enum Responder {
 }
 
 /// The client of a connection, and who answers it.
-pub(super) struct Caller {
+pub(super) struct ServedClient {
     pub(super) responder: Responder,
     pub(super) address: SocketAddr,
     pub(super) certified: Option<CertifiedClient>,
     pub(super) open: OpenConnection,
 }
 
-impl Caller {
+impl ServedClient {
     /// Answers one request. Not `async`, for the reason given at [`Front::answer`].
     pub(super) fn answer(
         &self,
@@ -54,6 +54,7 @@ impl Caller {
         if let Some(name) = self.certified.as_ref().and_then(CertifiedClient::name) {
             request.extensions_mut().insert(CertificateUser(Arc::clone(name)));
         }
+        // Boxed: refusals are rare, and it keeps the futures of other requests small.
         let refused = |response| (Box::pin(ready(response)) as BoxFuture<'_, _>).left_future();
         let answering = match &self.responder {
             Responder::Refusal(refusal) => refused(refusal.respond(&request)),
