@@ -8,6 +8,7 @@ use std::{
     collections::BTreeMap,
     ffi::OsString,
     fs, io,
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -91,7 +92,8 @@ pub(crate) async fn found(
         let path = unfinished.clone();
         move |source| NewFolderError::Path { action, path, source }
     };
-    fs::create_dir_all(&unfinished).map_err(failed("make"))?;
+    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&unfinished);
+    made.map_err(failed("make"))?;
     let lock = FolderLock::take(&unfinished)?;
     let written = async {
         let new = write(&unfinished, seed, progress).await?;

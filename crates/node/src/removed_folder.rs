@@ -9,6 +9,7 @@
 use std::{
     fs::{self, File},
     io,
+    os::unix::fs::DirBuilderExt,
     path::Path,
     sync::Arc,
 };
@@ -51,7 +52,7 @@ pub(crate) async fn begin_anew_if_removed(
 
 fn set_aside(data_dir: &Path, aside: &str) -> io::Result<()> {
     let target = data_dir.join(aside);
-    fs::create_dir_all(&target)?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(&target)?;
     for entry in fs::read_dir(data_dir)? {
         let entry = entry?;
         let name = entry.file_name();

@@ -38,6 +38,21 @@ pub fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
+/// Whether a network file system fails like this while its server is away or restarts. Not part of
+/// [`ErrorClass`]: on the disk of a data folder, `EIO` is never retried.
+pub(crate) fn is_of_a_lost_server(error: &io::Error) -> bool {
+    const ERRNOS: [Errno; 7] = [
+        Errno::STALE,
+        Errno::IO,
+        Errno::TIMEDOUT,
+        Errno::NOTCONN,
+        Errno::CONNRESET,
+        Errno::HOSTDOWN,
+        Errno::HOSTUNREACH,
+    ];
+    Errno::from_io_error(error).is_some_and(|errno| ERRNOS.contains(&errno))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -20,6 +20,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, File, OpenOptions},
     io::{self, Read, Write},
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
     thread,
@@ -29,7 +30,10 @@ use std::{
 use bytes::{Buf, Bytes};
 use tracing::{info, warn};
 
-use crate::history::{History, HistoryRecord, Records};
+use crate::{
+    folder_lock::{FILE_MODE, create_private},
+    history::{History, HistoryRecord, Records},
+};
 
 const SUFFIX: &str = "records";
 const HEAD_LEN: usize = 16;
@@ -207,9 +211,11 @@ impl RecordFile {
         let bytes = encode(records);
         self.is_sound = false;
         if replaces {
-            path.parent().map_or(Ok(()), fs::create_dir_all)?;
+            path.parent().map_or(Ok(()), create_private)?;
             let beside = path.with_extension("tmp");
-            let mut file = File::create(&beside)?;
+            let mut options = OpenOptions::new();
+            options.write(true).create(true).truncate(true).mode(FILE_MODE);
+            let mut file = options.open(&beside)?;
             file.write_all(&bytes)?;
             file.sync_data()?;
             fs::rename(beside, path)?;
@@ -350,6 +356,15 @@ mod tests {
             drop(history);
             assert_eq!(numbers(&FileHistory::open(root.path()).expect("opens")), [7, 1, 0]);
         }
+    }
+
+    #[test]
+    fn the_folder_and_its_files_are_for_their_owner_only() {
+        use std::os::unix::fs::MetadataExt;
+        let root = tempfile::tempdir().expect("a folder");
+        append(&FileHistory::open(&root.path().join("history")).expect("opens"), 0..1);
+        let mode = |name| fs::metadata(root.path().join(name)).expect("is there").mode() & 0o777;
+        assert_eq!(["history", "history/elections.records"].map(mode), [0o700, 0o600]);
     }
 
     #[test]

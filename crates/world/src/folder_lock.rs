@@ -1,10 +1,20 @@
-//! Creating a data folder, and the exclusive lock on it.
+//! Creating a data folder for its owner only, and the exclusive lock on it.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, DirBuilder, File, OpenOptions},
     io,
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
+
+use tracing::warn;
+
+/// The mode of new folders. Data and archives hold values, password hashes and the cluster's secret,
+/// which other users of the machine must not read.
+pub(crate) const FOLDER_MODE: u32 = 0o700;
+
+/// The mode of new files.
+pub(crate) const FILE_MODE: u32 = 0o600;
 
 /// Why a data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +58,8 @@ pub struct FolderLock {
 }
 
 impl FolderLock {
-    /// Creates `folder` if needed and locks it (`flock` on the file `LOCK`).
+    /// Creates `folder` if needed and locks it (`flock` on the file `LOCK`). Warns if other users
+    /// have access to it; its mode is not changed, since it may be a shared one such as `/tmp`.
     ///
     /// # Errors
     /// [`FolderError`] if the folder is in use or not writable.
@@ -62,15 +73,21 @@ impl FolderLock {
             .write(true)
             .create(true)
             .truncate(false)
+            .mode(FILE_MODE)
             .open(folder.join("LOCK"))
             .map_err(not_writable)?;
-        match file.try_lock() {
-            Ok(()) => Ok(Self { _file: file }),
-            Err(fs::TryLockError::WouldBlock) => {
-                Err(FolderError::InUse { path: folder.to_path_buf() })
-            }
-            Err(fs::TryLockError::Error(source)) => Err(not_writable(source)),
+        file.try_lock().map_err(|error| match error {
+            fs::TryLockError::WouldBlock => FolderError::InUse { path: folder.to_path_buf() },
+            fs::TryLockError::Error(source) => not_writable(source),
+        })?;
+        if let Some(mode) = shared_mode(folder) {
+            warn!(
+                folder = %folder.display(),
+                mode = format_args!("{mode:o}"),
+                "other users have access to the data directory; restrict it with chmod 700"
+            );
         }
+        Ok(Self { _file: file })
     }
 
     /// Locks an existing folder without changing it, to inspect the data of a stopped node. `None`
@@ -96,12 +113,23 @@ impl FolderLock {
     }
 }
 
+/// The mode of `folder`, if it gives rights to anyone but the owner.
+fn shared_mode(folder: &Path) -> Option<u32> {
+    let mode = fs::metadata(folder).ok()?.mode() & 0o777;
+    (mode & !FOLDER_MODE != 0).then_some(mode)
+}
+
+/// Creates `folder` and its missing parents for their owner only.
+pub(crate) fn create_private(folder: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(folder)
+}
+
 /// Creates `folder` and its missing parents, and syncs the parent of each: if the name of a folder
 /// is not durable, synced files in it can be lost with it. The name of an existing folder is synced
 /// as well, since the process that created it may have died before doing so.
 fn create_durably(folder: &Path, sync: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
     let missing = folder.ancestors().take_while(|path| !path.exists()).count();
-    fs::create_dir_all(folder)?;
+    create_private(folder)?;
     for path in folder.ancestors().take(missing.max(1)) {
         match path.parent() {
             Some(around) if around.as_os_str().is_empty() => sync(Path::new("."))?,
@@ -130,7 +158,7 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::RefCell;
+    use std::{cell::RefCell, os::unix::fs::PermissionsExt};
 
     use super::*;
 
@@ -141,6 +169,19 @@ mod tests {
         assert!(matches!(FolderLock::take(folder.path()), Err(FolderError::InUse { .. })));
         drop(lock);
         FolderLock::take(folder.path()).expect("is free again");
+    }
+
+    #[test]
+    fn a_new_folder_is_private_and_a_shared_one_is_noticed_but_not_changed() {
+        let root = tempfile::tempdir().expect("a folder");
+        let folder = root.path().join("var/n1");
+        drop(FolderLock::take(&folder).expect("is free"));
+        let mode = |name| fs::metadata(root.path().join(name)).expect("is there").mode() & 0o777;
+        assert_eq!(["var", "var/n1", "var/n1/LOCK"].map(mode), [0o700, 0o700, 0o600]);
+        assert_eq!(shared_mode(&folder), None);
+        fs::set_permissions(&folder, fs::Permissions::from_mode(0o755)).expect("is changed");
+        FolderLock::take(&folder).expect("is used all the same");
+        assert_eq!(shared_mode(&folder), Some(0o755));
     }
 
     #[test]

@@ -6,25 +6,33 @@
 //!
 //! A listing descends only into the folders that can hold names after the wanted one, so its cost
 //! depends on the page, not on the size of the archive.
+//!
+//! A mount point without its file system looks like an empty folder, so calls fail while the folder
+//! is empty and on another device than before. New files and folders are for their owner only.
 
 use std::{
-    fs::{self, DirEntry, File},
+    fs::{self, DirBuilder, DirEntry, File},
     io::{self, ErrorKind, Write},
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
     path::Path,
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use bytes::Bytes;
 
 use crate::{
     BoxFuture,
-    error_class::ErrorClass,
+    error_class::{ErrorClass, is_of_a_lost_server},
+    folder_lock::{FILE_MODE, FOLDER_MODE},
     object_store::{OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore},
     scope::random_u64,
 };
 
 /// Temporary files begin with this, and objects never do.
 const TEMPORARY_PREFIX: &str = ".";
+
+/// The folder at the top of a file system that only root can read.
+const LOST_AND_FOUND: &str = "lost+found";
 
 /// How often a file is created again because its folder was removed concurrently.
 const ATTEMPTS_MAX: usize = 3;
@@ -34,13 +42,47 @@ const ATTEMPTS_MAX: usize = 3;
 pub struct FolderObjects {
     folder: Arc<Path>,
     place: Arc<str>,
+    mount: Arc<Mount>,
+}
+
+/// The device on which the folder was last seen with content.
+#[derive(Debug, Default)]
+struct Mount(Mutex<Option<u64>>);
+
+impl Mount {
+    /// Fails if the file system that held `folder` is no longer mounted. One that is mounted again
+    /// may have a new device number, and is recognised by its content.
+    fn check(&self, folder: &Path) -> Result<(), ObjectError> {
+        let seen = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut around = folder.ancestors().map(fs::metadata);
+        let nearest =
+            around.find(|found| !found.as_ref().is_err_and(|it| it.kind() == ErrorKind::NotFound));
+        let Some(nearest) = nearest else { return Ok(()) };
+        let device = nearest.map_err(|error| failure("read", folder, &error))?.dev();
+        let before = *seen();
+        if before == Some(device) {
+            return Ok(());
+        }
+        if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some()) {
+            *seen() = Some(device);
+        } else if before.is_some() {
+            let why = format!(
+                "{} is empty and on another file system than before: mount that again, or restart \
+                 the node to use this one",
+                folder.display()
+            );
+            return Err(ObjectError::new(ObjectErrorKind::Temporary, why));
+        }
+        Ok(())
+    }
 }
 
 impl FolderObjects {
     /// Objects below `folder`, which is created with the first of them.
     #[must_use]
     pub fn new(folder: &Path) -> Self {
-        Self { folder: folder.into(), place: format!("file://{}", folder.display()).into() }
+        let place = format!("file://{}", folder.display()).into();
+        Self { folder: folder.into(), place, mount: Arc::default() }
     }
 
     /// Runs `work` on a thread that may block.
@@ -48,8 +90,11 @@ impl FolderObjects {
         &'a self,
         work: impl FnOnce(&Path) -> Result<T, ObjectError> + Send + 'static,
     ) -> BoxFuture<'a, Result<T, ObjectError>> {
-        let folder = Arc::clone(&self.folder);
-        let working = tokio::task::spawn_blocking(move || work(&folder));
+        let (folder, mount) = (Arc::clone(&self.folder), Arc::clone(&self.mount));
+        let working = tokio::task::spawn_blocking(move || {
+            mount.check(&folder)?;
+            work(&folder)
+        });
         Box::pin(async move {
             working.await.unwrap_or_else(|_stopped| {
                 Err(ObjectError::new(ObjectErrorKind::OutcomeUnknown, "the process is stopping"))
@@ -121,9 +166,8 @@ impl ObjectStore for FolderObjects {
 
 /// Writes a file that must not exist yet, durably.
 fn create(path: &Path, number: u64, bytes: &[u8]) -> Result<(), ObjectError> {
-    let failed = |error: io::Error| failure("write", path, &error);
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-        return Err(failed(ErrorKind::InvalidInput.into()));
+        return Err(failure("write", path, &ErrorKind::InvalidInput.into()));
     };
     let name = name.to_string_lossy();
     let temporary = parent.join(format!("{TEMPORARY_PREFIX}{name}.{number:016x}"));
@@ -137,14 +181,14 @@ fn create(path: &Path, number: u64, bytes: &[u8]) -> Result<(), ObjectError> {
             Err(error) if error.kind() == ErrorKind::NotFound && attempts < ATTEMPTS_MAX => {}
             Err(error) => {
                 let _ = fs::remove_file(&temporary);
-                return Err(failed(error));
+                return Err(failure_before_link(path, &error));
             }
         }
     }
     let linked = fs::hard_link(&temporary, path);
     // A temporary file that is left behind is never listed.
     let _ = fs::remove_file(&temporary);
-    linked.map_err(failed)?;
+    linked.map_err(|error| failure_of_link(path, &error))?;
     sync_folder(parent).map_err(|error| {
         let why = format!("{} may not be durable: {error}", path.display());
         ObjectError::new(ObjectErrorKind::OutcomeUnknown, why)
@@ -152,7 +196,7 @@ fn create(path: &Path, number: u64, bytes: &[u8]) -> Result<(), ObjectError> {
 }
 
 fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = File::create_new(path)?;
+    let mut file = File::options().write(true).create_new(true).mode(FILE_MODE).open(path)?;
     file.write_all(bytes)?;
     file.sync_all()
 }
@@ -166,7 +210,7 @@ fn make_folder(folder: &Path) -> io::Result<()> {
     if let Some(above) = above {
         make_folder(above)?;
     }
-    match fs::create_dir(folder) {
+    match DirBuilder::new().mode(FOLDER_MODE).create(folder) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
         _made => sync_folder(above.unwrap_or_else(|| Path::new("."))),
     }
@@ -217,7 +261,8 @@ impl Walk<'_> {
     /// the wanted names.
     fn name_of(&self, prefix: &str, entry: &DirEntry) -> io::Result<Option<String>> {
         let own = entry.file_name();
-        let Some(own) = own.to_str().filter(|own| !own.starts_with(TEMPORARY_PREFIX)) else {
+        let is_listed = |own: &&str| !own.starts_with(TEMPORARY_PREFIX) && *own != LOST_AND_FOUND;
+        let Some(own) = own.to_str().filter(is_listed) else {
             return Ok(None);
         };
         let is_folder = entry.file_type()?.is_dir();
@@ -233,13 +278,35 @@ fn failure(action: &str, path: &Path, error: &io::Error) -> ObjectError {
         ErrorKind::AlreadyExists => ObjectErrorKind::AlreadyExists,
         ErrorKind::NotFound => ObjectErrorKind::NotFound,
         _ if ErrorClass::of(error) != ErrorClass::Permanent => ObjectErrorKind::Temporary,
+        _ if is_of_a_lost_server(error) => ObjectErrorKind::Temporary,
         _ => ObjectErrorKind::Refused,
     };
     ObjectError::new(kind, format!("cannot {action} {}: {error}", path.display()))
 }
 
+/// The error of writing the temporary file, which says nothing about the object: NFS reports a file
+/// as existing when it repeats the request that created it.
+fn failure_before_link(path: &Path, error: &io::Error) -> ObjectError {
+    let mut failed = failure("write", path, error);
+    if matches!(failed.kind, ObjectErrorKind::AlreadyExists | ObjectErrorKind::NotFound) {
+        failed.kind = ObjectErrorKind::Temporary;
+    }
+    failed
+}
+
+/// The error of giving the object its name. A server that did not respond may have done it.
+fn failure_of_link(path: &Path, error: &io::Error) -> ObjectError {
+    let mut failed = failure("make the hard link", path, error);
+    if is_of_a_lost_server(error) || failed.kind == ObjectErrorKind::NotFound {
+        failed.kind = ObjectErrorKind::OutcomeUnknown;
+    }
+    failed
+}
+
 #[cfg(test)]
 mod tests {
+    use rustix::io::Errno;
+
     use super::*;
     use crate::MemoryObjects;
 
@@ -270,6 +337,58 @@ mod tests {
                 assert_eq!(names(&files, prefix, after).await, expected, "{prefix:?} {after:?}");
             }
         }
+    }
+
+    #[tokio::test]
+    async fn objects_and_their_folders_are_for_their_owner_only() {
+        let root = tempfile::tempdir().expect("a folder");
+        fill(&FolderObjects::new(&root.path().join("new"))).await;
+        let mode = |name| fs::metadata(root.path().join(name)).expect("is there").mode() & 0o777;
+        assert_eq!(
+            ["new", "new/a", "new/a/1", "new/a/1/x"].map(mode),
+            [0o700, 0o700, 0o700, 0o600]
+        );
+    }
+
+    #[tokio::test]
+    async fn the_folder_that_a_file_system_keeps_for_root_is_not_entered() {
+        let root = tempfile::tempdir().expect("a folder");
+        let store = FolderObjects::new(root.path());
+        store.create("lost+found/1", Bytes::from_static(b"1")).await.expect("it is new");
+        assert_eq!(names(&store, "", "").await, [""; 0]);
+    }
+
+    #[tokio::test]
+    async fn nothing_is_written_to_a_mount_point_whose_file_system_is_gone() {
+        let root = tempfile::tempdir().expect("a folder");
+        let folder = root.path().join("archive");
+        let store = FolderObjects::new(&folder);
+        let change_device = || *store.mount.0.lock().unwrap().as_mut().expect("was seen") ^= 1;
+        let create = || store.create("a", Bytes::from_static(b"1"));
+        fill(&store).await;
+        change_device();
+        assert_eq!(names(&store, "c/", "").await, ["c/1"], "mounted again, with its content");
+        fs::remove_dir_all(&folder).expect("is removed");
+        create().await.expect("an emptied folder on the same device is filled again");
+
+        fs::remove_dir_all(&folder).expect("is removed");
+        change_device();
+        let error = create().await.expect_err("it is not mounted");
+        assert!(error.may_pass() && error.why.contains("mount that again"), "{error}");
+        store.list("", "").await.expect_err("it does not count as empty");
+        assert!(!folder.exists());
+    }
+
+    #[test]
+    fn the_errors_of_a_lost_file_server_may_pass_and_never_prove_an_object() {
+        let path = Path::new("a");
+        for errno in [Errno::STALE, Errno::IO, Errno::TIMEDOUT] {
+            assert_eq!(failure("read", path, &errno.into()).kind, ObjectErrorKind::Temporary);
+            assert_eq!(failure_of_link(path, &errno.into()).kind, ObjectErrorKind::OutcomeUnknown);
+        }
+        let exists = Errno::EXIST.into();
+        assert_eq!(failure_before_link(path, &exists).kind, ObjectErrorKind::Temporary);
+        assert_eq!(failure("read", path, &Errno::ACCESS.into()).kind, ObjectErrorKind::Refused);
     }
 
     #[tokio::test]

@@ -21,7 +21,10 @@ use rustix::fs::statvfs;
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use tokio::sync::oneshot;
 
-use crate::disk::{Disk, DiskFuture, FileId};
+use crate::{
+    disk::{Disk, DiskFuture, FileId},
+    folder_lock::FILE_MODE,
+};
 
 /// The zeros that are written per call to allocate a file.
 static ZEROS: Zeros = Zeros([0; 1024 * 1024]);
@@ -107,8 +110,7 @@ impl Disk for RealDisk {
         let name = name.to_owned();
         self.submit(move |folder| {
             let mut options = OpenOptions::new();
-            // Owner only: other users of the machine must not read values or the cluster's secret.
-            options.read(true).write(true).create_new(true).mode(0o600);
+            options.read(true).write(true).create_new(true).mode(FILE_MODE);
             folder.open(&name, &options)
         })
     }

@@ -5,8 +5,10 @@
 //! describes the running nodes, and is replaced as a whole when all nodes have started.
 
 use std::{
-    fs, io,
+    fs,
+    io::{self, Write as _},
     net::TcpListener,
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
@@ -147,7 +149,10 @@ impl Layout {
         if !self.is_new {
             return Ok(());
         }
-        fs::create_dir_all(&self.folder)
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.folder)
             .with_context(|| format!("create the folder {}", self.folder.display()))?;
         write_whole(&self.folder.join(LAYOUT_JSON), &LayoutJson { nodes: self.nodes.clone() })
     }
@@ -336,7 +341,13 @@ fn write_whole(file: &Path, content: &impl Serialize) -> anyhow::Result<()> {
     let beside = file.with_extension("json.new");
     let mut text = serde_json::to_string_pretty(content).context("write JSON")?;
     text.push('\n');
-    fs::write(&beside, text)
+    fs::File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&beside)
+        .and_then(|mut new| new.write_all(text.as_bytes()))
         .and_then(|()| fs::rename(&beside, file))
         .with_context(|| format!("write {}", file.display()))
 }

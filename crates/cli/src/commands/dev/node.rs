@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Read, Seek, SeekFrom},
-    os::unix::process::ExitStatusExt,
+    os::unix::{fs::OpenOptionsExt, process::ExitStatusExt},
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
     time::Duration,
@@ -228,7 +228,7 @@ fn open_log(log: &Path) -> io::Result<File> {
     if fs::metadata(log).is_ok_and(|metadata| metadata.len() > LOG_BYTES_MAX) {
         fs::rename(log, log.with_extension("log.old"))?;
     }
-    OpenOptions::new().create(true).append(true).open(log)
+    OpenOptions::new().create(true).append(true).mode(0o600).open(log)
 }
 
 fn last_lines(log: &Path) -> io::Result<Vec<String>> {
