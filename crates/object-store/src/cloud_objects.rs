@@ -1,35 +1,47 @@
 //! A bucket behind the interface of `world`.
 
-use std::{future::ready, sync::Arc};
+use std::{
+    panic::AssertUnwindSafe,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
-use mainstay_world::{
-    BoxFuture, OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore,
+use futures_util::FutureExt as _;
+use mainstay_world::{BoxFuture, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore};
+use object_store::{
+    GetOptions, ObjectStoreExt as _, PutMode, PutOptions, list::PaginatedListOptions, path::Path,
 };
-use object_store::{GetOptions, ObjectMeta, ObjectStoreExt as _, PutMode, PutOptions, path::Path};
 
-use crate::{location::CloudLocation, refusal::translate};
+use crate::{
+    cloud_setup::{Bucket, Client},
+    listing::Page,
+    location::CloudLocation,
+    refusal::{Call, ErrorResponse, already_exists, translate},
+};
 
-/// The translation of errors; `changes` says whether the call may change something.
-fn failed(changes: bool) -> impl Fn(object_store::Error) -> ObjectError {
-    move |error| translate(&error, changes)
+/// The most responses that are read for one page of a listing; each has up to 1,000 names.
+const RESPONSES_MAX: usize = 250;
+
+fn failed(call: Call) -> impl Fn(object_store::Error) -> ObjectError {
+    move |error| translate(&error, call)
 }
 
 /// The objects below a folder of a bucket.
 pub(crate) struct CloudObjects {
-    store: Arc<dyn object_store::ObjectStore>,
+    bucket: Bucket,
     place: String,
     folder: String,
+    /// Whether the bucket has refused a put without a checksum and taken it with one.
+    needs_checksum: AtomicBool,
 }
 
 impl CloudObjects {
-    pub(crate) fn new(store: Arc<dyn object_store::ObjectStore>, location: &CloudLocation) -> Self {
+    pub(crate) fn new(bucket: Bucket, location: &CloudLocation) -> Self {
         let folder = match location.folder.as_str() {
             "" => String::new(),
             folder => format!("{folder}/"),
         };
-        Self { store, place: location.place(), folder }
+        Self { bucket, place: location.place(), folder, needs_checksum: AtomicBool::new(false) }
     }
 
     /// The path of an object in the bucket.
@@ -39,6 +51,55 @@ impl CloudObjects {
             ObjectError::new(ObjectErrorKind::Refused, why)
         })
     }
+
+    /// A create-only put. A bucket with Object Lock demands a checksum, and some services with S3's
+    /// API refuse one, so it is sent once a put without it was refused.
+    async fn put(&self, path: &Path, bytes: Bytes) -> object_store::Result<()> {
+        let put = async |client: &dyn Client| {
+            let create = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
+            client.put_opts(path, bytes.clone().into(), create).await.map(drop)
+        };
+        let Some(with_checksum) = &self.bucket.with_checksum else {
+            return put(&*self.bucket.client).await;
+        };
+        if !self.needs_checksum.load(Ordering::Relaxed) {
+            match put(&*self.bucket.client).await {
+                Err(error) if demands_checksum(&error) => {}
+                outcome => return outcome,
+            }
+        }
+        put(&**with_checksum).await?;
+        self.needs_checksum.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+fn demands_checksum(error: &object_store::Error) -> bool {
+    ErrorResponse::of(error).is_some_and(|response| {
+        response.status == 400 && translate(error, Call::Create).kind == ObjectErrorKind::Refused
+    })
+}
+
+/// Whether a put got the status 409 with a code that says neither "exists" nor "try again".
+fn is_unclear_conflict(error: &object_store::Error) -> bool {
+    ErrorResponse::of(error).is_some_and(|response| {
+        let clear = ["BlobAlreadyExists", "ConditionalRequestConflict"];
+        response.status == 409 && !clear.contains(&response.code.as_str())
+    })
+}
+
+/// Runs a call of `object_store`, which panics if it cannot build a request. The settings were
+/// checked before; what a token service or a changed token file supplies cannot be.
+fn unwinding<'a, T>(
+    call: impl Future<Output = Result<T, ObjectError>> + Send + 'a,
+) -> BoxFuture<'a, Result<T, ObjectError>> {
+    Box::pin(async move {
+        AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(|_panic| {
+            let why = "its client failed to build a request or to read a response: check the \
+                       credentials and token files for line ends";
+            Err(ObjectError::new(ObjectErrorKind::OutcomeUnknown, why))
+        })
+    })
 }
 
 impl ObjectStore for CloudObjects {
@@ -47,11 +108,13 @@ impl ObjectStore for CloudObjects {
     }
 
     fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), ObjectError>> {
-        Box::pin(async move {
+        unwinding(async move {
             let path = self.path(name)?;
-            let create = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
-            let created = self.store.put_opts(&path, bytes.into(), create).await;
-            created.map(drop).map_err(failed(true))
+            let Err(error) = self.put(&path, bytes).await else { return Ok(()) };
+            if is_unclear_conflict(&error) && self.bucket.client.head(&path).await.is_ok() {
+                return Err(already_exists());
+            }
+            Err(translate(&error, Call::Create))
         })
     }
 
@@ -60,15 +123,15 @@ impl ObjectStore for CloudObjects {
         name: &'a str,
         bytes_max: usize,
     ) -> BoxFuture<'a, Result<Bytes, ObjectError>> {
-        Box::pin(async move {
+        unwinding(async move {
             let path = self.path(name)?;
-            let found = self.store.get_opts(&path, GetOptions::default()).await;
-            let found = found.map_err(failed(false))?;
+            let found = self.bucket.client.get_opts(&path, GetOptions::default()).await;
+            let found = found.map_err(failed(Call::Read))?;
             if found.meta.size > bytes_max as u64 {
                 let why = format!("{name} has {} bytes, more than {bytes_max}", found.meta.size);
                 return Err(ObjectError::new(ObjectErrorKind::Refused, why));
             }
-            found.bytes().await.map_err(failed(false))
+            found.bytes().await.map_err(failed(Call::Read))
         })
     }
 
@@ -77,57 +140,44 @@ impl ObjectStore for CloudObjects {
         prefix: &'a str,
         after: &'a str,
     ) -> BoxFuture<'a, Result<Vec<ObjectEntry>, ObjectError>> {
-        Box::pin(async move {
-            let below = self.path(prefix.trim_end_matches('/'))?;
-            let below = Some(&below).filter(|path| !path.as_ref().is_empty());
-            let found = if after.is_empty() {
-                self.store.list(below)
-            } else {
-                self.store.list_with_offset(below, &self.path(after)?)
+        unwinding(async move {
+            let Bucket { client, is_unordered, .. } = &self.bucket;
+            let below = self.path(prefix)?;
+            let below = (!below.as_ref().is_empty()).then(|| format!("{below}/"));
+            let has_offset = !after.is_empty() && !is_unordered;
+            let mut options = PaginatedListOptions {
+                offset: has_offset.then(|| format!("{}{after}", self.folder)),
+                ..PaginatedListOptions::default()
             };
-            page(found, &self.folder, after).await
+            let mut page = Page::new(prefix, after, *is_unordered);
+            for _response in 0..RESPONSES_MAX {
+                let listed = client.list_paginated(below.as_deref(), options.clone()).await;
+                let listed = listed.map_err(failed(Call::List))?;
+                let objects = listed.result.objects.iter().filter_map(|object| {
+                    Some((object.location.as_ref().strip_prefix(&self.folder)?, object.size))
+                });
+                page.add(&objects.collect::<Vec<_>>());
+                options.page_token = listed.page_token.filter(|token| !token.is_empty());
+                if options.page_token.is_none() || page.is_complete() {
+                    return Ok(page.into_entries());
+                }
+            }
+            let why = format!(
+                "it does not list its objects in order from an offset, and has too many to sort \
+                 (over {RESPONSES_MAX} responses): copy the archive to a general purpose bucket \
+                 or a folder, and use that"
+            );
+            Err(ObjectError::new(ObjectErrorKind::Refused, why))
         })
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ObjectError>> {
-        Box::pin(async move {
+        unwinding(async move {
             let path = self.path(name)?;
-            match self.store.delete(&path).await.map_err(failed(false)) {
+            match self.bucket.client.delete(&path).await.map_err(failed(Call::Delete)) {
                 Err(error) if error.kind == ObjectErrorKind::NotFound => Ok(()),
                 outcome => outcome,
             }
         })
-    }
-}
-
-/// The first page of a listing of `folder`. Some servers ignore the offset of a listing, so it is
-/// applied here again; otherwise callers would read the same page for ever.
-async fn page(
-    found: BoxStream<'static, object_store::Result<ObjectMeta>>,
-    folder: &str,
-    after: &str,
-) -> Result<Vec<ObjectEntry>, ObjectError> {
-    let entry = |object: ObjectMeta| {
-        let name = object.location.as_ref().strip_prefix(folder)?;
-        (name > after).then(|| ObjectEntry { name: name.to_owned(), bytes: object.size })
-    };
-    let entries = found.try_filter_map(|object| ready(Ok(entry(object))));
-    entries.take(OBJECT_PAGE_MAX).try_collect().await.map_err(failed(false))
-}
-
-#[cfg(test)]
-mod tests {
-    use object_store::{ObjectStore as _, memory::InMemory};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_listing_advances_even_if_the_server_ignores_its_offset() {
-        let store = InMemory::new();
-        for name in ["x/a", "x/b", "x/c"] {
-            store.put(&name.into(), "1".into()).await.expect("is stored");
-        }
-        let entries = page(store.list(None), "x/", "b").await.expect("is listed");
-        assert_eq!(entries.iter().map(|entry| &entry.name).collect::<Vec<_>>(), ["c"]);
     }
 }

@@ -1,235 +1,108 @@
-//! Sets up the client of a cloud storage: endpoint, region, credentials.
+//! What the set-up of the three cloud clients shares: its result, its errors and its checks.
+//!
+//! `object_store` panics on a URL or a header that it cannot build, and uses the identity of the
+//! machine when other credentials are incomplete. So both are checked before it sees them.
 
-use std::{sync::Arc, time::Duration};
-
-use object_store::{
-    ClientOptions, ObjectStore, RetryConfig,
-    aws::{AmazonS3Builder, AmazonS3ConfigKey},
-    azure::{AzureConfigKey, MicrosoftAzureBuilder},
-    gcp::{GoogleCloudStorageBuilder, GoogleConfigKey},
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    path::Path,
+    sync::Arc,
 };
 
-use crate::{
-    credentials_file::CredentialsFile,
-    environment::Environment,
-    location::{CloudLocation, Service},
-    open_error::OpenError,
-};
+use object_store::{ObjectStore, RetryConfig, list::PaginatedListStore};
 
-/// The longest a connection may take to be established.
-const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
+/// The most bytes that are read of a file with credentials or certificates.
+const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// The longest an answer may take. Callers have deadlines of their own, which are shorter.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(60);
+/// The calls of `object_store` that are used.
+pub(crate) trait Client: ObjectStore + PaginatedListStore {}
 
-/// Sets up the client for a bucket. Makes no call.
-pub(crate) fn connect(
-    location: &CloudLocation,
-    environment: &Environment,
-) -> Result<Arc<dyn ObjectStore>, OpenError> {
-    // Another part of the process may have chosen the same provider already.
-    #[expect(deprecated, reason = "the provider with post-quantum algorithms needs cmake")]
-    let _chosen_already = rustls::crypto::ring::default_provider().install_default();
-    match location.service {
-        Service::S3 => s3(location, environment),
-        Service::Google => google(location, environment),
-        Service::Azure => azure(location, environment),
+impl<T: ObjectStore + PaginatedListStore> Client for T {}
+
+/// A bucket that is ready for calls.
+pub(crate) struct Bucket {
+    pub(crate) client: Arc<dyn Client>,
+    /// A second client for the bucket, which sends a checksum with each put.
+    pub(crate) with_checksum: Option<Arc<dyn Client>>,
+    /// Whether it is known to list in no order and from no offset, as S3's directory buckets do.
+    pub(crate) is_unordered: bool,
+}
+
+impl Bucket {
+    pub(crate) fn new(client: impl Client) -> Self {
+        Self { client: Arc::new(client), with_checksum: None, is_unordered: false }
     }
 }
 
-fn s3(
-    location: &CloudLocation,
-    environment: &Environment,
-) -> Result<Arc<dyn ObjectStore>, OpenError> {
-    let mut builder = AmazonS3Builder::new();
-    for (name, value) in environment.with_prefix("AWS_") {
-        if let Ok(key) = name.to_ascii_lowercase().parse() {
-            builder = builder.with_config(key, value);
-        }
-    }
-    if let Some(endpoint) = location.setting("endpoint") {
-        builder = builder.with_endpoint(endpoint);
-    }
-    if let Some(region) = location.setting("region") {
-        builder = builder.with_region(region);
-    }
-    let endpoint = builder.get_config_value(&AmazonS3ConfigKey::Endpoint);
-    let is_path_style = location.setting("path_style") != Some("false");
-    builder = builder
-        .with_bucket_name(&location.bucket)
-        .with_virtual_hosted_style_request(!is_path_style)
-        .with_client_options(client_options(endpoint.as_deref()))
-        .with_retry(no_retries());
-    let has = |key| builder.get_config_value(&key).is_some_and(|value| value != "false");
-    let has_credentials = has(AmazonS3ConfigKey::AccessKeyId)
-        || has(AmazonS3ConfigKey::WebIdentityTokenFile)
-        || has(AmazonS3ConfigKey::ContainerCredentialsRelativeUri)
-        || has(AmazonS3ConfigKey::ContainerCredentialsFullUri)
-        || has(AmazonS3ConfigKey::SkipSignature);
-    if !has_credentials {
-        match CredentialsFile::find(environment) {
-            Some(file) => builder = builder.with_credentials(Arc::new(file)),
-            None if location.uses_instance() => {}
-            None => {
-                return Err(no_credentials(
-                    location,
-                    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or add \
-                     ?credentials=instance to the URL to use those of this machine",
-                ));
-            }
-        }
-    }
-    finish(location, builder.build().map(|store| Arc::new(store) as _))
+/// Why a client cannot be set up. Contains no credentials.
+#[derive(Debug)]
+pub(crate) enum SetupError {
+    /// There are none; says where they are looked for.
+    NoCredentials(&'static str),
+    /// Says which setting is wrong.
+    Settings(String),
 }
 
-fn google(
-    location: &CloudLocation,
-    environment: &Environment,
-) -> Result<Arc<dyn ObjectStore>, OpenError> {
-    let mut builder = GoogleCloudStorageBuilder::new();
-    for (name, value) in environment.with_prefix("GOOGLE_") {
-        if let Ok(key) = name.to_ascii_lowercase().parse() {
-            builder = builder.with_config(key, value);
-        }
+impl From<String> for SetupError {
+    fn from(why: String) -> Self {
+        Self::Settings(why)
     }
-    let endpoint = location.setting("endpoint");
-    if let Some(endpoint) = endpoint {
-        builder = builder.with_config(GoogleConfigKey::BaseUrl, endpoint);
-    }
-    builder = builder
-        .with_bucket_name(&location.bucket)
-        .with_client_options(client_options(endpoint))
-        .with_retry(no_retries());
-    let has = |key| builder.get_config_value(&key).is_some_and(|value| value != "false");
-    let has_credentials = has(GoogleConfigKey::ServiceAccount)
-        || has(GoogleConfigKey::ServiceAccountKey)
-        || has(GoogleConfigKey::ApplicationCredentials)
-        || has(GoogleConfigKey::BearerToken)
-        || has(GoogleConfigKey::SkipSignature);
-    if !has_credentials && !location.uses_instance() {
-        return Err(no_credentials(
-            location,
-            "set GOOGLE_APPLICATION_CREDENTIALS to the file of a service account, or add \
-             ?credentials=instance to the URL to use those of this machine",
-        ));
-    }
-    finish(location, builder.build().map(|store| Arc::new(store) as _))
 }
 
-fn azure(
-    location: &CloudLocation,
-    environment: &Environment,
-) -> Result<Arc<dyn ObjectStore>, OpenError> {
-    let mut builder = MicrosoftAzureBuilder::new();
-    for (name, value) in environment.with_prefix("AZURE_") {
-        if let Ok(key) = name.to_ascii_lowercase().parse() {
-            builder = builder.with_config(key, value);
-        }
+impl From<object_store::Error> for SetupError {
+    fn from(error: object_store::Error) -> Self {
+        let why = match error {
+            object_store::Error::Generic { source, .. } => source.to_string(),
+            other => other.to_string(),
+        };
+        Self::Settings(why.lines().next().unwrap_or_default().to_owned())
     }
-    if let Some(account) = location.setting("account") {
-        builder = builder.with_account(account);
-    }
-    let endpoint = location.setting("endpoint");
-    if let Some(endpoint) = endpoint {
-        builder = builder.with_endpoint(endpoint.to_owned());
-    }
-    builder = builder
-        .with_container_name(&location.bucket)
-        .with_client_options(client_options(endpoint))
-        .with_retry(no_retries());
-    let has = |key| builder.get_config_value(&key).is_some_and(|value| value != "false");
-    let has_credentials = has(AzureConfigKey::AccessKey)
-        || has(AzureConfigKey::SasKey)
-        || has(AzureConfigKey::Token)
-        || has(AzureConfigKey::ClientSecret)
-        || has(AzureConfigKey::FederatedTokenFile)
-        || has(AzureConfigKey::SkipSignature);
-    if !has_credentials && !location.uses_instance() {
-        return Err(no_credentials(
-            location,
-            "set AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY, or add \
-             ?credentials=instance to the URL to use those of this machine",
-        ));
-    }
-    finish(location, builder.build().map(|store| Arc::new(store) as _))
-}
-
-fn client_options(endpoint: Option<&str>) -> ClientOptions {
-    ClientOptions::new()
-        .with_connect_timeout(CONNECT_DEADLINE)
-        .with_timeout(ANSWER_DEADLINE)
-        .with_allow_http(endpoint.is_some_and(|endpoint| endpoint.starts_with("http://")))
 }
 
 /// The caller decides what to retry: it has to know the outcome of each attempt.
-fn no_retries() -> RetryConfig {
+pub(crate) fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }
 
-fn no_credentials(location: &CloudLocation, remedy: &'static str) -> OpenError {
-    OpenError::NoCredentials { place: location.place(), remedy }
+/// Whether `object_store` takes the value of a switch for true.
+pub(crate) fn is_on(value: Option<String>) -> bool {
+    value.is_some_and(|value| ["1", "true", "on", "yes", "y"].contains(&&*value.to_lowercase()))
 }
 
-fn finish(
-    location: &CloudLocation,
-    built: object_store::Result<Arc<dyn ObjectStore>>,
-) -> Result<Arc<dyn ObjectStore>, OpenError> {
-    // The error says what is wrong with the settings, such as a missing account, without their
-    // values.
-    built.map_err(|error| OpenError::Settings { place: location.place(), why: first_line(&error) })
+/// Whether all the variables that make up one kind of credentials are set; each comes with whether
+/// it is.
+///
+/// # Errors
+/// Names the missing ones if only some are set.
+pub(crate) fn is_complete(variables: &[(&str, bool)]) -> Result<bool, String> {
+    let names = |wanted: bool| {
+        let names = variables.iter().filter(|(_name, is_set)| *is_set == wanted);
+        names.map(|(name, _is_set)| *name).collect::<Vec<_>>().join(" and ")
+    };
+    let (set, missing) = (names(true), names(false));
+    if set.is_empty() || missing.is_empty() {
+        return Ok(missing.is_empty());
+    }
+    Err(format!("the credentials are incomplete: set {missing}, too, or unset {set}"))
 }
 
-fn first_line(error: &object_store::Error) -> String {
-    error.to_string().lines().next().unwrap_or_default().to_owned()
+/// Checks that requests can be sent to `url`, which is made from the setting `name`.
+pub(crate) fn check_url(name: &str, url: &str) -> Result<(), String> {
+    let is_valid = url.is_ascii()
+        && (url.starts_with("http://") || url.starts_with("https://"))
+        && url.parse::<http::Uri>().is_ok()
+        && reqwest::Url::parse(url).is_ok();
+    if is_valid {
+        return Ok(());
+    }
+    // The value is left out: a URL may contain a password.
+    Err(format!("{name} does not give a valid http:// or https:// URL; correct its value"))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{location::Location, open};
-
-    fn environment(variables: &[(&str, &str)]) -> Environment {
-        variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
-    }
-
-    #[test]
-    fn opening_without_credentials_fails_and_names_the_remedy() {
-        for (url, remedy) in [
-            ("s3://bucket/path", "AWS_ACCESS_KEY_ID"),
-            ("gs://bucket/path", "GOOGLE_APPLICATION_CREDENTIALS"),
-            ("az://bucket/path?account=a", "AZURE_STORAGE_ACCOUNT_KEY"),
-        ] {
-            let refusal = open(url, &environment(&[])).err().expect("no credentials").to_string();
-            assert!(refusal.contains(remedy) && refusal.contains("?credentials=instance"));
-        }
-    }
-
-    #[test]
-    fn keys_are_taken_from_the_environment_and_never_shown() {
-        let keys =
-            environment(&[("AWS_ACCESS_KEY_ID", "hunter1"), ("AWS_SECRET_ACCESS_KEY", "hunter2")]);
-        assert!(!format!("{keys:?}").contains("hunter"));
-        let store = open("s3://bucket/path?region=eu-1", &keys).expect("it has credentials");
-        assert_eq!(store.place(), "s3://bucket/path");
-        let half = environment(&[("AWS_ACCESS_KEY_ID", "hunter1")]);
-        let refusal = open("s3://bucket", &half).err().expect("half of them").to_string();
-        assert!(refusal.contains("SecretAccessKey") && !refusal.contains("hunter"), "{refusal}");
-    }
-
-    #[test]
-    fn a_profile_of_a_credentials_file_is_used() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("credentials");
-        let text = "[backup]\naws_access_key_id=a\naws_secret_access_key=b\n";
-        std::fs::write(&file, text).expect("writes");
-        let file = file.to_string_lossy();
-        let set = |profile| {
-            let variables = [("AWS_SHARED_CREDENTIALS_FILE", &*file), ("AWS_PROFILE", profile)];
-            let location = Location::parse("s3://bucket").expect("a URL");
-            let Location::Cloud(location) = location else { panic!("a bucket") };
-            connect(&location, &environment(&variables)).is_ok()
-        };
-        assert!(set("backup"));
-        assert!(!set("other"));
-    }
+/// The text of a file with credentials or certificates.
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    let mut text = String::new();
+    File::open(path)?.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
+    Ok(text)
 }

@@ -11,7 +11,16 @@ use std::{
 use mainstay_world::BoxFuture;
 use object_store::{CredentialProvider, aws::AwsCredential};
 
-use crate::environment::Environment;
+use crate::{
+    cloud_setup::read_text,
+    environment::{Environment, check_value},
+};
+
+/// Settings of a profile that name credentials which are not in the file.
+const UNSUPPORTED: [&str; 4] = ["role_arn", "credential_process", "sso_session", "sso_start_url"];
+
+/// The settings of a profile.
+type Profile = BTreeMap<String, String>;
 
 /// A profile in a credentials file.
 #[derive(Debug)]
@@ -21,24 +30,38 @@ pub(crate) struct CredentialsFile {
 }
 
 impl CredentialsFile {
-    /// The profile that the environment chooses; `None` if its file does not have it.
-    pub(crate) fn find(environment: &Environment) -> Option<Self> {
-        let path = match environment.get("AWS_SHARED_CREDENTIALS_FILE") {
-            Some(path) => PathBuf::from(path),
-            None => Path::new(environment.get("HOME")?).join(".aws/credentials"),
+    /// The profile that the environment chooses; `None` if it names none and there is no default.
+    ///
+    /// # Errors
+    /// If the profile is named and missing, or is there and cannot be used.
+    pub(crate) fn find(environment: &Environment) -> Result<Option<Self>, String> {
+        let named_file = environment.get("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from);
+        let named_profile = environment.get("AWS_PROFILE");
+        let is_named = named_file.is_some() || named_profile.is_some();
+        let in_home = || Some(Path::new(environment.get("HOME")?).join(".aws/credentials"));
+        let Some(path) = named_file.or_else(in_home) else {
+            let why = "AWS_PROFILE is set, but neither AWS_SHARED_CREDENTIALS_FILE nor HOME is";
+            return if is_named { Err(why.to_owned()) } else { Ok(None) };
         };
-        let profile = environment.get("AWS_PROFILE").unwrap_or("default").to_owned();
-        let file = Self { path, profile };
-        file.read().ok()?;
-        Some(file)
+        let file = Self { path, profile: named_profile.unwrap_or("default").to_owned() };
+        let is_about_credentials =
+            |name: &String| name.starts_with("aws_") || UNSUPPORTED.contains(&name.as_str());
+        if !is_named && !file.settings().is_ok_and(|it| it.keys().any(is_about_credentials)) {
+            return Ok(None);
+        }
+        file.read()?;
+        Ok(Some(file))
+    }
+
+    fn settings(&self) -> Result<Profile, String> {
+        let text = read_text(&self.path)
+            .map_err(|error| format!("cannot read {}: {error}", self.path.display()))?;
+        Ok(profile(&text, &self.profile))
     }
 
     fn read(&self) -> Result<AwsCredential, String> {
-        let text = std::fs::read_to_string(&self.path)
-            .map_err(|error| format!("cannot read {}: {error}", self.path.display()))?;
-        credential(&text, &self.profile).ok_or_else(|| {
-            let (path, profile) = (self.path.display(), &self.profile);
-            format!("{path} has no aws_access_key_id and aws_secret_access_key for [{profile}]")
+        credential(self.settings()?).map_err(|why| {
+            format!("in the profile [{}] of {}, {why}", self.profile, self.path.display())
         })
     }
 }
@@ -64,22 +87,35 @@ impl CredentialProvider for CredentialsFile {
     }
 }
 
-/// The credentials of `profile` in a file of sections with `name = value`.
-fn credential(text: &str, profile: &str) -> Option<AwsCredential> {
-    let mut values = BTreeMap::new();
+/// The settings of the profile `wanted` in a file of sections with `name = value`.
+fn profile(text: &str, wanted: &str) -> Profile {
+    let mut values = Profile::new();
     let mut is_wanted = false;
-    for line in text.lines().map(str::trim) {
+    for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
         if let Some(section) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
-            is_wanted = section.trim() == profile;
+            is_wanted = section.trim() == wanted;
         } else if is_wanted && let Some((name, value)) = line.split_once('=') {
             values.insert(name.trim().to_ascii_lowercase(), value.trim().to_owned());
         }
     }
-    let mut take = |name| values.remove(name).filter(|value: &String| !value.is_empty());
-    Some(AwsCredential {
-        key_id: take("aws_access_key_id")?,
-        secret_key: take("aws_secret_access_key")?,
-        token: take("aws_session_token"),
+    values.retain(|_name, value| !value.is_empty());
+    values
+}
+
+fn credential(mut profile: Profile) -> Result<AwsCredential, String> {
+    let unsupported = UNSUPPORTED.iter().find(|name| profile.contains_key(**name));
+    let missing = |name| match unsupported {
+        Some(setting) => format!("{setting} is not supported and {name} is missing"),
+        None => format!("{name} is missing"),
+    };
+    let mut take = |name: &str| {
+        profile.remove(name).map(|value| check_value(name, &value).map(|()| value)).transpose()
+    };
+    let (id, secret) = ("aws_access_key_id", "aws_secret_access_key");
+    Ok(AwsCredential {
+        key_id: take(id)?.ok_or_else(|| missing(id))?,
+        secret_key: take(secret)?.ok_or_else(|| missing(secret))?,
+        token: take("aws_session_token")?,
     })
 }
 
@@ -93,12 +129,12 @@ mod tests {
 
     #[test]
     fn a_profile_is_read_with_all_its_fields() {
-        let found = credential(FILE, "default").expect("it is there");
+        let found = credential(profile(FILE, "default")).expect("it is there");
         assert_eq!((found.key_id.as_str(), found.secret_key.as_str()), ("A", "B"));
         assert_eq!(found.token, None);
-        let found = credential(FILE, "backup").expect("it is there");
+        let found = credential(profile(FILE, "backup")).expect("it is there");
         assert_eq!((found.secret_key.as_str(), found.token.as_deref()), ("D=", Some("E")));
-        assert!(credential(FILE, "half").is_none());
-        assert!(credential(FILE, "other").is_none());
+        assert!(credential(profile(FILE, "half")).is_err());
+        assert!(credential(profile(FILE, "other")).is_err());
     }
 }

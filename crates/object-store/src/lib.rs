@@ -11,19 +11,28 @@
 //!
 //! Start reading at [`open`].
 
+mod azure;
 mod cloud_objects;
 mod cloud_setup;
 mod credentials_file;
 mod environment;
+mod google;
+mod listing;
 mod location;
 mod open_error;
 mod refusal;
+mod s3;
+mod transport;
 
 use std::sync::Arc;
 
 use mainstay_world::{FolderObjects, ObjectStore};
 
-use crate::{cloud_objects::CloudObjects, cloud_setup::connect};
+use crate::{
+    cloud_objects::CloudObjects,
+    cloud_setup::{Bucket, SetupError},
+    location::{CloudLocation, Service},
+};
 
 pub use environment::Environment;
 pub use location::{Location, LocationError};
@@ -42,8 +51,24 @@ pub fn open(url: &str, environment: &Environment) -> Result<Arc<dyn ObjectStore>
             Ok(Arc::new(FolderObjects::new(&folder)))
         }
         Location::Cloud(cloud) => {
-            let store = connect(&cloud, environment)?;
-            Ok(Arc::new(CloudObjects::new(store, &cloud)))
+            let bucket = connect(&cloud, environment)?;
+            Ok(Arc::new(CloudObjects::new(bucket, &cloud)))
         }
     }
+}
+
+fn connect(location: &CloudLocation, environment: &Environment) -> Result<Bucket, OpenError> {
+    // Another part of the process may have chosen the same provider already.
+    #[expect(deprecated, reason = "the provider with post-quantum algorithms needs cmake")]
+    let _chosen_already = rustls::crypto::ring::default_provider().install_default();
+    let connected = match location.service {
+        Service::S3 => s3::connect(location, environment),
+        Service::Google => google::connect(location, environment),
+        Service::Azure => azure::connect(location, environment),
+    };
+    let place = location.place();
+    connected.map_err(|error| match error {
+        SetupError::NoCredentials(remedy) => OpenError::NoCredentials { place, remedy },
+        SetupError::Settings(why) => OpenError::Settings { place, why },
+    })
 }

@@ -68,6 +68,12 @@ pub enum LocationError {
         /// The scheme.
         scheme: String,
     },
+    /// A bucket whose name cannot be part of a request.
+    #[error("{bucket:?} is not the name of a bucket: it has letters, digits, '-', '.' and '_'")]
+    Bucket {
+        /// Its name.
+        bucket: String,
+    },
     /// The URL contains credentials.
     #[error(
         "the URL of the archive contains credentials; take them out of it and set them in the \
@@ -153,6 +159,10 @@ impl Location {
         if bucket.is_empty() {
             return Err(LocationError::NoBucket { scheme: scheme.to_owned() });
         }
+        // Azure's own containers begin with a dollar sign.
+        if !bucket.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._$".contains(&byte)) {
+            return Err(LocationError::Bucket { bucket: bucket.to_owned() });
+        }
         Ok(Self::Cloud(CloudLocation {
             service,
             bucket: bucket.to_owned(),
@@ -194,7 +204,7 @@ fn read_settings(text: &str) -> Result<BTreeMap<String, String>, LocationError> 
         if !SETTINGS.contains(&name.as_str()) {
             return Err(LocationError::Setting { name });
         }
-        let value = decoded(value);
+        let value = decoded(value).trim().to_owned();
         let refuse = |name, why| Err(LocationError::Value { name, value: value.clone(), why });
         match name.as_str() {
             "credentials" if value != "instance" => {
@@ -203,6 +213,10 @@ fn read_settings(text: &str) -> Result<BTreeMap<String, String>, LocationError> 
             "path_style" if !["true", "false"].contains(&value.as_str()) => {
                 return refuse("path_style", "it is true or false");
             }
+            "region" if !value.is_ascii() || value.contains(char::is_control) => {
+                return refuse("region", "write a name like eu-west-1");
+            }
+            "endpoint" if value.contains('@') => return Err(LocationError::Credentials),
             "endpoint" if !is_endpoint(&value) => {
                 return refuse("endpoint", "write http://HOST:PORT or https://HOST:PORT");
             }
@@ -215,7 +229,7 @@ fn read_settings(text: &str) -> Result<BTreeMap<String, String>, LocationError> 
 
 fn is_endpoint(text: &str) -> bool {
     let host = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
-    host.is_some_and(|host| !host.is_empty() && !host.contains('@'))
+    host.is_some_and(|host| !host.is_empty())
 }
 
 fn decoded(text: &str) -> String {
@@ -259,6 +273,9 @@ mod tests {
             ("s3:///path", "names no bucket"),
             ("s3://hunter2:hunter2@bucket/path", "contains credentials"),
             ("s3://bucket/path?secret_access_key=hunter2", "contains credentials"),
+            ("s3://bucket/path?endpoint=https://a:hunter2@host", "contains credentials"),
+            ("s3://my bucket/path", "not the name of a bucket"),
+            ("s3://bucket/path?region=eu%0A1", "like eu-west-1"),
             ("s3://bucket/path?colour=blue", "unknown setting colour"),
             ("s3://bucket/path?path_style=maybe", "true or false"),
             ("s3://bucket/path?endpoint=127.0.0.1:9000", "http://HOST:PORT"),

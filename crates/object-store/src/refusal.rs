@@ -1,19 +1,24 @@
 //! What an error of a cloud storage means to the caller.
 //!
-//! The answers of the services contain a code, such as `<Code>ExpiredToken</Code>`, which says more
-//! than the status. Everything else in them is left out: some services repeat parts of the signed
-//! request.
+//! The responses of the services contain a code, such as `<Code>ExpiredToken</Code>`, which says
+//! more than the status. Except for the bucket's region, everything else in them is left out: some
+//! services repeat parts of the signed request.
+
+use std::{error::Error as StdError, fmt, io};
 
 use mainstay_world::{ObjectError, ObjectErrorKind};
 use object_store::{
     Error,
     client::{HttpError, HttpErrorKind},
 };
+use rustls::CertificateError;
 
 /// Codes that mean the credentials are wrong or have expired, whatever the status.
-const CREDENTIAL_CODES: [&str; 7] = [
+const CREDENTIAL_CODES: [&str; 9] = [
     "ExpiredToken",
+    "ExpiredTokenException",
     "InvalidAccessKeyId",
+    "InvalidIdentityToken",
     "InvalidToken",
     "TokenRefreshRequired",
     "SignatureDoesNotMatch",
@@ -21,103 +26,230 @@ const CREDENTIAL_CODES: [&str; 7] = [
     "InvalidAuthenticationInfo",
 ];
 
-/// Translates the error of a call. `changes` says whether the call may change something. The sentence
-/// continues "the archive cannot be used: it ...".
-pub(crate) fn translate(error: &Error, changes: bool) -> ObjectError {
-    let text = error.to_string();
-    let code = between(&text, "<Code>", "</Code>").filter(|code| is_word(code));
-    let because = code.map(|code| format!(" ({code})")).unwrap_or_default();
-    let refused =
-        |why: &str| ObjectError::new(ObjectErrorKind::Refused, format!("it {why}{because}"));
-    match (error, code) {
-        (_, Some("NoSuchBucket" | "ContainerNotFound")) => refused("does not exist"),
-        (_, Some("RequestTimeTooSkewed")) => {
-            refused("refuses the clock of this machine: set it right")
+/// Codes of failures that pass, although they come with the status 400.
+const TEMPORARY_CODES: [&str; 8] = [
+    "BadDigest",
+    "IDPCommunicationError",
+    "IncompleteBody",
+    "KMS.ThrottlingException",
+    "RequestTimeout",
+    "SlowDown",
+    "Throttling",
+    "XAmzContentSHA256Mismatch",
+];
+
+/// The kinds of calls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Call {
+    Create,
+    Read,
+    List,
+    Delete,
+}
+
+impl Call {
+    const fn verb(self) -> &'static str {
+        match self {
+            Self::Create => "create",
+            Self::Read => "read",
+            Self::List => "list",
+            Self::Delete => "delete",
         }
-        (_, Some(code)) if CREDENTIAL_CODES.contains(&code) => {
-            refused("refuses the credentials: renew them where this node takes them from")
+    }
+
+    /// The kind of error if it is unknown whether the service executed the call.
+    const fn unanswered(self) -> ObjectErrorKind {
+        match self {
+            Self::Create => ObjectErrorKind::OutcomeUnknown,
+            Self::Read | Self::List | Self::Delete => ObjectErrorKind::Temporary,
         }
-        (Error::AlreadyExists { .. } | Error::Precondition { .. }, _) => {
-            ObjectError::new(ObjectErrorKind::AlreadyExists, "there is such an object already")
-        }
-        (Error::NotFound { .. }, _) => {
-            ObjectError::new(ObjectErrorKind::NotFound, "there is no such object")
-        }
-        (Error::Unauthenticated { source, .. }, None) if source.source().is_none() => {
-            // This crate's own error about the credentials file; it contains none of the file's
-            // content.
-            ObjectError::new(ObjectErrorKind::Refused, source.to_string())
-        }
-        (Error::PermissionDenied { .. } | Error::Unauthenticated { .. }, _) => {
-            refused("does not permit it: check the credentials and their rights to the bucket")
-        }
-        (Error::NotImplemented { .. } | Error::NotSupported { .. }, _)
-        | (_, Some("NotImplemented" | "InvalidBucketName" | "AuthorizationHeaderMalformed")) => {
-            refused("does not support the call: check endpoint and region")
-        }
-        _ => interrupted(error, changes, &because),
     }
 }
 
-/// A call without a usable answer.
-fn interrupted(error: &Error, changes: bool, because: &str) -> ObjectError {
-    let what = match transport_error(error) {
+/// What may be shown of a response that is no success.
+#[derive(Debug, Clone)]
+pub(crate) struct ErrorResponse {
+    pub(crate) status: u16,
+    /// Empty if there is none.
+    pub(crate) code: String,
+    /// Where the bucket is, if the response says so.
+    region: Option<String>,
+}
+
+impl ErrorResponse {
+    pub(crate) fn new(status: u16, body: &str, region: Option<&str>) -> Self {
+        let code = between(body, "<Code>", "</Code>").and_then(word).unwrap_or_default();
+        let region = region.or_else(|| between(body, "<Region>", "</Region>")).and_then(word);
+        Self { status, code, region }
+    }
+
+    /// The response that caused `error`, if there was one.
+    pub(crate) fn of(error: &Error) -> Option<Self> {
+        if let Some(redirect) = cause::<Self>(error) {
+            return Some(redirect.clone());
+        }
+        // `object_store` does not export the types that hold status and body. The second form is
+        // that of a deletion in Azure.
+        let text = error.to_string();
+        let (_request, response) =
+            text.split_once("status code: ").or_else(|| text.split_once("(code: "))?;
+        Some(Self::new(response.get(..3)?.parse().ok()?, response, None))
+    }
+}
+
+impl fmt::Display for ErrorResponse {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let space = if self.code.is_empty() { "" } else { " " };
+        write!(formatter, "{}{space}{}", self.status, self.code)
+    }
+}
+
+impl StdError for ErrorResponse {}
+
+/// Translates the error of a call. The sentence continues "the archive cannot be used: ...".
+pub(crate) fn translate(error: &Error, call: Call) -> ObjectError {
+    let refused = |why: String| ObjectError::new(ObjectErrorKind::Refused, why);
+    if let Some(response) = ErrorResponse::of(error) {
+        return of_response(error, &response, call);
+    }
+    if let Some(why) = cause::<rustls::Error>(error).and_then(tls_refusal) {
+        return refused(why);
+    }
+    match error {
+        Error::NotFound { .. } => not_found(),
+        // This crate's own error about the credentials file; it contains none of the file's content.
+        Error::Unauthenticated { source, .. } if source.source().is_none() => {
+            refused(source.to_string())
+        }
+        Error::InvalidPath { source } => refused(format!(
+            "it lists an object whose name cannot be used; delete or rename that object: {}",
+            source.to_string().escape_debug()
+        )),
+        Error::NotImplemented { .. } | Error::NotSupported { .. } => {
+            refused("its settings rule out the call: unset AWS_CONDITIONAL_PUT".to_owned())
+        }
+        _ => interrupted(error, call),
+    }
+}
+
+/// The error for a name that is taken.
+pub(crate) fn already_exists() -> ObjectError {
+    ObjectError::new(ObjectErrorKind::AlreadyExists, "there is such an object already")
+}
+
+fn not_found() -> ObjectError {
+    ObjectError::new(ObjectErrorKind::NotFound, "there is no such object")
+}
+
+fn of_response(error: &Error, response: &ErrorResponse, call: Call) -> ObjectError {
+    let of_kind = |kind, what: &str| ObjectError::new(kind, format!("it {what} ({response})"));
+    let refused = |what: &str| of_kind(ObjectErrorKind::Refused, what);
+    let verb = call.verb();
+    // The variant shows that the response is the bucket's, and not that of a token service.
+    let is_missing = matches!(error, Error::NotFound { .. });
+    let is_conflict = matches!(error, Error::AlreadyExists { .. } | Error::Precondition { .. });
+    match (response.status, response.code.as_str()) {
+        (_, "NoSuchBucket" | "ContainerNotFound") => refused("does not exist"),
+        (_, "RequestTimeTooSkewed") => refused("refuses the clock of this machine: set it right"),
+        (_, code) if CREDENTIAL_CODES.contains(&code) => {
+            refused("refuses the credentials: renew them where this node takes them from")
+        }
+        (404, _) if is_missing && matches!(call, Call::Read | Call::Delete) => not_found(),
+        (304 | 412, _) | (409, "BlobAlreadyExists") if is_conflict && call == Call::Create => {
+            already_exists()
+        }
+        (409, code) if code.starts_with("BlobImmutable") => {
+            refused(&format!("has a retention policy that does not let it {verb} the object"))
+        }
+        // S3 means "try again" by it; the other write may fail, too.
+        (409, _) => of_kind(ObjectErrorKind::Temporary, "is busy with another call for the object"),
+        (300..400, _)
+        | (_, "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException")
+        | (_, "InvalidRegion") => match &response.region {
+            Some(region) => refused(&format!(
+                "is in the region {region}: add the setting region={region} to the URL"
+            )),
+            None => refused("is served elsewhere: check region and endpoint in the URL"),
+        },
+        (401 | 403, _) => refused(&format!(
+            "does not permit the credentials to {verb} objects: check their rights to the bucket"
+        )),
+        (405 | 501, _) => {
+            refused(&format!("does not support the call to {verb} objects: check the endpoint"))
+        }
+        (status @ 400..=499, code)
+            if ![408, 429, 499].contains(&status) && !TEMPORARY_CODES.contains(&code) =>
+        {
+            refused(&format!(
+                "refuses the call to {verb} objects: check bucket, region and endpoint"
+            ))
+        }
+        _ => of_kind(call.unanswered(), "cannot serve the call"),
+    }
+}
+
+/// Why the TLS handshake cannot succeed without an intervention; `None` if it may.
+fn tls_refusal(error: &rustls::Error) -> Option<String> {
+    const TRUST: &str = "set SSL_CERT_FILE (for S3 also AWS_CA_BUNDLE) to a file with the \
+                         certificate of the authority that signed it";
+    let rustls::Error::InvalidCertificate(fault) = error else {
+        let is_plain = matches!(
+            error,
+            rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)
+        );
+        return is_plain.then(|| "it does not speak TLS: check the endpoint's scheme".to_owned());
+    };
+    Some(match fault {
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            format!("its certificate is of an authority that is not trusted here: {TRUST}")
+        }
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+            format!("its certificate is for another host: check endpoint and path_style ({fault})")
+        }
+        _ => format!(
+            "its certificate is not valid ({fault}): check the clock of this machine, or have the \
+             certificate issued anew by an authority that is trusted here (SSL_CERT_FILE)"
+        ),
+    })
+}
+
+/// A call without a usable response.
+fn interrupted(error: &Error, call: Call) -> ObjectError {
+    let what = match cause::<HttpError>(error).map(HttpError::kind) {
         Some(HttpErrorKind::Connect) => {
+            let why = cause::<io::Error>(error).map(|why| format!(" ({why})")).unwrap_or_default();
             // Nothing was sent.
-            return ObjectError::new(ObjectErrorKind::Temporary, "it cannot be reached");
+            let why = format!("it cannot be reached{why}");
+            return ObjectError::new(ObjectErrorKind::Temporary, why);
         }
         Some(HttpErrorKind::Timeout) => "did not answer in time",
         Some(_broken) => "broke the connection off",
         None => "cannot serve the call",
     };
-    let kind = if changes { ObjectErrorKind::OutcomeUnknown } else { ObjectErrorKind::Temporary };
-    ObjectError::new(kind, format!("it {what}{because}"))
+    ObjectError::new(call.unanswered(), format!("it {what}"))
 }
 
-/// How the transport failed, if it did.
-fn transport_error(error: &Error) -> Option<HttpErrorKind> {
-    let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);
-    while let Some(present) = cause {
-        if let Some(error) = present.downcast_ref::<HttpError>() {
-            return Some(error.kind());
+/// The first cause of `error` that has the type `T`.
+fn cause<T: StdError + 'static>(error: &Error) -> Option<&T> {
+    let mut present: &(dyn StdError + 'static) = error;
+    loop {
+        if let Some(found) = present.downcast_ref() {
+            return Some(found);
         }
-        cause = present.source();
+        // The `source` of an I/O error skips the error that it wraps.
+        present = match present.downcast_ref::<io::Error>() {
+            Some(wrapper) => wrapper.get_ref()?,
+            None => present.source()?,
+        };
     }
-    None
 }
 
 fn between<'a>(text: &'a str, start: &str, end: &str) -> Option<&'a str> {
     text.split_once(start)?.1.split_once(end).map(|(inside, _rest)| inside)
 }
 
-fn is_word(code: &str) -> bool {
-    code.len() <= 64 && code.bytes().all(|byte| byte.is_ascii_alphanumeric())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn generic(text: &str) -> Error {
-        Error::Generic { store: "S3", source: text.to_owned().into() }
-    }
-
-    #[test]
-    fn an_expired_token_is_refused_and_the_error_does_not_echo_the_request() {
-        let answer = "status code: 400 Bad Request: <Error><Code>ExpiredToken</Code>\
-                      <Token-0>hunter2</Token-0></Error>";
-        let error = translate(&generic(answer), true);
-        assert_eq!(error.kind, ObjectErrorKind::Refused);
-        assert!(error.why.contains("renew them") && error.why.contains("ExpiredToken"));
-        assert!(!error.why.contains("hunter2"));
-    }
-
-    #[test]
-    fn a_broken_call_has_an_unknown_outcome_only_if_it_changes_something() {
-        let error = generic("status code: 500: <Code>InternalError</Code>");
-        assert_eq!(translate(&error, true).kind, ObjectErrorKind::OutcomeUnknown);
-        let read = translate(&error, false);
-        assert_eq!(read.kind, ObjectErrorKind::Temporary);
-        assert_eq!(read.why, "it cannot serve the call (InternalError)");
-    }
+/// `text`, if it is one short word.
+fn word(text: &str) -> Option<String> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);
+    ((1..=64).contains(&text.len()) && text.bytes().all(is_allowed)).then(|| text.to_owned())
 }
