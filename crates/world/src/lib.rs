@@ -4,7 +4,8 @@
 //! interfaces of this crate: [`Disk`], [`Net`], the clock ([`Instant`], [`sleep`],
 //! [`wall_clock_ms`]), entropy ([`random_u64`]), [`ObjectStore`], [`History`] and [`Buggify`]. Clock
 //! and entropy are task-local: a node runs inside one [`Scope`], which [`spawn`] passes on to new
-//! tasks. So a simulated node has its own seed and clock without passing them as parameters.
+//! tasks. So a simulated node has its own seed and clock without passing them as parameters. The
+//! scope also has the [`TaskSupervisor`], to which background tasks report their failures.
 //!
 //! The production implementations are here, too ([`RealDisk`], [`RealNet`], [`FileHistory`],
 //! [`FolderObjects`]), except those of cloud storage, which are in `object-store`; the simulated
@@ -36,6 +37,8 @@ mod real_disk;
 mod real_net;
 mod scope;
 mod secret;
+mod supervision;
+mod task_supervisor;
 mod when_woken;
 mod worker;
 
@@ -64,8 +67,13 @@ pub use process_limits::{
 pub use read_only_disk::{OnRead, ReadOnlyDisk};
 pub use real_disk::{RealDisk, capacity_bytes, free_bytes};
 pub use real_net::RealNet;
-pub use scope::{BoxFuture, JoinHandle, Scope, random_bytes, random_u64, spawn};
+pub use scope::{BoxFuture, JoinHandle, Scope, random_bytes, random_u64, spawn, task_supervisor};
 pub use secret::secret_bytes;
+pub use supervision::{
+    restarted, spawn_critical, spawn_critical_job, spawn_critical_thread, spawn_restarted,
+    spawn_restarted_thread,
+};
+pub use task_supervisor::{TaskFailure, TaskReport, TaskSupervisor};
 pub use when_woken::WhenWoken;
 pub use worker::{Worker, WorkerBusy};
 

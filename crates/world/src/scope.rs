@@ -1,4 +1,5 @@
-//! The scope of a node: its seed and its clock, inherited by every task it spawns.
+//! The scope of a node: its seed, its clock and its task supervisor, inherited by every task it
+//! spawns.
 //!
 //! A simulation runs several nodes in one process. Each node must draw random numbers that depend
 //! only on its seed, and must have its own clock. So both are task-local, and a node starts tasks
@@ -17,7 +18,7 @@ use std::{
     task::Poll,
 };
 
-use crate::node_clock::NodeClock;
+use crate::{node_clock::NodeClock, task_supervisor::TaskSupervisor};
 
 tokio::task_local! {
     /// `None` in a task that was spawned outside any scope.
@@ -28,31 +29,38 @@ tokio::task_local! {
 struct ScopeState {
     seed: Cell<u64>,
     clock: Arc<NodeClock>,
+    supervisor: TaskSupervisor,
 }
 
-/// The seed and the clock of a node.
+/// The seed, the clock and the task supervisor of a node.
 #[derive(Debug, Clone)]
 pub struct Scope {
     seed: u64,
     clock: Arc<NodeClock>,
+    supervisor: TaskSupervisor,
 }
 
 impl Scope {
     /// The scope of a production node: a seed from the operating system and the machine's clock.
     #[must_use]
     pub fn production() -> Self {
-        Self { seed: os_entropy(), clock: Arc::new(NodeClock::real()) }
+        let clock = Arc::new(NodeClock::real());
+        Self { seed: os_entropy(), clock, supervisor: TaskSupervisor::default() }
     }
 
     /// The scope of a simulated node.
     #[must_use]
-    pub const fn simulated(seed: u64, clock: Arc<NodeClock>) -> Self {
-        Self { seed, clock }
+    pub fn simulated(seed: u64, clock: Arc<NodeClock>) -> Self {
+        Self { seed, clock, supervisor: TaskSupervisor::default() }
     }
 
     /// Runs `future` and everything it [`spawn`]s inside this scope.
     pub async fn run<F: Future>(self, future: F) -> F::Output {
-        let state = Some(ScopeState { seed: Cell::new(self.seed), clock: Arc::clone(&self.clock) });
+        let state = Some(ScopeState {
+            seed: Cell::new(self.seed),
+            clock: Arc::clone(&self.clock),
+            supervisor: self.supervisor,
+        });
         if self.clock.is_real() {
             SCOPE.scope(state, future).await
         } else {
@@ -65,6 +73,9 @@ impl Scope {
 pub type JoinHandle<T> = tokio::task::JoinHandle<T>;
 
 /// Starts a task that inherits the scope of the caller.
+///
+/// Nobody notices its end, so in a node it is for one connection, request or call. Background tasks
+/// start with [`crate::spawn_critical`] or [`crate::spawn_restarted`].
 ///
 /// The future is boxed: tokio's task code is generic over the future, and compiling a copy of it
 /// for every task was the largest part of the build time.
@@ -82,6 +93,7 @@ fn spawn_boxed<T: Send + 'static>(future: BoxFuture<'static, T>) -> JoinHandle<T
     let child = with_scope(|scope| ScopeState {
         seed: Cell::new(split_mix(draw(&scope.seed), FORK)),
         clock: Arc::clone(&scope.clock),
+        supervisor: scope.supervisor.clone(),
     });
     let future = match &child {
         Some(child) if !child.clock.is_real() => Box::pin(gated(Arc::clone(&child.clock), future)),
@@ -135,6 +147,12 @@ pub fn random_bytes(bytes: &mut [u8]) {
 /// The clock of the calling task; `None` outside any scope.
 pub(crate) fn with_clock<T>(read: impl FnOnce(&NodeClock) -> T) -> Option<T> {
     with_scope(|scope| read(&scope.clock))
+}
+
+/// The supervisor of the calling task's node; outside any scope, a new one.
+#[must_use]
+pub fn task_supervisor() -> TaskSupervisor {
+    with_scope(|scope| scope.supervisor.clone()).unwrap_or_default()
 }
 
 /// The increments of SplitMix64 for drawing and for forking; they differ so that the streams of two

@@ -2,20 +2,23 @@
 //!
 //! A task that computes for longer than a heartbeat delays all tasks of its thread, and may cost an
 //! election. Such work goes to a thread of its own, which starts with the first computation. Only a
-//! limited number may wait.
+//! limited number may wait. A computation that panics fails alone; the thread goes on.
 
 use std::{
     fmt,
+    panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         OnceLock,
         mpsc::{SyncSender, sync_channel},
     },
-    thread,
 };
 
 use tokio::sync::oneshot;
 
-use crate::scope::{BoxFuture, with_clock};
+use crate::{
+    scope::{BoxFuture, with_clock},
+    supervision::spawn_critical_thread,
+};
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -66,10 +69,10 @@ impl Worker {
     }
 }
 
-fn start(name: &str, waiting_max: usize) -> Option<SyncSender<Job>> {
+fn start(name: &'static str, waiting_max: usize) -> Option<SyncSender<Job>> {
     let (jobs, queue) = sync_channel::<Job>(waiting_max);
-    let run = move || queue.into_iter().for_each(|job| job());
-    thread::Builder::new().name(name.to_owned()).spawn(run).ok().map(|_thread| jobs)
+    let run = move || queue.into_iter().for_each(|job| drop(catch_unwind(AssertUnwindSafe(job))));
+    spawn_critical_thread(name, run).ok().map(|()| jobs)
 }
 
 impl fmt::Debug for Worker {
@@ -80,9 +83,16 @@ impl fmt::Debug for Worker {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc;
+    use std::{sync::mpsc, thread};
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_computation_that_panics_does_not_end_the_thread() {
+        let worker = Worker::new("test", 2);
+        assert_eq!(worker.run(|| panic!("on purpose")).await, Err::<(), _>(WorkerBusy));
+        assert_eq!(worker.run(|| 2).await, Ok(2));
+    }
 
     #[tokio::test]
     async fn nothing_is_computed_for_a_caller_that_stopped_waiting() {
