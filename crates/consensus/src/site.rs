@@ -41,6 +41,23 @@ impl Consensus {
         self.gate().is_open(&self.site(), self.core.store.format().now())
     }
 
+    /// Whether this node knows of another site that can take over, or has done so.
+    #[must_use]
+    pub fn is_site_paired(&self) -> bool {
+        let (site, rules) = (self.site(), self.gate().rules());
+        rules.has_witness
+            || rules.begins_as_standby
+            || site.opened_at.is_some()
+            || self.gate().facts(site.chain.epoch).has_ended
+    }
+
+    /// The epoch that clients are shown. Every change of roles raises it, unlike
+    /// [`crate::Status::epoch`], which identifies the data folders and never changes.
+    #[must_use]
+    pub fn site_epoch(&self) -> u64 {
+        self.core.introduction().epoch.max(self.site().chain.epoch)
+    }
+
     /// The epoch for [`Self::confirm_read`]; call it between the read index and the read.
     ///
     /// # Errors

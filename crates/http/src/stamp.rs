@@ -1,15 +1,16 @@
 //! The common headers of all answers: date, cluster, member, epoch, revision and term.
 //!
 //! They are cached in formatted form: the date for a second, the revision until another one is
-//! needed, and the others for a term.
+//! needed, and the others until the term or the site changes.
 
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, UNIX_EPOCH},
 };
 
 use http::{HeaderMap, HeaderName, HeaderValue, header::DATE};
 use mainstay_consensus::{AppliedPosition, Consensus};
+use mainstay_kv::Site;
 use mainstay_service::Freshness;
 use mainstay_world::whole_ms;
 use tokio::sync::watch;
@@ -32,8 +33,9 @@ pub struct Stamp {
     formatted: Mutex<Formatted>,
 }
 
-#[derive(Default)]
 struct Formatted {
+    /// Changes of the site since `identity` was made.
+    site: watch::Receiver<Arc<Site>>,
     /// The term of `identity`; `None` while it must not be reused.
     term: Option<u64>,
     identity: Vec<(HeaderName, HeaderValue)>,
@@ -45,7 +47,10 @@ struct Formatted {
 
 impl Stamp {
     pub(crate) fn new(consensus: Consensus) -> Self {
-        Self { applied: consensus.applied(), consensus, formatted: Mutex::default() }
+        let site = consensus.site_changes();
+        let formatted =
+            Formatted { site, term: None, identity: Vec::new(), revision: None, date: None };
+        Self { applied: consensus.applied(), consensus, formatted: Mutex::new(formatted) }
     }
 
     /// The headers of an answer at `revision`, with capacity for a few more.
@@ -96,15 +101,16 @@ impl Stamp {
         self.formatted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Updates the cached headers to the present term.
+    /// Updates the cached headers to the present term and epoch.
     fn current<'a>(&self, formatted: &'a mut Formatted) -> &'a mut Formatted {
         let term = self.consensus.term();
-        if formatted.term != Some(term) {
+        if formatted.term != Some(term) || formatted.site.has_changed().unwrap_or(false) {
+            formatted.site.mark_unchanged();
             let status = self.consensus.status();
             formatted.identity = vec![
                 (CLUSTER_ID, HeaderValue::from(status.cluster_id)),
                 (MEMBER_ID, HeaderValue::from(status.node_id)),
-                (EPOCH, HeaderValue::from(status.epoch)),
+                (EPOCH, HeaderValue::from(self.consensus.site_epoch())),
                 (TERM, HeaderValue::from(term)),
             ];
             // The id of the cluster can be assigned at any time until it exists.

@@ -25,7 +25,7 @@ fn cluster(node: &RunningNode) -> Cluster<AllSettings> {
     let certificates = node.metrics.tls().reports();
     Cluster {
         cluster_id: status.cluster_id,
-        epoch: status.epoch,
+        epoch: node.door.consensus().site_epoch(),
         term: status.term,
         leader: status.leader,
         revision,

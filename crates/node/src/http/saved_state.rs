@@ -62,7 +62,7 @@ impl Sending {
         let written_by = Identity {
             cluster_id: status.cluster_id,
             node_id: status.node_id,
-            epoch: status.epoch,
+            epoch: consensus.site_epoch(),
         };
         let (writer, head) = SnapshotFileWriter::begin(&SnapshotFileHead { written_by, last });
         Ok(Self { reader, writer, head: Some(head) })
