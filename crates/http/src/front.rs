@@ -17,7 +17,10 @@ use mainstay_etcd::EtcdApi;
 use mainstay_service::Door;
 use tokio::sync::Notify;
 
-use crate::{problem::Problem, request_body::RequestBody, requests::Requests, stamp::Stamp};
+use crate::{
+    problem::Problem, request_body::RequestBody, requests::Requests, site_drain::SiteDrain,
+    stamp::Stamp,
+};
 
 /// The longest time to receive the body of a request.
 const BODY_MAX: Duration = Duration::from_secs(30);
@@ -36,6 +39,7 @@ pub struct Front {
     pub requests: Arc<Requests>,
     /// The etcd API.
     pub etcd: EtcdApi,
+    pub(crate) site_drain: SiteDrain,
     all_done: Notify,
     stopping: AtomicBool,
     arriving_bytes: AtomicUsize,
@@ -50,6 +54,7 @@ impl Front {
             door,
             requests: Arc::new(Requests::new()),
             etcd,
+            site_drain: SiteDrain::default(),
             all_done: Notify::new(),
             stopping: AtomicBool::new(false),
             arriving_bytes: AtomicUsize::new(0),

@@ -30,6 +30,7 @@ mod requests;
 mod route;
 mod router;
 mod server;
+mod site_drain;
 mod stamp;
 mod store;
 mod traffic;

@@ -1,7 +1,7 @@
 //! Accepts connections, passes their requests to the front, and shuts down gracefully.
 //!
 //! The first bytes of a connection tell HTTP/1.1 and HTTP/2 apart. A connection and its requests
-//! share a task.
+//! share a task, whose panic closes only that connection.
 
 mod authority;
 mod brief;
@@ -20,7 +20,7 @@ use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
 
 use mainstay_tls::certified_client;
 use mainstay_world::{Instant, Listener, Stream, WhenWoken};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tracing::{debug, warn};
 
 use self::{
@@ -77,7 +77,8 @@ impl Server {
         store::add_routes(&mut router, &front);
         let handlers = Arc::new(Handlers { front: Arc::clone(&front), router, web_pages });
         let (stage, stages) = watch::channel(Stage::Serving);
-        mainstay_world::spawn(accept(handlers, Arc::clone(&connections), listener, stages));
+        let accepting = accept(handlers, Arc::clone(&connections), listener, stages);
+        mainstay_world::spawn_critical("client-listener", accepting);
         Self { front, connections, stage }
     }
 
@@ -109,6 +110,7 @@ async fn accept(
         biased;
         () = reached(stages.clone(), Stage::Closing) => {}
         () = connections.look_after() => {}
+        () = handlers.front.site_drain.follow(handlers.front.door.consensus()) => {}
         () = admit(&handlers, &connections, listener, stages) => {}
     }
 }
@@ -155,7 +157,8 @@ async fn serve(
         Responder::Handlers(handlers) => Arc::clone(&handlers.front.requests.traffic),
         Responder::Refusal(_) => Arc::default(),
     };
-    let client = ServedClient { responder, address, certified: certified_client(&stream), open };
+    let certified = certified_client(&stream);
+    let client = ServedClient { responder, address, certified, open, refused: Notify::new() };
     let stream = WatchedStream::new(stream, Arc::clone(&client.open.state), traffic);
     tokio::select! {
         biased;

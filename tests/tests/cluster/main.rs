@@ -38,6 +38,7 @@ mod rolling_restart;
 mod runbook;
 mod rust_client;
 mod same_options;
+mod site_clients;
 mod sites;
 mod stalled_disk;
 mod tls;

@@ -6,9 +6,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, future::Fuse};
 use h2::{Ping, PingPong, server::Builder};
-use mainstay_world::{self as world, WhenWoken};
+use mainstay_world::{self as world, Instant, WhenWoken};
 
 use super::{
     authority::AuthorityStream,
@@ -34,10 +34,18 @@ const UNSENT_BYTES_MAX: usize = 400 * 1024;
 const PING_AFTER: Duration = Duration::from_secs(300);
 const PING_MAX: Duration = Duration::from_secs(20);
 
+/// A connection is drained at this age at the earliest. gRPC clients reconnect without a pause, and
+/// may well reach the same site again.
+const DRAIN_AGE_MIN: Duration = Duration::from_secs(1);
+
+/// The time for the running requests of a drained connection. Then it is closed, which makes clients
+/// resume their watches on another one.
+const DRAIN_MAX: Duration = Duration::from_secs(5);
+
 type Connection = h2::server::Connection<GatheredStream<AuthorityStream<WatchedStream>>, Bytes>;
 
 /// Answers the requests of `client` until the connection ends or the client has vanished. After
-/// `leaving`, the client is told to send no new ones.
+/// `leaving`, or when it belongs at another site, the client is told to send no new ones.
 pub(super) async fn serve(
     stream: WatchedStream,
     client: &ServedClient,
@@ -56,6 +64,13 @@ pub(super) async fn serve(
     let pings = connection.ping_pong().expect("they are taken only here");
     let mut vanished = WhenWoken::new(vanished(pings, &client.open));
     let mut leaving = WhenWoken::new(leaving).fuse();
+    let (opened, belongs_elsewhere) = (Instant::now(), client.belongs_elsewhere());
+    let draining = WhenWoken::new(async move {
+        belongs_elsewhere.await;
+        world::sleep_until(opened + DRAIN_AGE_MIN).await;
+    });
+    let mut draining = draining.fuse();
+    let mut drained = Fuse::terminated();
     let mut task = ConnectionTask::new(stream);
     loop {
         let serving =
@@ -64,7 +79,9 @@ pub(super) async fn serve(
             biased;
             served = serving => return served,
             () = &mut vanished => return Ok(()),
+            () = &mut drained => return Ok(()),
             () = &mut leaving => {}
+            () = &mut draining => drained = Box::pin(world::sleep(DRAIN_MAX)).fuse(),
         }
         connection.graceful_shutdown();
     }

@@ -5,16 +5,17 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use futures_util::{FutureExt as _, future::ready};
 use http::{
     HeaderValue, Request, Response, Version,
-    header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
+    header::{CONNECTION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
 };
 use mainstay_service::CertificateUser;
 use mainstay_tls::CertifiedClient;
 use mainstay_world::BoxFuture;
+use tokio::sync::Notify;
 
 use super::{brief::Refusal, connection::OpenConnection, web_pages::WebPages};
 use crate::{
     body::Body, front::Front, problem::Problem, request_body::RequestBody, route::Route,
-    router::Router,
+    router::Router, site_drain::Drains,
 };
 
 /// The largest head of a request.
@@ -42,6 +43,8 @@ pub(super) struct ServedClient {
     pub(super) address: SocketAddr,
     pub(super) certified: Option<CertifiedClient>,
     pub(super) open: OpenConnection,
+    /// Notified when a request was refused because the site is not the primary.
+    pub(super) refused: Notify,
 }
 
 impl ServedClient {
@@ -50,7 +53,13 @@ impl ServedClient {
         &self,
         mut request: Request<RequestBody>,
     ) -> impl Future<Output = Response<Body>> {
-        let is_grpc = is_grpc(&request);
+        let (is_grpc, version) = (is_grpc(&request), request.version());
+        let drains = match &self.responder {
+            Responder::Handlers(handlers) => {
+                handlers.front.site_drain.of_request(request.uri().path())
+            }
+            Responder::Refusal(_) => Drains::Never,
+        };
         if let Some(name) = self.certified.as_ref().and_then(CertifiedClient::name) {
             request.extensions_mut().insert(CertificateUser(Arc::clone(name)));
         }
@@ -70,8 +79,33 @@ impl ServedClient {
             if !is_grpc {
                 response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
             }
+            if drains.applies_to(&response) {
+                if version <= Version::HTTP_11 {
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                } else {
+                    self.refused.notify_one();
+                }
+            }
             response
         })
+    }
+
+    /// Returns when the client should connect anew, to reach the primary site.
+    pub(super) fn belongs_elsewhere(&self) -> impl Future<Output = ()> {
+        // Subscribes now, so that no change of role is missed before the first poll.
+        let drain_all = match &self.responder {
+            Responder::Handlers(handlers) => Some(handlers.front.site_drain.subscribe()),
+            Responder::Refusal(_) => None,
+        };
+        async move {
+            let Some(mut drain_all) = drain_all else { return std::future::pending().await };
+            tokio::select! {
+                biased;
+                // The handlers keep the channel open.
+                _changed = drain_all.changed() => {}
+                () = self.refused.notified() => {}
+            }
+        }
     }
 }
 

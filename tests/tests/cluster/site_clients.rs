@@ -1,0 +1,170 @@
+//! Tests that clients behind a load balancer follow the primary site.
+
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicU64, Ordering},
+};
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use hyper_util::{
+    client::legacy::{Client, connect::HttpConnector},
+    rt::TokioExecutor,
+};
+use mainstay_etcd_protocol::etcdserverpb::{
+    PutRequest, RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse, kv_client::KvClient,
+    watch_client::WatchClient, watch_request::RequestUnion,
+};
+use mainstay_tests::{Operator, PATIENCE, until};
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    time::{Instant, timeout},
+};
+use tonic::{Status, Streaming, body::Body};
+
+use crate::PROGRAM;
+
+const KEY: Bytes = Bytes::from_static(b"k");
+
+/// A gRPC client behind a load balancer of its own. It keeps its connection as long as it may.
+struct Balanced {
+    channel: Client<HttpConnector, Body>,
+    origin: http::Uri,
+    /// Where new connections go.
+    target: Arc<Mutex<String>>,
+    connections: Arc<AtomicU64>,
+}
+
+impl Balanced {
+    async fn to(operator: &Operator, node: &str) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
+        let origin = format!("http://{}", listener.local_addr().expect("has an address"));
+        let this = Self {
+            channel: Client::builder(TokioExecutor::new()).http2_only(true).build_http(),
+            origin: origin.parse().expect("is a URI"),
+            target: Arc::default(),
+            connections: Arc::default(),
+        };
+        this.direct_to(operator, node);
+        let (target, connections) = (Arc::clone(&this.target), Arc::clone(&this.connections));
+        tokio::spawn(async move {
+            while let Ok((mut near, _client)) = listener.accept().await {
+                connections.fetch_add(1, Ordering::Relaxed);
+                let target = target.lock().expect("is not poisoned").clone();
+                let mut far = TcpStream::connect(target).await.expect("the node listens");
+                tokio::spawn(async move { copy_bidirectional(&mut near, &mut far).await });
+            }
+        });
+        this
+    }
+
+    fn direct_to(&self, operator: &Operator, node: &str) {
+        let address = operator.client(node).url().replace("http://", "");
+        *self.target.lock().expect("is not poisoned") = address;
+    }
+
+    fn connections(&self) -> u64 {
+        self.connections.load(Ordering::Relaxed)
+    }
+
+    fn kv(&self) -> KvClient<Client<HttpConnector, Body>> {
+        KvClient::with_origin(self.channel.clone(), self.origin.clone())
+    }
+
+    async fn put(&self) -> Result<(), Status> {
+        self.kv().put(PutRequest { key: KEY, ..PutRequest::default() }).await.map(drop)
+    }
+
+    async fn read_stale(&self) -> Result<(), Status> {
+        let request = RangeRequest { key: KEY, serializable: true, ..RangeRequest::default() };
+        self.kv().range(request).await.map(drop)
+    }
+
+    async fn watch(&self) -> Streaming<WatchResponse> {
+        let create = WatchCreateRequest { key: KEY, ..WatchCreateRequest::default() };
+        let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let mut client = WatchClient::with_origin(self.channel.clone(), self.origin.clone());
+        let answer = client.watch(stream::iter([request]).chain(stream::pending())).await;
+        let mut watch = answer.expect("is a stream").into_inner();
+        assert!(next(&mut watch).await.expect("is answered").created);
+        watch
+    }
+}
+
+async fn next(watch: &mut Streaming<WatchResponse>) -> Option<WatchResponse> {
+    timeout(PATIENCE, watch.message()).await.expect("the watch goes on or ends").ok().flatten()
+}
+
+async fn succeeds(operator: &Operator, command: &str) {
+    until(command, async || {
+        let done = operator.run(command).await;
+        if done.exit == 0 { Ok(()) } else { Err(done.stderr) }
+    })
+    .await;
+}
+
+async fn shows_epoch(operator: &Operator, node: &str, epoch: u64) {
+    let wanted = epoch.to_string();
+    until(&format!("epoch {epoch} at {node}"), async || {
+        let answer = operator.client(node).request("GET", "/v1/cluster").answer().await;
+        let (header, field) = (answer.header("mainstay-epoch"), &answer.json()["epoch"]);
+        (header == wanted && *field == wanted).then_some(()).ok_or(format!("{header} and {field}"))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn clients_leave_the_old_primary_and_those_of_the_standby_stay() {
+    let of_site =
+        |role| format!("{role} = \"/var/lib/mainstay/archive\"\nwitness = [\"10.0.0.3:2379\"]\n");
+    let operator =
+        Operator::sites(PROGRAM, [&of_site("archive"), &of_site("standby_of"), ""]).await;
+    succeeds(&operator, "mainstay dr switchover --dry-run").await;
+    let (writer, watcher) =
+        (Balanced::to(&operator, "n1").await, Balanced::to(&operator, "n1").await);
+    until("a write", async || writer.put().await).await;
+    let mut at_old_primary = watcher.watch().await;
+    shows_epoch(&operator, "n1", 1).await;
+    shows_epoch(&operator, "n2", 1).await;
+
+    succeeds(&operator, "mainstay dr switchover").await;
+    shows_epoch(&operator, "n1", 2).await;
+    shows_epoch(&operator, "n2", 2).await;
+    let reader = Balanced::to(&operator, "n1").await;
+    until("a stale read at the standby", async || reader.read_stale().await).await;
+    let mut at_standby = reader.watch().await;
+    let connections_of_reader = reader.connections();
+
+    // The load balancer is late: the writer returns to the old primary, but not in a tight loop.
+    let (began, before) = (Instant::now(), writer.connections());
+    until("two more connections", async || {
+        writer.put().await.expect_err("the standby takes no write");
+        (writer.connections() >= before + 2).then_some(()).ok_or("it keeps its connection")
+    })
+    .await;
+    assert!(began.elapsed().as_millis() >= 1_000, "{:?}", began.elapsed());
+    writer.direct_to(&operator, "n2");
+    until("a write at the new primary", async || writer.put().await).await;
+
+    // A watch alone does not keep its client at the old primary.
+    while next(&mut at_old_primary).await.is_some() {}
+    writer.put().await.expect("is written");
+    for _put in 0..2 {
+        assert_eq!(next(&mut at_standby).await.expect("the watch goes on").events.len(), 1);
+    }
+    reader.read_stale().await.expect("is read");
+    assert_eq!(reader.connections(), connections_of_reader);
+
+    let (standby, primary) = (operator.client("n1"), operator.client("n2"));
+    for (request, status, connection) in [
+        (standby.put("k", "v"), 503, "close"),
+        (standby.request("POST", "/v3/kv/put").body(r#"{"key":"aw=="}"#), 503, "close"),
+        (standby.get_stale("k"), 200, ""),
+        (standby.request("GET", "/readyz/primary"), 503, ""),
+        (primary.put("k", "v"), 200, ""),
+    ] {
+        let answer = request.answer().await;
+        assert_eq!(answer.expect_status(status).header("connection"), connection);
+    }
+}
