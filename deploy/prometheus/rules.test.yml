@@ -38,6 +38,7 @@ tests:
       - {series: 'mainstay_error_budget_burning{job="m", instance="n1", budget="latency", urgency="ticket"}', values: "0x90"}
       - {series: 'mainstay_uptime_ratio{job="m", instance="n1", window="1h"}', values: "0.99x90"}
       - {series: 'mainstay_circuit_breaker_open{job="m", instance="n1", dependency="archive"}', values: "0 1 1 0x90"}
+      - {series: 'mainstay_task_failing{job="m", instance="n1", task="webhooks"}', values: "1x90"}
       - {series: 'mainstay_admission_refused_total{job="m", instance="n1", limit="client_rate"}', values: "0+6000x90"}
       - {series: 'mainstay_admission_refused_total{job="m", instance="n1", limit="memory"}', values: "0x90"}
       - {series: 'mainstay_memory_accounted_bytes{job="m", instance="n1"}', values: "40x90"}
@@ -133,6 +134,7 @@ tests:
           - {labels: '{alertname="MainstayErrorBudgetBurnsSlowly", instance="n1"}', value: 1}
           - {labels: '{alertname="MainstayHealthChecksFail", instance="n1"}', value: 1}
           - {labels: '{alertname="MainstayBreakerOpen", instance="n1"}', value: 1}
+          - {labels: '{alertname="MainstayTaskFails", instance="n1"}', value: 1}
           - {labels: '{alertname="MainstayShedsLoad", instance="n1"}', value: 1}
           - {labels: '{alertname="MainstayNearMemoryLimit", instance="n1"}', value: 1}
 

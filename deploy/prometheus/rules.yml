@@ -88,6 +88,13 @@ groups:
           summary: "{{ $labels.instance }}: calls to {{ $labels.dependency }} are suspended"
           runbook: docs/reliability.md
 
+      - alert: MainstayTaskFails
+        expr: mainstay_task_failing == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the task {{ $labels.task }} has failed and is restarted"
+          runbook: docs/operations.md
+
       - alert: MainstayShedsLoad
         expr: sum by (job, instance) (rate(mainstay_admission_refused_total{limit!~".*_rate"}[2m])) > 1
         for: 5m

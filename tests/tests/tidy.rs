@@ -6,6 +6,8 @@
 
 #[path = "tidy/imports.rs"]
 mod imports;
+#[path = "tidy/tasks.rs"]
+mod tasks;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -268,7 +268,7 @@ impl Core {
     fn watch_storage(self: &Arc<Self>, running: &Running) {
         let mut failure = running.storage.failure();
         let core = Arc::clone(self);
-        world::spawn(async move {
+        world::spawn_critical_job("storage-watch", async move {
             if let Ok(failed) = failure.wait_for(Option::is_some).await {
                 let text = failed.as_ref().map(|failure| with_causes(failure)).unwrap_or_default();
                 error!(failure = %text, "the storage failed: this node answers no vote and no append until it is restarted");
@@ -284,7 +284,7 @@ impl Core {
         let mut removed = self.store.removals();
         let node_id = self.introduction().node_id;
         let core = Arc::clone(self);
-        world::spawn(async move {
+        world::spawn_critical_job("removal-watch", async move {
             tokio::select! {
                 removed = removed.wait_for(|removed| removed.contains(&node_id)) => {
                     if removed.is_err() { return }

@@ -156,12 +156,15 @@ impl Consensus {
             }
             core.take_part().await?;
         }
-        world::spawn(server::accept(Arc::clone(&core), peer_listener));
+        world::spawn_critical("peer-listener", server::accept(Arc::clone(&core), peer_listener));
         if birth.is_founder(&core.options().name) && !core.is_initialised().await {
-            world::spawn(birth::bring_about(Arc::clone(&core), birth.founders().to_vec()));
+            world::spawn_critical_job(
+                "bootstrap",
+                birth::bring_about(Arc::clone(&core), birth.founders().to_vec()),
+            );
         }
         let consensus = Self { core, counters: Arc::default() };
-        world::spawn(member_record::keep_current(consensus.clone()));
+        world::spawn_critical_job("member-record", member_record::keep_current(consensus.clone()));
         Ok(consensus)
     }
 

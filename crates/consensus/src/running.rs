@@ -1,6 +1,7 @@
 //! Starts openraft and all tasks of a node that is in a cluster.
 //!
-//! Each task is given only the handles that it uses.
+//! Each task is given only the handles that it uses. All are critical: a failure ends the node.
+//! Those that return when the storage has failed are jobs.
 
 use std::{
     sync::{Arc, Mutex, atomic::AtomicU64},
@@ -201,7 +202,7 @@ impl<'a> Wiring<'a> {
         );
         let (ended, failure) = (raft.clone(), signals.storage_failure.clone());
         let stopping = signals.stopping.subscribe();
-        world::spawn(async move {
+        world::spawn_critical_job("raft-observer", async move {
             following.await;
             if !*stopping.borrow() {
                 observation::note_end(&ended, &failure);
@@ -275,7 +276,7 @@ impl<'a> Wiring<'a> {
             store: self.store.clone(),
             proposals: proposals.clone(),
         };
-        world::spawn(task.run());
+        world::spawn_critical("compaction", task.run());
     }
 
     fn hand_overs(&self, proposals: &Proposals) -> HandOvers {
@@ -318,7 +319,7 @@ impl<'a> Wiring<'a> {
             changes: changes.clone(),
             record: record.clone(),
         };
-        world::spawn(task.run());
+        world::spawn_critical("autopilot", task.run());
         record
     }
 
@@ -348,7 +349,7 @@ impl<'a> Wiring<'a> {
             campaigns: Arc::clone(&campaigns),
             leaving: self.signals.leaving.subscribe(),
         };
-        world::spawn(task.run());
+        world::spawn_critical("campaign", task.run());
         campaigns
     }
 
@@ -363,7 +364,7 @@ impl<'a> Wiring<'a> {
             leadership: self.leadership.clone(),
             period: Duration::from_millis(self.options.settings.heartbeat_ms),
         };
-        world::spawn(task.run());
+        world::spawn_critical_job("heartbeats", task.run());
     }
 
     fn format(&self, proposals: &Proposals) -> FormatRecord {
@@ -377,7 +378,7 @@ impl<'a> Wiring<'a> {
             proposals: proposals.clone(),
             record: record.clone(),
         };
-        world::spawn(task.run());
+        world::spawn_critical("format", task.run());
         record
     }
 
@@ -389,7 +390,7 @@ impl<'a> Wiring<'a> {
             leadership: self.leadership.clone(),
             secret: secret.clone(),
         };
-        world::spawn(task.run());
+        world::spawn_critical("peer-secret", task.run());
         secret
     }
 

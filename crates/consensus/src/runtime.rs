@@ -37,7 +37,8 @@ impl AsyncRuntime for NodeRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        world::spawn(future)
+        // openraft awaits only some of its tasks, and none can be restarted by itself.
+        world::spawn_critical_job("raft", future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

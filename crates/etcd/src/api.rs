@@ -44,7 +44,8 @@ impl EtcdApi {
     #[must_use]
     pub fn new(door: Door, progress_interval: Duration, peer_scheme: &'static str) -> Self {
         let shared = Arc::new(Shared::new(door, progress_interval, peer_scheme));
-        mainstay_world::spawn(alarm::look_after(Arc::downgrade(&shared)));
+        let weak = Arc::downgrade(&shared);
+        mainstay_world::spawn_restarted("etcd-alarms", move || alarm::look_after(weak.clone()));
         let services = Services::new(Arc::clone(&shared));
         let arriving = Arriving::default();
         let gateway = Gateway::new(services.clone(), arriving.clone());

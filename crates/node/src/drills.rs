@@ -55,7 +55,7 @@ pub(crate) fn start(config: &Config, sites: Option<&Sites>, log: &Arc<DrillLog>)
     let (Some(program), Some(archive)) = (&config.program, &config.archive) else { return };
     let Some(sites) = sites else { return };
     log.enable();
-    let drills = Drills {
+    let drills = Arc::new(Drills {
         program: program.clone(),
         from: archive.url.clone(),
         schedule: archive.drills.clone(),
@@ -63,17 +63,18 @@ pub(crate) fn start(config: &Config, sites: Option<&Sites>, log: &Arc<DrillLog>)
         sites: sites.clone(),
         consensus: sites.consensus().clone(),
         log: Arc::clone(log),
-    };
-    mainstay_world::spawn(async move {
-        let never = drills.run().await;
-        match never {}
+    });
+    mainstay_world::spawn_restarted("restore-drills", move || {
+        let drills = Arc::clone(&drills);
+        async move { match drills.run().await {} }
     });
 }
 
 impl Drills {
     /// Does drills on schedule and on request.
-    async fn run(self) -> Infallible {
-        // A killed node may have left one behind.
+    async fn run(&self) -> Infallible {
+        // A killed node or a panic may have interrupted a drill.
+        self.log.set_running(false);
         self.clean_up();
         loop {
             let due = tokio::select! {

@@ -3,9 +3,11 @@
 //! The order matters. The folder is locked and the sockets are bound first, because their errors
 //! need an operator and nothing has changed yet. Consensus starts next, then the HTTP server. The
 //! shutdown runs in reverse: the server refuses new requests while leadership is transferred,
-//! running requests finish with the next leader, then consensus stops.
+//! running requests finish with the next leader, then consensus stops. After the failure of a
+//! critical task any of these steps may hang, so the shutdown gets a short time limit.
 
 use std::{
+    convert::Infallible,
     future::Future,
     io,
     path::Path,
@@ -15,13 +17,14 @@ use std::{
 };
 
 use mainstay_consensus::{Birth, Consensus};
+use mainstay_disaster_recovery::Archiver;
 use mainstay_etcd::EtcdApi;
 use mainstay_http::{Connections, Front, Server, WebPages, answer_meanwhile};
 use mainstay_service::{Door, Limits};
 use mainstay_storage::StorageOptions;
 use mainstay_world::{
     Buggify, Disk, FileHistory, FolderLock, History, Instant, Listener, MemoryHistory, Net,
-    RealDisk, RealNet, Scope, World,
+    RealDisk, RealNet, Scope, TaskSupervisor, World, restarted, task_supervisor,
 };
 use tokio::runtime::{Builder, Runtime};
 use tracing::{error, info, warn};
@@ -47,6 +50,10 @@ use crate::{
 
 /// The time limit for running requests to finish after the node was told to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
+
+/// The same after a critical task has failed, and the time limit of the whole shutdown then.
+const FAILED_DRAIN_MAX: Duration = Duration::from_millis(500);
+const FAILED_STOP_MAX: Duration = Duration::from_secs(3);
 
 /// How long a node continues to serve reads from memory after its storage failed.
 const STORAGE_FAILED_MAX: Duration = Duration::from_secs(60);
@@ -109,7 +116,7 @@ type Observe<'a> = Box<dyn FnOnce(&Consensus) + Send + 'a>;
 /// Runs a node on this machine until `shutdown` completes or its storage fails.
 ///
 /// # Errors
-/// [`RunError`] if the node cannot start. After the start it always ends with an [`ExitReason`].
+/// [`RunError`] if the node cannot start or join, or if a critical task fails.
 pub fn run<'a>(config: Config, shutdown: impl Future<Output = ()> + Send + 'a) -> Life<'a> {
     on_this_machine(config, Box::pin(shutdown))
 }
@@ -197,7 +204,44 @@ fn observed<'a>(
     Box::pin(live(world, listeners, NodeTls::default(), config, storage, observe, shutdown))
 }
 
+/// Lets the tasks of a node end, however the future of the node does.
+struct ExpectEndsOnDrop(TaskSupervisor);
+
+impl Drop for ExpectEndsOnDrop {
+    fn drop(&mut self) {
+        self.0.expect_ends();
+    }
+}
+
+/// Runs a node, for at most a short time after a critical task has failed.
 async fn live(
+    world: World,
+    listeners: Listeners,
+    tls: NodeTls,
+    config: Config,
+    storage: StorageOptions,
+    observe: Observe<'_>,
+    shutdown: Shutdown<'_>,
+) -> Result<ExitReason, RunError> {
+    let mut life =
+        Box::pin(start_and_serve(world, listeners, tls, config, storage, observe, shutdown));
+    // Declared after `life`, so that it is dropped before the handles whose end makes tasks return.
+    let tasks = ExpectEndsOnDrop(task_supervisor());
+    let failure = tokio::select! {
+        biased;
+        ended = &mut life => match tasks.0.first_critical_failure() {
+            Some(failure) => failure,
+            None => return ended,
+        },
+        failure = tasks.0.critical_failure() => {
+            let _in_time = mainstay_world::timeout(FAILED_STOP_MAX, &mut life).await;
+            failure
+        }
+    };
+    Err(RunError::Task(failure))
+}
+
+async fn start_and_serve(
     mut world: World,
     listeners: Listeners,
     tls: NodeTls,
@@ -270,17 +314,38 @@ async fn live(
         let user = config.join_user_file.as_deref();
         join(&consensus, Arc::clone(&world.net), url, config.join_timeout, user).await
     };
+    let tasks = &node.reliability.tasks;
     let reason = tokio::select! {
         biased;
+        failure = tasks.critical_failure() => Err(RunError::Task(failure)),
         reason = until_the_end(&consensus, shutdown) => Ok(reason),
         Err(error) = joining => Err(RunError::Join(error)),
-        never = scaling_down::look_after(&consensus, &config.birth) => match never {},
-        never = Box::pin(switchover_drills::switch_on_schedule(&node, &config)) => match never {},
-        never = each_second::look_after(&node, &console) => match never {},
-        never = Box::pin(monitor::run(node.observed())) => match never {},
+        never = run_loops(&node, &console, &config) => match never {},
     };
     info!(?reason, "the node is stopping");
-    let (unfinished, ()) = tokio::join!(server.stop(DRAIN_MAX), consensus.step_down());
+    stop(&node, &server, archiver).await;
+    reason
+}
+
+/// The background loops that run in the task of the node, until it stops.
+async fn run_loops(node: &RunningNode, console: &Console, config: &Config) -> Infallible {
+    let consensus = node.door.consensus();
+    tokio::join!(
+        biased;
+        restarted("scaling-down", || scaling_down::look_after(consensus, &config.birth)),
+        restarted("switchover-drills", || switchover_drills::switch_on_schedule(node, config)),
+        restarted("sampling", || each_second::look_after(node, console)),
+        monitor::run(node.observed()),
+    );
+    std::future::pending().await
+}
+
+async fn stop(node: &RunningNode, server: &Server, archiver: Option<Archiver>) {
+    let (consensus, tasks) = (node.door.consensus(), &node.reliability.tasks);
+    tasks.expect_ends();
+    let within =
+        if tasks.first_critical_failure().is_some() { FAILED_DRAIN_MAX } else { DRAIN_MAX };
+    let (unfinished, ()) = tokio::join!(server.stop(within), consensus.step_down());
     if unfinished > 0 {
         warn!(unfinished, "requests were left unfinished after the time to finish them");
     }
@@ -290,7 +355,6 @@ async fn live(
     }
     consensus.shutdown().await;
     info!("the node has stopped");
-    reason
 }
 
 /// Waits until the node is told to stop, is removed from the cluster, or has served reads from

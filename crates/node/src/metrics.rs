@@ -15,6 +15,7 @@ mod page;
 mod reliability;
 mod sites;
 mod sources;
+mod tasks;
 
 use std::{fmt, sync::Arc};
 

@@ -25,7 +25,7 @@ use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor};
 use mainstay_disaster_recovery::Sites;
 use mainstay_http::Front;
 use mainstay_service::Door;
-use mainstay_world::{World, wall_clock_ms};
+use mainstay_world::{TaskSupervisor, World, task_supervisor, wall_clock_ms};
 
 use self::{
     alerts::Alerts,
@@ -46,6 +46,7 @@ pub(crate) struct Reliability {
     node: String,
     config: ReliabilityConfig,
     pub(crate) drills: Arc<DrillLog>,
+    pub(crate) tasks: TaskSupervisor,
     archive: Option<Arc<Dependency>>,
     webhooks: Vec<Webhook>,
     exporter: Option<Exporter>,
@@ -96,7 +97,8 @@ impl Reliability {
             intervals: Intervals::default(),
         });
         let drills = Arc::new(DrillLog::new(Arc::clone(&world.history)));
-        Ok(Arc::new(Self { node, config, drills, archive, webhooks, exporter, state }))
+        let tasks = task_supervisor();
+        Ok(Arc::new(Self { node, config, drills, tasks, archive, webhooks, exporter, state }))
     }
 
     /// Everything that the node knows about its reliability.

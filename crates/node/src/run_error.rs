@@ -1,15 +1,15 @@
-//! Why a node could not start.
+//! Why a node could not start, or could not go on.
 
 use std::{io, path::PathBuf};
 
 use mainstay_consensus::StartError;
 use mainstay_service::ProtectionError;
 use mainstay_tls::TlsError;
-use mainstay_world::FolderError;
+use mainstay_world::{FolderError, TaskFailure};
 
 use crate::{joining::JoinError, outbound::ReceiverError};
 
-/// The node could not start and has not served any request.
+/// The node could not start, or a task that it cannot do without has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// The data folder cannot be locked or used.
@@ -83,4 +83,10 @@ pub enum RunError {
     /// The node could not join the cluster.
     #[error("the node cannot join")]
     Join(#[from] JoinError),
+    /// A critical task has failed, which is a bug. A supervisor should restart the node.
+    #[error(
+        "{0}, so the node has ended; acknowledged writes are safe. Start it again, and report this \
+         bug with the log"
+    )]
+    Task(TaskFailure),
 }

@@ -69,11 +69,17 @@ impl Door {
             Arc::clone(&admission),
             world.buggify.clone(),
         ));
-        mainstay_world::spawn(Arc::clone(&hub).run());
+        // Not restarted: watches could miss the changes that it was dispatching.
+        mainstay_world::spawn_critical_job("watch-hub", Arc::clone(&hub).run());
         let permissions = Arc::new(Permissions::new(consensus.clone(), world.buggify.clone()));
-        let changes = consensus.auth_changes();
-        mainstay_world::spawn(wake_watches(Arc::downgrade(&hub), changes.clone()));
-        mainstay_world::spawn(look_after(Arc::downgrade(&permissions), changes));
+        let (weak, changes) = (Arc::downgrade(&hub), consensus.auth_changes());
+        mainstay_world::spawn_restarted("watch-permissions", move || {
+            wake_watches(weak.clone(), changes.clone())
+        });
+        let (weak, changes) = (Arc::downgrade(&permissions), consensus.auth_changes());
+        mainstay_world::spawn_restarted("permissions", move || {
+            look_after(weak.clone(), changes.clone())
+        });
         let writes = Arc::new(Writes {
             permissions,
             entrance: Entrance::new(Arc::clone(&admission), Sabotage(world.buggify.clone())),
@@ -86,7 +92,8 @@ impl Door {
             acknowledged: AtomicU64::new(0),
         });
         let keep_alives = KeepAlives::start(Arc::clone(&writes));
-        mainstay_world::spawn(keep_up(Arc::downgrade(&writes)));
+        let weak = Arc::downgrade(&writes);
+        mainstay_world::spawn_restarted("admission", move || keep_up(weak.clone()));
         Self(Arc::new(Inner { writes, admission, hub, watchers: Watchers::default(), keep_alives }))
     }
 

@@ -60,7 +60,7 @@ impl KeepAlives {
     pub(crate) fn start(writes: Arc<Writes>) -> Self {
         let (waiting, queue) = mpsc::channel(WAITING_MAX);
         let admission = Arc::clone(&writes.admission);
-        mainstay_world::spawn(run(writes, queue));
+        mainstay_world::spawn_critical("keep-alives", run(writes, queue));
         Self { waiting, admission }
     }
 

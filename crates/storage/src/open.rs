@@ -13,7 +13,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use mainstay_world::{BoxFuture, Buggify, Disk, spawn};
+use mainstay_world::{BoxFuture, Buggify, Disk, spawn_critical_job};
 use tokio::sync::{Notify, watch};
 
 use crate::{
@@ -198,8 +198,9 @@ impl Opening {
         };
         let supply =
             Supply { shared: Arc::clone(&shared), next_id, shortage: Shortage::from_now() };
-        drop(spawn(writer.run()));
-        drop(spawn(supply.run()));
+        // Both return when the storage is closed or has failed, which they report themselves.
+        spawn_critical_job("log-writer", writer.run());
+        spawn_critical_job("log-supply", supply.run());
         Storage::new(shared)
     }
 

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_world::with_causes;
+use mainstay_world::{spawn_restarted_thread, with_causes};
 use tracing::{info, warn};
 
 use crate::{
@@ -53,8 +53,8 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         let this = Self { files, make: Box::new(make), value, seen: Mutex::new(seen) };
         let this = Arc::new(this);
         let watched = Arc::downgrade(&this);
-        let thread = thread::Builder::new().name("certificates".to_owned());
-        thread.spawn(move || watch(&watched)).map_err(TlsError::Thread)?;
+        spawn_restarted_thread("certificates", move || watch(&watched))
+            .map_err(TlsError::Thread)?;
         Ok(this)
     }
 

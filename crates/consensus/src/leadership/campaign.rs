@@ -412,7 +412,7 @@ impl Campaigns {
         }
         self.hand_over_after = now + HAND_OVER_RETRY;
         let hand_overs = self.task.hand_overs.clone();
-        world::spawn(async move {
+        world::spawn_critical_job("hand-over", async move {
             let outcome = hand_overs.run(None, cause, now + HAND_OVER_DEADLINE).await;
             if let Err(error) = outcome
                 && error != HandOverError::NoLeader

@@ -12,7 +12,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::future::join;
+use futures_util::{FutureExt as _, future::join};
 use mainstay_world::{self as world, Buggify, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tracing::debug;
@@ -81,10 +81,11 @@ impl Forwarding {
         let (task, delay) = (Arc::new(task), QueueDelay::new());
         let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
         let (ordinary, waiting) = mpsc::channel(WAITING_MAX);
-        world::spawn(join(
+        let lanes = join(
             Arc::clone(&task).gather(urgent_waiting, None),
             task.gather(waiting, Some(delay.clone())),
-        ));
+        );
+        world::spawn_critical("forwarding", lanes.map(drop));
         Self { queues: Lanes { urgent, ordinary }, delay }
     }
 
@@ -133,7 +134,7 @@ impl ForwardingTask {
                 continue;
             }
             let task = Arc::clone(&self);
-            world::spawn(async move {
+            world::spawn_critical_job("forwarding", async move {
                 batch.iter().for_each(|waiting| waiting.handling.lap(Stage::Queue));
                 let bodies = batch.iter_mut().map(|waiting| std::mem::take(&mut waiting.body));
                 let answer = task.pass_on(bodies.collect(), marks(&batch), place).await;

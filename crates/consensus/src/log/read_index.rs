@@ -110,7 +110,7 @@ impl Reads {
     pub(crate) fn start(task: ReadTask) -> Self {
         let (queue, waiting) = mpsc::channel(READERS_MAX);
         let task = Arc::new(task);
-        world::spawn(gather(Arc::clone(&task), waiting));
+        world::spawn_critical("read-index", gather(Arc::clone(&task), waiting));
         Self { queue, task }
     }
 
@@ -151,7 +151,7 @@ async fn gather(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<Waiting>) {
     let mut linger = Linger::default();
     while let Some((place, round)) = next_round(&rounds, &mut waiting, &mut linger).await {
         let task = Arc::clone(&task);
-        world::spawn(async move {
+        world::spawn_critical_job("read-index", async move {
             task.answer(round).await;
             drop(place);
         });

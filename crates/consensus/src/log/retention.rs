@@ -88,7 +88,7 @@ impl Retention {
         let snapshot_state_bytes = AtomicU64::new(snapshot_bytes);
         let retention =
             Arc::new(Self { task, snapshot_state_bytes, one_at_a_time: Mutex::default() });
-        world::spawn(Arc::clone(&retention).run());
+        world::spawn_critical("retention", Arc::clone(&retention).run());
         retention
     }
 

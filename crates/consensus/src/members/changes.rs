@@ -362,10 +362,9 @@ impl MemberChanges {
         let raft = context.raft.clone();
         sabotage::replace_voters(&context.buggify, &raft, membership, &change).await;
         // Runs on if the caller stops waiting, so that the leader completes the second step.
-        let changing =
-            world::spawn(
-                async move { raft.change_membership_if(change, false, [unchanged]).await },
-            );
+        let changing = world::spawn_critical_job("member-change", async move {
+            raft.change_membership_if(change, false, [unchanged]).await
+        });
         let Ok(Ok(outcome)) = world::timeout(CHANGE_DEADLINE, changing).await else {
             return Err(MembershipError::OutcomeUnknown);
         };

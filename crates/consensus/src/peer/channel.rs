@@ -159,7 +159,7 @@ impl Channel {
             next_number: 0,
             silence: Silence::begin(0),
         };
-        world::spawn(task.run());
+        world::spawn_critical_job("peer-channel", task.run());
         Self { calls, timeouts, timeouts_max, failures: Arc::default() }
     }
 

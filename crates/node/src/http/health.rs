@@ -14,11 +14,12 @@ use mainstay_api::{AllVersions, HealthCheck, Version};
 use mainstay_consensus::{ReadOnlyReason, Role, Status};
 use mainstay_etcd::{ETCD_VERSION, STORAGE_VERSION};
 use mainstay_http::{Answered, Asked, Body, Problem, Query, answer};
+use mainstay_world::TaskReport;
 
 use crate::{archive, running_node::RunningNode, sites::status, version::VERSION};
 
 /// The number of checks.
-const CHECK_COUNT: usize = 9;
+const CHECK_COUNT: usize = 10;
 
 /// etcd's names of our checks. What etcd reports as corruption is a storage failure here.
 const ETCD_NAMES: [(&str, &str); 5] = [
@@ -48,6 +49,8 @@ struct Look {
     operator: bool,
     failure: Option<String>,
     stopping: bool,
+    /// The background tasks that have failed lately.
+    tasks: Option<String>,
     /// What is wrong with the archive.
     archive: Option<String>,
     /// The first alarm of the site.
@@ -82,6 +85,7 @@ impl Health {
                 operator,
                 failure,
                 stopping: node.front.is_stopping(),
+                tasks: failing_tasks(&node.reliability.tasks.reports()),
                 archive: node.archiver().and_then(archive::trouble),
                 site: node
                     .sites
@@ -93,7 +97,8 @@ impl Health {
     }
 
     fn judge(status: &Status, look: &Look) -> Self {
-        let Look { quota_reached, operator, failure, stopping, archive, site, site_closed } = look;
+        let Look { quota_reached, operator, failure, stopping, tasks, archive, site, site_closed } =
+            look;
         let failed = format!(
             "the node serves what it has in memory and must be restarted: {}",
             failure.as_deref().unwrap_or("its storage failed")
@@ -149,6 +154,7 @@ impl Health {
                 false,
                 true,
             ),
+            check("tasks", tasks.is_none(), tasks.as_deref().unwrap_or_default(), false, false),
             check(
                 "archive",
                 archive.is_none(),
@@ -222,6 +228,20 @@ impl Health {
             checks: checks.collect(),
         }
     }
+}
+
+/// Names the tasks that are failing, if there are any.
+fn failing_tasks(reports: &[TaskReport]) -> Option<String> {
+    let describe = |report: &TaskReport| {
+        let failure = report.failing?;
+        Some(if failure.is_critical {
+            format!("{failure}, so the node ends")
+        } else {
+            format!("{failure} and is restarted (failures: {})", report.failures)
+        })
+    };
+    let failing: Vec<_> = reports.iter().filter_map(describe).collect();
+    (!failing.is_empty()).then(|| format!("{}; the log has the cause", failing.join("; ")))
 }
 
 impl Check {

@@ -53,6 +53,7 @@ impl Collector for Sources {
         self.calls(&mut page)?;
         self.admission(&mut page)?;
         self.reliability(&mut page)?;
+        self.tasks(&mut page)?;
         self.certificates(&mut page)?;
         self.process(&mut page)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use mainstay_api::{CircuitBreaker, Drill, ErrorBudget, SiteHistoryEvent, SiteStatus};
 use mainstay_consensus::{ReadOnlyReason, Role, Status};
 use mainstay_disaster_recovery::Sites;
-use mainstay_world::wall_clock_ms;
+use mainstay_world::{TaskReport, wall_clock_ms};
 
 use crate::{
     archive,
@@ -34,7 +34,13 @@ pub(super) fn present(node: Observed<'_>) -> Vec<Condition> {
     conditions.extend(of_drills(&node.reliability.drills.newest(2)));
     conditions.extend(node.reliability.error_budgets().iter().filter_map(of_budget));
     conditions.extend(node.reliability.breakers().iter().filter_map(of_breaker));
+    conditions.extend(node.reliability.tasks.reports().iter().filter_map(of_task));
     conditions
+}
+
+fn of_task(report: &TaskReport) -> Option<Condition> {
+    let summary = format!("{}; the log of the node has the cause", report.failing?);
+    Some(Condition::new("task_failed", report.name, summary))
 }
 
 fn of_members(status: &Status) -> Vec<Condition> {

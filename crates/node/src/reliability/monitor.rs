@@ -1,11 +1,12 @@
-//! The loops by which a node observes itself. They share one future, and end when it is dropped.
+//! The loops by which a node observes itself. They share one future, and end when it is dropped;
+//! each is restarted by itself.
 
 use std::{convert::Infallible, time::Duration};
 
 use futures_util::future::{OptionFuture, join_all};
 use mainstay_api::Alert;
 use mainstay_consensus::ReadOnlyReason;
-use mainstay_world::{Instant, sleep, sleep_until, wall_clock_ms};
+use mainstay_world::{Instant, restarted, sleep, sleep_until, wall_clock_ms};
 use tracing::{info, warn};
 
 use crate::reliability::{
@@ -13,7 +14,6 @@ use crate::reliability::{
     ledger::{Event, Requests},
     outcomes::Outcomes,
     wall_clock,
-    webhooks::Webhook,
 };
 
 const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,16 +21,23 @@ const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 /// The time limit of a health check: that of a request.
 const CHECK_MAX: Duration = Duration::from_secs(5);
 
-/// Checks, collects, alerts and exports. Never returns.
-pub(crate) async fn run(node: Observed<'_>) -> Infallible {
+/// Checks, collects, alerts and exports until the node stops.
+pub(crate) async fn run(node: Observed<'_>) {
     let reliability = node.reliability;
     node.door.time_writes(true);
     let export = reliability.exporter.as_ref().map(|exporter| {
         node.door.trace_writes(Some(reliability.config.trace_sample.millionths()));
-        exporter.send(&reliability.node, node.door.consensus())
+        restarted("traces", move || exporter.send(&reliability.node, node.door.consensus()))
     });
-    let notify = join_all(reliability.webhooks.iter().map(Webhook::send));
-    tokio::join!(check(node), collect(node), notify, OptionFuture::from(export)).0
+    let notify =
+        reliability.webhooks.iter().map(|webhook| restarted("webhooks", || webhook.send()));
+    reliability.state().ledger.note_start(reliability.config.check_interval, wall_clock());
+    tokio::join!(
+        restarted("health-checks", || check(node)),
+        restarted("alerts", || collect(node)),
+        join_all(notify),
+        OptionFuture::from(export),
+    );
 }
 
 /// Records the requests since the last check, at the end of the node.
@@ -40,7 +47,6 @@ pub(crate) fn finish(node: Observed<'_>) {
 
 async fn check(node: Observed<'_>) -> Infallible {
     let interval = node.reliability.config.check_interval;
-    node.reliability.state().ledger.note_start(interval, wall_clock());
     let mut started = Instant::now();
     loop {
         // The interval runs from start to start, or slow checks would be rarer than fast ones.

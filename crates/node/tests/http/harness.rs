@@ -16,6 +16,7 @@ use tokio::{sync::oneshot, task::JoinHandle};
 pub(crate) struct Node {
     pub(crate) address: String,
     pub(crate) history: Arc<MemoryHistory>,
+    pub(crate) scope: Scope,
     stop: Option<oneshot::Sender<()>>,
     task: JoinHandle<Result<ExitReason, RunError>>,
     _folder: tempfile::TempDir,
@@ -86,14 +87,18 @@ fn run(
 ) -> ExitReason {
     let runtime = mainstay_node::runtime(mainstay_node::RuntimeKind::CurrentThread);
     runtime.expect("a runtime").block_on(Box::pin(async {
-        let node = Node::start(wrap, net).await;
+        let node = Node::start(wrap, net, Buggify::none()).await;
         let node = test(node).await;
         node.stop().await
     }))
 }
 
 impl Node {
-    async fn start(wrap: &dyn Fn(Arc<dyn Disk>) -> Arc<dyn Disk>, net: Arc<dyn Net>) -> Self {
+    pub(crate) async fn start(
+        wrap: &dyn Fn(Arc<dyn Disk>) -> Arc<dyn Disk>,
+        net: Arc<dyn Net>,
+        buggify: Buggify,
+    ) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let disk = |name| {
             let disk = RealDisk::start(folder.path(), name).expect("a disk thread");
@@ -106,7 +111,7 @@ impl Node {
             net,
             history: Arc::clone(&history) as _,
             archive: None,
-            buggify: Buggify::none(),
+            buggify,
         };
         let listeners = Listeners {
             client: RealNet.bind("127.0.0.1:0").await.expect("binds"),
@@ -132,8 +137,9 @@ impl Node {
             };
             mainstay_node::run_in(world, listeners, config, shutdown).await
         };
-        let task = mainstay_world::spawn(Scope::production().run(Box::pin(running)));
-        let node = Self { address, history, stop: Some(stop), task, _folder: folder };
+        let scope = Scope::production();
+        let task = mainstay_world::spawn(scope.clone().run(Box::pin(running)));
+        let node = Self { address, history, scope, stop: Some(stop), task, _folder: folder };
         node.until("the node is ready", async |node| {
             match node.try_send("GET", "/health/ready", &[], Bytes::new()).await {
                 Some(answer) => answer.status == StatusCode::OK,
@@ -147,8 +153,13 @@ impl Node {
     /// Tells the node to stop and waits until it has.
     pub(crate) async fn stop(mut self) -> ExitReason {
         drop(self.stop.take());
+        self.ended().await.expect("ran")
+    }
+
+    /// Waits until the node has ended.
+    pub(crate) async fn ended(&mut self) -> Result<ExitReason, RunError> {
         let ended = mainstay_world::timeout(Duration::from_secs(20), &mut self.task).await;
-        ended.expect("the node stops in time").expect("the node does not panic").expect("ran")
+        ended.expect("the node stops in time").expect("the node does not panic")
     }
 
     /// Tells the node to stop, without waiting for it.

@@ -15,6 +15,7 @@ mod listing;
 mod members;
 mod read_only;
 mod requests;
+mod tasks;
 mod txn;
 mod watches;
 mod web_pages;

@@ -1,0 +1,74 @@
+//! Checks that the background tasks and threads of a node are supervised.
+
+use std::collections::BTreeMap;
+
+use crate::{code_lines, read, relative, sources};
+
+/// The crates whose code runs in a node, without `client`, whose tasks serve one connection each.
+const OF_A_NODE: &[&str] = &[
+    "consensus",
+    "disaster-recovery",
+    "etcd",
+    "http",
+    "node",
+    "object-store",
+    "service",
+    "storage",
+    "tls",
+    "world",
+];
+
+/// The files that implement spawning.
+const MECHANISM: &[&str] = &["world/src/scope.rs", "world/src/supervision.rs"];
+
+/// The files that start tasks or threads without supervision: how many, and what they serve.
+const UNSUPERVISED: &[(&str, usize, &str)] = &[
+    ("consensus/src/leadership/heartbeats.rs", 1, "one call"),
+    ("consensus/src/log/proposals.rs", 2, "the batching task, and one batch"),
+    ("consensus/src/members/autopilot.rs", 2, "one call each"),
+    ("consensus/src/members/changes.rs", 1, "one call"),
+    ("consensus/src/peer/log_stream.rs", 1, "one connection"),
+    ("consensus/src/sabotage.rs", 1, "a planted bug"),
+    ("consensus/src/server.rs", 2, "one connection, one call"),
+    ("consensus/src/state_machine/applying.rs", 1, "freeing one store"),
+    ("disaster-recovery/src/archiver.rs", 1, "the archiver"),
+    ("disaster-recovery/src/keeper.rs", 1, "one round of housekeeping"),
+    ("disaster-recovery/src/restore/incoming.rs", 2, "one segment each, awaited"),
+    ("disaster-recovery/src/sites.rs", 2, "the driver and the permit"),
+    ("etcd/src/queue.rs", 1, "one request"),
+    ("etcd/src/snapshot_stream.rs", 1, "one request"),
+    ("http/src/request_body.rs", 1, "one request"),
+    ("http/src/server.rs", 1, "one connection"),
+    ("http/src/server/brief.rs", 1, "one connection"),
+    ("node/src/doctor.rs", 1, "one call, awaited"),
+    ("service/src/keep_alive.rs", 1, "one batch of requests"),
+    ("tls/src/turns.rs", 1, "one handshake"),
+    ("world/src/file_history.rs", 1, "the writer of the history"),
+    ("world/src/real_disk.rs", 1, "a disk, whose calls fail if it ends"),
+];
+
+#[test]
+fn background_tasks_and_threads_are_supervised() {
+    let mut found = BTreeMap::new();
+    for file in sources() {
+        let path = relative(&file);
+        let Some(path) = path.strip_prefix("crates/") else { continue };
+        let is_of_a_node = OF_A_NODE.iter().any(|name| path.starts_with(&format!("{name}/src/")));
+        if !is_of_a_node || path.ends_with("tests.rs") || MECHANISM.contains(&path) {
+            continue;
+        }
+        let text = read(&file);
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        let spawns = code_lines(code).iter().filter(|(_at, line)| line.contains("spawn(")).count();
+        if spawns > 0 {
+            found.insert(path.to_owned(), spawns);
+        }
+    }
+    for (path, spawns, _what) in UNSUPERVISED {
+        assert_eq!(found.remove(*path).unwrap_or(0), *spawns, "{path}: {ADVICE}");
+    }
+    assert!(found.is_empty(), "{found:?}: {ADVICE}");
+}
+
+const ADVICE: &str = "background tasks start with spawn_critical or spawn_restarted; a task for one \
+    connection, request or call is listed in UNSUPERVISED";
