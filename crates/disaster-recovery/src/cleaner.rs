@@ -3,14 +3,12 @@
 //! An object is deleted before those that it refers to, so that an interruption leaves objects that
 //! nothing refers to, which the next run finds, and never a base without its content.
 
-use std::collections::BTreeSet;
-
 use tracing::info;
 
 use crate::{
     Archive, ArchiveError,
     names::BaseName,
-    retention::{RetentionRule, Surplus},
+    retention::{RetentionRule, Surplus, age_ms},
 };
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -52,18 +50,21 @@ pub(crate) async fn clean_up(
 }
 
 /// Cleans up a chain that has ended. Once its end is older than the retention of daily bases, only
-/// END and the report of lost writes are left.
+/// END and the report of lost writes are left. `later` are the bases of the chains after it, by which
+/// its age is told; its own are put before them.
 pub(crate) async fn clean_up_ended(
     archive: &Archive,
     rule: RetentionRule,
     now_ms: u64,
+    later: &mut Vec<BaseName>,
 ) -> Result<(), ArchiveError> {
-    if archive.segments_after(0).await?.len() <= 1 && archive.bases().await?.is_empty() {
+    let (age_days, bases) = (age_ms(later, now_ms) / DAY_MS, archive.bases().await?);
+    later.splice(..0, bases.iter().copied());
+    if archive.segments_after(0).await?.len() <= 1 && bases.is_empty() {
         return Ok(());
     }
     let ended = archive.end().await?.zip(archive.newest_segment(0).await?);
-    let Some(((end, _at), newest)) = ended else { return Ok(()) };
-    let age_days = now_ms.saturating_sub(end.wall_ms) / DAY_MS;
+    let Some((_end, newest)) = ended else { return Ok(()) };
     clean_up(archive, rule, now_ms, newest).await?;
     if age_days >= rule.every_point_days {
         delete_segments(archive, newest).await?;
@@ -111,10 +112,9 @@ async fn delete_unfinished(
     complete: &[BaseName],
     now_ms: u64,
 ) -> Result<(), ArchiveError> {
-    let complete: BTreeSet<_> = complete.iter().collect();
-    let old = now_ms.saturating_sub(UPLOAD_DAYS_MAX * DAY_MS);
     for base in archive.bases_with_parts().await? {
-        if base.wall_ms < old && !complete.contains(&base) {
+        let Err(at) = complete.binary_search(&base) else { continue };
+        if age_ms(&[&[base], &complete[at..]].concat(), now_ms) > UPLOAD_DAYS_MAX * DAY_MS {
             info!(%base, "an unfinished base of the archive is deleted");
             delete_parts(archive, &base).await?;
         }
@@ -215,7 +215,9 @@ mod tests {
         let (store, archive) = chain(3).await;
         // Three segments, and three bases of two objects each.
         for (day, objects) in [(7, 9), (10, 7), (33, 1)] {
-            clean_up_ended(&archive, RetentionRule::default(), day * DAY_MS)
+            let base = |day| BaseName { index: day, wall_ms: day * DAY_MS, upload: 7 };
+            let mut later = (3..=day).map(base).collect();
+            clean_up_ended(&archive, RetentionRule::default(), day * DAY_MS, &mut later)
                 .await
                 .expect("it cleans up");
             assert_eq!(store.names().len(), objects, "on day {day}");
@@ -237,10 +239,12 @@ mod tests {
         let part = archive.names().part(&unfinished, 0);
         store.overwrite(&part, Bytes::from_static(b"content"));
         let rule = RetentionRule::default();
+        clean_up(&archive, rule, 60 * DAY_MS, 3).await.expect("a wrong clock");
+        add_base(&archive, 4, 10).await;
         clean_up(&archive, rule, 5 * DAY_MS, 3).await.expect("it cleans up");
         assert!(store.names().contains(&part));
         clean_up(&archive, rule, 5 * DAY_MS + 1, 3).await.expect("it cleans up");
         assert!(!store.names().contains(&part));
-        assert_eq!(archive.bases().await.expect("lists").len(), 3);
+        assert_eq!(archive.bases().await.expect("lists").len(), 4);
     }
 }

@@ -69,8 +69,9 @@ impl Housekeeping {
         let now_ms = world::wall_clock_ms().min(self.tail.to.wall_ms);
         sabotage::delete_needed_base(&self.buggify, &self.archive, &names).await?;
         clean_up(&self.archive, self.rule, now_ms, self.tail.number).await?;
-        for id in &self.earlier_chains {
-            clean_up_ended(&self.archive.sibling(*id), self.rule, now_ms).await?;
+        let mut later = names;
+        for id in self.earlier_chains.iter().rev() {
+            clean_up_ended(&self.archive.sibling(*id), self.rule, now_ms, &mut later).await?;
         }
         Ok(())
     }
@@ -78,7 +79,7 @@ impl Housekeeping {
     fn is_due_after(&self, base: &Base) -> bool {
         let to = &self.tail.to;
         let commands = to.sequence.saturating_sub(base.at.sequence);
-        let is_old = to.wall_ms.saturating_sub(base.at.wall_ms) >= BASE_AGE_MS;
+        let is_old = to.wall_ms.abs_diff(base.at.wall_ms) >= BASE_AGE_MS;
         base.next_segment < self.tail.unbroken_since
             || is_old && commands > 0
             || commands > BASE_COMMANDS

@@ -4,12 +4,21 @@
 //! depends only on what is listed and on the time, and keeps whatever the same decision at an
 //! earlier time, or on another node, would have kept for a point that is still wanted. So nodes may
 //! clean up at the same time.
-
-use std::collections::BTreeSet;
+//!
+//! The times in the names, and the present time, may come from a wrong clock. So an age is not the
+//! difference of two times but the sum of the steps from base to base, in which a jump does not
+//! count; see [`age_ms`].
 
 use crate::names::BaseName;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// The longest step from one base to the next that is taken as time that has passed. A cluster that
+/// is written to has a base every day.
+const STEP_MS_MAX: u64 = 2 * DAY_MS;
+
+/// The number of jumps that count for nothing even if the clock never came back.
+const JUMPS_IGNORED: u64 = 2;
 
 /// How long archived objects are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,22 +50,54 @@ impl RetentionRule {
     /// The objects that are not needed at the time `now_ms`; `bases` must be sorted.
     #[must_use]
     pub fn surplus(&self, bases: &[BaseName], now_ms: u64) -> Surplus {
-        let before = |days: u64| now_ms.saturating_sub(days.saturating_mul(DAY_MS));
-        let window = before(self.every_point_days);
+        let ages = ages_ms(bases, now_ms);
+        let days = |days: u64| Some(days.saturating_mul(DAY_MS));
         // The newest base from before the window: its oldest points are restored from there.
-        let Some(needed) = bases.iter().rposition(|base| base.wall_ms <= window) else {
+        let Some(needed) = ages.iter().rposition(|age| *age >= days(self.every_point_days)) else {
             return Surplus::default();
         };
-        let oldest_daily = before(self.daily_base_days.max(self.every_point_days));
-        let mut days = BTreeSet::new();
-        let (older, _needed) = bases.split_at(needed);
-        let surplus = older.iter().filter(|base| {
+        let daily_age_max = days(self.daily_base_days.max(self.every_point_days));
+        let mut previous_day = None;
+        let surplus = bases[..needed].iter().zip(ages).filter(|(base, age)| {
             // The first base of a day stays the first, whatever is added or deleted later.
-            let is_first_of_its_day = days.insert(base.wall_ms / DAY_MS);
-            base.wall_ms < oldest_daily || !is_first_of_its_day
+            let day = base.wall_ms / DAY_MS;
+            previous_day.replace(day) == Some(day) || *age > daily_age_max
         });
-        Surplus { bases: surplus.copied().collect(), oldest_needed: Some(bases[needed]) }
+        let surplus = surplus.map(|(base, _age)| *base).collect();
+        Surplus { bases: surplus, oldest_needed: Some(bases[needed]) }
     }
+}
+
+/// How old the first of `bases`, which must be sorted, is at least; 0 if there is none.
+///
+/// A step of more than two days is a jump of the clock, or a time without writes. It counts for
+/// nothing, so a clock that is wrong by more than that makes nothing older, and one that is wrong by
+/// less adds at most its error. For a cluster that is seldom written to, every jump from the third
+/// on counts as a day, unless the clock also jumped back.
+pub(crate) fn age_ms(bases: &[BaseName], now_ms: u64) -> u64 {
+    ages_ms(bases, now_ms).first().copied().flatten().unwrap_or(0)
+}
+
+/// The [`age_ms`] of each base; `None` while it and all later ones lie in the future.
+fn ages_ms(bases: &[BaseName], now_ms: u64) -> Vec<Option<u64>> {
+    let (mut later_ms, mut forward_ms, mut back_ms) = (now_ms, 0_u64, 0_u64);
+    let (mut jumps, mut has_jumped_back) = (0_u64, false);
+    let mut ages = vec![None; bases.len()];
+    let mut age_max = None;
+    for (base, age) in bases.iter().zip(&mut ages).rev() {
+        match (later_ms.abs_diff(base.wall_ms), later_ms >= base.wall_ms) {
+            (step_ms @ 0..=STEP_MS_MAX, true) => forward_ms += step_ms,
+            (step_ms @ 0..=STEP_MS_MAX, false) => back_ms += step_ms,
+            (_jump, true) => jumps += 1,
+            (_jump, false) => has_jumped_back = true,
+        }
+        let days = if has_jumped_back { 0 } else { jumps.saturating_sub(JUMPS_IGNORED) };
+        let counted = (forward_ms + days * DAY_MS).saturating_sub(back_ms);
+        // A base is at least as old as a later one.
+        age_max = age_max.max(now_ms.checked_sub(base.wall_ms).map(|shown| shown.min(counted)));
+        (*age, later_ms) = (age_max, base.wall_ms);
+    }
+    ages
 }
 
 #[cfg(test)]
@@ -84,7 +125,47 @@ mod tests {
         assert_eq!(rule.surplus(&bases[5..], 0), Surplus::default());
     }
 
+    /// A base a day from day 100 on, named by a clock that is off by these numbers of days.
+    fn named_with(errors: &[i64]) -> Vec<BaseName> {
+        let named = |(day, error): (u64, &i64)| BaseName {
+            wall_ms: day.saturating_add_signed(*error) * DAY_MS,
+            ..base(day * 24)
+        };
+        (100..).zip(errors).map(named).collect()
+    }
+
+    #[test]
+    fn retention_works_again_after_the_clock_was_wrong() {
+        for error in [60, -60] {
+            let bases = named_with(&[&[0, 0, error, error][..], &[0; 32]].concat());
+            let surplus = RetentionRule::default().surplus(&bases, 135 * DAY_MS);
+            assert_eq!(surplus.oldest_needed, Some(bases[28]));
+            assert_eq!(surplus.bases, bases[..5], "those with wrong names, too");
+        }
+    }
+
+    #[test]
+    fn a_cluster_that_is_written_to_once_a_week_is_cleaned_up() {
+        let bases: Vec<_> = (0..40).map(|week| base(week * 7 * 24)).collect();
+        let surplus = RetentionRule::default().surplus(&bases, bases[39].wall_ms);
+        assert_eq!((surplus.oldest_needed, &surplus.bases[..]), (Some(bases[30]), &bases[..7]));
+    }
+
     proptest! {
+        #[test]
+        fn a_clock_that_is_wrong_by_months_deletes_nothing_that_is_wanted(
+            errors in vec(prop_oneof![6 => Just(0_i64), 1 => Just(60), 1 => Just(-90)], 2..50),
+        ) {
+            let rule = RetentionRule { every_point_days: 3, daily_base_days: 10 };
+            // The last one is the present.
+            let mut bases = named_with(&errors);
+            let now_ms = bases.pop().expect("there are two").wall_ms;
+            let true_age = |base: &BaseName| 100 + bases.len() as u64 - base.index / 2_400;
+            let surplus = rule.surplus(&bases, now_ms);
+            prop_assert!(surplus.oldest_needed.iter().all(|base| true_age(base) >= 3));
+            prop_assert!(surplus.bases.iter().all(|base| true_age(base) > 10));
+        }
+
         #[test]
         fn no_retained_point_loses_its_base_whichever_node_cleans_up_at_any_time(
             gaps in vec(1_u64..40, 1..60),
