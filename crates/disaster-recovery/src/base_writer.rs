@@ -85,7 +85,8 @@ impl BaseWriter {
             let reader = own.snapshot().await?;
             own.check_chain(written_by)?;
             let last = reader.info().last.ok_or(BaseError::Behind)?;
-            let upload = Upload { archive, reader, last };
+            let wall_ms = own.consensus.read(mainstay_kv::Store::wall_ms);
+            let upload = Upload { archive, reader, last, wall_ms };
             let base = upload.run(written_by, next_segment).await?;
             info!(
                 base = %base.name,
@@ -130,6 +131,8 @@ struct Upload {
     archive: Archive,
     reader: SnapshotReader,
     last: LogPosition,
+    /// The time of the newest entry after the snapshot, which states only the highest time.
+    wall_ms: u64,
 }
 
 impl Upload {
@@ -139,7 +142,7 @@ impl Upload {
         let at = Point {
             position: self.last,
             sequence: stated.sequence,
-            wall_ms: stated.wall_ms,
+            wall_ms: stated.wall_ms.min(self.wall_ms),
             state: Some(StoreState { revision: stated.revision, hash: stated.hash }),
         };
         let upload = u32::try_from(world::random_u64() >> 32).unwrap_or_default();

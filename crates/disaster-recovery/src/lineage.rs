@@ -89,11 +89,7 @@ impl Archive {
             let (mut found, mut chain, mut epoch) = (self.clone(), self.clone(), 0);
             while let Some((end, at)) = chain.end().await?
                 && end.successor_epoch > epoch
-                && match target {
-                    Target::Newest => true,
-                    Target::Time(wanted) => wanted > at.wall_ms,
-                    Target::Revision(wanted) => at.state.is_some_and(|at| wanted > at.revision),
-                }
+                && target.lies_after(&at)
             {
                 (chain, epoch) = (self.sibling(next_id(&end)), end.successor_epoch);
                 if !chain.bases_before_end().await?.is_empty() {
@@ -102,6 +98,18 @@ impl Archive {
             }
             Ok(found)
         })
+    }
+
+    /// This chain and those that continue it, in order.
+    pub(crate) async fn with_later_chains(&self) -> Result<Vec<Self>, ArchiveError> {
+        let (mut chains, mut epoch) = (vec![self.clone()], 0);
+        while let Some((end, _at)) = chains[chains.len() - 1].end().await?
+            && end.successor_epoch > epoch
+        {
+            epoch = end.successor_epoch;
+            chains.push(self.sibling(next_id(&end)));
+        }
+        Ok(chains)
     }
 
     /// The END of this chain and its point; `None` if the newest segment is not an END, or is

@@ -57,7 +57,7 @@ impl Marks {
         }
         let before = self.kept.len().checked_sub(2).and_then(|at| self.kept.get(at));
         let is_near = before.is_some_and(|before| {
-            mark.wall_ms.saturating_sub(before.wall_ms) < DISTANCE_MS
+            mark.wall_ms.abs_diff(before.wall_ms) < DISTANCE_MS
                 && mark.position.index - before.position.index < DISTANCE_ENTRIES
         });
         if is_near {
@@ -113,6 +113,12 @@ mod tests {
         assert_eq!(within(10, 30), Some(30));
         assert_eq!(within(20, 29), None);
         assert_eq!(within(0, 9), None);
+    }
+
+    #[test]
+    fn points_are_kept_on_both_sides_of_a_step_of_the_clock() {
+        let marks = marks([(1, 9_000), (2, 9_600), (3, 1_000), (4, 1_600)]);
+        assert_eq!(indexes(&marks), [1, 2, 3, 4]);
     }
 
     #[test]

@@ -23,11 +23,11 @@ pub(crate) fn cut(entries: &mut Vec<LogEntry>, from: &Point, marks: &Marks) -> O
 pub(crate) fn counted(entries: &[LogEntry], from: &Point) -> Option<Point> {
     let last = entries.last()?.position();
     let envelopes = entries.iter().filter(|entry| !entry.payload.is_empty());
-    let wall_ms = envelopes.clone().filter_map(|entry| Envelope::wall_ms_in(&entry.payload)).max();
+    let times = envelopes.clone().rev().find_map(|entry| Envelope::times_in(&entry.payload));
     Some(Point {
         position: last,
         sequence: from.sequence + envelopes.count() as u64,
-        wall_ms: from.wall_ms.max(wall_ms.unwrap_or(0)),
+        wall_ms: times.map_or(from.wall_ms, |(_stamp, wall_ms)| wall_ms),
         state: None,
     })
 }
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn without_a_known_state_the_point_is_counted() {
         let tick = envelope(Command::Tick, 150);
-        let mut offered = entries(vec![tick.clone(), Bytes::new(), tick]);
+        let mut offered = entries(vec![envelope(Command::Tick, 9_000), tick, Bytes::new()]);
         let to = cut(&mut offered, &FROM, &unknown()).expect("there are entries");
         assert_eq!((to.position.index, to.sequence, to.wall_ms), (13, 10, 150));
         assert_eq!((to.state, offered.len()), (None, 3));

@@ -1,8 +1,11 @@
 //! A point of a cluster's history: the store after one entry of the log.
 
-use mainstay_kv::SitePoint;
+use mainstay_kv::{SitePoint, WALL_SKEW_MS_MAX};
 use mainstay_storage::LogPosition;
 use serde::{Deserialize, Serialize};
+
+/// The least time that is assumed to have passed when the clocks cannot tell: a year.
+const UNKNOWN_ELAPSED_MS: u64 = 365 * 24 * 60 * 60 * 1_000;
 
 /// The store after an entry of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -11,8 +14,8 @@ pub struct Point {
     pub position: LogPosition,
     /// The store's sequence.
     pub sequence: u64,
-    /// The leader's wall clock at the newest command, in milliseconds since 1970. It never goes
-    /// back within a chain.
+    /// The leader's wall clock at the newest command, in milliseconds since 1970. It jumps when
+    /// that clock does, so it does not order points.
     pub wall_ms: u64,
     /// Revision and hash of the store. `None` if the archiver had not noted them for this entry,
     /// which happens when it catches up after a long outage.
@@ -41,5 +44,32 @@ impl Point {
     #[must_use]
     pub fn is_same_entry(&self, other: &Self) -> bool {
         self.position == other.position && self.sequence == other.sequence
+    }
+}
+
+/// An upper bound of the time since a write at `written_ms`, for the jump of revisions.
+///
+/// A write in the future means that one of the two clocks is wrong, and any time may have passed.
+/// The bound then still grows with `now_ms`, so that a later restore jumps further than an earlier
+/// one.
+pub(crate) fn elapsed_at_most(written_ms: u64, now_ms: u64) -> u64 {
+    match written_ms.saturating_sub(now_ms) {
+        0..=WALL_SKEW_MS_MAX => now_ms.saturating_sub(written_ms),
+        ahead_ms => UNKNOWN_ELAPSED_MS + UNKNOWN_ELAPSED_MS.saturating_sub(ahead_ms),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_in_the_future_counts_as_long_ago() {
+        assert_eq!(elapsed_at_most(1_000, 4_000), 3_000);
+        assert_eq!(elapsed_at_most(4_200, 4_000), 0, "ordinary skew");
+        let future_ms = UNKNOWN_ELAPSED_MS / 6;
+        assert!(elapsed_at_most(future_ms, 4_000) > UNKNOWN_ELAPSED_MS);
+        assert_eq!(elapsed_at_most(future_ms, 5_000), elapsed_at_most(future_ms, 4_000) + 1_000);
+        assert_eq!(elapsed_at_most(u64::MAX, 4_000), UNKNOWN_ELAPSED_MS);
     }
 }

@@ -6,6 +6,8 @@
 //! it is used, which only takes longer.
 //!
 //! ```text
+//! timeline    finds a time among the entries
+//! readings    judges their wall times, some of which may be wrong
 //! bases       which base to start from
 //! target      where to stop: never behind the wanted point
 //! replay      applies the entries behind the base, and compares the state hashes
@@ -19,8 +21,10 @@
 mod bases;
 mod failure;
 mod incoming;
+mod readings;
 mod replay;
 mod target;
+mod timeline;
 
 use mainstay_consensus::Versions;
 use mainstay_kv::{Reached, Store, StoreRestore};
@@ -92,6 +96,7 @@ pub fn restore<'a>(
     on_progress: OnProgress<'a>,
 ) -> BoxFuture<'a, Result<Restored, RestoreFailure>> {
     Box::pin(async move {
+        let target = timeline::locate(archive, target).await?;
         let chain = archive.chain_with(target).await.map_err(|error| RestoreFailure {
             failure: Box::new(error.into()),
             nearest: Nearest::default(),
@@ -105,7 +110,7 @@ pub fn restore<'a>(
                 Err(failure) => Err(Stopped { failure, last: None }),
             };
             match attempt {
-                Ok(restored) => return Ok(restored),
+                Ok(restored) => return timeline::above_later_chains(archive, restored).await,
                 Err(Stopped { failure, last: None }) if !is_of_the_store(&failure) => {
                     tracing::warn!(%failure, "a base cannot be used; trying the one before it");
                     of_bases.get_or_insert(failure);
@@ -161,7 +166,8 @@ pub(crate) async fn read_base(
         bytes += chunk.len() as u64;
         on_progress(Progress::Base { bytes: bytes.min(of), of });
     }
-    let store = restore.finish().map_err(unusable)?;
+    let mut store = restore.finish().map_err(unusable)?;
+    store.set_wall_ms(base.at.wall_ms);
     Versions::default().check_store(&store).map_err(Failure::Rules)?;
     let is_same = base.at.state.is_some_and(|state| state.hash == store.hash());
     if is_same { Ok(store) } else { Err(Failure::OtherBase { base: base.name }) }

@@ -9,11 +9,12 @@
 //! 2   epoch              u64
 //! 10  stamp: term        u64
 //! 18  stamp: time        u64, milliseconds of the replicated clock
-//! 26  wall time          u64, milliseconds since 1970, monotone in the log
+//! 26  wall time          u64, milliseconds since 1970
 //! 34  proposal           codec
 //! ```
 //!
-//! The wall time is informational and for point-in-time recovery; the store does not depend on it.
+//! The wall time is informational and for point-in-time recovery; no outcome depends on it. It is
+//! what the leader's clock showed, so it can jump in both directions.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use mainstay_codec::{DecodeError, EncodeError};
@@ -27,6 +28,9 @@ pub const ENVELOPE_FORMAT: u16 = 1;
 /// The largest envelope in bytes; the largest allowed transaction fits with room to spare.
 pub const ENVELOPE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
+/// The most that two wall clocks differ by while both count as right, in milliseconds.
+pub const WALL_SKEW_MS_MAX: u64 = 10 * 60 * 1_000;
+
 /// Length of the fixed header.
 const HEADER_LEN: usize = 34;
 
@@ -39,7 +43,7 @@ pub struct Envelope {
     pub epoch: u64,
     /// The leader's reading of the replicated clock.
     pub stamp: Stamp,
-    /// The leader's wall clock in milliseconds since 1970, made monotone.
+    /// The leader's wall clock in milliseconds since 1970.
     pub wall_ms: u64,
     /// The command and its sender.
     pub proposal: Proposal,
@@ -163,11 +167,12 @@ impl Envelope {
         Ok(Self::stamp_bytes(self.epoch, self.stamp, self.wall_ms, &proposal))
     }
 
-    /// The wall time in an envelope's bytes, without decoding the rest; `None` if they are too few.
+    /// The stamp and the wall time in an envelope's bytes, without decoding the rest; `None` if they
+    /// are too few.
     #[must_use]
-    pub fn wall_ms_in(bytes: &[u8]) -> Option<u64> {
+    pub fn times_in(bytes: &[u8]) -> Option<(Stamp, u64)> {
         let (header, _proposal) = bytes.split_first_chunk::<HEADER_LEN>()?;
-        header.last_chunk().copied().map(u64::from_le_bytes)
+        Some((Stamp { term: word(header, 10), time_ms: word(header, 18) }, word(header, 26)))
     }
 
     /// Decodes an envelope. Keys and values are copied out of `bytes`.
@@ -182,20 +187,21 @@ impl Envelope {
         if format > ENVELOPE_FORMAT {
             return Err(EnvelopeError::NewerFormat { found: format });
         }
-        let word = |at: usize| {
-            let mut word = [0; 8];
-            word.copy_from_slice(&header[at..at + 8]);
-            u64::from_le_bytes(word)
-        };
         Ok(Self {
             format,
-            epoch: word(2),
-            stamp: Stamp { term: word(10), time_ms: word(18) },
-            wall_ms: word(26),
+            epoch: word(header, 2),
+            stamp: Stamp { term: word(header, 10), time_ms: word(header, 18) },
+            wall_ms: word(header, 26),
             proposal: mainstay_codec::decode(body, ENVELOPE_BYTES_MAX)
                 .map_err(EnvelopeError::Proposal)?,
         })
     }
+}
+
+fn word(header: &[u8; HEADER_LEN], at: usize) -> u64 {
+    let mut word = [0; 8];
+    word.copy_from_slice(&header[at..at + 8]);
+    u64::from_le_bytes(word)
 }
 
 #[cfg(test)]
@@ -229,7 +235,7 @@ mod tests {
         golden.push(0);
         assert_eq!(envelope().to_bytes().expect("encodes"), golden);
         assert_eq!(Envelope::from_bytes(&golden).expect("decodes"), envelope());
-        assert_eq!(Envelope::wall_ms_in(&golden), Some(4));
+        assert_eq!(Envelope::times_in(&golden), Some((envelope().stamp, 4)));
     }
 
     #[test]

@@ -70,6 +70,7 @@ pub use changes::{Changes, Event, EventKind, RevisionChanges, UnfinishedRevision
 pub use command::{Command, Compare, Delete, Operand, Operation, Put, Relation, Txn};
 pub use envelope::{
     ENVELOPE_BYTES_MAX, ENVELOPE_FORMAT, Envelope, EnvelopeError, Origin, Proposal, Stamp,
+    WALL_SKEW_MS_MAX,
 };
 pub use idempotency::IDEMPOTENCY_KEY_LEN_MAX;
 pub use import::{IMPORT_FORMAT, Import, ImportRefusal, ImportedLease};

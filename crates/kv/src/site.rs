@@ -103,7 +103,8 @@ pub struct SitePoint {
     pub sequence: u64,
     /// The store's revision.
     pub revision: u64,
-    /// The store's wall time, in milliseconds since 1970.
+    /// The highest wall time of all entries so far, in milliseconds since 1970. It lies in the future
+    /// if a leader's clock was ever ahead.
     pub wall_ms: u64,
     /// The store's hash.
     pub hash: u128,

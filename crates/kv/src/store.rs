@@ -69,6 +69,9 @@ pub struct Store {
     settings_hash: StateHash,
     sequence: u64,
     clock_ms: u64,
+    /// The highest wall time of all entries; part of the hash and of snapshots.
+    wall_max_ms: u64,
+    /// The wall time of the newest entry. Replicas may differ in it, so `apply` never reads it.
     wall_ms: u64,
     /// The source of the running import, if there is one.
     import_source: Option<u64>,
@@ -102,6 +105,7 @@ impl Store {
             settings_hash: StateHash::default(),
             sequence: 0,
             clock_ms: 0,
+            wall_max_ms: 0,
             wall_ms: 0,
             import_source: None,
             site: Arc::default(),
@@ -132,7 +136,8 @@ impl Store {
     /// Applies an envelope of the primary, at the primary itself or at its standby.
     pub(crate) fn apply_in_sequence(&mut self, envelope: Envelope, entry_term: u64) -> Applied {
         self.sequence += 1;
-        self.wall_ms = self.wall_ms.max(envelope.wall_ms);
+        self.wall_max_ms = self.wall_max_ms.max(envelope.wall_ms);
+        self.wall_ms = envelope.wall_ms;
         self.clock_ms = self.clock_after(&envelope, entry_term);
         let Proposal { principal, auth_revision, origin, command, .. } = envelope.proposal;
         self.keep_house(&command);
@@ -198,10 +203,18 @@ impl Store {
         self.clock_ms
     }
 
-    /// The leader's wall clock at the newest entry, in milliseconds since 1970; informational only.
+    /// The leader's wall clock at the newest entry, in milliseconds since 1970. It goes back
+    /// when that clock does. Snapshots hold only the highest time of all entries, which stands in
+    /// until the next entry.
     #[must_use]
     pub const fn wall_ms(&self) -> u64 {
         self.wall_ms
+    }
+
+    /// Sets the wall time of the newest entry, for a store from a snapshot whose owner knows it. The
+    /// hash stays the same.
+    pub const fn set_wall_ms(&mut self, wall_ms: u64) {
+        self.wall_ms = wall_ms;
     }
 
     /// The hash of the whole state. Replicas at the same sequence have the same hash unless one is
@@ -217,7 +230,7 @@ impl Store {
             .word(sweep_revision)
             .word(u64::from(sweep_sub))
             .word(self.clock_ms)
-            .word(self.wall_ms)
+            .word(self.wall_max_ms)
             .finish();
         sum += import_hash(self.import_source);
         sum += self.settings_hash;

@@ -33,7 +33,8 @@ pub(crate) async fn switch_on_schedule(node: &RunningNode, config: &Config) -> I
     loop {
         next_time(config.sites.drills.as_deref()).await;
         let site = sites.consensus().site();
-        let is_settled = site.opened_at.is_none_or(|at| wall_clock_ms() > at.wall_ms + SETTLING_MS);
+        let is_settled =
+            site.opened_at.is_none_or(|at| wall_clock_ms().abs_diff(at.wall_ms) > SETTLING_MS);
         if site.is_primary()
             && is_settled
             && sites.consensus().standing().role == Role::Leader

@@ -200,7 +200,6 @@ impl BatchingTask {
             intake: intake.clone(),
             linger: Linger::default(),
             clock: None,
-            wall_ms: 0,
             tick_under_way: None,
             settings_sent: None,
         };
@@ -221,7 +220,6 @@ struct Batching {
     intake: watch::Receiver<Intake>,
     linger: Linger,
     clock: Option<ReplicatedClock>,
-    wall_ms: u64,
     tick_under_way: Option<Outcome>,
     /// The term in which this leader has proposed the settings.
     settings_sent: Option<u64>,
@@ -346,7 +344,8 @@ impl Batching {
     fn send(&mut self, batch: Vec<Waiting>, place: OwnedSemaphorePermit, open_epoch: Option<u64>) {
         let Some(stamp) = self.stamp() else { return };
         let epoch = self.task.epoch;
-        let wall_ms = self.wall_ms;
+        // Not made monotone: one wrong time would then replace all later ones.
+        let wall_ms = world::wall_clock_ms();
         let (envelopes, replies): (Vec<_>, Vec<_>) = batch
             .into_iter()
             .map(|waiting| {
@@ -424,10 +423,8 @@ impl Batching {
         let clock = match &mut self.clock {
             Some(clock) if clock.term() == leadership.term => clock,
             clock => {
-                let (base_ms, wall_ms) =
-                    self.task.store.read(|store| (store.clock_ms(), store.wall_ms()));
+                let base_ms = self.task.store.read(|store| store.clock_ms());
                 let base_ms = sabotage::clock_base_ms(&self.task.buggify, base_ms);
-                self.wall_ms = wall_ms;
                 debug!(term = leadership.term, base_ms, "this leader takes over the clock");
                 clock.insert(ReplicatedClock::take_over(leadership.term, base_ms, now))
             }
@@ -443,9 +440,8 @@ impl Batching {
         true
     }
 
-    fn stamp(&mut self) -> Option<Stamp> {
+    fn stamp(&self) -> Option<Stamp> {
         let clock = self.clock.as_ref()?;
-        self.wall_ms = self.wall_ms.max(world::wall_clock_ms());
         Some(Stamp { term: clock.term(), time_ms: clock.time_ms() })
     }
 }

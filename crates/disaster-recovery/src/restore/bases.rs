@@ -1,7 +1,7 @@
 //! The bases from which a point can be restored, the nearest first.
 //!
-//! The names of bases carry their times. Their revisions are in the bases themselves, so a base for
-//! a revision is found by a binary search.
+//! Revision and sequence are in the bases themselves, so a base is found by a binary search. The
+//! times in their names may be wrong, and count only where the entries are gone.
 
 use mainstay_storage::LogPosition;
 
@@ -13,6 +13,8 @@ use crate::{
     restore::{
         Target,
         failure::{Failure, Nearest, RestoreFailure},
+        readings::GAP_MS_MAX,
+        target::LocatedTime,
     },
 };
 
@@ -39,11 +41,14 @@ impl<'a> Bases<'a> {
             return Err(alone(Failure::Empty { place: archive.place().to_owned() }));
         }
         let mut bases = Self { archive, names, left: 0, before_target: 0 };
-        bases.left = match target {
-            Target::Newest => bases.names.len(),
-            Target::Time(wanted) => bases.names.partition_point(|base| base.wall_ms <= wanted),
-            Target::Revision(wanted) => bases.up_to_revision(wanted).await.map_err(alone)?,
+        let count = match (target, target.time()) {
+            (_, Some(time)) => bases.up_to_time(time).await,
+            (Target::Revision(wanted), None) => {
+                bases.count(|at| at.state.is_none_or(|state| state.revision <= wanted)).await
+            }
+            (_newest, None) => Ok(bases.names.len()),
         };
+        bases.left = count.map_err(alone)?;
         bases.before_target = bases.left;
         Ok(bases)
     }
@@ -70,17 +75,33 @@ impl<'a> Bases<'a> {
         RestoreFailure { failure: Box::new(failure), nearest }
     }
 
-    /// The number of bases that are at or before a revision. Bases that cannot be read are left
-    /// out.
-    async fn up_to_revision(&mut self, wanted: u64) -> Result<usize, Failure> {
+    /// The number of bases that are at or before a time.
+    async fn up_to_time(&mut self, time: LocatedTime) -> Result<usize, Failure> {
+        let before = self.count(|at| at.sequence <= time.last_before).await?;
+        if time.excludes(time.last_before.saturating_add(1)) {
+            return Ok(before);
+        }
+        let end = self.count(|at| !time.excludes(at.sequence)).await?;
+        let between = self.names.get(before..end).unwrap_or_default();
+        // A base that claims to be much older than the time may have been named by a wrong clock.
+        let age_ms_max = if before == 0 { u64::MAX } else { GAP_MS_MAX };
+        let is_before = |base: &BaseName| {
+            time.wall_ms.checked_sub(base.wall_ms).is_some_and(|age_ms| age_ms <= age_ms_max)
+        };
+        let exact = between.iter().rposition(|base| base.wall_ms == time.wall_ms);
+        let found = exact.or_else(|| between.iter().rposition(is_before));
+        Ok(found.map_or(before.min(end), |at| before + at + 1))
+    }
+
+    /// The number of bases up to the last one for which `is_early` holds. Bases that cannot be read
+    /// are left out.
+    async fn count(&mut self, is_early: impl Fn(&Point) -> bool) -> Result<usize, Failure> {
         let (mut low, mut high) = (0, self.names.len());
         while low < high {
             let middle = low.midpoint(high);
             match self.archive.base(&self.names[middle]).await {
-                Ok(base) => {
-                    let revision = base.at.state.map_or(0, |state| state.revision);
-                    if revision <= wanted { low = middle + 1 } else { high = middle }
-                }
+                Ok(base) if is_early(&base.at) => low = middle + 1,
+                Ok(_later) => high = middle,
                 Err(ArchiveError::Store { place, source }) => {
                     return Err(ArchiveError::Store { place, source }.into());
                 }

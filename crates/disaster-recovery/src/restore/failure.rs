@@ -48,6 +48,15 @@ pub enum Failure {
         /// The point.
         wanted: Target,
     },
+    /// The wall times of the entries do not tell which of them were written before the point.
+    #[error(
+        "the archive cannot tell the state at {wanted}: a clock was wrong or was set, or the \
+         cluster did not run for weeks; choose the point with --revision"
+    )]
+    UnknownTime {
+        /// The point.
+        wanted: Target,
+    },
     /// The archive cannot be read.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
@@ -107,6 +116,12 @@ pub enum Failure {
         /// The segment.
         segment: u64,
     },
+}
+
+impl From<ArchiveError> for RestoreFailure {
+    fn from(error: ArchiveError) -> Self {
+        Self { failure: Box::new(error.into()), nearest: Nearest::default() }
+    }
 }
 
 impl Failure {

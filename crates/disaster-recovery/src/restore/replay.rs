@@ -141,7 +141,7 @@ impl Replay {
     }
 
     fn stands_at_the_target(&self) -> bool {
-        self.target == Target::Time(self.point.wall_ms)
+        self.target.is_the_time_of(self.point.sequence, self.point.wall_ms)
     }
 
     /// Whether the wanted point is reached with the last entry of the archive.
@@ -207,6 +207,7 @@ impl Replay {
             match self.target.step(&self.store, &envelope, position.term) {
                 Step::Apply => {}
                 Step::Stop => return Ok(false),
+                Step::Unknown => return Err(Failure::UnknownTime { wanted: self.target }),
                 Step::EndLeases => {
                     // The leases that end with this entry, without its command.
                     let proposal = Proposal::by_system(Command::Tick);

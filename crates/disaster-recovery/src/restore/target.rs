@@ -8,7 +8,10 @@ use std::fmt;
 
 use mainstay_kv::{Envelope, Store};
 
-use crate::{point::Point, restore::failure::time_text};
+use crate::{
+    point::Point,
+    restore::{failure::time_text, readings::Clocks},
+};
 
 /// A point in the history of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,6 +23,49 @@ pub enum Target {
     /// The state after everything that was written up to this time of the leader's wall clock, in
     /// milliseconds since 1970.
     Time(u64),
+    /// A time after the restore has searched the entries for it.
+    Located(LocatedTime),
+}
+
+/// A time, and what is known of its place among the entries.
+///
+/// The two sequences are usually adjacent. Between others the search saw no entries: they are
+/// missing, or were archived later. There the times of bases and entries decide.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LocatedTime {
+    pub(super) wall_ms: u64,
+    /// The entries up to this sequence were written by then.
+    pub(super) last_before: u64,
+    /// The entries from this sequence on were written later; `None` if none is known.
+    pub(super) first_after: Option<u64>,
+}
+
+impl LocatedTime {
+    /// Whether the entry with this sequence is known to be later.
+    pub(super) fn excludes(&self, sequence: u64) -> bool {
+        self.first_after.is_some_and(|first| sequence >= first)
+    }
+
+    fn step(&self, store: &Store, envelope: &Envelope) -> Step {
+        let sequence = store.sequence() + 1;
+        if sequence <= self.last_before {
+            return Step::Apply;
+        }
+        let before = Clocks { wall_ms: store.wall_ms(), replicated_ms: store.clock_ms() };
+        let next = Clocks { wall_ms: envelope.wall_ms, replicated_ms: envelope.stamp.time_ms };
+        if before.jumps_back_to(next) || before.skips(self.wall_ms, next) {
+            Step::Unknown
+        } else if next.wall_ms <= self.wall_ms && !self.excludes(sequence) {
+            Step::Apply
+        } else {
+            Step::Stop
+        }
+    }
+
+    /// Whether the state at `sequence` is the one between the two known entries.
+    fn is_met_at(&self, sequence: u64) -> bool {
+        sequence == self.last_before && self.excludes(sequence + 1)
+    }
 }
 
 /// What to do with the next entry.
@@ -31,25 +77,51 @@ pub(super) enum Step {
     Stop,
     /// End the leases that end with it, and stop before its command.
     EndLeases,
+    /// Fail: its time does not tell whether it is wanted.
+    Unknown,
 }
 
 impl Target {
+    /// The time that is wanted, if it is one.
+    pub(super) const fn time(self) -> Option<LocatedTime> {
+        match self {
+            Self::Newest | Self::Revision(_) => None,
+            Self::Time(wall_ms) => Some(LocatedTime { wall_ms, last_before: 0, first_after: None }),
+            Self::Located(time) => Some(time),
+        }
+    }
+
+    /// Whether the wanted point is in a chain after the one that ends at `end`.
+    pub(crate) fn lies_after(self, end: &Point) -> bool {
+        match self {
+            Self::Newest => true,
+            Self::Revision(wanted) => end.state.is_some_and(|state| wanted > state.revision),
+            Self::Time(wanted) => wanted > end.wall_ms,
+            Self::Located(time) => {
+                time.last_before > end.sequence
+                    || !time.excludes(end.sequence.saturating_add(1)) && time.wall_ms != end.wall_ms
+            }
+        }
+    }
+
     /// Whether everything up to `point` is wanted.
     pub(super) fn includes(self, point: &Point) -> bool {
         match self {
             Self::Newest => true,
             Self::Revision(wanted) => point.state.is_some_and(|state| state.revision < wanted),
-            Self::Time(wanted) => point.wall_ms <= wanted,
+            Self::Time(_) | Self::Located(_) => {
+                self.time().is_some_and(|time| point.sequence <= time.last_before)
+            }
         }
     }
 
     /// What to do with the next entry, which was written in `term`.
     pub(super) fn step(self, store: &Store, envelope: &Envelope, term: u64) -> Step {
-        let wanted = match self {
-            Self::Newest => return Step::Apply,
-            Self::Time(wanted) if envelope.wall_ms <= wanted => return Step::Apply,
-            Self::Time(_passed) => return Step::Stop,
-            Self::Revision(wanted) => wanted,
+        let wanted = match (self, self.time()) {
+            (_, Some(time)) if time.is_met_at(store.sequence()) => return Step::Stop,
+            (_, Some(time)) => return time.step(store, envelope),
+            (Self::Revision(wanted), None) => wanted,
+            (_newest, None) => return Step::Apply,
         };
         let left = wanted.saturating_sub(store.revision());
         let before = store.revisions_before(envelope, term);
@@ -65,15 +137,23 @@ impl Target {
     /// Whether a store is the wanted state already.
     pub(super) fn is_met_by(self, store: &Store) -> bool {
         matches!(self, Self::Revision(wanted) if store.revision() >= wanted)
+            || self.time().is_some_and(|time| time.is_met_at(store.sequence()))
+    }
+
+    /// Whether the wanted time is exactly that of a point, as an error may have suggested it.
+    pub(super) fn is_the_time_of(self, sequence: u64, wall_ms: u64) -> bool {
+        self.time().is_some_and(|time| time.wall_ms == wall_ms && sequence >= time.last_before)
     }
 
     /// Whether the point is reached when there are no more entries.
     pub(super) fn is_reached_at_the_end(self, store: &Store) -> bool {
-        match self {
-            // Nothing was written since the newest entry, as far as the archive knows.
-            Self::Newest | Self::Time(_) => true,
-            Self::Revision(wanted) => store.revision() >= wanted,
-        }
+        // Nothing was written since the newest entry, as far as the archive knows.
+        let is_newest =
+            |time: LocatedTime| time.first_after.is_none() && store.sequence() >= time.last_before;
+        self == Self::Newest
+            || self.is_met_by(store)
+            || self.is_the_time_of(store.sequence(), store.wall_ms())
+            || self.time().is_some_and(is_newest)
     }
 }
 
@@ -82,7 +162,9 @@ impl fmt::Display for Target {
         match self {
             Self::Newest => formatter.write_str("the newest point"),
             Self::Revision(revision) => write!(formatter, "revision {revision}"),
-            Self::Time(wall_ms) => formatter.write_str(&time_text(*wall_ms)),
+            Self::Time(wall_ms) | Self::Located(LocatedTime { wall_ms, .. }) => {
+                formatter.write_str(&time_text(*wall_ms))
+            }
         }
     }
 }
@@ -140,5 +222,16 @@ mod tests {
         let entry = envelope(10, put("d", 0));
         assert_eq!(Target::Time(1_009).step(&store, &entry, 1), Step::Stop);
         assert_eq!(Target::Time(1_010).step(&store, &entry, 1), Step::Apply);
+    }
+
+    #[test]
+    fn a_jump_of_the_clock_among_entries_that_the_search_has_not_seen_is_not_guessed_at() {
+        const MONTH_MS: u64 = 30 * 24 * 3_600 * 1_000;
+        let mut store = store();
+        let ahead = Envelope { wall_ms: MONTH_MS, ..envelope(10, put("d", 0)) };
+        assert_eq!(Target::Time(2_000).step(&store, &ahead, 1), Step::Unknown);
+        store.apply(ahead, 1);
+        let behind = envelope(20, put("e", 0));
+        assert_eq!(Target::Time(MONTH_MS + 5).step(&store, &behind, 1), Step::Unknown);
     }
 }

@@ -166,12 +166,13 @@ async fn open(sites: &Sites, now: &Moment, end: &End) -> Result<(), StepError> {
         }
     };
     let jumps = end.kind == EndKind::Failover && sabotage::jumps(&sites.task.buggify);
+    let elapsed_ms = crate::point::elapsed_at_most(written_ms, world::wall_clock_ms());
     let chain = chain_after(now.chain, end);
     let change = SiteChange {
         role: SiteRole::Primary,
         chain,
         takeover: None,
-        jump_above: jumps.then(|| reachable_in(reached, since(written_ms))),
+        jump_above: jumps.then(|| reachable_in(reached, elapsed_ms)),
         event: Some(SiteEvent { epoch: chain.epoch, ..event }),
         ..now.site.change()
     };

@@ -271,6 +271,7 @@ impl StoreRestore {
         self.store.keyspace.sweep = header.sweep;
         self.store.sequence = header.sequence;
         self.store.clock_ms = header.clock_ms;
+        self.store.wall_max_ms = header.wall_ms;
         self.store.wall_ms = header.wall_ms;
         self.store.set_settings(header.settings.clone());
         self.header = Some(header);

@@ -33,7 +33,7 @@ impl Store {
         let opens = self.site.is_primary() && chain.id != 0 && opened_at.is_none();
         let closes = matches!(role, SiteRole::Closed(_)) && closed_at.is_none();
         if opens || closes {
-            let (sequence, revision, wall_ms) = (self.sequence, self.revision(), self.wall_ms);
+            let (sequence, revision, wall_ms) = (self.sequence, self.revision(), self.wall_max_ms);
             let point = SitePoint { index, term, sequence, revision, wall_ms, hash: self.hash() };
             let site = Arc::make_mut(&mut self.site);
             *(if opens { &mut site.opened_at } else { &mut site.closed_at }) = Some(point);

@@ -259,7 +259,7 @@ impl Store {
                 compact_revision: self.compact_revision(),
                 sweep: self.keyspace.sweep,
                 clock_ms: self.clock_ms,
-                wall_ms: self.wall_ms,
+                wall_ms: self.wall_max_ms,
                 settings: self.settings().clone(),
                 hash: self.hash(),
             },

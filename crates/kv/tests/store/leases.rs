@@ -203,16 +203,18 @@ fn only_a_stamp_of_the_entrys_own_term_moves_the_clock_and_never_back() {
 }
 
 #[test]
-fn the_wall_clock_is_noted_and_never_goes_back() {
-    let mut world = World::new();
+fn the_wall_time_follows_the_newest_entry_and_the_hash_has_only_the_highest() {
     let tick = |wall_ms| {
         let mut tick = envelope(0, Proposal::unattributed(Command::Tick));
         tick.wall_ms = wall_ms;
         tick
     };
-    for (wall_ms, expected) in [(10, 10), (30, 30), (20, 30)] {
+    let (mut world, mut pinned) = (World::new(), World::new());
+    for (wall_ms, highest_ms) in [(10, 10), (30, 30), (20, 30)] {
         world.store.apply(tick(wall_ms), TERM);
-        assert_eq!(world.store.wall_ms(), expected);
+        pinned.store.apply(tick(highest_ms), TERM);
+        assert_eq!(world.store.wall_ms(), wall_ms);
+        assert_eq!(world.store.hash(), pinned.store.hash(), "as earlier versions compute it");
     }
 }
 
