@@ -6,6 +6,8 @@
 //! only. Keys keep their revisions, leases their ids; the history before the newest revision reads
 //! as compacted.
 //!
+//! etcd's limits are not in the file, so the store's are raised to fit every version that is.
+//!
 //! Nothing in the file is trusted. `etcdctl` appends the SHA-256 hash of the database, which is
 //! verified first. A file that was copied from the folder of an etcd has none.
 
@@ -18,8 +20,8 @@ use bytes::Bytes;
 use mainstay_bbolt::{FileReader, ReadError, Source};
 use mainstay_etcd_protocol::mvccpb;
 use mainstay_kv::{
-    Command, ENVELOPE_FORMAT, Envelope, Import, ImportedLease, KeyValue, Proposal, Refusal,
-    SETTINGS_FORMAT, Settings, Stamp, Store,
+    Command, ENVELOPE_FORMAT, Envelope, Import, ImportedLease, KeyValue, LEASE_TTL_MS_MAX,
+    Proposal, Refusal, SETTINGS_FORMAT, Settings, Stamp, Store,
 };
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
@@ -43,6 +45,9 @@ const HASHED_AT_ONCE: usize = 1024 * 1024;
 
 /// The id under which the import is recorded in the store, until it ends.
 const SOURCE: u64 = 1;
+
+/// How much of a key an error shows.
+const KEY_SHOWN_BYTES: usize = 60;
 
 /// The term of the import's entries, which belong to no Raft log.
 const TERM: u64 = 1;
@@ -83,6 +88,24 @@ pub enum SavedDatabaseError {
         /// The bucket.
         bucket: &'static str,
     },
+    /// A present key that is larger than any setting allows.
+    #[error(
+        "its key \"{key}\" has {key_bytes} bytes and a value of {value_bytes}, and a cluster holds \
+         at most {} and {} (keys that are too large: {count}); restore the file with etcd, delete \
+         or shorten them there, and save a new snapshot",
+        Settings::KEY_BYTES_MAX,
+        Settings::VALUE_BYTES_MAX
+    )]
+    TooLarge {
+        /// The beginning of the first such key, escaped.
+        key: String,
+        /// Its length.
+        key_bytes: u64,
+        /// The length of its value.
+        value_bytes: u64,
+        /// The number of such keys.
+        count: usize,
+    },
     /// Something that the store does not accept.
     #[error("its content up to revision {revision} cannot be taken over: {refusal}")]
     Refused {
@@ -121,6 +144,17 @@ impl SavedDatabase {
         source: impl Source<Error = io::Error>,
         len: u64,
     ) -> Result<Self, SavedDatabaseError> {
+        Self::read_with_omissions(source, len).map(|(database, _omitted)| database)
+    }
+
+    /// As [`Self::read`]; also returns what was left out, as [`SavedUsers::omitted`].
+    ///
+    /// # Errors
+    /// [`SavedDatabaseError`].
+    pub fn read_with_omissions(
+        source: impl Source<Error = io::Error>,
+        len: u64,
+    ) -> Result<(Self, Vec<String>), SavedDatabaseError> {
         let (mut file, had_hash) = open(source, len)?;
         let mut filling = Filling::begin(len)?;
         filling.leases(&mut file)?;
@@ -132,12 +166,10 @@ impl SavedDatabase {
         };
         let index = number(value(&mut file, "meta", b"consistent_index")?);
         let term = number(value(&mut file, "meta", b"term")?);
-        let users = SavedUsers::of(&mut file)?;
-        let had_authentication = users.is_enabled;
         filling.finish(compacted)?;
-        filling.users(users)?;
-        let store = filling.store;
-        Ok(Self { store, index, term, had_authentication, had_hash })
+        let users = SavedUsers::add(&mut file, &mut filling)?;
+        let (store, had_authentication) = (filling.store, users.is_enabled);
+        Ok((Self { store, index, term, had_authentication, had_hash }, users.omitted))
     }
 }
 
@@ -183,6 +215,8 @@ pub(crate) struct Filling {
     /// The newest version of each key that was read and not yet imported; `None` for a deletion.
     step: BTreeMap<Bytes, Option<KeyValue>>,
     bytes: usize,
+    /// The keys whose newest version so far fits no store, with the length of its value.
+    too_large: BTreeMap<Bytes, u64>,
     /// The revision of the last version that was read.
     revision: u64,
 }
@@ -201,15 +235,12 @@ impl Filling {
             leases: BTreeSet::new(),
             step: BTreeMap::new(),
             bytes: 0,
+            too_large: BTreeMap::new(),
             revision: 0,
         };
         filling.apply(Command::Configure(settings))?;
         filling.apply(Command::Import(Import::Begin { source: SOURCE }))?;
         Ok(filling)
-    }
-
-    pub(crate) fn users(&mut self, users: SavedUsers) -> Result<(), SavedDatabaseError> {
-        users.commands().into_iter().try_for_each(|command| self.apply(Command::Auth(command)))
     }
 
     fn leases<S: Source<Error = io::Error>>(
@@ -223,10 +254,12 @@ impl Filling {
         };
         while let Some(entry) = entries.next().map_err(SavedDatabaseError::File)? {
             let lease = StoredLease::decode(entry.value).ok();
-            let lease = lease.filter(|lease| lease.id > 0);
+            let lease = lease.filter(|lease| lease.id != 0);
             let lease = lease.ok_or(SavedDatabaseError::Row { bucket })?;
             let ttl_ms = lease.ttl.max(1).unsigned_abs().saturating_mul(1_000);
-            leases.push(ImportedLease { id: lease.id.unsigned_abs(), ttl_ms });
+            // A client may choose a negative id; the etcd API converts it in the same way.
+            let id = lease.id.cast_unsigned();
+            leases.push(ImportedLease { id, ttl_ms: ttl_ms.min(LEASE_TTL_MS_MAX) });
         }
         self.leases = leases.iter().map(|lease| lease.id).collect();
         for granted in leases.chunks(STEP_LEASES) {
@@ -253,10 +286,43 @@ impl Filling {
             let Ok(pair) = mvccpb::KeyValue::decode(entry.value) else { return Err(damaged) };
             self.bytes += entry.value.len();
             let pair_key = pair.key.clone();
-            let pair = if is_deletion { None } else { Some(self.pair(pair)) };
+            let is_kept = self.make_room(&pair, is_deletion)?;
+            let pair = is_kept.then(|| self.pair(pair));
             self.step.insert(pair_key, pair);
         }
         Ok(())
+    }
+
+    /// Raises the limits so that a version fits; returns whether it is to be imported. One that
+    /// cannot fit does no harm if a later one replaces it.
+    fn make_room(
+        &mut self,
+        pair: &mvccpb::KeyValue,
+        is_deletion: bool,
+    ) -> Result<bool, SavedDatabaseError> {
+        let (key_bytes, value_bytes) = (pair.key.len() as u64, pair.value.len() as u64);
+        self.too_large.remove(&pair.key);
+        if is_deletion {
+            return Ok(false);
+        }
+        if key_bytes > Settings::KEY_BYTES_MAX || value_bytes > Settings::VALUE_BYTES_MAX {
+            self.too_large.insert(pair.key.clone(), value_bytes);
+            return Ok(false);
+        }
+        let settings = self.store.settings();
+        if key_bytes > settings.key_bytes_max || value_bytes > settings.value_bytes_max {
+            // Rounded up, so that the next write of the same kind fits, too.
+            let raised = |limit: u64, len: u64, limit_max: u64| {
+                if len > limit { len.next_power_of_two().min(limit_max) } else { limit }
+            };
+            let Settings { key_bytes_max: keys, value_bytes_max: values, .. } = *settings;
+            self.apply(Command::Configure(Settings {
+                key_bytes_max: raised(keys, key_bytes, Settings::KEY_BYTES_MAX),
+                value_bytes_max: raised(values, value_bytes, Settings::VALUE_BYTES_MAX),
+                ..settings.clone()
+            }))?;
+        }
+        Ok(true)
     }
 
     fn pair(&self, pair: mvccpb::KeyValue) -> KeyValue {
@@ -285,13 +351,21 @@ impl Filling {
     }
 
     fn finish(&mut self, compacted: u64) -> Result<(), SavedDatabaseError> {
+        if let Some((key, value_bytes)) = self.too_large.first_key_value() {
+            return Err(SavedDatabaseError::TooLarge {
+                key: key[..key.len().min(KEY_SHOWN_BYTES)].escape_ascii().to_string(),
+                key_bytes: key.len() as u64,
+                value_bytes: *value_bytes,
+                count: self.too_large.len(),
+            });
+        }
         self.import()?;
         let after_revision = self.store.revision();
         let revision = self.revision.max(compacted).max(after_revision);
         self.apply(Command::Import(Import::End { after_revision, revision }))
     }
 
-    fn apply(&mut self, command: Command) -> Result<(), SavedDatabaseError> {
+    pub(crate) fn apply(&mut self, command: Command) -> Result<(), SavedDatabaseError> {
         let envelope = Envelope {
             format: ENVELOPE_FORMAT,
             epoch: 1,

@@ -228,14 +228,18 @@ pub(crate) fn impossible(at: usize, why: &str) -> Refusal {
 }
 
 impl Settings {
+    /// The highest [`key_bytes_max`](Self::key_bytes_max).
+    pub const KEY_BYTES_MAX: u64 = KEY_LEN_MAX as u64;
+
+    /// The highest [`value_bytes_max`](Self::value_bytes_max): a key and a value must fit into an
+    /// entry, with room for a transaction around them.
+    pub const VALUE_BYTES_MAX: u64 = ENVELOPE_BYTES_MAX as u64 / 4;
+
     /// Validates the settings.
     ///
     /// # Errors
     /// [`Refusal::InvalidSetting`] for the first invalid one.
     pub fn check(&self) -> Result<(), Refusal> {
-        // A key and a value must fit into an entry, with room for a transaction around them.
-        const BYTES_MAX: u64 = ENVELOPE_BYTES_MAX as u64 / 4;
-        const KEY_BYTES_MAX: u64 = KEY_LEN_MAX as u64;
         const OPERATIONS_MAX: u64 = 4_096;
         const ANY: u64 = u64::MAX;
 
@@ -243,8 +247,8 @@ impl Settings {
             ("format", self.format, 1, ANY),
             ("quota_bytes", self.quota_bytes, 1, ANY),
             ("quota_warning_percent", self.quota_warning_percent, 1, 100),
-            ("key_bytes_max", self.key_bytes_max, 1, KEY_BYTES_MAX),
-            ("value_bytes_max", self.value_bytes_max, 1, BYTES_MAX),
+            ("key_bytes_max", self.key_bytes_max, 1, Self::KEY_BYTES_MAX),
+            ("value_bytes_max", self.value_bytes_max, 1, Self::VALUE_BYTES_MAX),
             ("txn_operations_max", self.txn_operations_max, 1, OPERATIONS_MAX),
             ("lease_ttl_ms_min", self.lease_ttl_ms_min, 1, LEASE_TTL_MS_MAX),
             ("session_ttl_ms", self.session_ttl_ms, 1, ANY),

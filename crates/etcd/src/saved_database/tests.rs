@@ -135,6 +135,66 @@ fn a_file_gives_the_same_keys_with_their_revisions_and_leases() {
 }
 
 #[test]
+fn a_lease_with_a_negative_id_keeps_it_and_its_keys() {
+    let (mut store, id) = (Store::new(), (-5_i64).cast_unsigned());
+    for id in [5, id] {
+        apply(&mut store, Command::LeaseGrant { id, ttl_ms: 60_000 });
+    }
+    apply(&mut store, put("held", "v", id));
+    let read = read(&file(&mut store)).expect("is whole");
+    assert_eq!(read.store.lease_ids(), [5, id]);
+    assert_eq!(read.store.lease(id).expect("is there").keys, ["held"]);
+}
+
+/// A file with these versions, as (length of the key, length of the value); `None` deletes.
+fn file_of_sizes(versions: &[(usize, Option<usize>)]) -> Vec<u8> {
+    let row = |(revision, (key, value)): (i64, &(usize, Option<usize>))| {
+        let deletion = if value.is_none() { &b"t"[..] } else { b"" };
+        let pair = mvccpb::KeyValue {
+            key: vec![b'k'; *key].into(),
+            value: vec![b'v'; value.unwrap_or(0)].into(),
+            create_revision: 2,
+            mod_revision: revision,
+            version: 1,
+            lease: 0,
+        };
+        ([&revision.to_be_bytes()[..], b"_", &[0; 8], deletion].concat(), pair.encode_to_vec())
+    };
+    let rows: Vec<_> = (2..).zip(versions).map(row).collect();
+    let mut planner = mainstay_bbolt::FilePlanner::new();
+    planner.bucket("key");
+    for (key, value) in &rows {
+        planner.entry(key, value.len());
+    }
+    let mut writer = mainstay_bbolt::FileWriter::new(planner.finish());
+    writer.bucket("key");
+    for (key, value) in &rows {
+        writer.entry(key, value);
+    }
+    writer.finish().expect("as planned")
+}
+
+#[test]
+fn the_limits_are_raised_to_fit_every_version_of_the_file() {
+    let limits = |versions: &[_]| {
+        let store = read(&file_of_sizes(versions)).expect("is restored").store;
+        (store.settings().key_bytes_max, store.settings().value_bytes_max, store.key_count())
+    };
+    let Settings { key_bytes_max, value_bytes_max, .. } = Settings::default();
+    assert_eq!(limits(&[(1, Some(1_500_000))]), (key_bytes_max, value_bytes_max, 1));
+    assert_eq!(limits(&[(9_000, Some(1)), (1, Some(1_900_000))]), (16_384, 2 << 20, 2));
+    assert_eq!(limits(&[(1, Some(1_900_000)), (1, None)]), (key_bytes_max, 2 << 20, 0));
+}
+
+#[test]
+fn a_version_that_fits_no_store_is_refused_by_name_only_if_it_is_the_present_one() {
+    let replaced = [(1, Some(3 << 20)), (70_000, Some(1)), (1, Some(1)), (70_000, None)];
+    assert_eq!(read(&file_of_sizes(&replaced)).expect("is restored").store.key_count(), 1);
+    let said = read(&file_of_sizes(&[(3, Some(1)), (3, Some(3 << 20))])).expect_err("is too large");
+    assert!(said.to_string().starts_with(r#"its key "kkk" has 3 bytes and a value of 3145728"#));
+}
+
+#[test]
 fn the_hash_that_etcdctl_appends_is_verified() {
     let mut whole = file(&mut full());
     assert!(!read(&whole).expect("is whole").had_hash);

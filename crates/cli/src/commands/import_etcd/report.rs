@@ -55,7 +55,8 @@ impl Report {
         let mut not_kept = not_kept(about, &source, reading.ended_leases);
         let (users, roles, authentication) =
             (saved.users.len(), saved.roles.len(), saved.is_enabled);
-        if about.has_users && users + roles == 0 {
+        not_kept.extend_from_slice(&saved.omitted);
+        if about.has_users && users + roles + saved.omitted.len() == 0 {
             not_kept.push("users and roles, as --without-users says".to_owned());
         }
         Self { about: about.clone(), source, users, roles, authentication, here: None, not_kept }
