@@ -13,7 +13,7 @@ use crate::{
     client::Client,
     error::CallError,
     keys::{PageRequest, PutRequest},
-    queue::{Place, QueueError, TTL, prefix},
+    queue::{Outage, Place, QueueError, TTL, prefix},
     watch::{Watch, WatchError, WatchMessage, WatchRequest},
 };
 
@@ -186,7 +186,9 @@ impl ElectionWatch {
                     Err(error) => return Err(error.into()),
                 }
             }
-            let (now, revision) = self.client.elected_at(&self.election).await?;
+            let read = self.read().await;
+            // Without the watch, the next call reads again and does not wait for another change.
+            let (now, revision) = read.inspect_err(|_error| self.watch = None)?;
             if self.watch.is_none() {
                 let request = WatchRequest::prefix(prefix(&self.election));
                 let from_revision = Some(revision + 1);
@@ -196,6 +198,17 @@ impl ElectionWatch {
             if self.told.as_ref() != Some(&now) {
                 self.told = Some(now.clone());
                 return Ok(now);
+            }
+        }
+    }
+
+    /// Reads the winner; after the first time, it waits through an outage as the watch does.
+    async fn read(&mut self) -> Result<(Option<Elected>, u64), CallError> {
+        let mut outage = Outage::new(&self.client);
+        loop {
+            match self.client.elected_at(&self.election).await {
+                Err(error) if self.told.is_some() => outage.wait_after(error).await?,
+                read => return read,
             }
         }
     }

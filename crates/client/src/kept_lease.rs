@@ -11,7 +11,7 @@ use std::time::Duration;
 use mainstay_world::{Instant, sleep, sleep_until, spawn, whole_ms};
 use tokio::sync::watch;
 
-use crate::{client::Client, error::CallError};
+use crate::{answer::Answer, client::Client, error::CallError};
 
 /// The number of renewals during a time to live.
 const RENEWALS: u32 = 3;
@@ -29,6 +29,8 @@ pub struct KeptLease {
     id: u64,
     ttl: Duration,
     life: watch::Receiver<Life>,
+    /// The cluster that granted or last renewed it; another one after a change of the primary site.
+    cluster_id: watch::Receiver<u64>,
     /// Dropping it ends the task.
     _stop: watch::Sender<()>,
 }
@@ -38,8 +40,10 @@ pub struct KeptLease {
 enum Life {
     /// It is alive at least until this time.
     Until(Instant),
-    /// It has ended, according to the cluster.
-    Over,
+    /// The cluster said that it has ended, although it was renewed in time.
+    Revoked,
+    /// The cluster said that it has ended, after it could not be renewed in time.
+    Expired,
 }
 
 impl Client {
@@ -50,12 +54,13 @@ impl Client {
     pub async fn keep_lease(&self, ttl: Duration) -> Result<KeptLease, CallError> {
         let asked = Instant::now();
         let ttl_ms = whole_ms(ttl).max(1);
-        let granted = self.lease_grant(ttl_ms, 0).await?.value;
+        let Answer { value: granted, header } = self.lease_grant(ttl_ms, 0).await?;
+        let (renewed_by, cluster_id) = watch::channel(header.cluster_id);
         let ttl = Duration::from_millis(granted.ttl_ms);
         let (told, life) = watch::channel(Life::Until(sure_until(asked, ttl)));
         let (stop, stopped) = watch::channel(());
-        spawn(renew(self.clone(), granted.id, ttl, told, stopped));
-        Ok(KeptLease { client: self.clone(), id: granted.id, ttl, life, _stop: stop })
+        spawn(renew(self.clone(), granted.id, ttl, told, renewed_by, stopped));
+        Ok(KeptLease { client: self.clone(), id: granted.id, ttl, life, cluster_id, _stop: stop })
     }
 }
 
@@ -77,7 +82,7 @@ impl KeptLease {
     pub fn is_sure(&self) -> bool {
         match *self.life.borrow() {
             Life::Until(until) => Instant::now() < until,
-            Life::Over => false,
+            Life::Revoked | Life::Expired => false,
         }
     }
 
@@ -110,6 +115,29 @@ impl KeptLease {
         }
     }
 
+    /// Waits until the lease is certainly alive; `false` if it has ended instead.
+    pub(crate) async fn becomes_sure(&self) -> bool {
+        let is_known =
+            |life: &Life| !matches!(life, Life::Until(until) if Instant::now() >= *until);
+        self.life.clone().wait_for(is_known).await.is_ok_and(|life| matches!(*life, Life::Until(_)))
+    }
+
+    /// Whether the cluster said that the lease has ended, after it could not be renewed in time.
+    pub(crate) fn has_expired(&self) -> bool {
+        *self.life.borrow() == Life::Expired
+    }
+
+    /// Returns when another cluster than the present one has renewed the lease.
+    pub(crate) fn moves(&self) -> impl Future<Output = ()> + use<> {
+        let mut cluster_id = self.cluster_id.clone();
+        let present = *cluster_id.borrow();
+        async move {
+            if cluster_id.wait_for(|id| *id != present).await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
     pub(crate) const fn client(&self) -> &Client {
         &self.client
     }
@@ -121,6 +149,7 @@ async fn renew(
     id: u64,
     ttl: Duration,
     told: watch::Sender<Life>,
+    renewed_by: watch::Sender<u64>,
     mut stopped: watch::Receiver<()>,
 ) {
     let mut pause = ttl / RENEWALS;
@@ -135,13 +164,16 @@ async fn renew(
             renewed = client.lease_keep_alive(id) => renewed,
         };
         match renewed {
-            Ok(_granted) => {
+            Ok(Answer { header, .. }) => {
                 told.send_replace(Life::Until(sure_until(asked, ttl)));
+                renewed_by.send_replace(header.cluster_id);
                 pause = (ttl / RENEWALS).saturating_sub(asked.elapsed());
             }
             Err(error) if is_over(&error) => {
                 tracing::warn!(lease = id, "a lease that was being kept alive has ended");
-                told.send_replace(Life::Over);
+                let was_sure =
+                    matches!(*told.borrow(), Life::Until(until) if Instant::now() < until);
+                told.send_replace(if was_sure { Life::Revoked } else { Life::Expired });
                 return;
             }
             Err(error) => {

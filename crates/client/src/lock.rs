@@ -23,7 +23,8 @@ use crate::{
 pub struct LockRequest {
     /// The name of the lock; its keys have the prefix `name/`.
     pub name: Bytes,
-    /// How long the lock remains taken after its holder has died.
+    /// How long the lock remains taken after its holder has died. A holder keeps the lock through an
+    /// outage of half as long; choose 40 seconds to outlast a failover of sites.
     pub ttl: Duration,
     /// How long to wait for the lock; `None` for no limit.
     pub patience: Option<Duration>,
@@ -47,8 +48,8 @@ impl Client {
     /// Waits for the lock and acquires it; requests are served in order.
     ///
     /// # Errors
-    /// [`QueueError::Taken`] after the time limit, [`QueueError::Lost`] if the lease ended while
-    /// waiting, or the error of a request. After an error, the program neither holds the lock nor
+    /// [`QueueError::Taken`] after the time limit, [`QueueError::Lost`] if the lease was revoked
+    /// while waiting or an outage outlasted [`watch_patience`](crate::ClientOptions::watch_patience), or the error of a request. After an error, the program neither holds the lock nor
     /// waits for it.
     pub async fn lock(&self, request: LockRequest) -> Result<Lock, QueueError> {
         let LockRequest { name, ttl, patience } = request;

@@ -33,7 +33,8 @@ pub struct ClientOptions {
     /// The maximum number of connections to one endpoint, not counting watches and four that are
     /// reserved for renewing and revoking leases.
     pub connections_max: usize,
-    /// How long a watch may be disconnected before it fails.
+    /// How long a watch may be disconnected before it fails, and how long an outage may last for a
+    /// program that waits for a lock or an office.
     pub watch_patience: Duration,
     /// How long the connection of a watch may be silent before it is replaced; nodes are asked to
     /// report progress three times as often. From 300 ms to 30 minutes.

@@ -7,6 +7,9 @@
 //! ones, so an external store that remembers the highest token can refuse a program that does not
 //! know yet that it has lost its place.
 //!
+//! A program that waits endangers nobody, so it waits through an outage, such as a failover of sites,
+//! for as long as a watch does. It becomes first only while its lease is certainly alive.
+//!
 //! The keys have the same form as in etcd's recipes (`name/lease-in-hex`), so clients of both can
 //! share a queue.
 
@@ -18,7 +21,7 @@ use mainstay_kv::{
     command::{Compare, KeyRange, Operand, Operation, Put, Relation, Txn},
     query::KeyValue,
 };
-use mainstay_world::{spawn, timeout};
+use mainstay_world::{Instant, sleep, spawn, timeout};
 
 use crate::{
     client::Client,
@@ -72,12 +75,12 @@ impl Place {
         ttl: Duration,
         patience: Option<Duration>,
     ) -> Result<Self, QueueError> {
-        let mut place = Self::last(client, name, value, ttl).await?;
+        let mut place = Self::last(client, name, value.clone(), ttl).await?;
         let came = match patience {
-            Some(patience) => timeout(patience, place.comes_to_the_front())
+            Some(patience) => timeout(patience, place.waits(name, &value, ttl))
                 .await
                 .unwrap_or(Err(QueueError::Taken { waited: patience })),
-            None => place.comes_to_the_front().await,
+            None => place.waits(name, &value, ttl).await,
         };
         match came {
             Ok(()) => Ok(place),
@@ -110,12 +113,50 @@ impl Place {
         Ok(place)
     }
 
-    /// Waits until this place is first.
+    /// Waits until this place is first. If its lease expires in an outage, a new place at the end of
+    /// the queue replaces it.
+    async fn waits(
+        &mut self,
+        name: &Bytes,
+        value: &Bytes,
+        ttl: Duration,
+    ) -> Result<(), QueueError> {
+        let client = self.lease().client().clone();
+        loop {
+            match self.comes_to_the_front().await {
+                Err(QueueError::Lost) if self.lease().has_expired() => {}
+                came => return came,
+            }
+            let mut outage = Outage::new(&client);
+            *self = loop {
+                match Self::last(&client, name, value.clone(), ttl).await {
+                    Err(QueueError::Call(error)) => outage.wait_after(error).await?,
+                    joined => break joined?,
+                }
+            };
+        }
+    }
+
     async fn comes_to_the_front(&self) -> Result<(), QueueError> {
         let lease = self.lease();
         let client = lease.client();
+        let mut outage = Outage::new(client);
         loop {
-            let (waiting, revision) = all(client, &self.prefix).await?;
+            if timeout(client.options().watch_patience, lease.becomes_sure()).await != Ok(true) {
+                return Err(QueueError::Lost);
+            }
+            let moves = lease.moves();
+            let (waiting, revision) = match all(client, &self.prefix).await {
+                Ok(read) => read,
+                Err(error) => {
+                    outage.wait_after(error).await?;
+                    continue;
+                }
+            };
+            outage = Outage::new(client);
+            if !lease.is_sure() {
+                continue;
+            }
             if !waiting.iter().any(|pair| self.is_own(pair)) {
                 return Err(QueueError::Lost);
             }
@@ -125,7 +166,9 @@ impl Place {
             };
             tokio::select! {
                 gone = is_gone(client, before.key, revision + 1) => gone?,
-                () = lease.lost() => return Err(QueueError::Lost),
+                () = lease.lost() => {}
+                // The watch may be at a former primary that is cut off and hears of nothing.
+                () = moves => {}
             }
         }
     }
@@ -197,6 +240,36 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         self.leave_in_background();
+    }
+}
+
+/// Consecutive failures of a call that is repeated while the cluster is unavailable.
+pub(crate) struct Outage<'a> {
+    client: &'a Client,
+    since: Option<Instant>,
+}
+
+impl<'a> Outage<'a> {
+    pub(crate) const fn new(client: &'a Client) -> Self {
+        Self { client, since: None }
+    }
+
+    /// Pauses before the next attempt.
+    ///
+    /// # Errors
+    /// `error`, if it will not pass or the outage has lasted longer than a watch waits.
+    pub(crate) async fn wait_after(&mut self, error: CallError) -> Result<(), CallError> {
+        let options = self.client.options();
+        // A failover compacts the revision at which the first pages were read.
+        let may_pass = error.problem().is_none_or(|problem| {
+            problem.status >= 500 || problem.status == 429 || problem.compact_revision.is_some()
+        });
+        let lasted = self.since.get_or_insert_with(Instant::now).elapsed();
+        if !may_pass || lasted > options.watch_patience {
+            return Err(error);
+        }
+        sleep(options.backoff_max).await;
+        Ok(())
     }
 }
 

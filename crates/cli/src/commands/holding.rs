@@ -81,7 +81,8 @@ pub(crate) struct ElectArguments {
 
 #[derive(Debug, Args)]
 struct TenureArguments {
-    /// For how long others wait if this program dies
+    /// For how long others wait if this program dies. A holder outlasts an outage of half as long:
+    /// choose 40s to keep the command running through a failover of sites
     #[arg(long, env = "MAINSTAY_TTL", value_name = "TIME", default_value = "10s")]
     #[arg(hide_env_values = true, value_parser = parse_duration)]
     ttl: Duration,
