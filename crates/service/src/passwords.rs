@@ -4,11 +4,15 @@
 //! a limited number of passwords may wait, and a correct password is cached until it is changed.
 //! After a few wrong ones in a row, a client has to wait before the next attempt for the same user;
 //! others can still log in.
+//!
+//! A check runs to its end and is recorded even if its caller stops waiting: otherwise a client whose
+//! timeout is shorter than one check would never get in. Simultaneous checks of the same credentials
+//! share one computation.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
-    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
@@ -19,8 +23,9 @@ use mainstay_kv::{
     Origin,
     auth::{Secret, User},
 };
-use mainstay_world::{Instant, Worker, secret_bytes};
+use mainstay_world::{Instant, Worker, secret_bytes, spawn};
 use sha2::{Digest as _, Sha256};
+use tokio::sync::watch;
 
 use crate::{authorization::Denied, error::DoorError};
 
@@ -52,9 +57,24 @@ pub(crate) struct Passwords {
     worker: Worker,
     /// The key for the digests of remembered passwords.
     key: OnceLock<[u8; 32]>,
-    right: Mutex<BTreeSet<Digest>>,
-    failures: Mutex<BTreeMap<(IpAddr, String), Failures>>,
+    results: Arc<Results>,
 }
+
+/// What the checks have found, shared with the tasks that finish them.
+#[derive(Default)]
+struct Results {
+    right: Mutex<BTreeSet<Digest>>,
+    failures: Mutex<BTreeMap<Attempt, Failures>>,
+    /// The checks under way; at most [`WAITING_MAX`].
+    running: Mutex<BTreeMap<Digest, Check>>,
+}
+
+/// A client and the user that it names.
+type Attempt = (IpAddr, String);
+
+/// Tells whether a password is right; it closes without telling if the thread was busy.
+type Check = watch::Receiver<Option<bool>>;
+type Tell = watch::Sender<Option<bool>>;
 
 type Digest = [u8; 32];
 
@@ -93,12 +113,11 @@ struct Failures {
 }
 
 impl Passwords {
-    pub(crate) const fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             worker: Worker::new("passwords", WAITING_MAX),
             key: OnceLock::new(),
-            right: Mutex::new(BTreeSet::new()),
-            failures: Mutex::new(BTreeMap::new()),
+            results: Arc::default(),
         }
     }
 
@@ -117,8 +136,8 @@ impl Passwords {
 
     /// Whether this password was checked before and was right.
     pub(crate) fn is_known(&self, name: &str, user: &User, password: &Secret) -> bool {
-        let digest = self.digest(name, user, password);
-        lock(&self.right).contains(&digest)
+        let digest = self.digest(name, Some(user), password);
+        lock(&self.results.right).contains(&digest)
     }
 
     /// Checks the password that a client gives for a user; `None` for a user that does not exist.
@@ -133,36 +152,85 @@ impl Passwords {
             return Ok(());
         }
         let attempt = (client, name.to_owned());
-        self.may_try(&attempt)?;
-        let hash = user.and_then(User::password).cloned();
-        let is_someones = hash.is_some();
-        let hash = hash.unwrap_or_else(|| Secret::new(Bytes::from_static(NOBODYS_HASH.as_bytes())));
-        let given = password.clone();
-        let verify = move || {
-            let hash = std::str::from_utf8(hash.expose()).unwrap_or_default();
-            bcrypt::verify(given.expose(), hash).unwrap_or(false)
-        };
-        let is_right = self.worker.run(verify).await.map_err(|_busy| Denied::Busy)?;
-        match user.filter(|_user| is_right && is_someones) {
-            Some(user) => {
-                lock(&self.failures).remove(&attempt);
-                let digest = self.digest(name, user, password);
-                let mut right = lock(&self.right);
-                if right.len() >= REMEMBERED_MAX {
-                    right.clear();
+        self.results.may_try(&attempt)?;
+        let digest = self.digest(name, user, password);
+        let (mut check, tell) = self.results.join(digest)?;
+        let is_first = tell.is_some();
+        if let Some(tell) = tell {
+            let verified = self.worker.run(verification(user, password));
+            let (results, attempt) = (Arc::clone(&self.results), attempt.clone());
+            spawn(async move {
+                if let Ok(is_right) = verified.await {
+                    // A wrong one counts without its caller, or giving up would make guesses free.
+                    results.note(attempt, digest, is_right);
+                    tell.send_replace(Some(is_right));
                 }
-                right.insert(digest);
-                Ok(())
-            }
-            None => {
-                self.note_failure(attempt);
-                Err(Denied::WrongPassword)
-            }
+            });
         }
+        let told = check.wait_for(Option::is_some).await.map(|told| *told == Some(true));
+        let is_right = told.map_err(|_closed| Denied::Busy)?;
+        if !is_first {
+            self.results.note(attempt, digest, is_right);
+        }
+        if is_right { Ok(()) } else { Err(Denied::WrongPassword) }
+    }
+
+    /// Identifies a user's credentials together with a password, without revealing it.
+    fn digest(&self, name: &str, user: Option<&User>, password: &Secret) -> Digest {
+        let key = self.key.get_or_init(|| {
+            let mut key = [0; 32];
+            secret_bytes(&mut key);
+            key
+        });
+        let mut digest =
+            Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
+        digest.update(&(name.len() as u64).to_le_bytes());
+        digest.update(name.as_bytes());
+        digest.update(&user.map_or(0, User::login_revision).to_le_bytes());
+        digest.update(password.expose());
+        digest.finalize().into_bytes().into()
+    }
+}
+
+/// The computation that tells whether `password` is that of `user`.
+fn verification(user: Option<&User>, password: &Secret) -> impl FnOnce() -> bool + use<> {
+    let (hash, given) = (user.and_then(User::password).cloned(), password.clone());
+    move || {
+        let text = hash.as_ref().map_or(Ok(NOBODYS_HASH), |hash| str::from_utf8(hash.expose()));
+        bcrypt::verify(given.expose(), text.unwrap_or_default()).unwrap_or(false) && hash.is_some()
+    }
+}
+
+impl Results {
+    /// The running check of these credentials, or a new one with the sender of its result.
+    fn join(&self, digest: Digest) -> Result<(Check, Option<Tell>), Denied> {
+        let mut running = lock(&self.running);
+        running.retain(|_digest, check| check.has_changed().is_ok());
+        if let Some(check) = running.get(&digest) {
+            return Ok((check.clone(), None));
+        }
+        if running.len() >= WAITING_MAX {
+            return Err(Denied::Busy);
+        }
+        let (tell, check) = watch::channel(None);
+        running.insert(digest, check.clone());
+        Ok((check, Some(tell)))
+    }
+
+    fn note(&self, attempt: Attempt, digest: Digest, is_right: bool) {
+        if !is_right {
+            return self.note_failure(attempt);
+        }
+        lock(&self.failures).remove(&attempt);
+        let mut right = lock(&self.right);
+        if right.len() >= REMEMBERED_MAX {
+            right.clear();
+        }
+        right.insert(digest);
     }
 
     /// Refuses an attempt that comes too soon after others that failed.
-    fn may_try(&self, attempt: &(IpAddr, String)) -> Result<(), Denied> {
+    fn may_try(&self, attempt: &Attempt) -> Result<(), Denied> {
         let next = lock(&self.failures).get(attempt).map(|failures| failures.next);
         let now = Instant::now();
         match next.filter(|next| *next > now) {
@@ -171,7 +239,7 @@ impl Passwords {
         }
     }
 
-    fn note_failure(&self, attempt: (IpAddr, String)) {
+    fn note_failure(&self, attempt: Attempt) {
         let now = Instant::now();
         let mut failures = lock(&self.failures);
         if failures.len() >= REMEMBERED_MAX {
@@ -184,22 +252,6 @@ impl Passwords {
             _ => DELAY.saturating_mul(1 << (doublings - 1).min(16)).min(DELAY_MAX),
         };
         failures.insert(attempt, Failures { count, next: now + delay });
-    }
-
-    /// Identifies a user's credentials together with a password, without revealing it.
-    fn digest(&self, name: &str, user: &User, password: &Secret) -> Digest {
-        let key = self.key.get_or_init(|| {
-            let mut key = [0; 32];
-            secret_bytes(&mut key);
-            key
-        });
-        let mut digest =
-            Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
-        digest.update(&(name.len() as u64).to_le_bytes());
-        digest.update(name.as_bytes());
-        digest.update(&user.login_revision().to_le_bytes());
-        digest.update(password.expose());
-        digest.finalize().into_bytes().into()
     }
 }
 

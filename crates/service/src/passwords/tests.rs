@@ -48,3 +48,48 @@ async fn after_some_wrong_passwords_the_client_has_to_wait() {
     let checked = passwords.check(CLIENT, "somebody", None, &secret("wrong")).await;
     assert_eq!(checked, Err(Denied::WrongPassword));
 }
+
+/// Begins a check, and stops waiting for it at once.
+async fn abandon(passwords: &Passwords, user: &User, password: Secret) -> Option<Denied> {
+    tokio::select! {
+        biased;
+        checked = passwords.check(CLIENT, "ann", Some(user), &password) => checked.err(),
+        () = std::future::ready(()) => None,
+    }
+}
+
+/// Waits until all checks have ended, and returns their number.
+async fn finish(passwords: &Passwords) -> usize {
+    let running: Vec<Check> = lock(&passwords.results.running).values().cloned().collect();
+    for mut check in running.clone() {
+        check.wait_for(Option::is_some).await.expect("it is computed");
+    }
+    running.len()
+}
+
+fn user_with_cheap_hash(password: &str) -> User {
+    let hash = bcrypt::hash_with_salt(password, 4, [1; 16]).expect("the cost is allowed");
+    user(Secret::new(hash.to_string().into()))
+}
+
+#[tokio::test]
+async fn a_check_whose_callers_gave_up_is_computed_once_and_remembered() {
+    let (passwords, user) = (Passwords::new(), user_with_cheap_hash("right"));
+    for _ in 0..2 * WAITING_MAX {
+        assert_eq!(abandon(&passwords, &user, secret("right")).await, None);
+    }
+    assert_eq!(finish(&passwords).await, 1);
+    assert!(passwords.is_known("ann", &user, &secret("right")));
+}
+
+#[tokio::test]
+async fn wrong_passwords_whose_callers_gave_up_are_bounded_and_count_as_failures() {
+    let (passwords, user) = (Passwords::new(), user_with_cheap_hash("right"));
+    for guess in 0..=WAITING_MAX {
+        let denied = abandon(&passwords, &user, Secret::new(guess.to_string().into())).await;
+        assert_eq!(denied, (guess == WAITING_MAX).then_some(Denied::Busy));
+    }
+    finish(&passwords).await;
+    let denied = abandon(&passwords, &user, secret("another")).await;
+    assert!(matches!(denied, Some(Denied::TooManyFailures { .. })), "{denied:?}");
+}
