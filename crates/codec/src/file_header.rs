@@ -6,9 +6,9 @@
 //! ```text
 //! 0   magic "MAINSTAY"     8 bytes
 //! 8   kind                 4 bytes, ASCII: "WAL ", "VOTE", "SNAP", "FOLD", "PEER", "SAVE", "ASEG",
-//!                          "ABAS"
+//!                          "ABAS", "EOBJ", "ESAV"
 //! 12  format               u16, of this kind of file
-//! 14  cipher               u16, 0 is clear
+//! 14  cipher               u16, 0 is clear, 1 is AES-256-GCM
 //! 16  cluster id           u64, 0 while the folder has no cluster
 //! 24  node id              u64
 //! 32  epoch                u64
@@ -24,6 +24,9 @@ pub const FILE_HEADER_LEN: usize = 64;
 
 /// The cipher id of unencrypted files.
 pub const CIPHER_CLEAR: u16 = 0;
+
+/// The cipher id of AES-256-GCM with a key for each file.
+pub const CIPHER_AES_256_GCM: u16 = 1;
 
 const MAGIC: [u8; 8] = *b"MAINSTAY";
 const CHECKSUM_AT: usize = 60;
@@ -47,6 +50,10 @@ pub enum FileKind {
     ArchiveBase,
     /// The secret by which the members of a cluster recognise each other.
     PeerSecret,
+    /// Any object of an archive, encrypted.
+    EncryptedObject,
+    /// A [`Self::SavedState`], encrypted.
+    EncryptedSavedState,
 }
 
 impl FileKind {
@@ -60,6 +67,16 @@ impl FileKind {
             Self::ArchiveSegment => *b"ASEG",
             Self::ArchiveBase => *b"ABAS",
             Self::PeerSecret => *b"PEER",
+            Self::EncryptedObject => *b"EOBJ",
+            Self::EncryptedSavedState => *b"ESAV",
+        }
+    }
+
+    /// The cipher that files of this type have.
+    const fn cipher(self) -> u16 {
+        match self {
+            Self::EncryptedObject | Self::EncryptedSavedState => CIPHER_AES_256_GCM,
+            _ => CIPHER_CLEAR,
         }
     }
 }
@@ -71,7 +88,7 @@ pub struct FileHeader {
     pub kind: FileKind,
     /// The format version for this type of file.
     pub format: u16,
-    /// 0 for unencrypted; no other cipher is supported yet.
+    /// [`CIPHER_AES_256_GCM`] for the encrypted types, else [`CIPHER_CLEAR`].
     pub cipher: u16,
     /// The cluster of the file; 0 if the node was not yet in one.
     pub cluster_id: u64,
@@ -171,7 +188,7 @@ impl FileHeader {
             return Err(FileHeaderError::NewerFormat { found: format, newest: newest_format });
         }
         let cipher = u16::from_le_bytes(array(header, 14));
-        if cipher != CIPHER_CLEAR {
+        if cipher != kind.cipher() {
             return Err(FileHeaderError::Cipher(cipher));
         }
         Ok(Self {
@@ -214,6 +231,16 @@ mod tests {
         assert_eq!(bytes[16..24], [8, 7, 6, 5, 4, 3, 2, 1]);
         assert_eq!(bytes[48..60], [0; 12]);
         assert_eq!(FileHeader::from_bytes(&bytes, FileKind::LogSegment, 1), Ok(HEADER));
+    }
+
+    #[test]
+    fn only_the_encrypted_kinds_have_a_cipher() {
+        let read = |kind, cipher| {
+            FileHeader::from_bytes(&FileHeader { kind, cipher, ..HEADER }.to_bytes(), kind, 1).err()
+        };
+        assert_eq!(read(FileKind::EncryptedObject, CIPHER_AES_256_GCM), None);
+        assert_eq!(read(FileKind::EncryptedObject, 0), Some(FileHeaderError::Cipher(0)));
+        assert_eq!(read(FileKind::LogSegment, 1), Some(FileHeaderError::Cipher(1)));
     }
 
     #[test]

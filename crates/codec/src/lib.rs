@@ -12,7 +12,9 @@
 mod file_header;
 mod record;
 
-pub use file_header::{CIPHER_CLEAR, FILE_HEADER_LEN, FileHeader, FileHeaderError, FileKind};
+pub use file_header::{
+    CIPHER_AES_256_GCM, CIPHER_CLEAR, FILE_HEADER_LEN, FileHeader, FileHeaderError, FileKind,
+};
 pub use record::{DecodeError, EncodeError, decode, encode, encode_into, encoded_len};
 
 /// CRC32C (Castagnoli, RFC 3720 appendix B.4) of `bytes`, continuing from `previous`.

@@ -289,10 +289,18 @@ impl Archive {
     }
 
     /// The object `name`; `None` if there is none.
-    async fn get(&self, name: &str, bytes_max: usize) -> Result<Option<Bytes>, ArchiveError> {
+    pub(crate) async fn get(
+        &self,
+        name: &str,
+        bytes_max: usize,
+    ) -> Result<Option<Bytes>, ArchiveError> {
         match self.repeat(|| self.store.get(name, bytes_max)).await {
             Ok(bytes) => Ok(Some(bytes)),
             Err(error) if error.kind == ObjectErrorKind::NotFound => Ok(None),
+            Err(ObjectError { kind: ObjectErrorKind::Damaged, why }) => {
+                let source = ObjectFault::Authentication(why);
+                Err(ArchiveError::Object { name: name.to_owned(), source })
+            }
             Err(source) => Err(self.failed(source)),
         }
     }

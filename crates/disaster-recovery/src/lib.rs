@@ -21,6 +21,7 @@
 //! archive        reads and writes the objects of one chain
 //! restore        the state at any point, checked against the recorded hashes
 //! verification   whether everything in an archive can be restored
+//! encryption     encrypts objects and saved snapshots
 //! snapshot_file  the whole state in one file
 //! segment, base  the formats of the objects
 //! names          their names
@@ -37,6 +38,7 @@ mod base_writer;
 mod cleaner;
 mod create_only;
 mod digest;
+mod encryption;
 mod housekeeping;
 mod keeper;
 mod lineage;
@@ -62,6 +64,10 @@ pub use archiver::Archiver;
 pub use base::{Base, BasePart};
 pub use base_writer::BaseError;
 pub use digest::Digest;
+pub use encryption::{
+    CLEAR_ENTRY, DecryptError, Decryptor, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC,
+    EncryptedStore, Encryptor, KeyId, Keys, KeysError,
+};
 pub use keeper::ArchiverTask;
 pub use lineage::reachable_in;
 pub use names::BaseName;

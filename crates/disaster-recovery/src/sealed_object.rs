@@ -34,6 +34,9 @@ pub enum ObjectFault {
         /// The digest computed from the bytes.
         computed: Digest,
     },
+    /// The encrypted form of the object failed its check, for this reason.
+    #[error("{0}")]
+    Authentication(String),
     /// The content violates the format.
     #[error("its content {0}")]
     Content(&'static str),

@@ -63,7 +63,7 @@ pub trait ObjectStore: Send + Sync + 'static {
 pub struct ObjectEntry {
     /// Its name.
     pub name: String,
-    /// Its length in bytes.
+    /// Its length in bytes as stored; encryption makes that more than the length of its content.
     pub bytes: u64,
 }
 
@@ -85,8 +85,11 @@ pub enum ObjectErrorKind {
     /// There is no such object, or no such bucket.
     NotFound,
     /// The store refuses the call, and a repetition will be refused, too: missing or expired
-    /// credentials, missing permissions, a wrong bucket, an object that is too large.
+    /// credentials, missing permissions, a wrong bucket, an object that is too large, a missing
+    /// encryption key.
     Refused,
+    /// The object is there, but it is not what was written: it fails authentication.
+    Damaged,
     /// The store cannot serve the call now; nothing was changed. A repetition may succeed.
     Temporary,
     /// There was no answer to a call that changes something: it may have taken effect, or may still
