@@ -21,6 +21,7 @@
 //! archive        reads and writes the objects of one chain
 //! restore        the state at any point, checked against the recorded hashes
 //! verification   whether everything in an archive can be restored
+//! history        all chains of a cluster, for commands that read them
 //! encryption     encrypts objects and saved snapshots
 //! snapshot_file  the whole state in one file
 //! segment, base  the formats of the objects
@@ -39,6 +40,7 @@ mod cleaner;
 mod create_only;
 mod digest;
 mod encryption;
+mod history;
 mod housekeeping;
 mod keeper;
 mod lineage;

@@ -1,10 +1,11 @@
-//! Checks that everything in an archive can be restored.
+//! Checks that everything in a history can be restored, chain by chain.
 //!
 //! Every base is read into a store, and the segments between it and the next base are applied to it
 //! and compared with their state hashes. So each object is read once, and memory holds one store.
-//! A problem does not end the verification: all are reported.
+//! A damaged or missing object does not end the verification: all are reported. A store that
+//! refuses, or a missing key, does, because it says nothing about the objects.
 
-use mainstay_world::BoxFuture;
+use mainstay_world::{BoxFuture, with_causes};
 
 use crate::{
     archive::{Archive, ArchiveError},
@@ -18,6 +19,8 @@ const PROBLEMS_MAX: usize = 100;
 /// The result of a verification.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Verification {
+    /// The ids of the chains that were read, the oldest first.
+    pub chains: Vec<u64>,
     /// The bases that were read.
     pub bases: u64,
     /// The segments that were applied.
@@ -28,44 +31,86 @@ pub struct Verification {
     pub problems: Vec<String>,
 }
 
-/// Reads the whole archive.
+/// Reads `archive` and the chains that continue it.
 ///
 /// # Errors
-/// [`ArchiveError`] if the archive cannot be listed.
+/// [`ArchiveError::Store`] if the archive cannot be read.
 pub fn verify<'a>(
     archive: &'a Archive,
     on_progress: OnProgress<'a>,
 ) -> BoxFuture<'a, Result<Verification, ArchiveError>> {
     Box::pin(async move {
-        let mut found = Verification::default();
-        let newest = archive.newest_segment(0).await?.unwrap_or(0);
-        let oldest = archive.segments_after(0).await?.first().copied().unwrap_or(1);
-        let mut bases = Vec::new();
-        for name in archive.bases().await? {
-            match archive.base(&name).await {
-                Ok(base) => bases.push(base),
-                Err(error) => found.report(&error),
-            }
+        let history = archive.history().await?;
+        let chains = history.iter().map(Archive::cluster_id).collect();
+        let mut found = Verification { chains, ..Verification::default() };
+        for (at, chain) in history.iter().enumerate() {
+            found.chain(chain, at + 1 < history.len(), on_progress).await?;
         }
-        for (at, base) in bases.iter().enumerate() {
-            // The segment in which the next base lies belongs to both.
-            let end = bases.get(at + 1).map_or(newest, |next| next.next_segment.min(newest));
-            let segments = (base.next_segment, end);
-            let has_segments = base.next_segment >= oldest && base.next_segment <= end;
-            let checked = check(archive, base, has_segments.then_some(segments), on_progress).await;
-            match checked {
-                Ok(comparisons) => found.comparisons += comparisons,
-                Err(failure) => found.report(&failure),
-            }
-            found.bases += 1;
-            found.segments += if has_segments { end + 1 - base.next_segment } else { 0 };
-        }
-        if bases.is_empty() {
-            let place = archive.place().to_owned();
-            found.report(&Failure::Empty { place });
+        if found.bases == 0 && found.problems.is_empty() {
+            found.problems.push(Failure::Empty { place: archive.place().to_owned() }.to_string());
         }
         Ok(found)
     })
+}
+
+impl Verification {
+    async fn chain(
+        &mut self,
+        chain: &Archive,
+        has_ended: bool,
+        on_progress: OnProgress<'_>,
+    ) -> Result<(), ArchiveError> {
+        let newest = chain.newest_segment(0).await?.unwrap_or(0);
+        let oldest = chain.segments_after(0).await?.first().copied().unwrap_or(1);
+        // Of a chain that has ended, retention deletes all segments but END, and later the bases.
+        let has_entries = newest >= oldest + u64::from(has_ended);
+        let names = chain.usable_bases().await?;
+        if names.is_empty() && has_entries {
+            self.note(chain, "it has no base, so none of its points can be restored".to_owned());
+        }
+        let mut bases = Vec::new();
+        for name in names {
+            match chain.base(&name).await {
+                Ok(base) => bases.push(base),
+                Err(error) => self.report(chain, Failure::Base(error))?,
+            }
+        }
+        for (at, base) in bases.iter().enumerate() {
+            let next = bases.get(at + 1);
+            // The segment in which the next base lies belongs to both.
+            let end = next.map_or(newest, |next| next.next_segment.min(newest));
+            // Retention keeps older bases without their segments, but not the newest one.
+            let is_kept = base.next_segment >= oldest || (next.is_none() && has_entries);
+            let has_segments = is_kept && base.next_segment <= end;
+            let segments = has_segments.then_some((base.next_segment, end));
+            match check(chain, base, segments, on_progress).await {
+                Ok(comparisons) => self.comparisons += comparisons,
+                Err(failure) => self.report(chain, failure)?,
+            }
+            self.bases += 1;
+            self.segments += if has_segments { end + 1 - base.next_segment } else { 0 };
+        }
+        Ok(())
+    }
+
+    /// Records a problem of an object, and returns a failure of the store.
+    fn report(&mut self, chain: &Archive, failure: Failure) -> Result<(), ArchiveError> {
+        let problem = match failure {
+            Failure::Archive(error) | Failure::Base(error) => match error {
+                ArchiveError::Store { .. } => return Err(error),
+                of_an_object => with_causes(&of_an_object),
+            },
+            other => other.to_string(),
+        };
+        self.note(chain, problem);
+        Ok(())
+    }
+
+    fn note(&mut self, chain: &Archive, problem: String) {
+        if self.problems.len() < PROBLEMS_MAX {
+            self.problems.push(format!("chain {:016x}: {problem}", chain.cluster_id()));
+        }
+    }
 }
 
 /// Restores a base and applies the segments after it; returns how often the hash was compared.
@@ -81,12 +126,4 @@ async fn check(
         replay.segments(archive, segments, on_progress).await?;
     }
     Ok(replay.comparisons())
-}
-
-impl Verification {
-    fn report(&mut self, problem: &dyn std::fmt::Display) {
-        if self.problems.len() < PROBLEMS_MAX {
-            self.problems.push(problem.to_string());
-        }
-    }
 }

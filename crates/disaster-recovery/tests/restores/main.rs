@@ -1,5 +1,7 @@
 //! Restores from archives in memory, whose every revision was recorded while they were written.
 
+mod encrypted;
+
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -365,6 +367,16 @@ async fn a_verification_reads_everything_and_reports_every_problem() {
     }
     let spoilt = verify(&recorded.archive, &|_progress| {}).await.expect("is listed");
     assert_eq!(spoilt.problems.len(), 2, "{spoilt:?}");
+}
+
+#[tokio::test]
+async fn a_verification_notices_that_the_segments_after_the_newest_base_have_expired() {
+    let recorded = small().await;
+    for (expired, problems) in [(1, 0), (2, 0), (3, 1)] {
+        recorded.spoil(&segment_name(expired), Vec::clear).await;
+        let found = verify(&recorded.archive, &|_progress| {}).await.expect("is listed");
+        assert_eq!(found.problems.len(), problems, "{found:?}");
+    }
 }
 
 /// Whether every revision of the old cluster reads as compacted in the new one.

@@ -1,0 +1,90 @@
+//! A history: a chain, and the chains that continue it after failovers and switchovers.
+//!
+//! For commands that read a whole archive. How a chain names the next one is in `lineage`.
+
+use bytes::Bytes;
+use mainstay_kv::Chain;
+use mainstay_world::BoxFuture;
+
+use crate::{Archive, ArchiveError, lineage::chain_after, names::BaseName};
+
+/// The largest report of lost writes. Its entries have a few MiB, and escaping multiplies them.
+const REPORT_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+impl Archive {
+    /// This chain and all that continue it, the oldest first. The last one may have no object yet.
+    ///
+    /// # Errors
+    /// [`ArchiveError`].
+    pub fn history(&self) -> BoxFuture<'_, Result<Vec<Self>, ArchiveError>> {
+        Box::pin(async move {
+            let (mut chains, mut last, mut epoch) = (Vec::new(), self.clone(), 0);
+            // Epochs rise, so ends that name each other do not make a loop.
+            while let Some((end, _at)) = last.end().await?
+                && end.successor_epoch > epoch
+            {
+                epoch = end.successor_epoch;
+                let next = self.sibling(chain_after(Chain::default(), &end).id);
+                chains.push(std::mem::replace(&mut last, next));
+            }
+            chains.push(last);
+            Ok(chains)
+        })
+    }
+
+    /// The bases of this chain from which a restore may start, the oldest first.
+    ///
+    /// # Errors
+    /// [`ArchiveError`].
+    pub fn usable_bases(&self) -> BoxFuture<'_, Result<Vec<BaseName>, ArchiveError>> {
+        Box::pin(self.bases_before_end())
+    }
+
+    /// The times of the oldest base and of the newest write in the history, in milliseconds since
+    /// 1970; `None` if it has no base.
+    ///
+    /// # Errors
+    /// [`ArchiveError`].
+    pub fn time_span(&self) -> BoxFuture<'_, Result<Option<(u64, u64)>, ArchiveError>> {
+        Box::pin(async move {
+            let (mut oldest, mut newest) = (None, 0);
+            for chain in self.history().await? {
+                for base in chain.usable_bases().await? {
+                    oldest.get_or_insert(base.wall_ms);
+                    newest = newest.max(base.wall_ms);
+                }
+                if let Some(number) = chain.newest_segment(0).await?
+                    && let Some((segment, _digest)) = chain.segment(number).await?
+                {
+                    newest = newest.max(segment.to.wall_ms);
+                }
+            }
+            Ok(oldest.map(|oldest| (oldest, newest)))
+        })
+    }
+
+    /// The names of the objects that report this chain's lost writes, in the order of the log.
+    ///
+    /// # Errors
+    /// [`ArchiveError`].
+    pub fn lost_write_reports(&self) -> BoxFuture<'_, Result<Vec<String>, ArchiveError>> {
+        Box::pin(async move {
+            let listed = self.list_all(&self.names().lost_writes()).await?;
+            let mut names: Vec<_> = listed.into_iter().map(|entry| entry.name).collect();
+            names.retain(|name| name.ends_with(".txt"));
+            names.sort_unstable();
+            Ok(names)
+        })
+    }
+
+    /// The text of one of [`Self::lost_write_reports`].
+    ///
+    /// # Errors
+    /// [`ArchiveError`].
+    pub fn lost_writes<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Bytes, ArchiveError>> {
+        Box::pin(async move {
+            let text = self.get(name, REPORT_BYTES_MAX).await?;
+            text.ok_or_else(|| ArchiveError::Missing { name: name.to_owned() })
+        })
+    }
+}
