@@ -114,6 +114,7 @@ pub(super) fn config(shape: &Shape, node: u32) -> Config {
             retention: RetentionRule::default(),
             log_bytes: 64 * 1024 * 1024,
             drills: None,
+            key_file: None,
         }),
         program: None,
         log_format: LogFormat::Text,

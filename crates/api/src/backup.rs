@@ -10,6 +10,18 @@ use crate::encoding::{As, Decimal};
 pub struct Backup {
     /// Where the archive is, without credentials; `None` if this node has none.
     pub archive: Option<String>,
+    /// The URL of the archive with its settings, as `restore --from` takes it; `None` if this node
+    /// has none, or is too old to say.
+    #[serde(default)]
+    pub url: Option<String>,
+    /// The entries of this node's key file: the ids of its keys, and `clear` for no encryption. The
+    /// first one writes.
+    #[serde(default)]
+    pub keys: Vec<String>,
+    /// The chain that this node writes or follows, by the name of its directory; `None` if it is
+    /// not known.
+    #[serde(default)]
+    pub chain: Option<String>,
     /// The cluster whose id names the archive: this one, or the first primary of its pair of sites.
     #[serde(with = "As::<Decimal>")]
     pub cluster_id: u64,

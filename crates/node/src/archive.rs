@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_api::{Backup, BackupPoint};
 use mainstay_consensus::{ArchiveFloor, Consensus};
-use mainstay_disaster_recovery::{ArchiveStatus, Archiver, ArchiverTask, Point};
+use mainstay_disaster_recovery::{ArchiveStatus, Archiver, ArchiverTask, EncryptedStore, Point};
 use mainstay_object_store::{Environment, OpenError, open};
 use mainstay_world::{ObjectStore, World};
 use tracing::info;
@@ -18,7 +18,8 @@ const LAG_MAX: Duration = Duration::from_secs(60);
 /// call, so an unreachable store does not prevent the node from starting.
 pub(crate) fn open_store(config: &Config) -> Result<Option<Arc<dyn ObjectStore>>, OpenError> {
     let Some(archive) = &config.archive else { return Ok(None) };
-    open(&archive.url, &Environment::of_process()).map(Some)
+    let store = open(&archive.url, &Environment::of_process())?;
+    Ok(Some(EncryptedStore::around(store, archive.keys())))
 }
 
 /// The floor that keeps log entries until they are archived, up to the configured size.
@@ -54,6 +55,10 @@ pub(crate) fn report(archiver: Option<&Archiver>, consensus: &Consensus) -> Back
     let home = consensus.site().chain.home;
     Backup {
         archive: archiver.map(|archiver| archiver.place().to_owned()),
+        // `GET /v1/backup` adds these two from the configuration.
+        url: None,
+        keys: Vec::new(),
+        chain: (status.chain != 0).then(|| format!("{:016x}", status.chain)),
         cluster_id: if home == 0 { consensus.status().cluster_id } else { home },
         archives: status.archives,
         oldest: oldest.map(point),

@@ -21,6 +21,7 @@ mod each_second;
 mod examination;
 mod http;
 mod joining;
+pub mod key_file;
 mod life;
 mod listeners;
 mod member_names;

@@ -36,7 +36,7 @@ use self::{
     webhooks::{SigningKey, Webhook},
 };
 use crate::{
-    config::{Config, ReliabilityConfig},
+    config::{ArchiveConfig, Config, ReliabilityConfig},
     drills::DrillLog,
     outbound::{Dependency, Receiver, ReceiverError, guard},
 };
@@ -47,6 +47,8 @@ pub(crate) struct Reliability {
     config: ReliabilityConfig,
     pub(crate) drills: Arc<DrillLog>,
     pub(crate) tasks: TaskSupervisor,
+    /// How the archive behind the breaker `archive` is reached.
+    pub(crate) archive_config: Option<ArchiveConfig>,
     archive: Option<Arc<Dependency>>,
     webhooks: Vec<Webhook>,
     exporter: Option<Exporter>,
@@ -73,6 +75,7 @@ impl Reliability {
     /// Reads what earlier runs have recorded, and puts the object store of `world` behind its
     /// breaker. Makes no call, so a receiver that is down does not prevent the node from starting.
     pub(crate) fn open(config: &Config, world: &mut World) -> Result<Arc<Self>, ReceiverError> {
+        let archive_config = config.archive.clone();
         let (node, config) = (config.name.clone(), config.reliability.clone());
         let archive = world.archive.as_mut().map(|store| guard(store, config.breaker.failures));
         let receiver = |name, url| {
@@ -98,7 +101,17 @@ impl Reliability {
         });
         let drills = Arc::new(DrillLog::new(Arc::clone(&world.history)));
         let tasks = task_supervisor();
-        Ok(Arc::new(Self { node, config, drills, tasks, archive, webhooks, exporter, state }))
+        Ok(Arc::new(Self {
+            node,
+            config,
+            drills,
+            tasks,
+            archive_config,
+            archive,
+            webhooks,
+            exporter,
+            state,
+        }))
     }
 
     /// Everything that the node knows about its reliability.

@@ -17,7 +17,7 @@ use std::{
 };
 
 use mainstay_consensus::{MemberRecord, NewCluster, Seed};
-use mainstay_disaster_recovery::{ArchiveError, Progress as Step, restore, verify};
+use mainstay_disaster_recovery::{ArchiveError, Keys, Progress as Step, restore, verify};
 use mainstay_kv::{EPOCH_JUMP, Reached, Store};
 use mainstay_storage::LogPosition;
 use mainstay_world::{Scope, wall_clock_ms};
@@ -32,7 +32,7 @@ pub use mainstay_disaster_recovery::{Archive, RestoreFailure, Restored, Target, 
 pub use mainstay_etcd::{DatabaseSource, SavedRole, SavedUser, SavedUsers};
 
 pub use saved_file::{SavedFileError, SavedFileKind, SnapshotStatus, snapshot_status};
-pub use source::{Source, SourceError};
+pub use source::{ClusterName, Source, SourceError};
 
 /// The age of a state that does not say when it was written: a year.
 const UNKNOWN_AGE_MS: u64 = 365 * 24 * 3_600 * 1_000;
@@ -112,10 +112,10 @@ pub fn check_place(into: &Path) -> Result<(), NewFolderError> {
     new_folder::check_is_free_or_empty(into)
 }
 
-/// Reads a whole archive, and compares every state hash.
+/// Reads all chains of an archive, and compares every state hash.
 ///
 /// # Errors
-/// [`ArchiveError`] if the archive cannot be listed.
+/// [`ArchiveError`] if the archive cannot be read.
 pub async fn verify_archive(
     archive: &Archive,
     progress: &Arc<dyn Progress>,
@@ -158,8 +158,12 @@ impl Restoration {
     ///
     /// # Errors
     /// [`SavedFileError`].
-    pub fn of_file(path: &Path, progress: &Arc<dyn Progress>) -> Result<Self, SavedFileError> {
-        let saved = saved_file::read(path, progress)?;
+    pub fn of_file(
+        path: &Path,
+        keys: &Keys,
+        progress: &Arc<dyn Progress>,
+    ) -> Result<Self, SavedFileError> {
+        let saved = saved_file::read(path, keys, progress)?;
         let reached = reached_since(saved.store.reached(), saved.store.wall_ms());
         let from = path.display().to_string();
         let kind = SourceKind::File(saved.kind);

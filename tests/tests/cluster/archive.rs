@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path};
 
-use mainstay_tests::{Cluster, CommandLine, S3Server, Writer, until};
+use mainstay_tests::{Cluster, CommandLine, S3Server, Writer, free_port, until};
 use serde_json::Value;
 
 use crate::{PROGRAM, bad_starts::assert_refused};
@@ -144,6 +144,14 @@ async fn an_s3_bucket_is_an_archive() {
     wait_until_archived(&cluster).await;
     let state = backup(&cluster, 0).await;
     assert_eq!(state["archive"], "s3://backups/mainstay");
+    // The default endpoint is one at which nothing listens.
+    let script = format!(
+        "{keys} AWS_ENDPOINT_URL=http://127.0.0.1:{} MAINSTAY_ENDPOINTS={}; \"$0\" backup verify && \
+         \"$0\" backup list && \"$0\" restore-keys --prefix '' --time '1ms ago' --dry-run",
+        free_port(),
+        cluster.endpoints()
+    );
+    CommandLine::new("/bin/sh").run(&["-c", &script, PROGRAM]).await.expect_exit(0);
     let log = fs::read_to_string(&cluster[0].plan.log).expect("it has a log");
     let metrics = cluster[0].client().request("GET", "/metrics").answer().await;
     let metrics = metrics.expect_status(200).text();

@@ -1,15 +1,16 @@
 //! Tests restores from an archive with real processes: a cluster restored to any point answers as
 //! the original did at that point, and drills restore the archive automatically.
 
-use std::path::Path;
+use std::{fs, path::Path};
 
-use mainstay_tests::{Cluster, CommandLine, until};
+use mainstay_tests::{Cluster, CommandLine, place, until};
 use serde_json::Value;
 
 use crate::{
     PROGRAM,
     archive::{archived, wait_until_archived},
     bad_starts::assert_refused,
+    released::{FORMAT_3, unpack},
 };
 
 const FAILED: i32 = 1;
@@ -132,4 +133,24 @@ async fn a_drill_restores_the_archive_and_its_result_survives_a_restart() {
     assert_eq!(drills().await.last(), Some(&drill), "it survives a restart");
     let metrics = client.request("GET", "/metrics").answer().await.text();
     assert!(metrics.contains("mainstay_restore_drill_duration_seconds"), "{metrics}");
+}
+
+#[tokio::test]
+async fn list_and_verify_cover_the_chain_from_before_a_failover() {
+    let _place = place().await;
+    let commands = CommandLine::new(PROGRAM);
+    unpack(FORMAT_3, commands.folder());
+    let archive = commands.folder().join("archive");
+    let backup = async |words: &[&str]| {
+        commands.run(&[&["backup"], words, &["--from", text(&archive), "-ojson"]].concat()).await
+    };
+    let verified = backup(&["verify"]).await.expect_exit(0).json();
+    let [first, second] = [0, 1].map(|at| verified["chains"][at].as_str().expect("a chain"));
+    let listed = backup(&["list"]).await.stdout;
+    assert!(listed.contains(first) && listed.contains(second), "{listed}");
+
+    fs::write(archive.join(first).join("segments/00000000/0001"), "damaged").expect("is written");
+    let problems = backup(&["verify"]).await.expect_exit(FAILED).json()["problems"].to_string();
+    assert!(problems.contains(&format!("{first}/segments/00000000/0001")), "{problems}");
+    backup(&["verify", "--cluster", second]).await.expect_exit(0);
 }

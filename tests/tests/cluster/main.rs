@@ -12,6 +12,7 @@ mod commands;
 mod console;
 mod dev;
 mod doctor;
+mod encryption;
 mod etcd;
 mod exactly_once;
 mod full_disk;

@@ -22,7 +22,7 @@ use crate::PROGRAM;
 const ARCHIVE: &[u8] = include_bytes!("released/79d0e00.tar.gz");
 
 /// An example of format 3: two sites of one node after a failover from a1 to b1, and their archive.
-const FORMAT_3: &[u8] = include_bytes!("released/format-3.tar.gz");
+pub(crate) const FORMAT_3: &[u8] = include_bytes!("released/format-3.tar.gz");
 
 /// The peer ports of its nodes. They are stored in the data, so they must be the same, and
 /// `free_port` does not hand them out.
@@ -32,7 +32,7 @@ const PEER_PORTS: [u16; 3] = [25_380, 25_390, 25_400];
 const BLOCK: usize = 512;
 
 /// Extracts a tar archive with folders, files, and sparse files whose only hole is at the end.
-fn unpack(archive: &[u8], into: &Path) {
+pub(crate) fn unpack(archive: &[u8], into: &Path) {
     let mut bytes = Vec::new();
     GzDecoder::new(archive).read_to_end(&mut bytes).expect("the archive is whole");
     let mut rest = &bytes[..];

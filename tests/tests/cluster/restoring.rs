@@ -2,8 +2,10 @@
 //! running cluster.
 
 use std::{
-    fs,
+    fs::{self, File},
+    io::Write as _,
     path::{Path, PathBuf},
+    process::{Command, Stdio},
 };
 
 use futures_util::StreamExt as _;
@@ -12,13 +14,16 @@ use mainstay_etcd_protocol::etcdserverpb::{
     SnapshotRequest, WatchCreateRequest, WatchRequest, maintenance_client::MaintenanceClient,
     watch_client::WatchClient, watch_request::RequestUnion,
 };
-use mainstay_tests::{Client, Cluster, CommandLine, Ledger, Message, PATIENCE, Watch, Writer};
+use mainstay_tests::{
+    Client, Cluster, CommandLine, Ledger, Message, PATIENCE, Watch, Writer, until,
+};
 use tonic::body::Body;
 
 use crate::{PROGRAM, bad_starts::assert_refused};
 
 const FAILED: i32 = 1;
 const USAGE: i32 = 2;
+const NOT_HELD: i32 = 3;
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("temporary folders have plain names")
@@ -237,4 +242,40 @@ async fn keys_are_put_back_as_they_were_and_newer_writes_are_not_overwritten() {
     commands.run(&["compact", &next, "--endpoints", &endpoints]).await.expect_exit(0);
     let gone = commands.run(&[&words[..words.len() - 2], &["--dry-run"]].concat()).await;
     assert_refused(&gone, FAILED, &["has no archive", "--from"]);
+}
+
+#[tokio::test]
+async fn a_key_that_is_written_meanwhile_is_skipped_and_the_other_selected_keys_are_put_back() {
+    let cluster = Cluster::one(PROGRAM).await;
+    let client = cluster[0].client().clone();
+    let keys = ["a/1", "a/busy", "a/excluded/1", "a/z", "b/1", "other"];
+    let mut good = 0;
+    for key in keys {
+        good = client.put(key, "old").answer().await.revision();
+    }
+    for key in keys {
+        client.put(key, "bad").answer().await.expect_status(200);
+    }
+    let shown = cluster.folder().join("shown");
+    let mut command = Command::new(PROGRAM)
+        .args(["restore-keys", "--revision", &good.to_string(), "--exclude", "a/excluded/"])
+        .args(["--prefix", "a/", "--prefix", "b/", "--prefix", "a/1"])
+        .args(["--endpoints", &cluster.endpoints()])
+        .stdin(Stdio::piped())
+        .stdout(File::create(&shown).expect("is made"))
+        .stderr(Stdio::null())
+        .spawn()
+        .expect("starts");
+    let output = || fs::read_to_string(&shown).expect("is text");
+    until("the difference", async || {
+        output().contains("4 to write").then_some(()).ok_or_else(output)
+    })
+    .await;
+    client.put("a/busy", "newer").answer().await.expect_status(200);
+    command.stdin.take().expect("is piped").write_all(b"yes\n").expect("is read");
+    assert_eq!(command.wait().expect("ends").code(), Some(NOT_HELD));
+    assert!(output().contains("skipped\ta/busy\n3 keys were put back"), "{}", output());
+    for (key, wanted) in keys.into_iter().zip(["old", "newer", "bad", "old", "old", "bad"]) {
+        assert_eq!(client.get(key).answer().await.text(), wanted, "{key}");
+    }
 }

@@ -143,6 +143,13 @@ fn every_documented_line_is_understood() {
         "recover --data-dir a --dry-run -o json",
         "backup status",
         "backup list --from /backup --cluster 7",
+        "backup verify --from /backup --cluster 00c0ffee00c0ffee --archive-key-file k",
+        "backup lost-writes --archive-key-file k",
+        "backup key new k --encrypted-only",
+        "backup key add k",
+        "backup key list k",
+        "snapshot save f --archive-key-file k",
+        "restore-keys --prefix a/ --prefix b/ --exclude a/leases/ --revision 7",
         "backup now",
         "dr status",
         "dr history",
@@ -242,6 +249,7 @@ fn an_invalid_command_line_is_a_usage_error() {
         "restore --from /backup --into d --revision 7 --time 2026-01-01T00:00:00Z",
         "restore --from /backup --into d --time yesterday",
         "restore-keys --prefix a/",
+        "restore-keys --exclude a/ --revision 7",
         "dev --nodes 0",
         "dev --nodes 10",
         "dev --base-port 65536",
@@ -266,7 +274,7 @@ fn an_invalid_command_line_is_a_usage_error() {
 /// would delete too much; those that determine what a recovery does and on which folder; those that
 /// determine the kind of a membership change or of an import; those of a restore. The flags of `serve` are missing too,
 /// because the node reads their variables itself.
-const NOT_IN_ENVIRONMENT: [&str; 49] = [
+const NOT_IN_ENVIRONMENT: [&str; 50] = [
     "del --prefix",
     "del --all",
     "doctor --data-dir",
@@ -308,6 +316,7 @@ const NOT_IN_ENVIRONMENT: [&str; 49] = [
     "restore --yes",
     "restore --low-priority",
     "restore-keys --prefix",
+    "restore-keys --exclude",
     "restore-keys --revision",
     "restore-keys --time",
     "restore-keys --from",

@@ -1,8 +1,9 @@
 //! `mainstay backup`: the state of a cluster's archive, its content, and tests of it.
 //!
-//! `status`, `now` and `drills` ask the nodes. `list` and `verify` read the archive itself, on the
-//! machine that runs the command, so they also work when the cluster is gone.
+//! `status`, `now` and `drills` ask the nodes. `list`, `verify` and `lost-writes` read the archive
+//! itself, on the machine that runs the command, so they also work when the cluster is gone.
 
+mod key;
 mod listing;
 
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use clap::{Args, Subcommand};
 use mainstay_client::{Backup, BackupPoint, Client, Drill};
 use mainstay_node::{
     recovery::Progress,
-    restoring::{Archive, Source, Target, verify_archive},
+    restoring::{Archive, ClusterName, Source, verify_archive},
 };
 use serde_json::json;
 
@@ -24,6 +25,8 @@ use crate::{
     screen::{Screen, line},
     table::Table,
 };
+
+pub(crate) use key::KeyFileArgument;
 
 #[derive(Debug, Args)]
 #[command(
@@ -45,6 +48,11 @@ enum BackupCommand {
     Now,
     /// Read the whole archive and compare every state hash
     Verify(ArchiveArguments),
+    /// Show the writes that a former primary had and a failover lost
+    LostWrites(ArchiveArguments),
+    /// Make or show a file with keys that encrypt the archive
+    #[command(subcommand)]
+    Key(key::KeyCommand),
     /// List the restore drills of a node, or start one
     Drills {
         /// Start a drill now, and do not wait for it
@@ -63,9 +71,12 @@ struct ArchiveArguments {
     /// The archive, by its URL or folder [default: that of the cluster]
     #[arg(long, value_name = "URL", env = "MAINSTAY_FROM", hide_env_values = true)]
     from: Option<String>,
-    /// Whose archive to take, if several clusters have one there [default: that of the cluster]
+    /// Whose archive to take, if several clusters have one there: an id, or a directory name
+    /// [default: that of the cluster]
     #[arg(long, value_name = "ID", env = "MAINSTAY_CLUSTER")]
-    cluster: Option<u64>,
+    cluster: Option<ClusterName>,
+    #[command(flatten)]
+    key_file: KeyFileArgument,
 }
 
 impl BackupArguments {
@@ -83,10 +94,14 @@ pub(crate) async fn run(
     match arguments.command {
         BackupCommand::Status => status(client, output).await,
         BackupCommand::List(archive) => {
-            let archive = archive.open(client).await?;
-            listing::show(&archive, output).await?;
+            listing::bases(&archive.open(client).await?.0, output).await?;
             Ok(Exit::Done)
         }
+        BackupCommand::LostWrites(archive) => {
+            listing::lost_writes(&archive.open(client).await?.0, output).await?;
+            Ok(Exit::Done)
+        }
+        BackupCommand::Key(command) => key::run(&command, output).map(|()| Exit::Done),
         BackupCommand::Now => {
             let base = client.archive_base().await?.value;
             match output {
@@ -98,8 +113,8 @@ pub(crate) async fn run(
             Ok(Exit::Done)
         }
         BackupCommand::Verify(archive) => {
-            let archive = archive.open(client).await?;
-            verify(&archive, output).await
+            let (archive, current_chain) = archive.open(client).await?;
+            verify(&archive, current_chain, output).await
         }
         BackupCommand::Drills { start: true, .. } => {
             let started = client.start_drill().await?.value.started;
@@ -126,17 +141,19 @@ pub(crate) async fn run(
 }
 
 impl ArchiveArguments {
-    /// The named archive, or that of the cluster.
-    async fn open(&self, client: &Client) -> anyhow::Result<Archive> {
-        let (from, cluster) = match &self.from {
-            Some(from) => (from.clone(), self.cluster),
+    /// The named archive; or that of the cluster, and then also the chain that the cluster uses now.
+    async fn open(&self, client: &Client) -> anyhow::Result<(Archive, Option<String>)> {
+        let keys = self.key_file.read()?;
+        let (from, cluster, chain) = match &self.from {
+            Some(from) => (from.clone(), self.cluster, None),
             None => {
-                let (place, cluster) = archive_of(client).await?;
-                (place, Some(self.cluster.unwrap_or(cluster)))
+                let (url, Backup { cluster_id, chain, .. }) = archive_of(client).await?;
+                let chain = chain.filter(|_chain| self.cluster.is_none());
+                (url, self.cluster.or(Some(cluster_id.into())), chain)
             }
         };
-        match Source::find(&from, cluster).await? {
-            Source::Archive(archive) => Ok(archive.chain_with(Target::Newest).await?),
+        match Source::find(&from, cluster, &keys).await? {
+            Source::Archive(archive) => Ok((archive, chain)),
             Source::File(path) => {
                 let why = format!("{} is a file; --from is the URL of an archive", path.display());
                 Err(UsageError(why).into())
@@ -145,14 +162,27 @@ impl ArchiveArguments {
     }
 }
 
-/// Where the archive of the cluster is, and the id of the cluster.
-pub(crate) async fn archive_of(client: &Client) -> anyhow::Result<(String, u64)> {
+/// The whole URL of the cluster's archive, and its state.
+pub(crate) async fn archive_of(client: &Client) -> anyhow::Result<(String, Backup)> {
     let backup = client.backup().await;
     let backup =
         backup.context("the cluster cannot say where its archive is; name it with --from")?;
-    let none = "this cluster has no archive; name one with --from";
-    let place = backup.value.archive.ok_or_else(|| Refusal(none.to_owned()))?;
-    Ok((place, backup.value.cluster_id))
+    Ok((url_of(&backup.value)?, backup.value))
+}
+
+fn url_of(backup: &Backup) -> Result<String, Refusal> {
+    match (&backup.url, &backup.archive) {
+        (Some(url), _) => Ok(url.clone()),
+        (None, Some(place)) if place.starts_with("file://") => Ok(place.clone()),
+        // Without its endpoint, signed requests would go to another service.
+        (None, Some(place)) => Err(Refusal(format!(
+            "the cluster archives to {place}, and this node is too old to tell the settings of that \
+             URL, such as its endpoint; give the whole URL with --from"
+        ))),
+        (None, None) => {
+            Err(Refusal("this cluster has no archive; name one with --from".to_owned()))
+        }
+    }
 }
 
 /// Shows the state of the archive; a failing archive has an exit code of its own.
@@ -179,6 +209,9 @@ fn status_text(backup: &Backup) -> String {
         ("not_archived_bytes", backup.log_bytes.to_string()),
         ("gaps", backup.gaps.to_string()),
     ];
+    if !backup.keys.is_empty() {
+        rows.push(("keys", backup.keys.join(", ")));
+    }
     if let Some(trouble) = &backup.trouble {
         rows.push(("trouble", trouble.clone()));
     }
@@ -193,11 +226,25 @@ fn point(point: &BackupPoint) -> String {
     format!("revision {revision} of {} UTC", show_time(point.time_ms))
 }
 
-async fn verify(archive: &Archive, output: Output) -> anyhow::Result<Exit> {
+/// `current_chain` is the chain that the cluster uses now, which the history must lead to.
+async fn verify(
+    archive: &Archive,
+    current_chain: Option<String>,
+    output: Output,
+) -> anyhow::Result<Exit> {
     let progress: Arc<dyn Progress> = Arc::new(Bar::default());
-    let found = Box::pin(verify_archive(archive, &progress)).await?;
+    let mut found = Box::pin(verify_archive(archive, &progress)).await?;
+    let chains: Vec<_> = found.chains.iter().map(|id| format!("{id:016x}")).collect();
+    if let Some(current) = current_chain.filter(|current| !chains.contains(current)) {
+        found.problems.push(format!(
+            "the cluster uses the chain {current}, but the last segment of chain {}, which leads \
+             on to it, is missing or damaged; verify and restore later points with --cluster {current}",
+            chains.last().map_or("", String::as_str),
+        ));
+    }
     if output == Output::Json {
         json_line(&json!({
+            "chains": chains,
             "bases": found.bases.to_string(),
             "segments": found.segments.to_string(),
             "hashes_compared": found.comparisons.to_string(),
@@ -206,8 +253,9 @@ async fn verify(archive: &Archive, output: Output) -> anyhow::Result<Exit> {
     } else {
         let problems = found.problems.iter().map(|problem| format!("problem\t{problem}\n"));
         line(&format!(
-            "{}bases read: {}, segments: {}, state hashes compared: {}; {}",
+            "{}chains read: {}, bases: {}, segments: {}, state hashes compared: {}; {}",
             problems.collect::<String>(),
+            chains.len(),
             found.bases,
             found.segments,
             found.comparisons,
@@ -245,6 +293,18 @@ fn json_line(document: &serde_json::Value) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_bucket_is_not_opened_without_its_settings() {
+        let url = |archive: &str, url: Option<&str>| {
+            let (archive, url) = (Some(archive.to_owned()), url.map(str::to_owned));
+            url_of(&Backup { archive, url, ..Backup::default() }).map_err(|refusal| refusal.0)
+        };
+        let whole = "s3://bucket/path?endpoint=http://127.0.0.1:9000";
+        assert_eq!(url("s3://bucket/path", Some(whole)).as_deref(), Ok(whole));
+        assert_eq!(url("file:///backup", None).as_deref(), Ok("file:///backup"));
+        assert!(url("s3://bucket/path", None).is_err_and(|why| why.contains("--from")));
+    }
 
     #[test]
     fn a_drill_shows_how_long_it_took_and_what_would_be_lost() {

@@ -11,11 +11,14 @@ use std::{path::PathBuf, sync::Arc};
 use clap::Args;
 use mainstay_node::{
     recovery::Progress,
-    restoring::{Restoration, Source, Target, check_place},
+    restoring::{ClusterName, Restoration, Source, Target, check_place},
 };
 
 use crate::{
-    commands::recover::{Bar, is_confirmed},
+    commands::{
+        backup::KeyFileArgument,
+        recover::{Bar, is_confirmed},
+    },
     exit::{Exit, Refusal, UsageError},
     output::Output,
     point_in_time::parse_point_in_time,
@@ -53,15 +56,17 @@ pub(crate) struct SourceArguments {
     /// The archive, by its URL or folder, or a file of `mainstay` or `etcdctl snapshot save`
     #[arg(long, value_name = "URL|FILE")]
     pub(crate) from: String,
-    /// Whose archive to take, if several clusters have one there
+    /// Whose archive to take, if several clusters have one there: an id, or a directory name
     #[arg(long, value_name = "ID")]
-    pub(crate) cluster: Option<u64>,
+    pub(crate) cluster: Option<ClusterName>,
     /// The state at this revision [default: the newest]
     #[arg(long, value_name = "REVISION", conflicts_with = "time")]
     pub(crate) revision: Option<u64>,
     /// The state at this time, such as 2026-12-19T17:30:00Z or '10m ago'
     #[arg(long, value_name = "TIME", value_parser = parse_point_in_time)]
     pub(crate) time: Option<u64>,
+    #[command(flatten)]
+    pub(crate) key_file: KeyFileArgument,
 }
 
 impl SourceArguments {
@@ -70,7 +75,8 @@ impl SourceArguments {
         &self,
         progress: &Arc<dyn Progress>,
     ) -> anyhow::Result<Restoration> {
-        match Source::find(&self.from, self.cluster).await? {
+        let keys = self.key_file.read()?;
+        match Source::find(&self.from, self.cluster, &keys).await? {
             Source::Archive(archive) => {
                 Ok(Restoration::of_archive(&archive, self.target(), progress).await?)
             }
@@ -79,7 +85,7 @@ impl SourceArguments {
                     archive with --from";
                 Err(UsageError(why.to_owned()).into())
             }
-            Source::File(path) => Ok(Restoration::of_file(&path, progress)?),
+            Source::File(path) => Ok(Restoration::of_file(&path, &keys, progress)?),
         }
     }
 

@@ -1,9 +1,9 @@
-//! `mainstay restore-keys`: puts the keys of a prefix back in a running cluster.
+//! `mainstay restore-keys`: puts the keys of some prefixes back in a running cluster.
 //!
 //! The old state is read from the cluster's own history, or restored in memory from its archive if
 //! that revision is compacted or a time is given. The difference is shown first; then it is written with ordinary
 //! transactions of bounded size. Each requires that its keys are still as they were shown, so a write
-//! that happens meanwhile is never overwritten.
+//! that happens meanwhile is never overwritten: that key is skipped, and the others are put back.
 
 mod difference;
 
@@ -11,16 +11,19 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use clap::Args;
-use difference::{Change, Difference};
+use difference::{Change, Difference, transaction};
 use mainstay_client::{
     CallError, Client, Failure, KeyValue, PageRequest, RangeQuery, TxnRequest, command::KeyRange,
 };
-use mainstay_node::{recovery::Progress, restoring::Restoration};
+use mainstay_node::{
+    recovery::Progress,
+    restoring::{ClusterName, Restoration},
+};
 use serde_json::json;
 
 use crate::{
     commands::{
-        backup::archive_of,
+        backup::{KeyFileArgument, archive_of},
         recover::{Bar, is_confirmed},
         restore::SourceArguments,
     },
@@ -42,9 +45,12 @@ const LISTED_MAX: usize = 20;
     else from its archive."
 )]
 pub(crate) struct RestoreKeysArguments {
-    /// What the keys start with; '' for all
+    /// What the keys start with; '' for all. Can be repeated
+    #[arg(long, value_name = "PREFIX", required = true)]
+    prefix: Vec<String>,
+    /// Leave the keys that start with this as they are. Can be repeated
     #[arg(long, value_name = "PREFIX")]
-    prefix: String,
+    exclude: Vec<String>,
     /// Put them back as they were at this revision
     #[arg(long, value_name = "REVISION", required_unless_present = "time")]
     #[arg(conflicts_with = "time")]
@@ -55,9 +61,11 @@ pub(crate) struct RestoreKeysArguments {
     /// The archive, by its URL or folder [default: that of the cluster]
     #[arg(long, value_name = "URL")]
     from: Option<String>,
-    /// Whose archive to take, if several clusters have one there
+    /// Whose archive to take, if several clusters have one there: an id, or a directory name
     #[arg(long, value_name = "ID", requires = "from")]
-    cluster: Option<u64>,
+    cluster: Option<ClusterName>,
+    #[command(flatten)]
+    key_file: KeyFileArgument,
     /// Show the difference, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -70,6 +78,19 @@ impl RestoreKeysArguments {
     /// Whether the command may change the cluster.
     pub(crate) const fn changes_something(&self) -> bool {
         !self.dry_run
+    }
+
+    /// The ranges to read.
+    fn prefixes(&self) -> impl Iterator<Item = Bytes> {
+        self.prefix.iter().map(|prefix| Bytes::copy_from_slice(prefix.as_bytes()))
+    }
+
+    /// Adds those of `found` that are not excluded to `pairs`.
+    fn select(&self, found: impl IntoIterator<Item = KeyValue>, pairs: &mut Pairs) {
+        let is_selected = |pair: &KeyValue| {
+            !self.exclude.iter().any(|prefix| pair.key.starts_with(prefix.as_bytes()))
+        };
+        pairs.extend(found.into_iter().filter(is_selected).map(|pair| (pair.key.clone(), pair)));
     }
 }
 
@@ -85,40 +106,71 @@ pub(crate) async fn run(
         return Err(UsageError(why.to_owned()).into());
     }
     let (then, revision) = Box::pin(old_pairs(&arguments, client)).await?;
-    let now = pairs_at(client, &arguments.prefix, None).await?;
+    let now = pairs_at(client, &arguments, None).await?;
     let difference = Difference::between(&then, &now);
     drop((then, now));
     if output != Output::Json {
-        line(text(&difference, &arguments.prefix, revision).trim_end())?;
+        line(text(&difference, &arguments, revision).trim_end())?;
     }
     let is_asked = !arguments.dry_run && !arguments.yes && !difference.changes.is_empty();
     if is_asked && !is_confirmed("Write this difference")? {
         return Err(Refusal("the answer was not yes: nothing was done".to_owned()).into());
     }
-    let mut written = 0;
-    let mut overtaken = 0;
-    if !arguments.dry_run {
-        for txn in difference.transactions() {
-            let keys = txn.compares.len();
-            let answer = client.txn(TxnRequest::new(txn)).await.inspect_err(|_error| {
+    let outcome = if arguments.dry_run {
+        Outcome::default()
+    } else {
+        put_back(&difference, client, output).await?
+    };
+    report(&difference, revision, &outcome, &arguments, output)?;
+    Ok(if outcome.skipped.is_empty() { Exit::Done } else { Exit::NotHeld })
+}
+
+/// What became of the changes.
+#[derive(Default)]
+struct Outcome {
+    written: usize,
+    /// The keys that were written by others since they were read.
+    skipped: Vec<Bytes>,
+}
+
+/// Writes the difference. A batch whose condition fails is halved, until the keys that have changed
+/// are alone; that takes fewer than two transactions a key.
+async fn put_back(
+    difference: &Difference,
+    client: &Client,
+    output: Output,
+) -> Result<Outcome, CallError> {
+    let mut outcome = Outcome::default();
+    let mut batches = difference.batches();
+    batches.reverse();
+    while let Some(batch) = batches.pop() {
+        let answer =
+            client.txn(TxnRequest::new(transaction(batch))).await.inspect_err(|_error| {
+                let written = outcome.written;
                 let text =
                     format!("{written} keys were put back before this error; repeat the command");
                 note(&text, output);
             })?;
-            if answer.value.outcome.succeeded { written += keys } else { overtaken += keys }
+        if answer.value.outcome.succeeded {
+            outcome.written += batch.len();
+        } else if let [busy] = batch {
+            outcome.skipped.push(busy.key().clone());
+        } else {
+            let (first, second) = batch.split_at(batch.len() / 2);
+            batches.extend([second, first]);
         }
     }
-    report(&difference, revision, (written, overtaken), &arguments, output)?;
-    Ok(if overtaken > 0 { Exit::NotHeld } else { Exit::Done })
+    Ok(outcome)
 }
 
 fn report(
     difference: &Difference,
     revision: u64,
-    (written, overtaken): (usize, usize),
+    Outcome { written, skipped }: &Outcome,
     arguments: &RestoreKeysArguments,
     output: Output,
 ) -> anyhow::Result<()> {
+    let skipped: Vec<_> = skipped.iter().map(|key| escaped(key)).collect();
     if output == Output::Json {
         let mut screen = Screen::new();
         screen.json(&json!({
@@ -128,18 +180,21 @@ fn report(
             "unchanged": difference.unchanged.to_string(),
             "leased": difference.leased.to_string(),
             "done": written.to_string(),
-            "overtaken": overtaken.to_string(),
+            "overtaken": skipped.len().to_string(),
+            "skipped": skipped,
         }))?;
         return screen.finish();
     }
     if arguments.dry_run || difference.changes.is_empty() {
         return Ok(());
     }
-    line(&format!("{} put back", count(written as u64, "key was", "keys were")))?;
-    if overtaken > 0 {
+    let named: String = skipped.iter().map(|key| format!("  skipped\t{key}\n")).collect();
+    line(&format!("{named}{} put back", count(*written as u64, "key was", "keys were")))?;
+    if !skipped.is_empty() {
         let text = format!(
-            "{overtaken} keys were not, because some of them were written meanwhile: repeat the \
-             command to see the difference that is left"
+            "{} written meanwhile and skipped: repeat the command, or leave keys that programs \
+             keep writing out with --exclude",
+            count(skipped.len() as u64, "key was", "keys were"),
         );
         note(&text, output);
     }
@@ -153,7 +208,7 @@ async fn old_pairs(
 ) -> anyhow::Result<(Pairs, u64)> {
     let RestoreKeysArguments { revision, time, .. } = *arguments;
     if let (Some(revision), None) = (revision, &arguments.from) {
-        match pairs_at(client, &arguments.prefix, Some(revision)).await {
+        match pairs_at(client, arguments, Some(revision)).await {
             Err(error) if is_compacted(&error) => {
                 tracing::debug!(revision, "compacted; looking into the archive");
             }
@@ -163,14 +218,15 @@ async fn old_pairs(
     let (from, cluster) = match &arguments.from {
         Some(from) => (from.clone(), arguments.cluster),
         None => {
-            let (from, cluster) = archive_of(client).await?;
-            (from, Some(cluster))
+            let (from, backup) = archive_of(client).await?;
+            (from, Some(backup.cluster_id.into()))
         }
     };
-    let source = SourceArguments { from, cluster, revision, time };
+    let key_file = arguments.key_file.clone();
+    let source = SourceArguments { from, cluster, revision, time, key_file };
     let progress: Arc<dyn Progress> = Arc::new(Bar::default());
     let restoration = Box::pin(source.restore(&progress)).await?;
-    pairs_of(&restoration, &arguments.prefix)
+    pairs_of(&restoration, arguments)
 }
 
 fn is_compacted(error: &CallError) -> bool {
@@ -178,34 +234,47 @@ fn is_compacted(error: &CallError) -> bool {
 }
 
 /// The pairs of a restored state.
-fn pairs_of(restoration: &Restoration, prefix: &str) -> anyhow::Result<(Pairs, u64)> {
-    let prefix = Bytes::copy_from_slice(prefix.as_bytes());
-    let found = restoration.store().range(&RangeQuery::new(KeyRange::prefix(prefix)))?;
-    let pairs = found.pairs.into_iter().map(|pair| (pair.key.clone(), pair)).collect();
+fn pairs_of(
+    restoration: &Restoration,
+    arguments: &RestoreKeysArguments,
+) -> anyhow::Result<(Pairs, u64)> {
+    let mut pairs = Pairs::new();
+    for prefix in arguments.prefixes() {
+        let found = restoration.store().range(&RangeQuery::new(KeyRange::prefix(prefix)))?;
+        arguments.select(found.pairs, &mut pairs);
+    }
     Ok((pairs, restoration.summary().revision))
 }
 
 /// The pairs in the cluster at a revision, or now.
 async fn pairs_at(
     client: &Client,
-    prefix: &str,
+    arguments: &RestoreKeysArguments,
     revision: Option<u64>,
 ) -> Result<Pairs, CallError> {
-    let prefix = Bytes::copy_from_slice(prefix.as_bytes());
-    let mut pages = client.pages(PageRequest { prefix, revision, ..PageRequest::default() });
     let mut pairs = Pairs::new();
-    while let Some(page) = pages.next().await? {
-        pairs.extend(page.pairs.into_iter().map(|pair| (pair.key.clone(), pair)));
+    for prefix in arguments.prefixes() {
+        let mut pages = client.pages(PageRequest { prefix, revision, ..PageRequest::default() });
+        while let Some(page) = pages.next().await? {
+            arguments.select(page.pairs, &mut pairs);
+        }
     }
     Ok(pairs)
 }
 
 /// The difference, for the user to decide on.
-fn text(difference: &Difference, prefix: &str, revision: u64) -> String {
+fn text(difference: &Difference, arguments: &RestoreKeysArguments, revision: u64) -> String {
+    let quoted = |prefixes: &[String]| {
+        let each = prefixes.iter().map(|prefix| format!("'{}'", escaped(prefix.as_bytes())));
+        each.collect::<Vec<_>>().join(" or ")
+    };
+    let mut prefixes = quoted(&arguments.prefix);
+    if !arguments.exclude.is_empty() {
+        prefixes.push_str(&format!(", but not {},", quoted(&arguments.exclude)));
+    }
     let mut text = format!(
-        "Keys with the prefix '{}' as of revision {revision}: {} to write, {} to delete, {} as they \
-         were\n",
-        escaped(prefix.as_bytes()),
+        "Keys with the prefix {prefixes} as of revision {revision}: {} to write, {} to delete, {} as \
+         they were\n",
         difference.writes(),
         difference.deletions(),
         difference.unchanged,

@@ -93,6 +93,9 @@ pub(crate) struct ServeArguments {
     /// When to test restores from the archive, in cron's syntax and UTC, or off [default: 0 3 * * *]
     #[arg(long, value_name = "CRON")]
     archive_drills: Option<String>,
+    /// Encrypt the archive with the keys in this file, which `mainstay backup key new` makes
+    #[arg(long, value_name = "FILE")]
+    archive_key_file: Option<PathBuf>,
     /// When a write is acknowledged: before, bounded or after it is archived [default: before]
     #[arg(long, value_name = "WHEN")]
     archive_ack: Option<String>,
@@ -162,6 +165,7 @@ impl ServeArguments {
             archive_daily_days: self.archive_daily_days,
             archive_log_bytes: self.archive_log_bytes,
             archive_drills: self.archive_drills,
+            archive_key_file: self.archive_key_file,
             archive_ack: self.archive_ack,
             standby_of: self.standby_of,
             standby_cluster: self.standby_cluster,

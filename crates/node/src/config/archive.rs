@@ -7,6 +7,7 @@ use mainstay_disaster_recovery::RetentionRule;
 use mainstay_object_store::Location;
 
 use super::{ConfigError, Options};
+use crate::key_file::{KeyFile, Keys};
 
 /// The default bytes of log that are kept while they cannot be archived: an hour of a thousand
 /// writes a second with a kilobyte each.
@@ -21,6 +22,10 @@ const DRILLS_DEFAULT: &str = "0 3 * * *";
 /// The longest retention, ten years: a longer one is unlikely to be worth its storage cost.
 const DAYS_MAX: u64 = 3_650;
 
+/// The variables from which the client of S3 takes an endpoint that the URL does not name.
+const S3_ENDPOINT_VARIABLES: [&str; 3] =
+    ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
+
 /// Where and how a cluster is archived.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveConfig {
@@ -32,6 +37,8 @@ pub struct ArchiveConfig {
     pub log_bytes: u64,
     /// When to test restores, in cron's syntax; `None` for only on request.
     pub drills: Option<String>,
+    /// The keys that encrypt the archive; `None` if it is written in the clear.
+    pub key_file: Option<KeyFile>,
 }
 
 impl ArchiveConfig {
@@ -62,7 +69,38 @@ impl ArchiveConfig {
             "archive_drills",
             options.archive_drills.as_deref().unwrap_or(DRILLS_DEFAULT),
         )?;
-        Ok(Some(Self { url, retention, log_bytes, drills }))
+        let key_file = options.archive_key_file.as_deref().map(KeyFile::read).transpose()?;
+        Ok(Some(Self { url, retention, log_bytes, drills, key_file }))
+    }
+
+    pub(crate) fn keys(&self) -> Keys {
+        self.key_file.as_ref().map(|file| file.keys.clone()).unwrap_or_default()
+    }
+
+    /// The URL by which another process reaches the same archive: a folder by its absolute path,
+    /// and a bucket with the endpoint, also if this node has that from an environment `variable`.
+    pub(crate) fn whole_url(&self, variable: impl Fn(&str) -> Option<String>) -> String {
+        let url = self.url.trim();
+        match Location::parse(url) {
+            Ok(Location::Folder(path)) => {
+                std::path::absolute(&path).unwrap_or(path).display().to_string()
+            }
+            Ok(Location::Cloud(cloud))
+                if cloud.service.scheme() == "s3" && !cloud.settings.contains_key("endpoint") =>
+            {
+                let separator = if url.contains('?') { '&' } else { '?' };
+                let mut endpoints = S3_ENDPOINT_VARIABLES.into_iter().filter_map(variable);
+                // Credentials in an endpoint must not be published.
+                let endpoint = endpoints
+                    .find(|endpoint| !endpoint.trim().is_empty())
+                    .filter(|endpoint| !endpoint.contains(['@', '?', '&']));
+                endpoint.map_or_else(
+                    || url.to_owned(),
+                    |endpoint| format!("{url}{separator}endpoint={}", endpoint.trim()),
+                )
+            }
+            _complete => url.to_owned(),
+        }
     }
 }
 
@@ -98,6 +136,25 @@ mod tests {
             ..Options::default()
         };
         Ok(ArchiveConfig::of(&options.trimmed())?.and_then(|archive| archive.drills))
+    }
+
+    #[test]
+    fn the_whole_url_has_every_setting_and_the_endpoint_of_the_environment() {
+        let whole = |url: &str, endpoint: &str| {
+            let options = Options { archive: Some(url.to_owned()), ..Options::default() };
+            let archive = ArchiveConfig::of(&options).expect("is valid").expect("has one");
+            archive.whole_url(|name| (name == "AWS_ENDPOINT_URL").then(|| endpoint.to_owned()))
+        };
+        let named = "s3://b/p?endpoint=http://127.0.0.1:1&path_style=true";
+        assert_eq!(whole(named, "http://127.0.0.1:2"), named);
+        assert_eq!(whole("s3://b/p", "http://127.0.0.1:2"), "s3://b/p?endpoint=http://127.0.0.1:2");
+        assert_eq!(
+            whole("s3://b?region=r", "http://[::1]"),
+            "s3://b?region=r&endpoint=http://[::1]"
+        );
+        assert_eq!(whole("s3://b/p", "http://ann:hunter2@127.0.0.1"), "s3://b/p");
+        assert_eq!(whole("gs://b/p", "http://127.0.0.1:2"), "gs://b/p");
+        assert!(whole("relative", "").starts_with('/'));
     }
 
     #[test]

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use mainstay_object_store::LocationError;
 use mainstay_service::ProtectionError;
 
+use crate::key_file::KeyFileError;
+
 /// An invalid configuration. The node has not changed anything yet.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
@@ -68,6 +70,9 @@ pub enum ConfigError {
     /// The URL of the archive. It is not repeated, because it may contain credentials.
     #[error("the option archive cannot be used")]
     Archive(#[source] LocationError),
+    /// The key file of the archive.
+    #[error("the option archive_key_file cannot be used")]
+    KeyFile(#[from] KeyFileError),
     /// An option whose value is not repeated, because it may contain a token or does not matter.
     #[error("the option {option} cannot be used: {why}")]
     Unusable {

@@ -57,6 +57,8 @@ pub struct Options {
     pub archive_log_bytes: Option<u64>,
     /// When to test restores from the archive, in cron's syntax, or `off`.
     pub archive_drills: Option<String>,
+    /// The file with the keys that encrypt the archive.
+    pub archive_key_file: Option<PathBuf>,
     /// When a write is acknowledged: before, bounded or after it is archived.
     pub archive_ack: Option<String>,
     /// The archive of the primary whose standby a new cluster becomes.
@@ -92,7 +94,7 @@ pub struct Options {
 impl Options {
     /// The names of all options as written in the file. Flags use dashes, and environment variables
     /// capitals.
-    pub const NAMES: [&'static str; 59] = [
+    pub const NAMES: [&'static str; 60] = [
         "name",
         "data_dir",
         "client_addr",
@@ -113,6 +115,7 @@ impl Options {
         "archive_daily_days",
         "archive_log_bytes",
         "archive_drills",
+        "archive_key_file",
         "archive_ack",
         "standby_of",
         "standby_cluster",
@@ -187,6 +190,7 @@ impl Options {
             archive_daily_days: self.archive_daily_days.or(lower.archive_daily_days),
             archive_log_bytes: self.archive_log_bytes.or(lower.archive_log_bytes),
             archive_drills: self.archive_drills.or(lower.archive_drills),
+            archive_key_file: self.archive_key_file.or(lower.archive_key_file),
             archive_ack: self.archive_ack.or(lower.archive_ack),
             standby_of: self.standby_of.or(lower.standby_of),
             standby_cluster: self.standby_cluster.or(lower.standby_cluster),
@@ -309,6 +313,7 @@ impl Options {
             }
             "archive" => self.archive = owned(),
             "archive_drills" => self.archive_drills = owned(),
+            "archive_key_file" => self.archive_key_file = Some(PathBuf::from(text)),
             "archive_ack" => self.archive_ack = owned(),
             "standby_of" => self.standby_of = owned(),
             "standby_cluster" => self.standby_cluster = owned(),

@@ -65,6 +65,7 @@ const EVERY_OPTION: &str = r#"
         archive_daily_days = 10
         archive_log_bytes = 100_000_000
         archive_drills = "0 4 * * *"
+        archive_key_file = "/etc/archive.keys"
         archive_ack = "after"
         standby_of = "s3://backups/n1"
         standby_cluster = "7"
@@ -130,6 +131,7 @@ fn every_option_can_be_set_in_the_file_and_in_the_environment() {
         ("ARCHIVE_DAILY_DAYS", "10"),
         ("ARCHIVE_LOG_BYTES", "100000000"),
         ("ARCHIVE_DRILLS", "0 4 * * *"),
+        ("ARCHIVE_KEY_FILE", "/etc/archive.keys"),
         ("ARCHIVE_ACK", "after"),
         ("STANDBY_OF", "s3://backups/n1"),
         ("STANDBY_CLUSTER", "7"),

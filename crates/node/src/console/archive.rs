@@ -60,14 +60,7 @@ mod tests {
             archives: true,
             oldest: Some(point(400_000)),
             newest: Some(point(998_000)),
-            newest_base: None,
-            lag_ms: 0.0,
-            log_bytes: 0,
-            log_bytes_max: 0,
-            failures: 0,
-            gaps: 0,
-            trouble: None,
-            successor: None,
+            ..Backup::default()
         };
         let drill = Drill { started_ms: 940_000, restore_ms: 2_100, ..Drill::default() };
         let text = shown(&backup, Some(&drill));

@@ -4,6 +4,7 @@
 
 mod archive;
 mod certificates;
+mod encryption;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -13,6 +14,7 @@ use mainstay_world::whole_ms;
 use super::{Examined, Finding, Told};
 use archive::archive;
 use certificates::certificates;
+use encryption::encryption;
 
 /// Syncs above this make writes slow.
 const SYNC_MS_WARN: f64 = 10.0;
@@ -73,6 +75,8 @@ pub(super) fn judge(examined: &Examined) -> Vec<Finding> {
         findings.extend(certificates(told));
         findings.extend(told.backup.as_ref().and_then(|backup| archive(&name(told), backup)));
     }
+    let backups = told.iter().filter_map(|told| Some((name(told), told.backup.as_ref()?)));
+    findings.extend(encryption(backups));
     findings.push(lag(&told));
     findings
 }

@@ -17,7 +17,12 @@ pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered 
     let context = context::take(&mut request);
     node.door.require(&context, "backup_status", Access::Status).await?;
     Query::parse(request.uri().query(), &[])?;
-    Ok(answer::json(node.front.stamp.now(), &report(node.archiver(), node.door.consensus())))
+    let mut backup = report(node.archiver(), node.door.consensus());
+    if let Some(archive) = &node.reliability.archive_config {
+        backup.url = Some(archive.whole_url(|name| std::env::var(name).ok()));
+        backup.keys = archive.keys().names();
+    }
+    Ok(answer::json(node.front.stamp.now(), &backup))
 }
 
 /// `POST /v1/backup/base`.
@@ -29,10 +34,20 @@ pub(crate) async fn archive_base(node: Arc<RunningNode>, mut request: Asked) -> 
     json::parse_nothing(&body)?;
     node.door.may_back_up(&context).await?;
     let archiver = node.archiver().ok_or_else(no_archive)?;
-    let base = archiver.write_base().await.map_err(|error| {
-        let detail = format!("no base was archived: {}", with_causes(&error));
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "archive", "The archive failed", detail)
-    })?;
+    let failed = |status, why: String| {
+        let detail = format!("no base was archived: {why}");
+        Problem::new(status, "archive", "The archive failed", detail)
+    };
+    // A node that cannot read the chain may have the wrong key, or none. Its base would be
+    // unreadable for the others, or in the clear. Clients do not retry a conflict.
+    let status = archiver.status();
+    if let Some(trouble) = status.trouble.filter(|_trouble| status.newest.is_none()) {
+        return Err(failed(StatusCode::CONFLICT, trouble));
+    }
+    let base = archiver
+        .write_base()
+        .await
+        .map_err(|error| failed(StatusCode::SERVICE_UNAVAILABLE, with_causes(&error)))?;
     Ok(answer::json(node.front.stamp.now(), &point(base.at)))
 }
 

@@ -1,8 +1,9 @@
-//! Reads a snapshot that was saved to a file: one of this program, or a database file of etcd.
+//! Reads a snapshot that was saved to a file: one of this program, clear or encrypted, or a
+//! database file of etcd.
 
 use std::{
     fs::File,
-    io::{self, Read as _},
+    io::{self, Read as _, Seek as _},
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     sync::Arc,
@@ -10,8 +11,8 @@ use std::{
 
 use mainstay_consensus::{UnknownRules, Versions};
 use mainstay_disaster_recovery::{
-    Digest, SNAPSHOT_FILE_MAGIC, SnapshotFileFault, SnapshotFileHead, SnapshotFilePart,
-    SnapshotFileReader,
+    DecryptError, Decryptor, Digest, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC, KeyId, Keys,
+    SNAPSHOT_FILE_MAGIC, SnapshotFileFault, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,
 };
 use mainstay_etcd::{DatabaseSource, SavedDatabase, SavedDatabaseError};
 use mainstay_kv::{RestoreError, StatedPosition, Store, StoreRestore};
@@ -77,6 +78,19 @@ pub enum SavedFileError {
         #[source]
         fault: SnapshotFileFault,
     },
+    /// The key is missing, or the file fails authentication.
+    #[error(
+        "{} cannot be restored: {fault}{}",
+        path.display(),
+        if fault.is_damage() { "; use another copy of it" } else { "" }
+    )]
+    Decrypt {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        #[source]
+        fault: DecryptError,
+    },
     /// The content is not a store.
     #[error("{} cannot be restored: {fault}; use another copy of it", path.display())]
     Content {
@@ -113,10 +127,12 @@ pub struct SnapshotStatus {
     pub head: SnapshotFileHead,
     /// The position of the store, and its hash.
     pub position: StatedPosition,
-    /// The digest of the file.
+    /// The digest of the file, or of its content if it is encrypted.
     pub digest: Digest,
     /// The length of the file.
     pub bytes: u64,
+    /// The key with which it is encrypted.
+    pub key_id: Option<KeyId>,
 }
 
 /// The content of a saved file.
@@ -128,16 +144,47 @@ pub(super) struct Saved {
     pub(super) epoch: u64,
 }
 
+/// An open file, and what its first bytes say.
+struct Opened {
+    /// Positioned after the head if it is encrypted, else at the start.
+    file: File,
+    len: u64,
+    is_ours: bool,
+    decryptor: Option<Decryptor>,
+}
+
+impl Opened {
+    fn at(path: &Path, keys: &Keys) -> Result<Self, SavedFileError> {
+        let failed = |source| SavedFileError::Read { path: path.to_path_buf(), source };
+        let undecrypted = |fault| SavedFileError::Decrypt { path: path.to_path_buf(), fault };
+        let mut file = File::open(path).map_err(failed)?;
+        let len = file.metadata().map_err(failed)?.len();
+        let mut head = Vec::new();
+        (&file).take(ENCRYPTED_HEAD_LEN as u64).read_to_end(&mut head).map_err(failed)?;
+        if head.starts_with(ENCRYPTED_SNAPSHOT_MAGIC) {
+            let decryptor = Decryptor::of_snapshot(keys, &head).map_err(undecrypted)?;
+            return Ok(Self { file, len, is_ours: true, decryptor: Some(decryptor) });
+        }
+        if !keys.accepts_clear() {
+            return Err(undecrypted(DecryptError::Clear));
+        }
+        file.rewind().map_err(failed)?;
+        Ok(Self { file, len, is_ours: head.starts_with(SNAPSHOT_FILE_MAGIC), decryptor: None })
+    }
+}
+
 /// Reads a whole file into a store.
-pub(super) fn read(path: &Path, progress: &Arc<dyn Progress>) -> Result<Saved, SavedFileError> {
-    let failed = |source| SavedFileError::Read { path: path.to_path_buf(), source };
-    let file = File::open(path).map_err(failed)?;
-    let len = file.metadata().map_err(failed)?.len();
-    progress.begin(format!("reading {}", path.display()), len);
-    let read = if is_ours(&file).map_err(failed)? {
-        read_snapshot(path, file, progress)
+pub(super) fn read(
+    path: &Path,
+    keys: &Keys,
+    progress: &Arc<dyn Progress>,
+) -> Result<Saved, SavedFileError> {
+    let opened = Opened::at(path, keys)?;
+    progress.begin(format!("reading {}", path.display()), opened.len);
+    let read = if opened.is_ours {
+        read_snapshot(path, opened, progress)
     } else {
-        read_database(path, file, len, progress)
+        read_database(path, opened.file, opened.len, progress)
     };
     progress.end();
     read
@@ -147,58 +194,49 @@ pub(super) fn read(path: &Path, progress: &Arc<dyn Progress>) -> Result<Saved, S
 ///
 /// # Errors
 /// [`SavedFileError`].
-pub fn snapshot_status(path: &Path) -> Result<SnapshotStatus, SavedFileError> {
-    let failed = |source| SavedFileError::Read { path: path.to_path_buf(), source };
-    let file = File::open(path).map_err(failed)?;
-    if !is_ours(&file).map_err(failed)? {
+pub fn snapshot_status(path: &Path, keys: &Keys) -> Result<SnapshotStatus, SavedFileError> {
+    let opened = Opened::at(path, keys)?;
+    if !opened.is_ours {
         return Err(SavedFileError::NotOurs { path: path.to_path_buf() });
     }
+    let (bytes, key_id) = (opened.len, opened.decryptor.as_ref().map(Decryptor::key_id));
     let mut restore = StoreRestore::new();
-    let mut bytes = 0;
-    let (head, digest) = read_parts(
-        path,
-        file,
-        |chunk| {
-            // The first chunk has the position; the others are verified by the digest.
-            if restore.stated().is_none() { restore.push(chunk) } else { Ok(()) }
-        },
-        |len| bytes += len,
-    )?;
+    // The first chunk has the position; the others are verified by the digest.
+    let on_chunk =
+        |chunk: &[u8]| if restore.stated().is_none() { restore.push(chunk) } else { Ok(()) };
+    let (head, digest) = read_parts(path, opened, on_chunk, |_len| {})?;
     match restore.stated() {
-        Some(position) => Ok(SnapshotStatus { head, position, digest, bytes }),
+        Some(position) => Ok(SnapshotStatus { head, position, digest, bytes, key_id }),
         None => Err(SavedFileError::Foreign { path: path.to_path_buf() }),
-    }
-}
-
-fn is_ours(file: &File) -> io::Result<bool> {
-    let mut first = [0; SNAPSHOT_FILE_MAGIC.len()];
-    match file.read_exact_at(&mut first, 0) {
-        Ok(()) => Ok(first == *SNAPSHOT_FILE_MAGIC),
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
-        Err(error) => Err(error),
     }
 }
 
 /// Reads a file of this program part by part.
 fn read_parts(
     path: &Path,
-    mut file: File,
+    Opened { mut file, mut decryptor, .. }: Opened,
     mut on_chunk: impl FnMut(&[u8]) -> Result<(), RestoreError>,
     mut on_read: impl FnMut(u64),
 ) -> Result<(SnapshotFileHead, Digest), SavedFileError> {
     let owned = || path.to_path_buf();
     let damaged = |fault| SavedFileError::Damaged { path: owned(), fault };
+    let undecrypted = |fault| SavedFileError::Decrypt { path: owned(), fault };
     let mut reader = SnapshotFileReader::new();
     let (mut head, mut digest) = (None, None);
-    let mut piece = vec![0; PIECE_BYTES];
+    let (mut piece, mut clear) = (vec![0; PIECE_BYTES], Vec::new());
     loop {
         let read = file.read(&mut piece);
         let len = read.map_err(|source| SavedFileError::Read { path: owned(), source })?;
-        if len == 0 {
-            break;
-        }
         on_read(len as u64);
-        reader.push(&piece[..len]);
+        if let Some(ended) = decryptor.take_if(|_decryptor| len == 0) {
+            ended.finish(&mut clear).map_err(undecrypted)?;
+        } else if let Some(decryptor) = &mut decryptor {
+            decryptor.push(&piece[..len], &mut clear).map_err(undecrypted)?;
+        } else {
+            reader.push(&piece[..len]);
+        }
+        reader.push(&clear);
+        clear.clear();
         while let Some(part) = reader.next().map_err(damaged)? {
             match part {
                 SnapshotFilePart::Head(found) => head = Some(found),
@@ -206,6 +244,9 @@ fn read_parts(
                     .map_err(|fault| SavedFileError::Content { path: owned(), fault })?,
                 SnapshotFilePart::End(found) => digest = Some(found),
             }
+        }
+        if len == 0 {
+            break;
         }
     }
     reader.finish().map_err(damaged)?;
@@ -215,12 +256,12 @@ fn read_parts(
 
 fn read_snapshot(
     path: &Path,
-    file: File,
+    opened: Opened,
     progress: &Arc<dyn Progress>,
 ) -> Result<Saved, SavedFileError> {
     let mut restore = StoreRestore::new();
     let on_read = |len| progress.advance(len);
-    let (head, _digest) = read_parts(path, file, |chunk| restore.push(chunk), on_read)?;
+    let (head, _digest) = read_parts(path, opened, |chunk| restore.push(chunk), on_read)?;
     let store = restore.finish();
     let store =
         store.map_err(|fault| SavedFileError::Content { path: path.to_path_buf(), fault })?;

@@ -1,10 +1,58 @@
 //! Where to restore from: an archive, given as a URL or a folder, or a saved file.
 
-use std::{fs, io, path::PathBuf, sync::Arc};
+use std::{fmt, fs, io, path::PathBuf, str::FromStr, sync::Arc};
 
-use mainstay_disaster_recovery::{Archive, ArchiveError};
+use chrono::DateTime;
+use mainstay_disaster_recovery::{Archive, ArchiveError, EncryptedStore, Keys};
 use mainstay_object_store::{Environment, Location, OpenError, open};
 use mainstay_world::ObjectStore;
+
+/// The most clusters that a message lists with their dates, each of which takes several calls.
+const DATED_MAX: usize = 20;
+
+/// A cluster as an operator names it: by its decimal id, or by its hexadecimal directory in the
+/// archive. Sixteen decimal digits can be either; the archive decides.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClusterName {
+    id: Option<u64>,
+    directory: Option<u64>,
+}
+
+impl From<u64> for ClusterName {
+    fn from(id: u64) -> Self {
+        Self { id: Some(id), directory: None }
+    }
+}
+
+impl FromStr for ClusterName {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.trim_end_matches('/');
+        let directory = u64::from_str_radix(text, 16).ok().filter(|_id| text.len() == 16);
+        // Ids are not written with leading zeros, and directories are.
+        let id = text.parse().ok().filter(|_id| directory.is_none() || !text.starts_with('0'));
+        if id.or(directory).is_none() {
+            return Err("it is a decimal cluster id, or a directory name of 16 hexadecimal digits");
+        }
+        Ok(Self { id, directory })
+    }
+}
+
+impl fmt::Display for ClusterName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.id {
+            Some(id) => write!(formatter, "{id}"),
+            None => write!(formatter, "{:016x}", self.directory.unwrap_or_default()),
+        }
+    }
+}
+
+impl ClusterName {
+    fn among(self, clusters: &[u64]) -> Option<u64> {
+        [self.id, self.directory].into_iter().flatten().find(|id| clusters.contains(id))
+    }
+}
 
 /// An archive or a saved file.
 #[derive(Debug)]
@@ -41,33 +89,37 @@ pub enum SourceError {
     },
     /// Several clusters have archived there.
     #[error(
-        "there are archives of several clusters at {place}: {}; name one with --cluster",
-        ids(clusters)
+        "there are archives of several clusters at {place}: {clusters}; name one with --cluster"
     )]
     Several {
         /// Where.
         place: String,
-        /// The clusters.
-        clusters: Vec<u64>,
+        /// The clusters, with their dates.
+        clusters: String,
     },
     /// The named cluster has no archive there.
-    #[error("there is no archive of cluster {cluster} at {place}, but of {}", ids(clusters))]
+    #[error("there is no archive of cluster {cluster} at {place}, but of {clusters}")]
     OtherCluster {
         /// Where.
         place: String,
         /// The wanted cluster.
-        cluster: u64,
-        /// Those that are there.
-        clusters: Vec<u64>,
+        cluster: ClusterName,
+        /// Those that are there, with their dates.
+        clusters: String,
     },
 }
 
 impl Source {
-    /// Finds out what `text` denotes. `cluster` selects one of several archives.
+    /// Finds out what `text` denotes. `cluster` selects one of several archives, and `keys`
+    /// decrypt it.
     ///
     /// # Errors
     /// [`SourceError`].
-    pub async fn find(text: &str, cluster: Option<u64>) -> Result<Self, SourceError> {
+    pub async fn find(
+        text: &str,
+        cluster: Option<ClusterName>,
+        keys: &Keys,
+    ) -> Result<Self, SourceError> {
         if let Location::Folder(path) = Location::parse(text).map_err(OpenError::from)? {
             let found = fs::metadata(&path);
             let found =
@@ -76,7 +128,7 @@ impl Source {
                 return Ok(Self::File(path));
             }
         }
-        let store = open(text, &Environment::of_process())?;
+        let store = EncryptedStore::around(open(text, &Environment::of_process())?, keys.clone());
         archive_in(store, cluster).await.map(Self::Archive)
     }
 }
@@ -84,7 +136,7 @@ impl Source {
 /// The archive of the wanted cluster, or of the only one.
 async fn archive_in(
     store: Arc<dyn ObjectStore>,
-    cluster: Option<u64>,
+    cluster: Option<ClusterName>,
 ) -> Result<Archive, SourceError> {
     let place = store.place().to_owned();
     let clusters = Archive::clusters(Arc::clone(&store)).await?;
@@ -95,16 +147,36 @@ async fn archive_in(
     };
     let id = match (&clusters[..], cluster) {
         ([], _) => return Err(SourceError::Empty { place }),
-        (_, Some(cluster)) if clusters.contains(&cluster) => cluster,
-        (_, Some(cluster)) => return Err(SourceError::OtherCluster { place, cluster, clusters }),
+        (_, Some(cluster)) => match cluster.among(&clusters) {
+            Some(id) => id,
+            None => {
+                let clusters = described(&store, &clusters).await;
+                return Err(SourceError::OtherCluster { place, cluster, clusters });
+            }
+        },
         ([only], None) => *only,
-        (_several, None) => return Err(SourceError::Several { place, clusters }),
+        (_several, None) => {
+            let clusters = described(&store, &clusters).await;
+            return Err(SourceError::Several { place, clusters });
+        }
     };
     Ok(Archive::new(store, id))
 }
 
-fn ids(clusters: &[u64]) -> String {
-    clusters.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
+/// The clusters with their directories, and the times that they cover if those can be read.
+async fn described(store: &Arc<dyn ObjectStore>, clusters: &[u64]) -> String {
+    let time = |ms: u64| {
+        let time = DateTime::from_timestamp_millis(ms.cast_signed()).unwrap_or_default();
+        time.format("%Y-%m-%d %H:%M:%S")
+    };
+    let mut texts = Vec::new();
+    for (at, id) in clusters.iter().enumerate() {
+        let archive = Archive::new(Arc::clone(store), *id).without_patience();
+        let span = if at < DATED_MAX { archive.time_span().await.ok().flatten() } else { None };
+        let dates = span.map(|(from, to)| format!(", {} to {} UTC", time(from), time(to)));
+        texts.push(format!("{id} (directory {id:016x}{})", dates.unwrap_or_default()));
+    }
+    texts.join(", ")
 }
 
 #[cfg(test)]
@@ -114,25 +186,41 @@ mod tests {
 
     use super::*;
 
-    async fn found(names: &[&str], cluster: Option<u64>) -> Result<u64, String> {
+    async fn found(names: &[&str], cluster: Option<&str>) -> Result<u64, String> {
         let store = MemoryObjects::default();
         for name in names {
             store.create(name, Bytes::new()).await.expect("it is new");
         }
+        let cluster = cluster.map(str::parse).transpose()?;
         let found = archive_in(Arc::new(store), cluster).await;
         found.map(|archive| archive.cluster_id()).map_err(|error| error.to_string())
     }
 
     #[tokio::test]
-    async fn one_of_several_archives_must_be_named() {
-        let (one, two) = ("0000000000000007/segments/00000000/0001", "0000000000000009/bases/x");
-        assert_eq!(found(&[one], None).await, Ok(7));
-        assert_eq!(found(&[one, two], Some(9)).await, Ok(9));
+    async fn one_of_several_archives_must_be_named_and_they_are_listed_with_dates() {
+        let one = "0000000000000007/segments/00000000/0001";
+        let two = "0000000000000009/bases/00000000000000000077-00000001797701400000-000000ab";
+        assert_eq!(found(&[one, "pair/0000000000000008"], None).await, Ok(7));
+        assert_eq!(found(&[one, two], Some("9")).await, Ok(9));
         let several = found(&[one, two], None).await.expect_err("which one?");
-        assert!(several.contains("7, 9; name one with --cluster"), "{several}");
-        let other = found(&[one], Some(8)).await.expect_err("not there");
+        let list = "7 (directory 0000000000000007), 9 (directory 0000000000000009, 2026-12-19 \
+                    17:30:00 to 2026-12-19 17:30:00 UTC); name one with --cluster";
+        assert!(several.ends_with(list), "{several}");
+        let other = found(&[one], Some("8")).await.expect_err("not there");
         assert!(other.contains("no archive of cluster 8") && other.contains("but of 7"), "{other}");
         let none = found(&["notes/today"], None).await.expect_err("nothing there");
         assert!(none.contains("there is no archive at"), "{none}");
+    }
+
+    #[tokio::test]
+    async fn a_cluster_is_named_by_its_id_or_by_its_directory() {
+        let ids = [10, 0x10, 0xc0_ffee, 0x1234_5678_9012_3456, 2_000_000_000_000_000];
+        let names = ids.map(|id: u64| format!("{id:016x}/bases/x"));
+        let names = names.each_ref().map(String::as_str);
+        for id in ids {
+            assert_eq!(found(&names, Some(&id.to_string())).await, Ok(id));
+            assert_eq!(found(&names, Some(&format!("{id:016x}/"))).await, Ok(id));
+        }
+        assert!("c0ffee".parse::<ClusterName>().is_err());
     }
 }

@@ -84,32 +84,35 @@ impl Difference {
         self.changes.len() - self.writes()
     }
 
-    /// Transactions of bounded size, each on the condition that its keys are as they were seen.
-    pub(super) fn transactions(&self) -> Vec<Txn> {
-        let mut transactions = Vec::new();
-        let mut txn = Txn { compares: Vec::new(), success: Vec::new(), failure: Vec::new() };
-        let mut bytes = 0;
-        for change in &self.changes {
-            let len = change.len();
-            let is_full = txn.compares.len() == TXN_KEYS_MAX || bytes + len > TXN_BYTES;
-            if is_full && !txn.compares.is_empty() {
-                let next = Txn { compares: Vec::new(), success: Vec::new(), failure: Vec::new() };
-                transactions.push(std::mem::replace(&mut txn, next));
-                bytes = 0;
+    /// The changes in batches that fit into one transaction each.
+    pub(super) fn batches(&self) -> Vec<&[Change]> {
+        let mut batches = Vec::new();
+        let (mut first, mut bytes) = (0, 0);
+        for (at, change) in self.changes.iter().enumerate() {
+            if at > first && (at - first == TXN_KEYS_MAX || bytes + change.len() > TXN_BYTES) {
+                batches.push(&self.changes[first..at]);
+                (first, bytes) = (at, 0);
             }
-            bytes += len;
-            txn.compares.push(change.compare());
-            txn.success.push(change.operation());
+            bytes += change.len();
         }
-        if !txn.compares.is_empty() {
-            transactions.push(txn);
+        if first < self.changes.len() {
+            batches.push(&self.changes[first..]);
         }
-        transactions
+        batches
+    }
+}
+
+/// Makes `changes` on the condition that their keys are as they were seen.
+pub(super) fn transaction(changes: &[Change]) -> Txn {
+    Txn {
+        compares: changes.iter().map(Change::compare).collect(),
+        success: changes.iter().map(Change::operation).collect(),
+        failure: Vec::new(),
     }
 }
 
 impl Change {
-    const fn key(&self) -> &Bytes {
+    pub(super) const fn key(&self) -> &Bytes {
         match self {
             Self::Write { key, .. } | Self::Delete { key, .. } => key,
         }
@@ -197,7 +200,7 @@ mod tests {
         );
         assert_eq!((difference.unchanged, difference.leased), (1, 3));
         assert_eq!((difference.writes(), difference.deletions()), (2, 1));
-        let txn = difference.transactions().remove(0);
+        let txn = transaction(&difference.changes);
         assert_eq!(txn.compares[1].operand, Operand::ModRevision(0), "it must still be missing");
     }
 
@@ -213,7 +216,7 @@ mod tests {
             ..Difference::default()
         };
         let sizes = |difference: &Difference| -> Vec<usize> {
-            difference.transactions().iter().map(|txn| txn.success.len()).collect()
+            difference.batches().iter().map(|batch| batch.len()).collect()
         };
         assert_eq!(sizes(&many), [128, 128, 44]);
         let large = Difference {
