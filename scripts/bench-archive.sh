@@ -4,9 +4,10 @@
 #   scripts/bench-archive.sh [--rounds N] [--seconds N] [--outage SECONDS] [--only SECTIONS]
 #                            [--binary MAINSTAY]
 #
-# Three real nodes run on loopback and archive to a folder. SECTIONS are words of "cost rpo outage"
-# (default: all).
+# Three real nodes run on loopback and archive to a folder. SECTIONS are words of "cost key rpo
+# outage" (default: all).
 #   cost     puts with and without an archive in turn, on new clusters
+#   key      puts with an archive that is encrypted and one that is not in turn, on new clusters
 #   rpo      the age of the newest archived write at 1,000 writes of 1 KiB a second, every 20 ms:
 #            what is lost if the site is lost at that moment
 #   outage   the archive is away under the same load; the time to catch up afterwards
@@ -18,11 +19,11 @@ set -euo pipefail
 rounds=5
 seconds=10
 outage=600
-sections="cost rpo outage"
+sections="cost key rpo outage"
 mainstay=""
 
 usage() {
-  sed -n '2,14s/^# \{0,1\}//p' "$0" >&2
+  sed -n '2,15s/^# \{0,1\}//p' "$0" >&2
   exit 2
 }
 
@@ -48,12 +49,14 @@ clusters=0
 
 bench() { "$mainstay" bench --endpoints "$endpoints" --output json "$@" 2> >(grep -v '^{"note"' >&2); }
 
-start_cluster() { # [ARCHIVE]
+start_cluster() { # [ARCHIVE [KEY_FILE]]
   local n folder
   clusters=$((clusters + 1))
   folder="$work/cluster$clusters"
   mkdir "$folder"
-  for n in 0 1 2; do MAINSTAY_ARCHIVE="${1:-}" start_mainstay_node "$n" "$folder"; done
+  for n in 0 1 2; do
+    MAINSTAY_ARCHIVE="${1:-}" MAINSTAY_ARCHIVE_KEY_FILE="${2:-}" start_mainstay_node "$n" "$folder"
+  done
   for _ in $(seq 300); do
     "$mainstay" health --endpoints "$endpoints" >/dev/null 2>&1 && return
     sleep 0.1
@@ -70,20 +73,27 @@ end_cluster() {
 
 # ---- sections -----------------------------------------------------------------------------------
 
-cost() {
+cost() { # WHAT: "an archive" or "a key"
   local round kind json order
+  rm -f "$work"/{with,without}.{rate,p99} "$work/keys"
+  [[ $1 != "a key" ]] || "$mainstay" backup key new "$work/keys" --encrypted-only >/dev/null 2>&1
   for round in $(seq "$rounds"); do
     ((round % 2)) && order="without with" || order="with without"
     for kind in $order; do
-      if [[ $kind == with ]]; then start_cluster "$work/archive$round"; else start_cluster; fi
+      case "$kind $1" in
+        "without an archive") start_cluster ;;
+        "with a key") start_cluster "$work/archive" "$work/keys" ;;
+        *) start_cluster "$work/archive" ;;
+      esac
       json="$(bench --seconds "$seconds")"
       field throughput <<<"$json" >>"$work/$kind.rate"
       field p99 <<<"$json" >>"$work/$kind.p99"
       end_cluster
+      rm -rf "$work/archive"
     done
   done
   for kind in without with; do
-    printf '%s an archive: %.0f puts a second, p99 %.1f ms (medians of %d rounds)\n' "$kind" \
+    printf '%s %s: %.0f puts a second, p99 %.1f ms (medians of %d rounds)\n' "$kind" "$1" \
       "$(median <"$work/$kind.rate")" "$(median <"$work/$kind.p99")" "$rounds"
   done
   printf 'with against without: rate %.2f, p99 %.2f (medians of the ratios of each round)\n' \
@@ -147,7 +157,8 @@ away() {
 build_mainstay
 for section in $sections; do
   case "$section" in
-    cost) cost ;;
+    cost) cost "an archive" ;;
+    key) cost "a key" ;;
     rpo) rpo ;;
     outage) away ;;
     *) usage ;;
