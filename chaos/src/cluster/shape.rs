@@ -1,7 +1,7 @@
 //! The parameters of a cluster, and the configuration of its nodes.
 
 use mainstay_consensus::{ArchiveAck, Birth, BootstrapPeer, Versions};
-use mainstay_disaster_recovery::{FailoverMode, RetentionRule};
+use mainstay_disaster_recovery::{ARCHIVE_INTERVAL_DEFAULT, FailoverMode, RetentionRule};
 use mainstay_node::{
     ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Profile, Protection,
     ReliabilityConfig, RuntimeKind, Security, SitesConfig, StorageOptions,
@@ -112,6 +112,7 @@ pub(super) fn config(shape: &Shape, node: u32) -> Config {
         archive: shape.has_archive(node).then(|| ArchiveConfig {
             url: "simulated://bucket".to_owned(),
             retention: RetentionRule::default(),
+            interval: ARCHIVE_INTERVAL_DEFAULT,
             log_bytes: 64 * 1024 * 1024,
             drills: None,
             key_file: None,

@@ -45,10 +45,12 @@ impl Consensus {
     #[must_use]
     pub fn is_site_paired(&self) -> bool {
         let (site, rules) = (self.site(), self.gate().rules());
+        let facts = self.gate().facts(site.chain.epoch);
         rules.has_witness
             || rules.begins_as_standby
             || site.opened_at.is_some()
-            || self.gate().facts(site.chain.epoch).has_ended
+            || facts.has_ended
+            || facts.is_fenced
     }
 
     /// The epoch that clients are shown. Every change of roles raises it, unlike
@@ -109,15 +111,36 @@ impl Consensus {
     }
 
     /// As [`Self::staleness`], but measured against the primary if that is another site, by the wall
-    /// clocks of both.
+    /// clocks of both. It is unknown while they contradict each other.
     #[must_use]
     pub fn staleness_across_sites(&self) -> Option<Duration> {
         let site = self.site();
         if site.role == SiteRole::Standby {
             let reported_ms = self.gate().facts(site.chain.epoch).current_as_of_ms;
-            let as_of_ms = reported_ms.max(self.read(Store::wall_ms));
-            return Some(Duration::from_millis(world::wall_clock_ms().saturating_sub(as_of_ms)));
+            return age([reported_ms, self.read(Store::wall_ms)], world::wall_clock_ms());
         }
         self.staleness().filter(|_staleness| self.is_site_open())
+    }
+}
+
+/// The time since the newest of `times_ms`, in which 0 is no time. One in the future proves nothing:
+/// its clock or this one is wrong.
+fn age(times_ms: [u64; 2], now_ms: u64) -> Option<Duration> {
+    let possible = 1..=now_ms.saturating_add(mainstay_kv::WALL_SKEW_MS_MAX);
+    let newest_ms = times_ms.into_iter().filter(|time_ms| possible.contains(time_ms)).max()?;
+    Some(Duration::from_millis(now_ms.saturating_sub(newest_ms)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_in_the_future_does_not_make_a_standby_look_current() {
+        let (now_ms, future_ms) = (100_000, 5_000_000_000);
+        assert_eq!(age([97_000, 98_000], now_ms), Some(Duration::from_secs(2)));
+        assert_eq!(age([97_000, future_ms], now_ms), Some(Duration::from_secs(3)));
+        assert_eq!(age([0, future_ms], now_ms), None);
+        assert_eq!(age([0, 100_200], now_ms), Some(Duration::ZERO), "ordinary skew");
     }
 }

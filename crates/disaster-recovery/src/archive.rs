@@ -1,24 +1,33 @@
 //! Reads and writes the objects of one chain.
 //!
 //! Read-only calls are retried after temporary errors. Every read is verified: an object is
-//! returned only if it is undamaged, of this cluster, and what its name says.
+//! returned only if it is undamaged, of this cluster, and what its name says. An object counts as
+//! written after a success or after it was read back, never because its name is said to be taken.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_resilience::Backoff;
 use mainstay_world::{
-    self as world, BoxFuture, Instant, OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKind,
-    ObjectStore,
+    self as world, BoxFuture, Buggify, Instant, ObjectError, ObjectErrorKind, ObjectStore,
 };
 
 use crate::{
     base::{BASE_BYTES_MAX, Base, PART_BYTES_MAX},
     digest::Digest,
-    names::{BaseName, ChainNames, SEGMENT_NUMBER_MAX, cluster_of},
+    hedging::{HEDGE_AFTER, Hedging},
+    names::{BaseName, ChainNames},
+    sabotage,
     sealed_object::ObjectFault,
     segment::{SEGMENT_BYTES_MAX, Segment},
+    tail::Tail,
 };
+
+/// The time limit for the put of a small object.
+const PUT_DEADLINE: Duration = Duration::from_secs(10);
+
+/// A put may take a second longer for each of this many bytes: half a megabit a second.
+const SLOW_BYTES_PER_SECOND: usize = 64 * 1024;
 
 /// How long one call to the store may take.
 const CALL_DEADLINE: Duration = Duration::from_secs(30);
@@ -36,6 +45,8 @@ pub struct Archive {
     cluster_id: u64,
     names: ChainNames,
     patience: Duration,
+    hedging: Hedging,
+    buggify: Buggify,
 }
 
 /// Why something of an archive cannot be read.
@@ -71,7 +82,14 @@ impl Archive {
     /// The chain of the cluster `cluster_id` in `store`.
     #[must_use]
     pub fn new(store: Arc<dyn ObjectStore>, cluster_id: u64) -> Self {
-        Self { store, cluster_id, names: ChainNames::new(cluster_id), patience: PATIENCE }
+        let (names, hedging) = (ChainNames::new(cluster_id), Hedging::default());
+        Self { store, cluster_id, names, patience: PATIENCE, hedging, buggify: Buggify::none() }
+    }
+
+    /// The same chain, with the planted bugs of a simulation.
+    #[must_use]
+    pub fn with_buggify(self, buggify: Buggify) -> Self {
+        Self { buggify, ..self }
     }
 
     /// The same chain, whose calls fail at once if the store cannot serve them.
@@ -83,28 +101,7 @@ impl Archive {
 
     /// Another chain in the same store.
     pub(crate) fn sibling(&self, id: u64) -> Self {
-        Self { patience: self.patience, ..Self::new(Arc::clone(&self.store), id) }
-    }
-
-    /// The clusters that have a chain in `store`, by id.
-    ///
-    /// # Errors
-    /// [`ArchiveError`].
-    pub fn clusters(
-        store: Arc<dyn ObjectStore>,
-    ) -> BoxFuture<'static, Result<Vec<u64>, ArchiveError>> {
-        Box::pin(async move {
-            let calls = Self::new(store, 0);
-            let mut clusters = Vec::new();
-            let mut after = String::new();
-            while let Some(entry) = calls.list("", &after).await?.first() {
-                clusters.extend(cluster_of(&entry.name));
-                // The first name that sorts after everything in this folder.
-                let folder = entry.name.split('/').next().unwrap_or_default();
-                after = format!("{folder}0");
-            }
-            Ok(clusters)
-        })
+        Self { cluster_id: id, names: ChainNames::new(id), ..self.clone() }
     }
 
     /// The cluster whose chain this is.
@@ -176,80 +173,10 @@ impl Archive {
         })
     }
 
-    /// The number of the newest segment after `known`; `None` if there is none.
-    ///
-    /// Because numbers have no gaps, this takes a few listings, however many segments there are.
-    ///
-    /// # Errors
-    /// [`ArchiveError`].
-    pub fn newest_segment(&self, known: u64) -> BoxFuture<'_, Result<Option<u64>, ArchiveError>> {
-        const PAGE: u64 = OBJECT_PAGE_MAX as u64;
-        Box::pin(async move {
-            let (mut low, mut step) = (known, PAGE);
-            let mut newest = None;
-            // An upper bound: no segment has a higher number.
-            let mut high = SEGMENT_NUMBER_MAX;
-            let mut probe = known;
-            loop {
-                let page = self.segments_after(probe).await?;
-                match page.last() {
-                    Some(last) => {
-                        newest = Some(*last);
-                        low = *last;
-                        if (page.len() as u64) < PAGE {
-                            return Ok(newest);
-                        }
-                    }
-                    None if probe == low => return Ok(newest),
-                    None => high = probe,
-                }
-                probe = if high - low < PAGE {
-                    low
-                } else if high == SEGMENT_NUMBER_MAX {
-                    step = step.saturating_mul(4);
-                    low.saturating_add(step).min(high)
-                } else {
-                    low + (high - low) / 2
-                };
-            }
-        })
-    }
-
-    /// The numbers of the next segments after `number`, at most [`OBJECT_PAGE_MAX`].
-    ///
-    /// # Errors
-    /// [`ArchiveError`].
-    pub fn segments_after(&self, number: u64) -> BoxFuture<'_, Result<Vec<u64>, ArchiveError>> {
-        Box::pin(async move {
-            let after = self.names.segment(number.min(SEGMENT_NUMBER_MAX));
-            let page = self.list(&self.names.segments(), &after).await?;
-            Ok(page.iter().filter_map(|entry| self.names.segment_number(&entry.name)).collect())
-        })
-    }
-
-    /// The names of all complete bases, the oldest first.
-    ///
-    /// # Errors
-    /// [`ArchiveError`].
-    pub fn bases(&self) -> BoxFuture<'_, Result<Vec<BaseName>, ArchiveError>> {
-        Box::pin(async move {
-            let entries = self.list_all(&self.names.bases()).await?;
-            Ok(entries.iter().filter_map(|entry| self.names.base_name(&entry.name)).collect())
-        })
-    }
-
-    /// The bases that have parts, complete or not.
-    pub(crate) async fn bases_with_parts(&self) -> Result<Vec<BaseName>, ArchiveError> {
-        let all = self.names.all_parts();
-        let mut bases = Vec::new();
-        let mut after = String::new();
-        while let Some(entry) = self.list(&all, &after).await?.first() {
-            let folder = entry.name[all.len()..].split('/').next().unwrap_or_default();
-            // The first name that sorts after everything in this folder.
-            after = format!("{all}{folder}0");
-            bases.extend(self.names.base_of_part(&entry.name));
-        }
-        Ok(bases)
+    /// The end of the chain, if it has a segment after `known`.
+    pub(crate) async fn tail(&self, known: u64) -> Result<Option<Tail>, ArchiveError> {
+        let Some(newest) = self.newest_segment(known).await? else { return Ok(None) };
+        Ok(self.segment(newest).await?.map(|(segment, digest)| Tail::of(&segment, digest)))
     }
 
     /// Reads the description of a base: its point and its list of parts.
@@ -305,36 +232,61 @@ impl Archive {
         }
     }
 
-    async fn list(&self, prefix: &str, after: &str) -> Result<Vec<ObjectEntry>, ArchiveError> {
+    /// The stored bytes of the part of a base; `None` if there is none.
+    pub(crate) async fn fetch_part(&self, name: &str) -> Result<Option<Bytes>, ArchiveError> {
+        self.get(name, PART_BYTES_MAX).await
+    }
+
+    /// Whether there is the small object `name`, whose content does not matter.
+    pub(crate) async fn has_marker(&self, name: &str) -> Result<bool, ArchiveError> {
+        Ok(self.get(name, FRAME_BYTES_MAX).await?.is_some())
+    }
+
+    /// Some of the next names below `prefix` after `after`, ascending whatever the store returns.
+    pub(crate) async fn list(
+        &self,
+        prefix: &str,
+        after: &str,
+    ) -> Result<Vec<String>, ArchiveError> {
         let listed = self.repeat(|| self.store.list(prefix, after)).await;
-        listed.map_err(|source| self.failed(source))
+        let names = listed.map_err(|source| self.failed(source))?.into_iter();
+        let mut names: Vec<String> = names.map(|entry| entry.name).collect();
+        names.retain(|name| name.starts_with(prefix) && name.as_str() > after);
+        names.sort_unstable();
+        Ok(names)
     }
 
-    /// All objects in a folder; only for folders with few objects.
-    pub(crate) async fn list_all(&self, folder: &str) -> Result<Vec<ObjectEntry>, ArchiveError> {
-        let mut all: Vec<ObjectEntry> = Vec::new();
-        loop {
-            let after = all.last().map_or(String::new(), |last| last.name.clone());
-            let page = self.list(folder, &after).await?;
-            let is_last = page.len() < OBJECT_PAGE_MAX;
-            all.extend(page);
-            if is_last {
-                return Ok(all);
-            }
-        }
-    }
-
-    /// One attempt to create an object.
+    /// One attempt to create an object. `deadline` is for a small one.
     pub(crate) async fn create(
         &self,
         name: &str,
         bytes: Bytes,
         deadline: Duration,
     ) -> Result<(), ObjectError> {
-        let created = world::timeout(deadline, self.store.create(name, bytes)).await;
-        created.unwrap_or_else(|_elapsed| {
+        let upload = Duration::from_secs((bytes.len() / SLOW_BYTES_PER_SECOND) as u64);
+        let (delay, deadline) = (HEDGE_AFTER + upload / 16, deadline + upload);
+        let created = self.call(delay, deadline, || self.store.create(name, bytes.clone())).await;
+        created.unwrap_or_else(|| {
             Err(ObjectError::new(ObjectErrorKind::OutcomeUnknown, no_answer(deadline)))
         })
+    }
+
+    /// One attempt to create an object whose name determines its content, so that an existing one
+    /// is as good.
+    pub(crate) async fn create_once(&self, name: &str, bytes: Bytes) -> Result<(), ArchiveError> {
+        let bytes_max = bytes.len() + FRAME_BYTES_MAX;
+        match self.create(name, bytes, PUT_DEADLINE).await {
+            Err(error) if error.kind == ObjectErrorKind::AlreadyExists => {
+                if sabotage::trusts_conflict(&self.buggify)
+                    || self.get(name, bytes_max).await?.is_some()
+                {
+                    return Ok(());
+                }
+                let why = format!("it reports a conflict for {name}, which does not exist");
+                Err(self.failed(ObjectError::new(ObjectErrorKind::Temporary, why)))
+            }
+            created => created.map_err(|source| self.failed(source)),
+        }
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<(), ArchiveError> {
@@ -344,6 +296,21 @@ impl Archive {
 
     pub(crate) const fn names(&self) -> &ChainNames {
         &self.names
+    }
+
+    pub(crate) const fn buggify(&self) -> &Buggify {
+        &self.buggify
+    }
+
+    /// One hedged call; `None` if it has no answer within `deadline`.
+    async fn call<'a, T: Send>(
+        &self,
+        delay: Duration,
+        deadline: Duration,
+        attempt: impl Fn() -> BoxFuture<'a, Result<T, ObjectError>> + Send + Sync,
+    ) -> Option<Result<T, ObjectError>> {
+        let delay = if sabotage::waits_for_hanging_call(&self.buggify) { deadline } else { delay };
+        Box::pin(self.hedging.call(delay, deadline, attempt)).await
     }
 
     pub(crate) fn failed(&self, source: ObjectError) -> ArchiveError {
@@ -358,8 +325,7 @@ impl Archive {
         let started = Instant::now();
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
         loop {
-            let answer = world::timeout(CALL_DEADLINE, call()).await;
-            let answer = answer.unwrap_or_else(|_elapsed| {
+            let answer = self.call(HEDGE_AFTER, CALL_DEADLINE, &call).await.unwrap_or_else(|| {
                 Err(ObjectError::new(ObjectErrorKind::Temporary, no_answer(CALL_DEADLINE)))
             });
             match answer {
@@ -406,7 +372,7 @@ impl BaseReader {
             while self.chunks.is_empty() {
                 let Some(part) = self.base.parts.get(self.next) else { return Ok(None) };
                 let name = self.archive.names.part(&self.base.name, self.next);
-                let Some(bytes) = self.archive.get(&name, PART_BYTES_MAX).await? else {
+                let Some(bytes) = self.archive.fetch_part(&name).await? else {
                     return Err(ArchiveError::Missing { name });
                 };
                 let chunks = part.chunks(&bytes);
@@ -416,51 +382,5 @@ impl BaseReader {
             }
             Ok(self.chunks.pop_front())
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use mainstay_world::MemoryObjects;
-
-    use super::*;
-
-    /// An archive that has objects with these numbers, and nothing in them.
-    fn numbered(numbers: impl Iterator<Item = u64>) -> Archive {
-        let store = Arc::new(MemoryObjects::default());
-        let archive = Archive::new(Arc::clone(&store) as _, 1);
-        for number in numbers {
-            store.overwrite(&archive.names.segment(number), Bytes::new());
-        }
-        archive
-    }
-
-    #[tokio::test]
-    async fn the_newest_segment_is_found_however_many_there_are() {
-        for newest in [1, 999, 1_000, 1_001, 2_000, 4_999, 12_345, 30_000] {
-            // Retention has deleted the first ones, and a late put has brought one back.
-            for first in [1, newest / 2 + 1, newest] {
-                let archive = numbered((first..=newest).chain([first.min(3)]));
-                for known in [0, first - 1, newest - 1] {
-                    let found = archive.newest_segment(known).await.expect("it lists");
-                    assert_eq!(found, Some(newest), "{first}..={newest} after {known}");
-                }
-                assert_eq!(archive.newest_segment(newest).await.expect("it lists"), None);
-            }
-        }
-        assert_eq!(numbered(std::iter::empty()).newest_segment(0).await.expect("it lists"), None);
-    }
-
-    #[tokio::test]
-    async fn every_cluster_in_a_store_is_found() {
-        let store = Arc::new(MemoryObjects::default());
-        for cluster in [7, 0xc0_ffee, u64::MAX] {
-            for number in [1, 2] {
-                store.overwrite(&ChainNames::new(cluster).segment(number), Bytes::new());
-            }
-        }
-        store.overwrite("readme", Bytes::new());
-        let found = Archive::clusters(store).await.expect("it lists");
-        assert_eq!(found, [7, 0xc0_ffee, u64::MAX]);
     }
 }

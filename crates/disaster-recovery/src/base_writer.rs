@@ -9,7 +9,7 @@ use mainstay_consensus::Consensus;
 use mainstay_kv::{RestoreError, StatedPosition, StoreRestore};
 use mainstay_resilience::Backoff;
 use mainstay_storage::{Identity, LogPosition, SnapshotReadError, SnapshotReader};
-use mainstay_world::{self as world, BoxFuture, Instant, ObjectError, ObjectErrorKind};
+use mainstay_world::{self as world, BoxFuture, Instant};
 use tokio::sync::Mutex;
 use tracing::info;
 
@@ -18,12 +18,8 @@ use crate::{
     base::{Base, BasePart, PartBuffer},
     names::BaseName,
     point::{Point, StoreState},
-    tail::Tail,
     writer::writer,
 };
-
-/// How long one attempt to write a part may take.
-const PART_DEADLINE: Duration = Duration::from_secs(60);
 
 /// How long a part is tried again while the store cannot take it.
 const PATIENCE: Duration = Duration::from_secs(10 * 60);
@@ -49,6 +45,9 @@ pub enum BaseError {
     /// This node is behind the archive.
     #[error("this node has not applied what is archived already; ask the leader")]
     Behind,
+    /// It is not known where the chain ends.
+    #[error("the archive has no segment yet; see mainstay backup status")]
+    NoSegment,
     /// The site does not write this chain.
     #[error("this site is not the primary; ask the one that is")]
     NotPrimary,
@@ -66,19 +65,20 @@ impl BaseWriter {
         Self { consensus, turn: Arc::default() }
     }
 
-    /// Writes a base of the present state. `tail` is the end of the chain, if it has one.
+    /// Writes a base of the present state. `next_segment` is a number that was free when the chain
+    /// ended with the entry `archived`.
     pub(crate) fn write(
         &self,
         archive: Archive,
         written_by: Identity,
-        tail: Option<Tail>,
+        next_segment: u64,
+        archived: Option<LogPosition>,
     ) -> BoxFuture<'static, Result<Base, BaseError>> {
         let own = self.clone();
         Box::pin(async move {
             let _turn = own.turn.lock().await;
-            let next_segment = tail.as_ref().map_or(1, |tail| tail.number + 1);
-            if let Some(tail) = tail {
-                own.catch_up(tail.to.position).await?;
+            if let Some(archived) = archived {
+                own.catch_up(archived).await?;
             }
             let started = Instant::now();
             own.check_chain(written_by)?;
@@ -114,7 +114,10 @@ impl BaseWriter {
     /// Checks that this node's state belongs to the chain that the base will be written to.
     fn check_chain(&self, written_by: Identity) -> Result<(), BaseError> {
         let site = self.consensus.site();
+        let facts = self.consensus.gate().facts(site.chain.epoch);
         let is_own = self.consensus.gate().rules().is_primary(&site)
+            && !facts.is_fenced
+            && !facts.is_forked
             && writer(&self.consensus, &site) == Some(written_by);
         if is_own { Ok(()) } else { Err(BaseError::NotPrimary) }
     }
@@ -175,19 +178,18 @@ impl Upload {
         Ok(part)
     }
 
-    /// Writes an object under a name that only this upload uses. So if it exists already, it is
-    /// this one, from an attempt whose answer was lost.
+    /// Writes an object under a name that only this upload uses.
     async fn write(&self, name: &str, bytes: &Bytes) -> Result<(), ArchiveError> {
         let started = Instant::now();
         let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
         loop {
-            match self.archive.create(name, bytes.clone(), PART_DEADLINE).await {
-                Ok(()) => return Ok(()),
-                Err(ObjectError { kind: ObjectErrorKind::AlreadyExists, .. }) => return Ok(()),
-                Err(error) if error.may_pass() && started.elapsed() < PATIENCE => {
+            match self.archive.create_once(name, bytes.clone()).await {
+                Err(ArchiveError::Store { source, .. })
+                    if source.may_pass() && started.elapsed() < PATIENCE =>
+                {
                     world::sleep(backoff.wait(world::random_u64())).await;
                 }
-                Err(error) => return Err(self.archive.failed(error)),
+                written => return written,
             }
         }
     }

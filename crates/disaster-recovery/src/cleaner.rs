@@ -101,7 +101,7 @@ async fn delete_segments(archive: &Archive, end: u64) -> Result<u64, ArchiveErro
 
 async fn delete_parts(archive: &Archive, base: &BaseName) -> Result<(), ArchiveError> {
     for part in archive.list_all(&archive.names().parts(base)).await? {
-        archive.delete(&part.name).await?;
+        archive.delete(&part).await?;
     }
     Ok(())
 }
@@ -114,7 +114,10 @@ async fn delete_unfinished(
 ) -> Result<(), ArchiveError> {
     for base in archive.bases_with_parts().await? {
         let Err(at) = complete.binary_search(&base) else { continue };
-        if age_ms(&[&[base], &complete[at..]].concat(), now_ms) > UPLOAD_DAYS_MAX * DAY_MS {
+        // The listing may have missed a complete base.
+        if age_ms(&[&[base], &complete[at..]].concat(), now_ms) > UPLOAD_DAYS_MAX * DAY_MS
+            && matches!(archive.base(&base).await, Err(ArchiveError::Missing { .. }))
+        {
             info!(%base, "an unfinished base of the archive is deleted");
             delete_parts(archive, &base).await?;
         }

@@ -69,10 +69,8 @@ impl Archive {
     /// [`ArchiveError`].
     pub fn lost_write_reports(&self) -> BoxFuture<'_, Result<Vec<String>, ArchiveError>> {
         Box::pin(async move {
-            let listed = self.list_all(&self.names().lost_writes()).await?;
-            let mut names: Vec<_> = listed.into_iter().map(|entry| entry.name).collect();
+            let mut names = self.list_all(&self.names().lost_writes()).await?;
             names.retain(|name| name.ends_with(".txt"));
-            names.sort_unstable();
             Ok(names)
         })
     }

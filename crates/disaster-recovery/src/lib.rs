@@ -18,7 +18,10 @@
 //! keeper         writes segments on the leader, follows the chain on the other nodes
 //! housekeeping   writes bases and deletes what is not needed any more
 //! retention      decides what that is
+//! audit          whether the objects are there that a restore needs
+//! site_record    which cluster archives here as which site
 //! archive        reads and writes the objects of one chain
+//! listing        finds them
 //! restore        the state at any point, checked against the recorded hashes
 //! verification   whether everything in an archive can be restored
 //! history        all chains of a cluster, for commands that read them
@@ -34,16 +37,19 @@
 
 mod archive;
 mod archiver;
+mod audit;
 mod base;
 mod base_writer;
 mod cleaner;
 mod create_only;
 mod digest;
 mod encryption;
+mod hedging;
 mod history;
 mod housekeeping;
 mod keeper;
 mod lineage;
+mod listing;
 mod marks;
 mod names;
 mod offered;
@@ -54,6 +60,7 @@ mod retention;
 mod sabotage;
 mod sealed_object;
 mod segment;
+mod site_record;
 mod sites;
 mod snapshot_file;
 mod status;
@@ -62,7 +69,7 @@ mod verification;
 mod writer;
 
 pub use archive::{Archive, ArchiveError, BaseReader};
-pub use archiver::Archiver;
+pub use archiver::{ARCHIVE_INTERVAL_DEFAULT, Archiver, ArchiverTask};
 pub use base::{Base, BasePart};
 pub use base_writer::BaseError;
 pub use digest::Digest;
@@ -70,10 +77,9 @@ pub use encryption::{
     CLEAR_ENTRY, DecryptError, Decryptor, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC,
     EncryptedStore, Encryptor, KeyId, Keys, KeysError,
 };
-pub use keeper::ArchiverTask;
 pub use lineage::reachable_in;
 pub use names::BaseName;
-pub use point::{Point, StoreState};
+pub use point::{Point, StoreState, elapsed_at_most};
 pub use restore::{
     Failure, Nearest, OnProgress, Progress, RestoreFailure, Restored, Target, restore,
 };
@@ -81,8 +87,8 @@ pub use retention::{RetentionRule, Surplus};
 pub use sealed_object::ObjectFault;
 pub use segment::{Content, End, EndKind, SEGMENT_BYTES_MAX, Segment};
 pub use sites::{
-    FailoverMode, Findings, Order, OrderError, PERMIT_TTL, Permit, Plan, SiteReport, Sites,
-    SitesTask, Witness, WitnessError, WitnessState,
+    FailoverMode, Findings, Order, OrderError, PERMIT_TTL_DEFAULT, Permit, PermitChange, Plan,
+    SiteReport, Sites, SitesTask, Witness, WitnessError, WitnessState,
 };
 pub use snapshot_file::{
     SNAPSHOT_FILE_FORMAT, SNAPSHOT_FILE_MAGIC, SnapshotFileFault, SnapshotFileHead,

@@ -85,19 +85,25 @@ impl Archive {
     /// # Errors
     /// [`ArchiveError`].
     pub fn chain_with(&self, target: Target) -> BoxFuture<'_, Result<Self, ArchiveError>> {
-        Box::pin(async move {
-            let (mut found, mut chain, mut epoch) = (self.clone(), self.clone(), 0);
-            while let Some((end, at)) = chain.end().await?
-                && end.successor_epoch > epoch
-                && target.lies_after(&at)
-            {
-                (chain, epoch) = (self.sibling(next_id(&end)), end.successor_epoch);
-                if !chain.bases_before_end().await?.is_empty() {
-                    found = chain.clone();
-                }
+        Box::pin(async move { Ok(self.chains_towards(target).await?.0) })
+    }
+
+    /// The last chain with a base on the way to `target`, and the last one of all.
+    pub(crate) async fn chains_towards(
+        &self,
+        target: Target,
+    ) -> Result<(Self, Self), ArchiveError> {
+        let (mut found, mut chain, mut epoch) = (self.clone(), self.clone(), 0);
+        while let Some((end, at)) = chain.end().await?
+            && end.successor_epoch > epoch
+            && target.lies_after(&at)
+        {
+            (chain, epoch) = (self.sibling(next_id(&end)), end.successor_epoch);
+            if !chain.bases_before_end().await?.is_empty() {
+                found = chain.clone();
             }
-            Ok(found)
-        })
+        }
+        Ok((found, chain))
     }
 
     /// This chain and those that continue it, in order.
@@ -115,9 +121,8 @@ impl Archive {
     /// The END of this chain and its point; `None` if the newest segment is not an END, or is
     /// damaged.
     pub(crate) async fn end(&self) -> Result<Option<(End, Point)>, ArchiveError> {
-        let Some(newest) = self.newest_segment(0).await? else { return Ok(None) };
-        match self.segment(newest).await {
-            Ok(found) => Ok(found.and_then(|(last, _digest)| Some((last.end()?.clone(), last.to)))),
+        match self.tail(0).await {
+            Ok(tail) => Ok(tail.and_then(|tail| Some((tail.end?, tail.to)))),
             Err(error @ ArchiveError::Store { .. }) => Err(error),
             Err(_damaged) => Ok(None),
         }

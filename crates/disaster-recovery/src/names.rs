@@ -5,6 +5,8 @@
 //! 00c0ffee00c0ffee/bases/<base>                what a base consists of
 //! 00c0ffee00c0ffee/parts/<base>/000007         its content
 //! 00c0ffee00c0ffee/lost-writes/<entries>.txt   what the cluster applied behind END
+//! 00c0ffee00c0ffee/sites/<record>              a cluster of the pair that began with this chain
+//! 00c0ffee00c0ffee/standby/<random>            what the standby wrote for the primary to read
 //! ```
 //!
 //! Names sort as the numbers in them, so one listing finds what comes after a known object. Every
@@ -109,6 +111,15 @@ impl ChainNames {
         format!("{}/lost-writes/", self.cluster)
     }
 
+    pub(crate) fn site_records(&self) -> String {
+        format!("{}/sites/", self.cluster)
+    }
+
+    /// The name of the object by which a standby proves that the primary reads what it writes.
+    pub(crate) fn proof(&self, token: u64) -> String {
+        format!("{}/standby/{token:016x}", self.cluster)
+    }
+
     /// The name of a short-lived object that tests create-only puts.
     pub(crate) fn probe(&self, random: u64) -> String {
         format!("{}/probe/{random:016x}", self.cluster)
@@ -125,6 +136,11 @@ pub(crate) fn cluster_of(name: &str) -> Option<u64> {
     let (cluster, _rest) = name.split_once('/')?;
     let id = u64::from_str_radix(cluster, 16).ok()?;
     (format!("{id:016x}") == cluster).then_some(id)
+}
+
+/// Whether an object belongs to a pair of sites, and not to a chain.
+pub(crate) fn is_of_a_pair(name: &str) -> bool {
+    matches!(name.split('/').nth(1), Some("sites" | "standby"))
 }
 
 #[cfg(test)]

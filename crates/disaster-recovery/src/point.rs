@@ -52,7 +52,8 @@ impl Point {
 /// A write in the future means that one of the two clocks is wrong, and any time may have passed.
 /// The bound then still grows with `now_ms`, so that a later restore jumps further than an earlier
 /// one.
-pub(crate) fn elapsed_at_most(written_ms: u64, now_ms: u64) -> u64 {
+#[must_use]
+pub fn elapsed_at_most(written_ms: u64, now_ms: u64) -> u64 {
     match written_ms.saturating_sub(now_ms) {
         0..=WALL_SKEW_MS_MAX => now_ms.saturating_sub(written_ms),
         ahead_ms => UNKNOWN_ELAPSED_MS + UNKNOWN_ELAPSED_MS.saturating_sub(ahead_ms),

@@ -97,11 +97,11 @@ pub fn restore<'a>(
 ) -> BoxFuture<'a, Result<Restored, RestoreFailure>> {
     Box::pin(async move {
         let target = timeline::locate(archive, target).await?;
-        let chain = archive.chain_with(target).await.map_err(|error| RestoreFailure {
+        let chains = archive.chains_towards(target).await.map_err(|error| RestoreFailure {
             failure: Box::new(error.into()),
             nearest: Nearest::default(),
         });
-        let archive = &chain?;
+        let (archive, last) = &chains?;
         let mut bases = Bases::before(archive, target).await?;
         let mut of_bases = None;
         while let Some(base) = bases.next().await {
@@ -110,6 +110,11 @@ pub fn restore<'a>(
                 Err(failure) => Err(Stopped { failure, last: None }),
             };
             match attempt {
+                // What was written after the change of roles cannot be restored.
+                Ok(restored) if last.cluster_id() != archive.cluster_id() => {
+                    let failure = Failure::NoBaseAfterEnd { wanted: target };
+                    return Err(bases.explain(failure, Some(restored.newest)).await);
+                }
                 Ok(restored) => return timeline::above_later_chains(archive, restored).await,
                 Err(Stopped { failure, last: None }) if !is_of_the_store(&failure) => {
                     tracing::warn!(%failure, "a base cannot be used; trying the one before it");

@@ -7,7 +7,6 @@ use mainstay_world::{Buggify, Instant};
 use crate::{
     Archive, ArchiveError,
     digest::Digest,
-    names::BaseName,
     offered::counted,
     point::Point,
     segment::{End, EndKind, Segment},
@@ -47,14 +46,13 @@ pub(crate) fn written(
 pub(crate) async fn delete_needed_base(
     buggify: &Buggify,
     archive: &Archive,
-    bases: &[BaseName],
 ) -> Result<(), ArchiveError> {
-    match bases.first() {
-        Some(oldest) if buggify.is_planted("archive-delete-needed-base") => {
-            archive.delete(&archive.names().base(oldest)).await
-        }
-        _ => Ok(()),
+    if buggify.is_planted("archive-delete-needed-base")
+        && let Some(oldest) = archive.bases().await?.first()
+    {
+        archive.delete(&archive.names().base(oldest)).await?;
     }
+    Ok(())
 }
 
 /// `permit-from-answer`: the permit counts from the answer to a renewal, not from when it was `sent`.
@@ -80,4 +78,59 @@ pub(crate) fn jumps(buggify: &Buggify) -> bool {
 /// `failover-not-resumed`: a failover that was interrupted after its END stays unfinished.
 pub(crate) fn forgets_own_end(buggify: &Buggify, end: &End) -> bool {
     end.kind == EndKind::Failover && buggify.is_planted("failover-not-resumed")
+}
+
+/// `trust-listing`: the last listed segment counts as the end of the chain.
+pub(crate) fn trusts_listing(buggify: &Buggify) -> bool {
+    buggify.is_planted("trust-listing")
+}
+
+/// `trust-conflict`: an object counts as written when the store reports a conflict.
+pub(crate) fn trusts_conflict(buggify: &Buggify) -> bool {
+    buggify.is_planted("trust-conflict")
+}
+
+/// `restore-assumes-end`: a base without segments counts as the newest point.
+pub(crate) fn assumes_the_end(buggify: &Buggify) -> bool {
+    buggify.is_planted("restore-assumes-end")
+}
+
+/// `wait-for-hanging-call`: a call to the store is not made again before its deadline.
+pub(crate) fn waits_for_hanging_call(buggify: &Buggify) -> bool {
+    buggify.is_planted("wait-for-hanging-call")
+}
+
+/// `audit-once`: objects that were there once count as being there.
+pub(crate) fn audits_once(buggify: &Buggify) -> bool {
+    buggify.is_planted("audit-once")
+}
+
+/// `adopt-fork`: every segment of the chain counts as one of this cluster's log.
+pub(crate) fn adopts_fork(buggify: &Buggify) -> bool {
+    buggify.is_planted("adopt-fork")
+}
+
+/// `store-change-unreported`: a leader uses another store without telling the witness.
+pub(crate) fn hides_store_change(buggify: &Buggify) -> bool {
+    buggify.is_planted("store-change-unreported")
+}
+
+/// `takeover-unproven`: a standby takes over without knowing that it reads the primary's store.
+pub(crate) fn skips_proofs(buggify: &Buggify) -> bool {
+    buggify.is_planted("takeover-unproven")
+}
+
+/// `second-primary`: a new cluster does not look whether its site's name is taken.
+pub(crate) fn ignores_taken_name(buggify: &Buggify) -> bool {
+    buggify.is_planted("second-primary")
+}
+
+/// `forget-higher-epoch`: a primary that has seen its successor at the witness does not close.
+pub(crate) fn forgets_higher_epoch(buggify: &Buggify) -> bool {
+    buggify.is_planted("forget-higher-epoch")
+}
+
+/// `keep-permit`: a site keeps the permit although it cannot use the store and the other one can.
+pub(crate) fn keeps_permit(buggify: &Buggify) -> bool {
+    buggify.is_planted("keep-permit")
 }

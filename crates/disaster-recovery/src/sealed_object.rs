@@ -42,6 +42,16 @@ pub enum ObjectFault {
     Content(&'static str),
 }
 
+impl ObjectFault {
+    /// Whether no program can read the object, as opposed to a newer one, or one with its key.
+    pub(crate) const fn is_damage(&self) -> bool {
+        !matches!(
+            self,
+            Self::Header(FileHeaderError::NewerFormat { .. } | FileHeaderError::Cipher(_))
+        )
+    }
+}
+
 /// An object whose digest was verified.
 pub(crate) struct Opened<'a, H> {
     pub(crate) written_by: Identity,

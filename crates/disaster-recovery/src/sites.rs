@@ -9,19 +9,25 @@
 //! witness       what the sites keep at the witness
 //! permit        every node renews the permit, or watches it
 //! driver        the leader's next step in each role
+//! fencing       a new cluster looks whether its site's name is taken
 //! following     a standby applies the chain
-//! filling       a standby gets a base
-//! takeover      a standby ends the chain and becomes the primary
+//! proof         it shows that it uses the primary's store
+//! filling       it gets a base
+//! takeover      it ends the chain and becomes the primary
+//! replacement   a fenced cluster does so by force
 //! lost_writes   a former primary reports what the chain lacks
 //! orders        what operators ask for, and when that is refused
 //! ```
 
 mod driver;
+mod fencing;
 mod filling;
 mod following;
 mod lost_writes;
 mod orders;
 mod permit;
+mod proof;
+mod replacement;
 mod takeover;
 mod witness;
 
@@ -30,16 +36,20 @@ use std::{sync::Arc, time::Duration};
 use mainstay_consensus::{AppliedLogError, Consensus, ProposeError, Role, UnknownRules};
 use mainstay_kv::{
     Chain, Command, Proposal, Refusal, RestoreError, Site, SiteCommand, SiteEvent, SiteEventKind,
-    Store,
+    SiteRole, Store,
 };
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, BoxFuture, Buggify, Instant};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
-use crate::{Archive, ArchiveError, Archiver, lineage::chain_of, writer::identity};
+use crate::{
+    Archive, ArchiveError, Archiver, lineage::chain_of, site_record::fingerprint, writer::identity,
+};
 
 pub use orders::{Order, OrderError, Plan};
-pub use witness::{PERMIT_TTL, Permit, SiteReport, Witness, WitnessError, WitnessState};
+pub use witness::{
+    PERMIT_TTL_DEFAULT, Permit, PermitChange, SiteReport, Witness, WitnessError, WitnessState,
+};
 
 /// How long a command of this module may take to be applied.
 const PROPOSAL_DEADLINE: Duration = Duration::from_secs(5);
@@ -66,6 +76,8 @@ pub struct SitesTask {
     pub witness: Option<Arc<dyn Witness>>,
     /// Whether a standby takes over by itself.
     pub failover: FailoverMode,
+    /// The time to live of a permit that this node takes.
+    pub permit_ttl: Duration,
     /// The chain that a new standby follows; `None` for the only one that has not ended.
     pub first_chain: Option<u64>,
     /// Planted bugs; empty in production.
@@ -79,8 +91,15 @@ pub struct Findings {
     pub witness: WitnessState,
     /// Why the last call to the witness failed.
     pub witness_trouble: Option<String>,
-    /// On the leader: why the last step failed.
+    /// On the leader, and on every node of a fenced cluster: why the last step failed.
     pub trouble: Option<String>,
+    /// The pair in which another cluster holds the name of this site.
+    pub fenced_by: Option<u64>,
+    /// At a standby: it has not reached a segment that the primary reported seconds ago.
+    pub lags_report: bool,
+    /// On a standby's leader: the token of its newest proof, and when it last read the chain.
+    proof: Option<u64>,
+    followed_at: Option<Instant>,
 }
 
 /// A node's handle to its pair of sites; cheap to clone.
@@ -88,6 +107,8 @@ pub struct Findings {
 pub struct Sites {
     task: Arc<SitesTask>,
     findings: Arc<watch::Sender<Findings>>,
+    /// Signals news of the witness to the driver.
+    wake_driver: Arc<Notify>,
 }
 
 /// A node and its site at one moment.
@@ -119,6 +140,16 @@ enum StepError {
         "the primary follows format {}, which this program does not know; upgrade the standby", .0.format
     )]
     Newer(#[from] UnknownRules),
+    #[error(
+        "this cluster is fenced and takes no writes: another one holds its site's name in the pair \
+         of sites {home}. To make it the standby, start it with --standby-of in place of --archive, \
+         and empty data directories. To make it the primary with the state that it has, run \
+         mainstay dr failover --force with its endpoints only. A cluster that has nothing to do \
+         with that pair needs another --site"
+    )]
+    Fenced { home: u64 },
+    #[error("a new cluster takes no writes until it knows that its site's name is free")]
+    Unchecked(#[source] Box<Self>),
     /// The step cannot proceed; the message names the remedy.
     #[error("{0}")]
     Blocked(String),
@@ -128,10 +159,18 @@ impl Sites {
     /// Starts the tasks. Call inside the node's [`world::Scope`].
     #[must_use]
     pub fn start(task: SitesTask) -> Self {
-        let sites = Self { task: Arc::new(task), findings: Arc::default() };
-        world::spawn(driver::run(sites.clone()));
+        let sites =
+            Self { task: Arc::new(task), findings: Arc::default(), wake_driver: Arc::default() };
+        // A cluster without a witness or a name is hardly a site, and does not wait for the check.
+        sites
+            .fence(sites.task.witness.is_some() || !sites.consensus().own_record().site.is_empty());
+        let of_task = sites.clone();
+        world::spawn_restarted("site", move || driver::run(of_task.clone()));
         if let Some(witness) = sites.task.witness.clone() {
-            world::spawn(permit::run(sites.clone(), witness));
+            let sites = sites.clone();
+            world::spawn_restarted("permit", move || {
+                permit::run(sites.clone(), Arc::clone(&witness))
+            });
         }
         sites
     }
@@ -140,6 +179,24 @@ impl Sites {
     #[must_use]
     pub fn findings(&self) -> Findings {
         self.findings.borrow().clone()
+    }
+
+    /// The longest time span of acknowledged writes that a failover would lose now, in milliseconds;
+    /// `None` unless there is a standby for which that was checked.
+    #[must_use]
+    pub fn loss_ms_max(&self) -> Option<u64> {
+        let (now, findings) = (self.moment()?, self.findings.borrow());
+        let last =
+            findings.witness.primary.as_ref().filter(|last| last.epoch == now.chain.epoch)?;
+        let is_checked = if now.site.is_primary() {
+            findings.witness.shares_store() == Some(true)
+        } else {
+            now.site.role == SiteRole::Standby
+                && last.has_read(now.identity.cluster_id, Some(self.store()))
+                && findings.trouble.is_none()
+                && !findings.lags_report
+        };
+        last.loss_ms_max.filter(|_bound| is_checked && findings.witness_trouble.is_none())
     }
 
     /// Whether a standby takes over by itself.
@@ -193,8 +250,14 @@ impl Sites {
         })
     }
 
-    /// Waits for `pause`, or until the leader or the role of the site differs from that at `since`.
-    async fn rest(&self, since: Option<&Moment>, pause: Duration) {
+    /// Waits for `pause`, or until the leader or the role of the site differs from that at `since`,
+    /// or until the task is `wanted`.
+    async fn rest(
+        &self,
+        since: Option<&Moment>,
+        pause: Duration,
+        wanted: impl Future<Output = ()>,
+    ) {
         let (mut leader, mut site) =
             (self.consensus().status_changes(), self.consensus().site_changes());
         let has_changed =
@@ -203,13 +266,19 @@ impl Sites {
             biased;
             true = leader.changed() => {}
             true = async { site.wait_for(has_changed).await.is_ok() } => {}
+            () = wanted => {}
             () = world::sleep(pause) => {}
         }
     }
 
     /// The archive of a chain, without retries: a failed call is retried in the next step.
     fn archive(&self, chain_id: u64) -> Archive {
-        Archive::new(self.task.archiver.store(), chain_id).without_patience()
+        self.task.archiver.shared.archive(chain_id).without_patience()
+    }
+
+    /// The fingerprint of the archive's URL.
+    fn store(&self) -> u64 {
+        fingerprint(self.task.archiver.place())
     }
 
     async fn run(&self, command: SiteCommand) -> Result<(), StepError> {
@@ -234,7 +303,9 @@ impl Sites {
             term: now.term,
             revision: reached.revision,
             wall_ms: world::wall_clock_ms(),
-            loss_ms_max: None,
+            store: Some(self.store()),
+            chain: Some(now.chain.id),
+            ..SiteReport::default()
         }
     }
 }

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use mainstay_world::Instant;
-
 use crate::{point::Point, segment::End};
 
 /// What a node knows of its cluster's archive. A follower polls it every few seconds.
@@ -15,29 +13,25 @@ pub struct ArchiveStatus {
     pub archives: bool,
     /// The number of the newest segment; 0 if there is none.
     pub newest_segment: u64,
-    /// The newest point that can be restored.
+    /// The newest archived point. It can be restored only if there is an `oldest`.
     pub newest: Option<Point>,
-    /// Every point from here to the newest one can be restored.
+    /// The last audit found the objects for every point from here to the newest one.
     pub oldest: Option<Point>,
     /// The point of the newest base.
     pub newest_base: Option<Point>,
-    /// Since when the oldest write that is missing in the archive has been waiting; only known to
-    /// the node that archives.
-    pub waiting_since: Option<Instant>,
+    /// The first and the last point that can be restored of each earlier chain, the oldest first.
+    pub earlier: Vec<[Point; 2]>,
+    /// How long the oldest write that is missing in the archive has been waiting. A node that does
+    /// not archive reports it only when it raises the alarm.
+    pub lag: Duration,
     /// Failed attempts since the node started.
     pub failures: u64,
-    /// Gaps in the archive that this node had to leave since it started.
+    /// How often since its start this node has lost archived points, or could not archive them.
     pub gaps: u64,
-    /// Why the last attempt failed; `None` after a successful one.
+    /// What is wrong: the alarm, or why the last attempt failed.
     pub trouble: Option<String>,
+    /// What needs an operator: a fork, lost objects, or writes that have waited too long.
+    pub alarm: Option<String>,
     /// The archive has ended: another cluster has taken over.
     pub end: Option<End>,
-}
-
-impl ArchiveStatus {
-    /// How long the oldest write that is missing in the archive has been waiting.
-    #[must_use]
-    pub fn lag(&self) -> Duration {
-        self.waiting_since.map_or(Duration::ZERO, Instant::elapsed)
-    }
 }

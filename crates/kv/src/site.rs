@@ -28,7 +28,8 @@ pub struct Site {
     pub changes: u64,
     /// The cluster's role.
     pub role: SiteRole,
-    /// The chain that it writes or follows; all zeros while that is its own first one.
+    /// The chain that it writes or follows. While that is its own first one, the id is 0, and
+    /// `home` is the pair that it was restored or recovered from, if any.
     pub chain: Chain,
     /// Set while a standby is taking over.
     pub takeover: Option<Takeover>,

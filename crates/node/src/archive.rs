@@ -1,6 +1,6 @@
 //! Wires the archive: opens its object store, starts archiving, and reports its status.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use mainstay_api::{Backup, BackupPoint};
 use mainstay_consensus::{ArchiveFloor, Consensus};
@@ -10,9 +10,6 @@ use mainstay_world::{ObjectStore, World};
 use tracing::info;
 
 use crate::config::Config;
-
-/// A write that waits longer than this for the archive makes the node's health degraded.
-const LAG_MAX: Duration = Duration::from_secs(60);
 
 /// Opens the object store that `config` names, with the credentials that this process has. Makes no
 /// call, so an unreachable store does not prevent the node from starting.
@@ -44,6 +41,7 @@ pub(crate) fn start(
         store,
         floor,
         retention: archive.retention,
+        interval: archive.interval,
         buggify: world.buggify.clone(),
     }))
 }
@@ -52,19 +50,19 @@ pub(crate) fn start(
 pub(crate) fn report(archiver: Option<&Archiver>, consensus: &Consensus) -> Backup {
     let status = archiver.map(Archiver::status).unwrap_or_default();
     let ArchiveStatus { newest, oldest, newest_base, .. } = status;
-    let home = consensus.site().chain.home;
+    let chain = consensus.site().chain;
     Backup {
         archive: archiver.map(|archiver| archiver.place().to_owned()),
         // `GET /v1/backup` adds these two from the configuration.
         url: None,
         keys: Vec::new(),
         chain: (status.chain != 0).then(|| format!("{:016x}", status.chain)),
-        cluster_id: if home == 0 { consensus.status().cluster_id } else { home },
+        cluster_id: if chain.id == 0 { consensus.status().cluster_id } else { chain.home },
         archives: status.archives,
         oldest: oldest.map(point),
-        newest: newest.map(point),
+        newest: oldest.and(newest).map(point),
         newest_base: newest_base.map(point),
-        lag_ms: status.lag().as_secs_f64() * 1000.0,
+        lag_ms: status.lag.as_secs_f64() * 1000.0,
         log_bytes: archiver.map_or(0, Archiver::unarchived_bytes),
         log_bytes_max: archiver.map_or(0, |archiver| archiver.log_bytes_max()),
         failures: status.failures,
@@ -85,10 +83,5 @@ pub(crate) fn point(point: Point) -> BackupPoint {
 
 /// What is wrong with the archive, as a sentence for health checks.
 pub(crate) fn trouble(archiver: &Archiver) -> Option<String> {
-    let status = archiver.status();
-    let lag = status.lag();
-    let why = status.trouble.unwrap_or_else(|| "it is slow".to_owned());
-    (lag > LAG_MAX).then(|| {
-        format!("writes have not been archived for {} s: {why}; see mainstay backup", lag.as_secs())
-    })
+    archiver.status().alarm.map(|alarm| format!("{alarm}; see mainstay backup status"))
 }

@@ -41,6 +41,8 @@ struct Drills {
     program: PathBuf,
     /// Where the archive is, as for `restore --from`.
     from: String,
+    /// The keys of the archive, if it is encrypted.
+    key_file: Option<PathBuf>,
     /// When to do drills, in cron's syntax; `None` for only on request.
     schedule: Option<String>,
     /// The folder for the restored state; removed after each drill.
@@ -58,6 +60,7 @@ pub(crate) fn start(config: &Config, sites: Option<&Sites>, log: &Arc<DrillLog>)
     let drills = Arc::new(Drills {
         program: program.clone(),
         from: archive.url.clone(),
+        key_file: archive.key_file.as_ref().map(|file| file.path.clone()),
         schedule: archive.drills.clone(),
         scratch: config.data_dir.join("drill"),
         sites: sites.clone(),
@@ -126,6 +129,7 @@ impl Drills {
         let trial = Trial {
             program: &self.program,
             from: &self.from,
+            key_file: self.key_file.as_deref(),
             cluster_id: self.sites.archiver().status().chain,
             revision,
             scratch: &self.scratch,

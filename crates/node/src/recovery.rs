@@ -305,7 +305,8 @@ impl Survey {
         let best = &self.folders[self.best];
         let folder = best.reading.folder();
         let term = best.reading.vote().map_or(0, |vote| vote.term);
-        let Survivor { store, last, members, .. } = self.survivor;
+        let Survivor { mut store, last, members, .. } = self.survivor;
+        store.note_origin(folder.cluster_id);
         let record = members.get(&folder.node_id).cloned().unwrap_or_default();
         let name = name.unwrap_or_else(|| folder.name.clone());
         check_name("name", &name)?;

@@ -73,6 +73,8 @@ pub struct Summary {
     pub leases: u64,
     /// The lowest revision at which the new cluster begins.
     pub revision_new: u64,
+    /// The users, roles and permissions of etcd that are left out, as clauses.
+    pub omitted: Vec<String>,
 }
 
 /// What a state was restored from.
@@ -168,10 +170,13 @@ impl Restoration {
         let from = path.display().to_string();
         let kind = SourceKind::File(saved.kind);
         let old = Old { from, kind, cluster_id: saved.cluster_id, epoch: saved.epoch };
-        Ok(Self::new(saved.store, saved.last, saved.last.term, reached, old))
+        let mut restoration = Self::new(saved.store, saved.last, saved.last.term, reached, old);
+        restoration.summary.omitted = saved.omitted;
+        Ok(restoration)
     }
 
-    fn new(store: Store, last: LogPosition, term: u64, reached: Reached, old: Old) -> Self {
+    fn new(mut store: Store, last: LogPosition, term: u64, reached: Reached, old: Old) -> Self {
+        store.note_origin(old.cluster_id);
         let summary = Summary {
             from: old.from,
             kind: old.kind,
@@ -183,6 +188,7 @@ impl Restoration {
             keys: store.key_count(),
             leases: store.lease_count(),
             revision_new: store.reached().max(reached).revision + EPOCH_JUMP,
+            omitted: Vec::new(),
         };
         Self { store, last, term, reached, summary }
     }
@@ -241,7 +247,7 @@ fn name_for(into: &Path) -> String {
 fn reached_since(reached: Reached, wall_ms: u64) -> Reached {
     let age_ms = match wall_ms {
         0 => UNKNOWN_AGE_MS,
-        wall_ms => wall_clock_ms().saturating_sub(wall_ms),
+        wall_ms => mainstay_disaster_recovery::elapsed_at_most(wall_ms, wall_clock_ms()),
     };
     mainstay_disaster_recovery::reachable_in(reached, age_ms)
 }
@@ -301,7 +307,7 @@ mod tests {
         let since = reached_since(reached, hour_ago);
         assert!(since.revision >= 5 + 3_600_000 * 1_000);
         assert!(reached_since(reached, 0).revision > since.revision);
-        // A clock that is behind does not turn the revision back.
-        assert_eq!(reached_since(reached, u64::MAX), reached);
+        // With a write in the future, any time may have passed.
+        assert_eq!(reached_since(reached, u64::MAX), reached_since(reached, 0));
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use mainstay_client::Credentials;
 use mainstay_consensus::Consensus;
-use mainstay_disaster_recovery::{Archiver, Sites, SitesTask};
+use mainstay_disaster_recovery::{Archiver, PERMIT_TTL_DEFAULT, Sites, SitesTask};
 use mainstay_world::World;
 use witness::WitnessClient;
 
@@ -38,6 +38,7 @@ pub(crate) fn start(
         archiver,
         witness,
         failover: config.sites.failover,
+        permit_ttl: config.sites.permit_ttl.unwrap_or(PERMIT_TTL_DEFAULT),
         first_chain: config.sites.standby_cluster,
         buggify: world.buggify.clone(),
     })

@@ -23,7 +23,6 @@ use std::{
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
-    thread,
     time::Duration,
 };
 
@@ -73,8 +72,8 @@ impl FileHistory {
         let (kinds, files) = read_folder(folder)?;
         let state = State { kinds, ..State::default() };
         let shared = Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new() });
-        let writer = Writer { shared: Arc::clone(&shared), folder: folder.to_owned(), files };
-        thread::Builder::new().name("history".to_owned()).spawn(move || writer.run())?;
+        let mut writer = Writer { shared: Arc::clone(&shared), folder: folder.to_owned(), files };
+        crate::spawn_restarted_thread("history", move || writer.run())?;
         Ok(Self { shared })
     }
 }
@@ -126,7 +125,7 @@ struct Writer {
 }
 
 impl Writer {
-    fn run(mut self) {
+    fn run(&mut self) {
         let mut has_failed = false;
         loop {
             let (kinds, is_closed) = self.next_records(has_failed);

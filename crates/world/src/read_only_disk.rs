@@ -28,7 +28,7 @@ impl ReadOnlyDisk {
     ///
     /// # Errors
     /// If the thread cannot be started.
-    pub fn start(folder: &Path, thread_name: &str, on_read: OnRead) -> io::Result<Self> {
+    pub fn start(folder: &Path, thread_name: &'static str, on_read: OnRead) -> io::Result<Self> {
         Ok(Self { disk: RealDisk::start_reading(folder, thread_name)?, on_read })
     }
 }

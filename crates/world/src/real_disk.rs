@@ -12,7 +12,6 @@ use std::{
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
     sync::mpsc,
-    thread,
 };
 
 use bytes::{Bytes, BytesMut};
@@ -61,16 +60,20 @@ impl RealDisk {
     ///
     /// # Errors
     /// If the folder cannot be opened or the thread cannot be started.
-    pub fn start(folder: &Path, thread_name: &str) -> io::Result<Self> {
+    pub fn start(folder: &Path, thread_name: &'static str) -> io::Result<Self> {
         Self::start_thread(folder, thread_name, false)
     }
 
     /// As [`Self::start`], but opens files read-only; see [`crate::ReadOnlyDisk`].
-    pub(crate) fn start_reading(folder: &Path, thread_name: &str) -> io::Result<Self> {
+    pub(crate) fn start_reading(folder: &Path, thread_name: &'static str) -> io::Result<Self> {
         Self::start_thread(folder, thread_name, true)
     }
 
-    fn start_thread(folder: &Path, thread_name: &str, is_read_only: bool) -> io::Result<Self> {
+    fn start_thread(
+        folder: &Path,
+        thread_name: &'static str,
+        is_read_only: bool,
+    ) -> io::Result<Self> {
         let (jobs, queue) = mpsc::channel::<Job>();
         let mut folder = Folder {
             path: folder.to_path_buf(),
@@ -79,7 +82,7 @@ impl RealDisk {
             next_file: 0,
             is_read_only,
         };
-        thread::Builder::new().name(thread_name.to_owned()).spawn(move || {
+        crate::spawn_critical_thread(thread_name, move || {
             while let Ok(job) = queue.recv() {
                 job(&mut folder);
             }

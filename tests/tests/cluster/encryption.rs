@@ -50,8 +50,9 @@ async fn new_key(commands: &CommandLine, name: &str, more: &[&str]) -> (String, 
 
 async fn restart(cluster: &mut Cluster, key_file: Option<&str>) {
     cluster.kill_all().await;
-    cluster[0].plan.prelude =
-        format!("export MAINSTAY_ARCHIVE_KEY_FILE={}", key_file.unwrap_or_default());
+    let options = &mut cluster[0].plan.extra;
+    options.retain(|option| !option.starts_with(KEY_FILE));
+    options.extend(key_file.map(|path| format!("{KEY_FILE}={path}")));
     cluster.start_all();
     cluster.serves().await;
 }

@@ -24,17 +24,20 @@ const MECHANISM: &[&str] = &["world/src/scope.rs", "world/src/supervision.rs"];
 /// The files that start tasks or threads without supervision: how many, and what they serve.
 const UNSUPERVISED: &[(&str, usize, &str)] = &[
     ("consensus/src/leadership/heartbeats.rs", 1, "one call"),
-    ("consensus/src/log/proposals.rs", 2, "the batching task, and one batch"),
     ("consensus/src/members/autopilot.rs", 2, "one call each"),
     ("consensus/src/members/changes.rs", 1, "one call"),
     ("consensus/src/peer/log_stream.rs", 1, "one connection"),
     ("consensus/src/sabotage.rs", 1, "a planted bug"),
     ("consensus/src/server.rs", 2, "one connection, one call"),
     ("consensus/src/state_machine/applying.rs", 1, "freeing one store"),
-    ("disaster-recovery/src/archiver.rs", 1, "the archiver"),
-    ("disaster-recovery/src/keeper.rs", 1, "one round of housekeeping"),
+    (
+        "disaster-recovery/src/housekeeping.rs",
+        3,
+        "an audit, a base, a deletion; the archiver awaits",
+    ),
+    ("disaster-recovery/src/keeper/writing.rs", 1, "one proposal"),
     ("disaster-recovery/src/restore/incoming.rs", 2, "one segment each, awaited"),
-    ("disaster-recovery/src/sites.rs", 2, "the driver and the permit"),
+    ("disaster-recovery/src/sites/proof.rs", 1, "one call"),
     ("etcd/src/queue.rs", 1, "one request"),
     ("etcd/src/snapshot_stream.rs", 1, "one request"),
     ("http/src/request_body.rs", 1, "one request"),
@@ -43,8 +46,6 @@ const UNSUPERVISED: &[(&str, usize, &str)] = &[
     ("node/src/doctor.rs", 1, "one call, awaited"),
     ("service/src/keep_alive.rs", 1, "one batch of requests"),
     ("tls/src/turns.rs", 1, "one handshake"),
-    ("world/src/file_history.rs", 1, "the writer of the history"),
-    ("world/src/real_disk.rs", 1, "a disk, whose calls fail if it ends"),
 ];
 
 #[test]

@@ -96,6 +96,9 @@ pub(crate) struct ServeArguments {
     /// Encrypt the archive with the keys in this file, which `mainstay backup key new` makes
     #[arg(long, value_name = "FILE")]
     archive_key_file: Option<PathBuf>,
+    /// The time between two segments of the archive, each of which is a request [default: 1000]
+    #[arg(long, value_name = "MS")]
+    archive_interval_ms: Option<u64>,
     /// When a write is acknowledged: before, bounded or after it is archived [default: before]
     #[arg(long, value_name = "WHEN")]
     archive_ack: Option<String>,
@@ -114,6 +117,9 @@ pub(crate) struct ServeArguments {
     /// Whether a standby takes over by itself: off, observe or on [default: observe]
     #[arg(long, value_name = "MODE")]
     failover: Option<String>,
+    /// How long the standby waits for a silent primary [default: 10000]
+    #[arg(long, value_name = "MS")]
+    permit_ttl_ms: Option<u64>,
     /// When to switch over and back, in cron's syntax and UTC [default: off]
     #[arg(long, value_name = "CRON")]
     switchover_drills: Option<String>,
@@ -172,6 +178,8 @@ impl ServeArguments {
             witness: self.witness,
             witness_user_file: self.witness_user_file,
             failover: self.failover,
+            archive_interval_ms: self.archive_interval_ms,
+            permit_ttl_ms: self.permit_ttl_ms,
             switchover_drills: self.switchover_drills,
             log: self.log,
             log_format: self.log_format,

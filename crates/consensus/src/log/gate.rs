@@ -5,6 +5,8 @@
 //! Without the permit it acknowledges an entry when the *chain* holds it: a successor applies
 //! everything in the chain, so that is safe without any clock. With neither, the gate is closed.
 //!
+//! It is also closed at a cluster that is *fenced*, because another one holds its site's name.
+//!
 //! The leader asks the gate for every batch, whoever proposed it, and again for every outcome.
 //! Disaster recovery supplies the facts; this module only draws the conclusions.
 
@@ -19,6 +21,9 @@ pub const ARCHIVE_LAG_MAX: Duration = Duration::from_secs(5);
 
 /// How long a check of the chain that found no END keeps the gate open.
 const CONTACT_VALID: Duration = Duration::from_secs(5);
+
+/// How long before the permit ends a node begins to check the chain instead.
+const PERMIT_MARGIN: Duration = Duration::from_millis(1_500);
 
 /// When a write is acknowledged, relative to archiving it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -50,6 +55,12 @@ pub struct GateFacts {
     epoch: u64,
     /// The chain has an END.
     pub has_ended: bool,
+    /// Another cluster holds the name of this site, or that is not ruled out yet.
+    pub is_fenced: bool,
+    /// The chain or the witness knows entries of this cluster that it does not have.
+    pub is_forked: bool,
+    /// Since when this node's archiver has not completed a turn.
+    pub stalled_since: Option<Instant>,
     /// Until when the site holds the permit.
     pub permit_until: Option<Instant>,
     /// Until when another site is taken to hold it.
@@ -131,7 +142,7 @@ impl WriteGate {
     #[must_use]
     pub fn needs_contact(&self, epoch: u64) -> bool {
         let facts = self.facts(epoch);
-        facts.is_awaited() || !self.rules.needs_no_chain(&facts, Instant::now() + CONTACT_VALID)
+        facts.is_awaited() || self.rules.lacks_permit(&facts, Instant::now() + PERMIT_MARGIN)
     }
 
     /// Whether the commands of clients, lease expiry and compaction may be appended.
@@ -149,6 +160,12 @@ impl GateFacts {
     #[must_use]
     pub const fn is_awaited(&self) -> bool {
         self.awaited > self.archived && !self.has_ended
+    }
+
+    /// Whether the archiver has been failing or waiting for the store for too long to take writes.
+    #[must_use]
+    pub fn is_stalled(&self, now: Instant) -> bool {
+        self.stalled_since.is_some_and(|since| now.since(since) >= CONTACT_VALID)
     }
 
     /// For how long writes may have been waiting for the chain; `None` unless this node has caught up
@@ -169,18 +186,24 @@ impl GateRules {
     /// Whether the site may assume that no other one is open. Without a witness, only an operator
     /// opens one.
     fn has_permit(self, facts: &GateFacts, now: Instant) -> bool {
-        let is_held = facts.permit_until.is_some_and(|until| now < until);
-        !facts.has_ended && if self.has_witness { is_held } else { self.ack != ArchiveAck::After }
+        let is_held = facts.permit_until.is_some_and(|until| now < until) && !facts.is_forked;
+        let is_allowed = if self.has_witness { is_held } else { self.ack != ArchiveAck::After };
+        is_allowed && !facts.has_ended && !facts.is_fenced
     }
 
-    fn needs_no_chain(self, facts: &GateFacts, now: Instant) -> bool {
-        self.ack == ArchiveAck::Before && self.has_permit(facts, now)
+    fn lacks_permit(self, facts: &GateFacts, now: Instant) -> bool {
+        self.has_witness && !self.has_permit(facts, now)
     }
 
     fn is_open(self, facts: &GateFacts, now: Instant) -> bool {
-        let is_replaced = facts.has_ended || facts.denied_until.is_some_and(|until| now < until);
-        let has_contact = facts.contact_at.is_some_and(|at| now.since(at) < CONTACT_VALID);
-        !is_replaced && (has_contact || self.needs_no_chain(facts, now))
+        if facts.has_ended || facts.is_fenced || facts.denied_until.is_some_and(|end| now < end) {
+            return false;
+        }
+        let contact_age = facts.contact_at.filter(|_at| !facts.is_forked).map(|at| now.since(at));
+        if self.lacks_permit(facts, now) {
+            return contact_age.is_some_and(|age| age < CONTACT_VALID);
+        }
+        self.ack == ArchiveAck::Before || contact_age.is_some() && !facts.is_stalled(now)
     }
 
     pub(crate) fn may_acknowledge(
@@ -190,6 +213,7 @@ impl GateRules {
         now: Instant,
     ) -> bool {
         let is_within_bound = !entry.is_barrier
+            && !facts.is_forked
             && facts.lag(entry.term, now).is_some_and(|lag| lag < ARCHIVE_LAG_MAX);
         let is_unbounded = !self.has_witness || facts.unbounded_in == Some(entry.term);
         let may_be_lost = match self.ack {
@@ -275,6 +299,31 @@ mod tests {
         assert!(!rules.may_acknowledge(&facts, WRITE, now) && !rules.may_read(&facts, 1, now));
         let ended = GateFacts { archived: WRITE.sequence, has_ended: true, ..facts };
         assert!(rules.may_acknowledge(&ended, WRITE, now) && !rules.is_open(&ended, now));
+    }
+
+    #[tokio::test]
+    async fn a_fence_closes_every_site_and_a_fork_all_but_a_lone_one_in_the_default_mode() {
+        let now = Instant::now();
+        let sound = GateFacts { contact_at: Some(now), ..healthy(now) };
+        for ack in [ArchiveAck::Before, ArchiveAck::Bounded, ArchiveAck::After] {
+            for has_witness in [false, true] {
+                let rules = GateRules { has_witness, ..rules(ack) };
+                assert!(rules.is_open(&sound, now));
+                let fenced = GateFacts { is_fenced: true, ..sound };
+                assert!(!rules.is_open(&fenced, now) && !rules.may_read(&fenced, 1, now));
+                let is_open = rules.is_open(&GateFacts { is_forked: true, ..sound }, now);
+                assert_eq!(is_open, ack == ArchiveAck::Before && !has_witness);
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_stalled_archiver_closes_a_site_whose_writes_depend_on_it() {
+        let now = Instant::now();
+        let facts = GateFacts { contact_at: Some(now), stalled_since: Some(now), ..healthy(now) };
+        let is_open = |ack, seconds| rules(ack).is_open(&facts, now + SECOND * seconds);
+        assert!(is_open(ArchiveAck::After, 4) && !is_open(ArchiveAck::After, 5));
+        assert!(!is_open(ArchiveAck::Bounded, 5) && is_open(ArchiveAck::Before, 5));
     }
 
     #[test]

@@ -203,7 +203,7 @@ impl BatchingTask {
             tick_under_way: None,
             settings_sent: None,
         };
-        world::spawn(state.run());
+        world::spawn_critical("proposals", state.run());
         let room = |kib| Arc::new(Semaphore::new(kib));
         let bytes =
             Lanes { urgent: room(BYTES_KIB_MAX.urgent), ordinary: room(BYTES_KIB_MAX.ordinary) };
@@ -357,7 +357,8 @@ impl Batching {
         self.task.counters.record(envelopes.len());
         let gate = open_epoch.map(|epoch| (self.task.gate.clone(), epoch));
         let acknowledging = Acknowledging::new(gate, stamp.term, self.task.buggify.clone());
-        world::spawn(write(self.task.raft.clone(), envelopes, replies, place, acknowledging));
+        let writing = write(self.task.raft.clone(), envelopes, replies, place, acknowledging);
+        world::spawn_critical_job("proposals", writing);
     }
 
     /// Reads the clock, and proposes a tick if something is due.

@@ -2,15 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::join;
 use mainstay_consensus::AppliedLogError;
-use mainstay_kv::{SiteRole, Successor};
+use mainstay_kv::{Command, Proposal, SiteRole, Successor};
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, Instant};
 use tracing::warn;
 
 use crate::{
-    Archive,
-    keeper::{Failure, INTERVAL, Keeper},
+    Archive, ArchiveError,
+    keeper::{Failure, Keeper, PAUSE_MIN, TURN_MAX, store_change::Registration},
     offered::{are_only_ticks, cut},
     point::Point,
     sabotage,
@@ -24,7 +25,7 @@ const SEGMENT_BYTES: usize = 4 * 1024 * 1024;
 /// How long entries that only advance the store's clock wait to be archived with other entries.
 const TICKS_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The time limit for a put. After it, the segment may still be created.
+/// The time limit for the put of a small segment. After it, the segment may still be created.
 const PUT_DEADLINE: Duration = Duration::from_secs(10);
 
 /// How long the known end of the chain may be trusted for writing the next segment. Retention
@@ -32,8 +33,8 @@ const PUT_DEADLINE: Duration = Duration::from_secs(10);
 /// again this soon.
 const TRUST: Duration = Duration::from_secs(60 * 60);
 
-/// How long a reachable chain may stall before a follower writes it.
-const STAND_IN_AFTER: Duration = Duration::from_secs(8);
+/// How long a reachable chain may stall, beyond the interval, before a follower writes it.
+const STAND_IN_AFTER: Duration = Duration::from_secs(7);
 
 /// How long the chain may stall before a leader that lacks the next entries leaves a gap: several
 /// polling intervals of the followers.
@@ -41,24 +42,22 @@ const GAP_AFTER: Duration = Duration::from_secs(35);
 
 impl Keeper {
     /// Whether this node is to write the next segment.
-    pub(super) fn has_turn_to_write(&mut self, leads: bool) -> bool {
-        let (Some(tail), Some((looked_at, _led))) = (&self.tail, self.looked_at) else {
-            return leads;
+    pub(super) fn has_turn_to_write(&mut self) -> bool {
+        let (Some(tail), Some(looked_at)) = (&self.chain.tail, self.chain.looked_at) else {
+            return self.leads && self.chain.looked_at.is_some();
         };
         let has_entries = self.consensus.standing().purged <= Some(tail.to.position.index);
-        let revision = |point: &Point| point.state.map(|state| state.revision);
-        let is_behind = !has_entries || self.marks.newest().and_then(revision) > revision(&tail.to);
-        self.stalled.take_if(|(number, _since)| *number != tail.number || !is_behind);
-        let stalled_for =
-            looked_at.since(self.stalled.get_or_insert((tail.number, Instant::now())).1);
-        self.stands_in = !leads && has_entries && (self.stands_in || stalled_for > STAND_IN_AFTER);
-        if leads && !has_entries {
-            self.publish.send_modify(|state| {
-                state.status.waiting_since.get_or_insert(looked_at);
-            });
-            return stalled_for > GAP_AFTER || self.consensus.status().members.len() == 1;
+        let (newest, is_behind) = (tail.number, !has_entries || self.is_behind());
+        let chain = &mut self.chain;
+        chain.stalled.take_if(|(number, _since)| *number != newest || !is_behind);
+        let stalled_for = looked_at.since(chain.stalled.get_or_insert((newest, Instant::now())).1);
+        let is_overdue = stalled_for > STAND_IN_AFTER + self.shared.task.interval;
+        chain.stands_in = !self.leads && has_entries && (chain.stands_in || is_overdue);
+        if self.leads && !has_entries {
+            let gap_after = GAP_AFTER + self.shared.task.interval;
+            return stalled_for > gap_after || self.consensus.status().members.len() == 1;
         }
-        leads || self.stands_in
+        self.leads || chain.stands_in
     }
 
     /// Writes the next segment, if there is anything to archive. The marks were collected at `started`.
@@ -73,16 +72,22 @@ impl Keeper {
         if let SiteRole::Closed(Some(successor)) = self.site.role
             && let Some(at) = closed_at.filter(|at| at.is_same_entry(&from))
         {
-            self.write(
-                archive,
-                Tail::end(self.tail.as_ref(), identity, at, end(identity, successor)),
-            )
-            .await?;
-            return Ok(Duration::ZERO);
+            let end = Tail::end(self.chain.tail.as_ref(), identity, at, end(identity, successor));
+            return self.write(archive, end).await.map(|()| Duration::ZERO);
         }
-        let Some(newest) = closed_at.or(self.marks.newest().copied()) else { return Ok(INTERVAL) };
-        let applied = newest.position.index;
-        let after = from.position.index;
+        let Some(newest) = closed_at.or(self.marks.newest().copied()) else { return Ok(TURN_MAX) };
+        let (after, applied) = (from.position.index, newest.position.index);
+        // Nothing but the passing of time asks for a segment.
+        let waited = self.chain.written.filter(|(_at, has_backlog)| {
+            !has_backlog && closed_at.is_none() && !self.facts().is_awaited()
+        });
+        let waited = waited.map(|(at, _has_backlog)| at.elapsed());
+        let interval = self.shared.task.interval;
+        if let Some(waited) = waited.filter(|waited| *waited < interval && applied > after)
+            && !self.inputs.is_stopping
+        {
+            return Ok(interval - waited);
+        }
         let range = after + 1..applied + 1;
         let mut entries = match self.consensus.applied_entries(range, SEGMENT_BYTES).await {
             Ok(entries) => entries,
@@ -90,62 +95,91 @@ impl Keeper {
             Err(AppliedLogError::Purged { .. }) => return Ok(Duration::ZERO),
             Err(error) => return Err(Failure::Log(error)),
         };
-        let to = sabotage::end_of_segment(&self.buggify, &entries, &from, applied)
+        let to = sabotage::end_of_segment(&self.shared.task.buggify, &entries, &from, applied)
             .or(closed_at
                 .filter(|at| entries.last().is_some_and(|last| last.position() == at.position)))
             .or_else(|| cut(&mut entries, &from, &self.marks));
-        let may_wait = self.written_at.is_some_and(|at| at.elapsed() < TICKS_INTERVAL)
-            && closed_at.is_none()
-            && !self.consensus.gate().facts(self.site.chain.epoch).is_awaited();
+        let may_wait = waited.is_some_and(|waited| waited < TICKS_INTERVAL);
         let Some(to) = to.filter(|_to| !may_wait || !are_only_ticks(&entries)) else {
             self.note_complete(&newest, started);
-            return Ok(INTERVAL);
+            return Ok(if self.chain.tail.is_none() { self.ask_for_an_entry() } else { interval });
         };
-        self.publish.send_modify(|state| {
-            state.status.waiting_since.get_or_insert(started);
-        });
-        let segment = Tail::next(self.tail.as_ref(), identity, from, to, entries);
+        let segment = Tail::next(self.chain.tail.as_ref(), identity, from, to, entries);
         self.write(archive, segment).await?;
-        self.written_at = Some(started);
         // Another node's segment with this number may end earlier.
-        let archived = self.tail.as_ref().map_or(0, |tail| tail.to.position.index);
-        if archived < applied || closed_at.is_some() {
+        let archived = self.chain.tail.as_ref().map(|tail| tail.to);
+        let has_backlog = archived.is_none_or(|archived| archived.position.index < applied);
+        self.chain.written = Some((started, has_backlog));
+        if has_backlog || closed_at.is_some() {
             return Ok(Duration::ZERO);
         }
         self.note_complete(&newest, started);
-        Ok(INTERVAL.saturating_sub(started.elapsed()))
+        let is_recorded = self.chain.registration == Registration::Recorded;
+        Ok(if is_recorded { interval.saturating_sub(started.elapsed()) } else { Duration::ZERO })
+    }
+
+    /// Proposes an empty entry, because only a segment shows where a chain ends. Returns the time
+    /// until the next turn.
+    fn ask_for_an_entry(&self) -> Duration {
+        let (consensus, deadline) = (self.consensus.clone(), Instant::now() + TURN_MAX);
+        // Its acknowledgement may wait for this task. If it fails, the next turn asks again.
+        world::spawn(async move {
+            drop(consensus.propose(&Proposal::by_system(Command::Tick), deadline).await);
+        });
+        PAUSE_MIN
     }
 
     /// Notes that the archive has every write up to `newest`, which was the last applied entry `at`.
     fn note_complete(&mut self, newest: &Point, at: Instant) {
-        self.publish.send_modify(|state| state.status.waiting_since = None);
-        self.stands_in = false;
+        self.publish(|state| state.complete = Some((newest.sequence, at)));
+        self.chain.stands_in = false;
         self.tell_gate(|facts| facts.archived_until = Some((newest.position.term, at)));
     }
 
     /// Writes a segment, or finds out which one has its number.
-    async fn write(&mut self, archive: &Archive, segment: Segment) -> Result<(), Failure> {
-        let (number, segment) = (segment.number, &Arc::new(segment));
-        let started = Instant::now();
-        let written = archive.create_segment(Arc::clone(segment), PUT_DEADLINE).await;
-        let written = sabotage::written(&self.buggify, written, segment);
-        let failure = match written {
+    async fn write(&mut self, archive: &Archive, mut segment: Segment) -> Result<(), Failure> {
+        if let Some(restart) = self.chain.restart {
+            (segment.number, segment.unbroken_since) = (restart, restart);
+        }
+        let (number, segment, started) = (segment.number, &Arc::new(segment), Instant::now());
+        // A put succeeds in any store; the record shows that it is still the same one.
+        let record = (self.chain.registration == Registration::Recorded).then(|| self.record());
+        let is_same_store = async {
+            match record {
+                Some(record) => record.exists(archive).await,
+                None => Ok(true),
+            }
+        };
+        let put = archive.create_segment(Arc::clone(segment), PUT_DEADLINE);
+        let (written, is_same_store) = join(put, is_same_store).await;
+        if !is_same_store? {
+            self.note_record_gone();
+            return Ok(());
+        }
+        let failure = match sabotage::written(&self.shared.task.buggify, written, segment) {
             Ok(Some(digest)) if started.elapsed() < TRUST => {
                 self.note_look(started);
-                return self.adopt(segment, digest);
+                self.adopt(Tail::of(segment, digest));
+                return Ok(());
             }
             // This process was suspended for long; retention may have deleted an earlier segment
             // with this number.
             Ok(Some(_digest)) => {
-                self.looked_at = None;
+                self.forget_look();
                 return Ok(());
             }
             Ok(None) => Failure::Conflict { number },
             Err(error) => error.into(),
         };
-        match archive.segment(number).await? {
-            Some((found, digest)) => self.adopt(&found, digest),
-            None => Err(failure),
+        match archive.segment(number).await {
+            Ok(Some((found, digest))) => self.adopt_found(&found, digest).await,
+            Ok(None) => Err(failure),
+            Err(error) => {
+                if matches!(error, ArchiveError::Object { .. }) {
+                    self.forget_look();
+                }
+                Err(error.into())
+            }
         }
     }
 
@@ -154,35 +188,42 @@ impl Keeper {
     async fn start(&mut self, archive: &Archive, identity: Identity) -> Result<Point, Failure> {
         let purged = self.consensus.standing().purged.unwrap_or(0);
         let is_kept = |point: &Point| point.position.index >= purged;
-        if let Some(tail) = self.tail.as_ref().filter(|tail| is_kept(&tail.to)) {
-            return Ok(tail.to);
+        let tail = self.chain.tail.as_ref();
+        if let Some(from) =
+            tail.map(|tail| tail.to).filter(is_kept).or(self.chain.base.filter(is_kept))
+        {
+            return Ok(from);
         }
-        if let Some(base) = self.base.as_ref().filter(|base| is_kept(base)) {
-            return Ok(*base);
-        }
-        let archived = self.tail.as_ref().map(|tail| tail.to.position.index);
-        let newest = archive.bases().await?.into_iter().next_back();
-        let usable = newest.filter(|base| base.index >= purged && Some(base.index) > archived);
+        let archived = tail.map(|tail| tail.to.position);
+        let next = self.chain.restart.or(tail.map(|tail| tail.number + 1)).unwrap_or(1);
+        // Another leader may have written the base, and no segment after it.
+        let newest = match archive.bases().await?.last() {
+            Some(name) => archive.base(name).await.ok(),
+            None => None,
+        };
+        let applied = self.consensus.standing().applied;
+        let usable = newest.filter(|base| {
+            let index = Some(base.at.position.index);
+            is_kept(&base.at)
+                && base.next_segment == next
+                && index > archived.map(|archived| archived.index)
+                && index <= applied
+        });
         let base = match usable {
-            Some(name) => archive.base(&name).await?,
-            None => self.bases.write(archive.clone(), identity, self.tail.clone()).await?,
+            Some(base) => base,
+            None => self.shared.bases.write(archive.clone(), identity, next, archived).await?,
         };
         if let Some(archived) = archived {
-            let continued = base.at.position.index;
             warn!(
-                archived,
-                continued,
+                archived = archived.index,
+                continued = base.at.position.index,
                 "the log was purged before it was archived; points between these two entries \
                  cannot be restored"
             );
-            self.publish.send_modify(|state| state.status.gaps += 1);
+            self.publish(|state| state.status.gaps += 1);
         }
-        self.base = Some(base.at);
-        self.publish.send_modify(|state| {
-            state.status.newest = Some(base.at);
-            state.status.newest_base = Some(base.at);
-            state.status.oldest.get_or_insert(base.at);
-        });
+        self.chain.base = Some(base.at);
+        self.publish(|state| state.status.newest_base = Some(base.at));
         Ok(base.at)
     }
 }

@@ -57,6 +57,15 @@ pub enum Failure {
         /// The point.
         wanted: Target,
     },
+    /// The point lies in a later chain, which has no base.
+    #[error("{wanted} lies after a change of roles, and the new primary has archived no base")]
+    NoBaseAfterEnd {
+        /// The point.
+        wanted: Target,
+    },
+    /// The segments around the newest base are gone, so it is not known what followed it.
+    #[error("the newest segments of the archive are gone, so it cannot show where it ended")]
+    EndUnknown,
     /// The archive cannot be read.
     #[error(transparent)]
     Archive(#[from] ArchiveError),

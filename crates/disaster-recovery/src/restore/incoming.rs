@@ -22,7 +22,7 @@ use crate::{
 const AHEAD_BYTES: usize = 16 * 1024 * 1024;
 
 /// The most segments that are read at once.
-const AHEAD_MAX: usize = 32;
+const AHEAD_MAX: usize = 64;
 
 /// The segments that are read at once while their size is unknown.
 const AHEAD_FIRST: usize = 4;
@@ -140,7 +140,7 @@ mod tests {
     fn only_a_run_of_small_segments_widens_the_read_ahead() {
         let after = |sizes: &[usize]| sizes.iter().copied().fold(AHEAD_FIRST, next_ahead);
         assert_eq!(after(&[4 << 20, 4 << 20, 300]), 5);
-        assert_eq!(after(&[300; 40]), AHEAD_MAX);
+        assert_eq!(after(&[300; 70]), AHEAD_MAX);
         assert_eq!(next_ahead(AHEAD_MAX, 4 << 20), 4);
     }
 }

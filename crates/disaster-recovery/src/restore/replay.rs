@@ -13,6 +13,8 @@ use crate::{
         incoming::{Incoming, IncomingEntry, IncomingSegment},
         target::Step,
     },
+    sabotage,
+    site_record::SiteRecord,
 };
 
 /// How many of the last segments may be damaged.
@@ -94,7 +96,7 @@ impl Replay {
         first: u64,
         on_progress: OnProgress<'_>,
     ) -> Result<Option<Newest>, Failure> {
-        let Some(last) = archive.newest_segment(first.saturating_sub(1)).await? else {
+        let Some((first, last)) = self.segments_after_base(archive, first).await? else {
             return self.end().map(|()| None);
         };
         let newest = Newest::find(archive, (first, last)).await?;
@@ -111,6 +113,38 @@ impl Replay {
             self.end()?;
         }
         Ok(Some(newest))
+    }
+
+    /// The first and the last segment to apply; `None` if the base is known to be the newest point,
+    /// or is the wanted one.
+    async fn segments_after_base(
+        &self,
+        archive: &Archive,
+        first: u64,
+    ) -> Result<Option<(u64, u64)>, Failure> {
+        let before = first - 1;
+        if let Some(last) = archive.newest_segment(before).await? {
+            return Ok(Some((first, last)));
+        }
+        if self.target.is_met_by(&self.store) {
+            return Ok(None);
+        }
+        // Retention never deletes the newest segment, and a site's record follows the first one.
+        let is_the_end = match archive.tail(0).await? {
+            // Earlier versions begin at 1 again when all segments are gone.
+            Some(tail) if tail.to.position.index > self.last.index => {
+                return Ok(Some((tail.unbroken_since, tail.number)));
+            }
+            Some(tail) => tail.number == before,
+            None => {
+                before == 0 && SiteRecord::list(archive, archive.cluster_id()).await?.is_empty()
+            }
+        };
+        if is_the_end || sabotage::assumes_the_end(archive.buggify()) {
+            Ok(None)
+        } else {
+            Err(Failure::EndUnknown)
+        }
     }
 
     /// Applies the segments between two numbers, both included, up to the wanted point; returns

@@ -3,11 +3,11 @@
 //! It is text in the archive, one write a line: time, user and command. The log has requests and no
 //! outcomes, so the report includes writes that were refused or never acknowledged.
 
-use std::{fmt, fmt::Write as _, time::Duration};
+use std::{fmt, fmt::Write as _};
 
 use chrono::{DateTime, SecondsFormat};
+use mainstay_consensus::ArchiveAck;
 use mainstay_kv::{Command, Envelope, KeyRange, Operation, Proposal, Put, RangeEnd, Txn};
-use mainstay_world::ObjectErrorKind;
 
 use crate::{
     point::Point,
@@ -16,9 +16,6 @@ use crate::{
 
 /// Bytes of entries for one object of the report.
 const PART_BYTES: usize = 4 * 1024 * 1024;
-
-/// The time limit for a put.
-const PUT_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The summary of a report.
 #[derive(Debug, Default)]
@@ -29,13 +26,16 @@ pub(super) struct LostWrites {
     /// Entries after END that were purged from the log.
     purged: u64,
     place: String,
+    /// Whether writes were acknowledged only when they were archived.
+    waited_for_archive: bool,
 }
 
 impl LostWrites {
-    /// From the first lost write to the last, both included; `None` if the first ones are not known.
+    /// From the first lost write to the last, both included; `None` if the first ones are not known,
+    /// or if probably none was acknowledged.
     pub(super) fn span_ms(&self) -> Option<u64> {
         let span_ms = self.times_ms.map_or(0, |(first, last)| last.saturating_sub(first) + 1);
-        (self.purged == 0).then_some(span_ms)
+        (self.purged == 0 && (self.count == 0 || !self.waited_for_archive)).then_some(span_ms)
     }
 }
 
@@ -43,8 +43,14 @@ impl fmt::Display for LostWrites {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self { count: 0, purged: 0, .. } => formatter.write_str("no write was lost"),
+            Self { count, place, purged: 0, waited_for_archive: true, .. } => {
+                write!(
+                    formatter,
+                    "writes that still waited for the archive: {count}, listed in {place}"
+                )
+            }
             Self { count, place, purged: 0, .. } => {
-                write!(formatter, "lost writes: {count}, listed in {place}")
+                write!(formatter, "lost writes: {count}, acknowledged or not, listed in {place}")
             }
             Self { count, place, purged, .. } => write!(
                 formatter,
@@ -68,6 +74,7 @@ pub(super) async fn report(
     let mut after = kept.max(consensus.standing().purged.unwrap_or(0).min(closed));
     let place = format!("{}/{folder}", archive.place().trim_end_matches('/'));
     let mut lost = LostWrites { purged: after - kept, place, ..LostWrites::default() };
+    lost.waited_for_archive = consensus.gate().rules().ack == ArchiveAck::After;
     loop {
         let entries = consensus.applied_entries(after + 1..closed, PART_BYTES).await?;
         let Some(last) = entries.last() else { return Ok(lost) };
@@ -82,11 +89,8 @@ pub(super) async fn report(
                 lost.times_ms.get_or_insert((envelope.wall_ms, 0)).1 = envelope.wall_ms;
             }
         }
-        if !text.is_empty()
-            && let Err(error) = archive.create(&name, text.into(), PUT_DEADLINE).await
-            && error.kind != ObjectErrorKind::AlreadyExists
-        {
-            return Err(archive.failed(error).into());
+        if !text.is_empty() {
+            archive.create_once(&name, text.into()).await?;
         }
     }
 }

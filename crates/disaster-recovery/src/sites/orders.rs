@@ -7,9 +7,12 @@ use mainstay_consensus::ProposeError;
 use mainstay_kv::{Refusal, SiteChange, SiteRole, Store, Successor, Takeover};
 use mainstay_world::{self as world, BoxFuture, Instant, with_causes};
 
-use crate::sites::{
-    Moment, PERMIT_TTL, PROPOSAL_DEADLINE, SiteReport, Sites, StepError, Witness, WitnessError,
-    WitnessState,
+use crate::{
+    sabotage,
+    sites::{
+        Moment, PROPOSAL_DEADLINE, SiteReport, Sites, StepError, Witness, WitnessError,
+        WitnessState, fencing, proof, replacement,
+    },
 };
 
 /// How long the standby may take to report the revision that the primary has now.
@@ -97,8 +100,8 @@ pub enum OrderError {
     Archive(String),
     /// The permit has not expired.
     #[error(
-        "the primary holds the permit, so it was alive within the last {} s; run mainstay dr \
-         switchover there{}, or repeat this when the permit has expired", PERMIT_TTL.as_secs(), at(.0)
+        "the primary holds the permit, so it was alive seconds ago; run mainstay dr switchover \
+         there{}, or repeat this when the permit has expired", at(.0)
     )]
     PrimaryAlive(String),
     /// A third cluster is taking over.
@@ -110,12 +113,28 @@ pub enum OrderError {
          least; bring it back, or give them up with mainstay dr failover --force"
     )]
     Ineligible(u64),
+    /// One of the two proofs is missing.
+    #[error(
+        "the sites have not shown that they use the same archive, so the standby may lack writes up \
+         to revision {0}; give both the same one, or if the primary is lost, give those writes up \
+         with mainstay dr failover --force"
+    )]
+    Unproven(u64),
+    /// The cluster is no site of its pair yet.
+    #[error(
+        "this cluster is fenced; see mainstay dr status, or make it the primary with the state that \
+         it has: mainstay dr failover --force"
+    )]
+    Fenced,
     /// No standby keeps up.
     #[error(
         "no standby has reported revision {0} within {seconds} s; repeat this when mainstay dr status shows \
          one without lag", seconds = CATCH_UP_MAX.as_secs()
     )]
     StandbyLags(u64),
+    /// The standby began the failover and could not finish it.
+    #[error("the failover was given up: {0}")]
+    Abandoned(String),
     /// The order was taken, or may have been.
     #[error(
         "the change has not ended yet and goes on by itself; see mainstay dr status at both sites"
@@ -123,25 +142,44 @@ pub enum OrderError {
     Unfinished,
 }
 
+fn unusable(error: &dyn std::error::Error) -> OrderError {
+    OrderError::Archive(with_causes(error))
+}
+
 fn at(endpoint: &str) -> String {
     if endpoint.is_empty() { String::new() } else { format!(" (--endpoints {endpoint})") }
 }
 
-/// Whether the standby of the chain of `epoch` may take the permit; returns the bound of the loss.
-pub(super) fn check_failover(state: &WitnessState, epoch: u64) -> Result<u64, OrderError> {
-    match &state.primary {
-        None => Err(OrderError::NoWitness),
-        Some(last) if last.epoch > epoch => Err(OrderError::OtherHolder(last.cluster_id)),
-        Some(last) if state.permit.is_some() => {
-            Err(OrderError::PrimaryAlive(last.endpoint.clone()))
-        }
-        // The primary never had the permit, so it acknowledged only what was archived.
-        Some(last) if last.epoch < epoch => Ok(0),
-        Some(last) => last.loss_ms_max.ok_or(OrderError::Ineligible(last.revision)),
-    }
-}
-
 impl Sites {
+    /// Whether this standby may take the permit once it has reached the primary's last report;
+    /// returns the bound of the loss.
+    pub(super) fn check_failover(
+        &self,
+        state: &WitnessState,
+        now: &Moment,
+    ) -> Result<u64, OrderError> {
+        let is_proven = |last: &SiteReport| {
+            last.has_read(now.identity.cluster_id, Some(self.store()))
+                || sabotage::skips_proofs(&self.task.buggify)
+        };
+        match &state.primary {
+            None => Err(OrderError::NoWitness),
+            Some(last) if last.epoch > now.chain.epoch => {
+                Err(OrderError::OtherHolder(last.cluster_id))
+            }
+            Some(last) if state.permit.is_some() => {
+                Err(OrderError::PrimaryAlive(last.endpoint.clone()))
+            }
+            // The primary never had the permit, so it acknowledged only what was archived.
+            Some(last) if last.epoch < now.chain.epoch => Ok(0),
+            Some(last) => match last.loss_ms_max {
+                None => Err(OrderError::Ineligible(last.revision)),
+                Some(bound) if is_proven(last) => Ok(bound),
+                Some(_bound) => Err(OrderError::Unproven(last.revision)),
+            },
+        }
+    }
+
     /// Checks an order, and says what it would do.
     ///
     /// # Errors
@@ -153,8 +191,15 @@ impl Sites {
             let is_failover = matches!(order, Order::Failover | Order::ForcedFailover);
             let WitnessState { primary, standby, .. } = self.findings().witness;
             let endpoint = |report: Option<SiteReport>| report.unwrap_or_default().endpoint;
+            // A restored cluster at the site that began as the standby is not checked by itself.
+            let is_new = now.site.chain.id == 0
+                && (self.findings().fenced_by.is_some()
+                    || self.consensus().primary_epoch().is_err()
+                        && self.consensus().read(Store::revision) > 1);
             match now.site.role {
                 SiteRole::Closed(_) => Err(OrderError::Busy),
+                _ if is_new && order == Order::ForcedFailover => self.plan_replacement(&now).await,
+                _ if is_new => Err(OrderError::Fenced),
                 // A forced failover may replace one that is stuck because the witness became
                 // unreachable.
                 _ if now.site.takeover.is_some() && order != Order::ForcedFailover => {
@@ -199,7 +244,8 @@ impl Sites {
                     && site.takeover.is_none()
                     && site.chain.epoch < plan.epoch;
                 if is_abandoned {
-                    return Err(OrderError::PrimaryAlive(last.endpoint));
+                    let why = site.history.last().map(|event| event.detail.clone());
+                    return Err(OrderError::Abandoned(why.unwrap_or_default()));
                 }
                 world::sleep(POLL_INTERVAL).await;
             }
@@ -239,27 +285,39 @@ impl Sites {
     async fn standby_at(&self, now: &Moment, revision: u64) -> Result<u64, OrderError> {
         let (epoch, deadline) = (now.chain.epoch, Instant::now() + CATCH_UP_MAX);
         let old = self.witness()?.read(now.chain.home).await?.standby;
+        let mut refusal = OrderError::StandbyLags(revision);
         while Instant::now() < deadline {
             world::sleep(POLL_INTERVAL).await;
             let state = self.witness()?.read(now.chain.home).await?;
             if let Some(other) = state.primary.as_ref().filter(|last| last.epoch > epoch) {
                 return Err(OrderError::OtherHolder(other.cluster_id));
             }
+            if state.shares_store() == Some(false) {
+                refusal = OrderError::Unproven(revision);
+            }
             // Without the permit, this site would take over again as soon as it is the standby.
             if let Some(standby) = state.standby_in(epoch)
                 && state.standby != old
                 && standby.revision >= revision
-                && state.lease_of(now.identity.cluster_id, epoch).is_some()
+                && state.shares_store() == Some(true)
+                && state.permit_of(now.identity.cluster_id, epoch).is_some()
             {
                 return Ok(standby.cluster_id);
             }
         }
-        Err(OrderError::StandbyLags(revision))
+        Err(refusal)
     }
 
     async fn plan_failover(&self, now: &Moment, order: Order) -> Result<Plan, OrderError> {
-        let checked =
-            async { check_failover(&self.witness()?.read(now.chain.home).await?, now.chain.epoch) };
+        let checked = async {
+            let state = self.witness()?.read(now.chain.home).await?;
+            let bound = self.check_failover(&state, now)?;
+            let Some(reported) = proof::reported(&state, now) else { return Ok(bound) };
+            let found = proof::find(self, now, reported).await.map_err(|error| unusable(&error))?;
+            let is_stuck = self.findings().lags_report && self.findings().trouble.is_some();
+            let revision = state.primary.map_or(0, |last| last.revision);
+            found.filter(|_to| !is_stuck).map(|_to| bound).ok_or(OrderError::Unproven(revision))
+        };
         let (takeover, loss_ms_max, overrides) = match checked.await {
             Ok(bound) => (Takeover::Requested, Some(bound), None),
             Err(why) if order == Order::ForcedFailover => {
@@ -290,12 +348,44 @@ impl Sites {
         })
     }
 
+    async fn plan_replacement(&self, now: &Moment) -> Result<Plan, OrderError> {
+        let home = match self.findings().fenced_by {
+            Some(home) => Some(home),
+            None => {
+                fencing::pair_with_own_name(self, now).await.map_err(|error| unusable(&error))?
+            }
+        };
+        let home = home.ok_or(OrderError::NotFilled)?;
+        let chain = replacement::newest_chain(self, now, home).await;
+        let chain = chain.map_err(|error| unusable(&error))?;
+        let keys = self.consensus().read(Store::key_count);
+        let steps = [
+            format!(
+                "this cluster closes the primary of the pair {home}, and waits for its permit to expire"
+            ),
+            "it ends the pair's chain, whose points can still be restored".to_owned(),
+            format!(
+                "it opens with its own state (keys: {keys}), and the other site is filled with that"
+            ),
+        ];
+        let (role, takeover) = (SiteRole::Closed(None), Some(Takeover::Forced));
+        Ok(Plan {
+            steps: steps.into(),
+            kept_revision: 0,
+            loss_ms_max: None,
+            overrides: Some("every write of the pair that this cluster lacks is lost".to_owned()),
+            duration: self.task.permit_ttl + self.estimate(now).await?,
+            epoch: chain.epoch + replacement::EPOCH_STEP,
+            change: SiteChange { role, chain, takeover, ..now.site.change() },
+        })
+    }
+
     /// Times one call to the archive. A change of roles makes about ten, and waits for one poll.
     async fn estimate(&self, now: &Moment) -> Result<Duration, OrderError> {
         let (archive, started) = (self.archive(now.chain.id), Instant::now());
-        match world::timeout(PROPOSAL_DEADLINE, archive.bases()).await {
+        match world::timeout(PROPOSAL_DEADLINE, archive.list(&archive.names().bases(), "")).await {
             Ok(Ok(_bases)) => Ok(10 * started.elapsed() + 3 * POLL_INTERVAL),
-            Ok(Err(error)) => Err(OrderError::Archive(with_causes(&error))),
+            Ok(Err(error)) => Err(unusable(&error)),
             Err(_elapsed) => Err(OrderError::Archive("the archive does not answer".to_owned())),
         }
     }

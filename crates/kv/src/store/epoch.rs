@@ -21,6 +21,7 @@ use std::sync::Arc;
 use crate::{
     envelope::Envelope,
     reached::Reached,
+    site::{Chain, SITE_FORMAT, Site},
     store::{ENDED_LEASES_MAX, Store},
 };
 
@@ -44,6 +45,14 @@ impl Store {
         ending.filter(|id| self.leases.key_count(*id) > 0).count() as u64
     }
 
+    /// Notes whose state this is, before [`Self::begin_epoch`]: the first primary of a pair of sites
+    /// does not store the pair's id, which is its own.
+    pub fn note_origin(&mut self, cluster_id: u64) {
+        if self.site.chain.id == 0 && self.settings().format >= SITE_FORMAT {
+            Arc::make_mut(&mut self.site).chain.home = cluster_id;
+        }
+    }
+
     /// Makes this the initial state of a new epoch, above everything that the old cluster is known
     /// to have `reached`; see the comment of this module.
     ///
@@ -52,8 +61,9 @@ impl Store {
     pub fn begin_epoch(&mut self, reached: Reached) {
         self.release_abandoned_walk();
         assert!(self.pin.is_none(), "a new epoch begins with a store that stands still");
-        // The new cluster is a primary without a standby, whatever the old one was.
-        (self.site, self.fill) = (Arc::default(), None);
+        // The new cluster has no role in a pair of sites, but remembers which one it comes from.
+        let chain = Chain { home: self.site.chain.home, ..Chain::default() };
+        (self.site, self.fill) = (Arc::new(Site { chain, ..Site::default() }), None);
         self.jump_above(reached);
     }
 

@@ -118,7 +118,9 @@ impl Store {
         let site = Arc::make_mut(&mut self.site);
         if chain.id != site.chain.id {
             let ended = if site.chain.id == 0 { chain.home } else { site.chain.id };
-            push_bounded(&mut site.earlier_chains, ended, EARLIER_CHAINS_MAX);
+            if ended != chain.id {
+                push_bounded(&mut site.earlier_chains, ended, EARLIER_CHAINS_MAX);
+            }
             (site.opened_at, site.closed_at, site.base, site.next_segment) = (None, None, None, 1);
         }
         (site.role, site.chain, site.takeover) = (role, chain, takeover);

@@ -1,9 +1,9 @@
 //! The options of the archive.
 
-use std::str::FromStr as _;
+use std::{ops::RangeInclusive, str::FromStr as _, time::Duration};
 
 use croner::Cron;
-use mainstay_disaster_recovery::RetentionRule;
+use mainstay_disaster_recovery::{ARCHIVE_INTERVAL_DEFAULT, RetentionRule};
 use mainstay_object_store::Location;
 
 use super::{ConfigError, Options};
@@ -15,6 +15,9 @@ const LOG_BYTES_DEFAULT: u64 = 4 * 1024 * 1024 * 1024;
 
 /// Less than this is archived in fewer than twenty segments.
 const LOG_BYTES_MIN: u64 = 64 * 1024 * 1024;
+
+/// The times between two segments, in milliseconds.
+const INTERVAL_MS: (RangeInclusive<u64>, &str) = (100..=300_000, "it is 100 to 300000");
 
 /// Every night, in UTC.
 const DRILLS_DEFAULT: &str = "0 3 * * *";
@@ -33,6 +36,8 @@ pub struct ArchiveConfig {
     pub url: String,
     /// How long what is archived is kept.
     pub retention: RetentionRule,
+    /// The time between two segments.
+    pub interval: Duration,
     /// The bytes of log that are kept while they cannot be archived.
     pub log_bytes: u64,
     /// When to test restores, in cron's syntax; `None` for only on request.
@@ -70,7 +75,10 @@ impl ArchiveConfig {
             options.archive_drills.as_deref().unwrap_or(DRILLS_DEFAULT),
         )?;
         let key_file = options.archive_key_file.as_deref().map(KeyFile::read).transpose()?;
-        Ok(Some(Self { url, retention, log_bytes, drills, key_file }))
+        let interval =
+            milliseconds("archive_interval_ms", options.archive_interval_ms, INTERVAL_MS)?;
+        let interval = interval.unwrap_or(ARCHIVE_INTERVAL_DEFAULT);
+        Ok(Some(Self { url, retention, interval, log_bytes, drills, key_file }))
     }
 
     pub(crate) fn keys(&self) -> Keys {
@@ -114,6 +122,18 @@ pub(super) fn schedule(option: &'static str, said: &str) -> Result<Option<String
             other,
             "it is a schedule like that of cron, such as '0 3 * * *' for every night, or off",
         )),
+    }
+}
+
+/// A duration within `range`, if one is given; `why` states the range.
+pub(super) fn milliseconds(
+    option: &'static str,
+    said: Option<u64>,
+    (range, why): (RangeInclusive<u64>, &'static str),
+) -> Result<Option<Duration>, ConfigError> {
+    match said {
+        Some(ms) if !range.contains(&ms) => Err(ConfigError::invalid(option, &ms.to_string(), why)),
+        said => Ok(said.map(Duration::from_millis)),
     }
 }
 

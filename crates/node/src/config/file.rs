@@ -29,6 +29,8 @@ impl Kind {
             "quota_bytes"
             | "join_timeout_ms"
             | "health_check_interval_ms"
+            | "archive_interval_ms"
+            | "permit_ttl_ms"
             | "latency_budget_ms"
             | "breaker_failures"
             | "breaker_open_ms"

@@ -55,6 +55,8 @@ pub struct Options {
     pub archive_daily_days: Option<u64>,
     /// The bytes of log that are kept while they cannot be archived.
     pub archive_log_bytes: Option<u64>,
+    /// The time between two segments of the archive, in milliseconds.
+    pub archive_interval_ms: Option<u64>,
     /// When to test restores from the archive, in cron's syntax, or `off`.
     pub archive_drills: Option<String>,
     /// The file with the keys that encrypt the archive.
@@ -71,6 +73,8 @@ pub struct Options {
     pub witness_user_file: Option<PathBuf>,
     /// Whether a standby takes over by itself: off, observe or on.
     pub failover: Option<String>,
+    /// The time to live of the primary's permit, in milliseconds.
+    pub permit_ttl_ms: Option<u64>,
     /// When to switch over and back, in cron's syntax and UTC.
     pub switchover_drills: Option<String>,
     /// The log filter.
@@ -94,7 +98,7 @@ pub struct Options {
 impl Options {
     /// The names of all options as written in the file. Flags use dashes, and environment variables
     /// capitals.
-    pub const NAMES: [&'static str; 60] = [
+    pub const NAMES: [&'static str; 62] = [
         "name",
         "data_dir",
         "client_addr",
@@ -116,12 +120,14 @@ impl Options {
         "archive_log_bytes",
         "archive_drills",
         "archive_key_file",
+        "archive_interval_ms",
         "archive_ack",
         "standby_of",
         "standby_cluster",
         "witness",
         "witness_user_file",
         "failover",
+        "permit_ttl_ms",
         "switchover_drills",
         "log",
         "log_format",
@@ -197,6 +203,8 @@ impl Options {
             witness: self.witness.or(lower.witness),
             witness_user_file: self.witness_user_file.or(lower.witness_user_file),
             failover: self.failover.or(lower.failover),
+            permit_ttl_ms: self.permit_ttl_ms.or(lower.permit_ttl_ms),
+            archive_interval_ms: self.archive_interval_ms.or(lower.archive_interval_ms),
             switchover_drills: self.switchover_drills.or(lower.switchover_drills),
             log: self.log.or(lower.log),
             log_format: self.log_format.or(lower.log_format),
@@ -312,6 +320,8 @@ impl Options {
                 self.watch_progress_interval_ms = Some(milliseconds(text)?);
             }
             "archive" => self.archive = owned(),
+            "archive_interval_ms" => self.archive_interval_ms = Some(milliseconds(text)?),
+            "permit_ttl_ms" => self.permit_ttl_ms = Some(milliseconds(text)?),
             "archive_drills" => self.archive_drills = owned(),
             "archive_key_file" => self.archive_key_file = Some(PathBuf::from(text)),
             "archive_ack" => self.archive_ack = owned(),

@@ -1,12 +1,22 @@
 //! The options of a primary and its standby.
 
-use std::path::PathBuf;
+use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 
 use mainstay_client::Endpoint;
 use mainstay_consensus::{ArchiveAck, GateRules};
 use mainstay_disaster_recovery::FailoverMode;
 
-use super::{ConfigError, Options, archive::schedule, options::word};
+use super::{
+    ConfigError, Options,
+    archive::{milliseconds, schedule},
+    options::word,
+};
+
+/// The times to live of the permit, in milliseconds. A shorter one would not outlast an election.
+const PERMIT_TTL_MS: (RangeInclusive<u64>, &str) = (3_000..=20_000, "it is 3000 to 20000");
+
+/// The longest time between two segments that keeps the loss of a failover within its bound.
+const BOUNDED_INTERVAL_MS_MAX: u64 = 2_000;
 
 /// How a cluster with an archive takes part in a pair of sites.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -21,6 +31,8 @@ pub struct SitesConfig {
     pub witness_user_file: Option<PathBuf>,
     /// Whether the standby takes over by itself.
     pub failover: FailoverMode,
+    /// The time to live of the permit; `None` for the default.
+    pub permit_ttl: Option<Duration>,
     /// When a write is acknowledged.
     pub ack: ArchiveAck,
     /// When to switch over and back as a test, in cron's syntax.
@@ -68,6 +80,7 @@ impl SitesConfig {
             witness: options.witness.iter().flatten().map(endpoint).collect::<Result<_, _>>()?,
             witness_user_file: options.witness_user_file.clone(),
             failover,
+            permit_ttl: milliseconds("permit_ttl_ms", options.permit_ttl_ms, PERMIT_TTL_MS)?,
             ack,
             drills: schedule(
                 "switchover_drills",
@@ -101,6 +114,21 @@ impl SitesConfig {
                 ("failover", "on".to_owned(), "it needs witness")
             }
             (None, Some(drills)) => ("switchover_drills", drills.clone(), "it needs witness"),
+            (None, _) if self.permit_ttl.is_some() => (
+                "permit_ttl_ms",
+                options.permit_ttl_ms.unwrap_or(0).to_string(),
+                "it needs witness",
+            ),
+            (witness, _)
+                if (witness.is_some() || self.ack == ArchiveAck::Bounded)
+                    && options.archive_interval_ms > Some(BOUNDED_INTERVAL_MS_MAX) =>
+            {
+                (
+                    "archive_interval_ms",
+                    options.archive_interval_ms.unwrap_or(0).to_string(),
+                    "it is at most 2000 with witness or archive_ack = bounded, which lose 5 s at most",
+                )
+            }
             _ => return Ok(()),
         };
         Err(ConfigError::invalid(option, &value, why))
@@ -143,6 +171,16 @@ mod tests {
             (
                 Options { standby_of: some("/b"), archive: some("/a"), ..none() },
                 ["standby_of", "archive"],
+            ),
+            (Options { permit_ttl_ms: Some(3_000), ..none() }, ["permit_ttl_ms", "witness"]),
+            (
+                Options {
+                    archive: some("/a"),
+                    archive_ack: some("bounded"),
+                    archive_interval_ms: Some(5_000),
+                    ..none()
+                },
+                ["archive_interval_ms", "bounded"],
             ),
         ] {
             let said = SitesConfig::of(&options).expect_err("is refused").to_string();

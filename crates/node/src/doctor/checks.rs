@@ -6,7 +6,10 @@ mod archive;
 mod certificates;
 mod encryption;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use mainstay_client::{Cluster, FormatReport, Member};
 use mainstay_world::whole_ms;
@@ -124,8 +127,13 @@ fn reach(examined: &Examined, told: &[&Told]) -> Vec<Finding> {
 }
 
 fn one_cluster(told: &[&Told]) -> Finding {
-    let clusters: BTreeSet<(u64, u64)> =
-        told.iter().map(|told| (told.cluster.cluster_id, told.cluster.epoch)).collect();
+    // Members differ in their epoch while the sites change roles.
+    let mut clusters = BTreeMap::new();
+    for told in told {
+        let epoch = clusters.entry(told.cluster.cluster_id).or_default();
+        *epoch = told.cluster.epoch.max(*epoch);
+    }
+    let clusters: BTreeSet<(u64, u64)> = clusters.into_iter().collect();
     match clusters.iter().collect::<Vec<_>>()[..] {
         [(0, _)] => Finding::fail(
             "cluster",

@@ -17,6 +17,7 @@ const ERROR_BYTES_MAX: usize = 2_000;
 pub(super) struct Trial<'a> {
     pub(super) program: &'a Path,
     pub(super) from: &'a str,
+    pub(super) key_file: Option<&'a Path>,
     pub(super) cluster_id: u64,
     /// The revision to restore; `None` for the newest.
     pub(super) revision: Option<u64>,
@@ -49,6 +50,9 @@ impl Trial<'_> {
             .arg(self.scratch.join("state"))
             .stdin(Stdio::null())
             .kill_on_drop(true);
+        if let Some(key_file) = self.key_file {
+            command.arg("--archive-key-file").arg(key_file);
+        }
         if let Some(revision) = self.revision {
             command.args(["--revision", &revision.to_string()]);
         }

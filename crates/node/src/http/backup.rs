@@ -17,6 +17,9 @@ pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered 
     let context = context::take(&mut request);
     node.door.require(&context, "backup_status", Access::Status).await?;
     Query::parse(request.uri().query(), &[])?;
+    if let Some(archiver) = node.archiver() {
+        archiver.audit().await;
+    }
     let mut backup = report(node.archiver(), node.door.consensus());
     if let Some(archive) = &node.reliability.archive_config {
         backup.url = Some(archive.whole_url(|name| std::env::var(name).ok()));

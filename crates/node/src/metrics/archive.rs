@@ -35,7 +35,7 @@ impl Sources {
             ("mainstay_archive_failures", "Failed attempts to use the archive", status.failures),
             (
                 "mainstay_archive_gaps",
-                "Times that the log was purged before it was archived",
+                "Times that archived points were lost, or the log was purged before it was archived",
                 status.gaps,
             ),
         ])?;
@@ -43,7 +43,7 @@ impl Sources {
             (
                 "mainstay_archive_lag_seconds",
                 "How long the oldest write that is not archived has been waiting",
-                status.lag().as_secs_f64(),
+                status.lag.as_secs_f64(),
             ),
             (
                 "mainstay_archive_restorable_from_seconds",
@@ -52,8 +52,8 @@ impl Sources {
             ),
             (
                 "mainstay_archive_restorable_to_seconds",
-                "The time of the newest archived write, since 1970",
-                seconds(status.newest),
+                "The time of the newest write that can be restored, since 1970",
+                seconds(status.oldest.and(status.newest)),
             ),
         ])
     }

@@ -17,7 +17,7 @@ use super::{Dependency, dependency::Outcome};
 const OPEN_FOR: Duration = Duration::from_secs(1);
 
 /// The calls that may run at once: twice as many as a replay reads ahead.
-const CALLS_MAX: u32 = 64;
+const CALLS_MAX: u32 = 128;
 
 struct GuardedStore {
     store: Arc<dyn ObjectStore>,

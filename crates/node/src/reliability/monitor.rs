@@ -75,8 +75,9 @@ fn record(node: Observed<'_>, event: Event) {
     let mut availability = state.intervals.end(outcomes);
     let consensus = node.door.consensus();
     let began = wall_clock().saturating_sub(node.reliability.config.check_interval + CHECK_MAX);
-    let has_opened =
-        consensus.site().opened_at.is_some_and(|at| Duration::from_millis(at.wall_ms) > began);
+    let has_opened = consensus.site().opened_at.is_some_and(|at| {
+        Duration::from_millis(at.wall_ms) > began && at.wall_ms <= wall_clock_ms()
+    });
     if has_opened || consensus.primary_epoch().is_err() {
         // The site was a standby in this interval, and so was meant to refuse requests.
         availability.bad = 0;

@@ -142,6 +142,8 @@ pub(super) struct Saved {
     pub(super) kind: SavedFileKind,
     pub(super) cluster_id: u64,
     pub(super) epoch: u64,
+    /// What the file has and the store does not, as clauses.
+    pub(super) omitted: Vec<String>,
 }
 
 /// An open file, and what its first bytes say.
@@ -274,6 +276,7 @@ fn read_snapshot(
         kind: SavedFileKind::Mainstay,
         cluster_id: head.written_by.cluster_id,
         epoch: head.written_by.epoch,
+        omitted: Vec::new(),
     })
 }
 
@@ -284,7 +287,7 @@ fn read_database(
     progress: &Arc<dyn Progress>,
 ) -> Result<Saved, SavedFileError> {
     let source = DatabaseFile { file, progress: Arc::clone(progress) };
-    let database = SavedDatabase::read(source, len).map_err(|fault| {
+    let (database, omitted) = SavedDatabase::read_with_omissions(source, len).map_err(|fault| {
         let path = path.to_path_buf();
         if fault.is_of_another_file() {
             SavedFileError::Foreign { path }
@@ -299,6 +302,7 @@ fn read_database(
         kind: SavedFileKind::Etcd { had_hash, had_authentication },
         cluster_id: 0,
         epoch: 0,
+        omitted,
     })
 }
 

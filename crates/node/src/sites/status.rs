@@ -21,7 +21,9 @@ pub(crate) fn of(sites: &Sites) -> SiteStatus {
     let (own, site, gate) = (consensus.status(), consensus.site(), consensus.gate());
     let is_primary = gate.rules().is_primary(&site);
     let role = match site.role {
+        SiteRole::Primary if site.chain.id == 0 && findings.fenced_by.is_some() => "fenced",
         SiteRole::Primary if is_primary => "primary",
+        SiteRole::Closed(_) if site.takeover.is_some() => "taking_over",
         SiteRole::Closed(_) => "closed",
         SiteRole::Standby if site.takeover.is_some() => "taking_over",
         SiteRole::Standby => "standby",
@@ -35,7 +37,9 @@ pub(crate) fn of(sites: &Sites) -> SiteStatus {
     let until = gate.facts(site.chain.epoch).permit_until;
     let permit = until.map_or(Duration::ZERO, |until| until.since(Instant::now()));
     let other = if is_primary { &findings.witness.standby } else { &findings.witness.primary };
-    let other = other.as_ref().filter(|other| other.cluster_id != own.cluster_id);
+    // A standby counts from when the primary has looked for its proof.
+    let is_checked = !is_primary || findings.witness.shares_store().is_some();
+    let other = other.as_ref().filter(|other| other.cluster_id != own.cluster_id && is_checked);
     let mut status = SiteStatus {
         site: consensus.own_record().site,
         cluster_id: own.cluster_id,
@@ -47,7 +51,7 @@ pub(crate) fn of(sites: &Sites) -> SiteStatus {
         failover: failover.to_owned(),
         permit_ms: (is_primary && gate.rules().has_witness).then(|| whole_ms(permit)),
         lag_ms: consensus.staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms),
-        loss_ms_max: findings.witness.primary.as_ref().and_then(|primary| primary.loss_ms_max),
+        loss_ms_max: sites.loss_ms_max(),
         other: other.map(|other| OtherSite {
             site: other.site.clone(),
             cluster_id: other.cluster_id,
@@ -58,13 +62,22 @@ pub(crate) fn of(sites: &Sites) -> SiteStatus {
         alarms: Vec::new(),
         history: site.history.iter().map(event).collect(),
     };
-    status.alarms = alarms(&status, findings, is_primary);
+    // A fork or a fence explains every other alarm.
+    let is_forked = is_primary && gate.facts(site.chain.epoch).is_forked;
+    status.alarms = match (role, sites.archiver().status().alarm) {
+        ("fenced", _archive) => findings.trouble.into_iter().collect(),
+        (_role, Some(fork)) if is_forked => vec![fork],
+        (_role, archive) => {
+            alarms(&status, findings, is_primary).into_iter().chain(archive).collect()
+        }
+    };
     status
 }
 
 fn alarms(status: &SiteStatus, findings: Findings, is_primary: bool) -> Vec<String> {
-    let Findings { witness, witness_trouble, trouble } = findings;
+    let Findings { witness, witness_trouble, trouble, .. } = findings;
     let is_known = witness_trouble.is_none() && witness.primary.is_some();
+    let primary = witness.primary.clone().unwrap_or_default();
     let is_silent = status.other.as_ref().is_none_or(|other| other.age_ms > SILENCE_MS_MAX);
     let alarms = [
         (
@@ -76,7 +89,16 @@ fn alarms(status: &SiteStatus, findings: Findings, is_primary: bool) -> Vec<Stri
             "this site has no permit, so writes and linearizable reads wait for the archive",
         ),
         (
-            is_known && status.loss_ms_max.is_none(),
+            is_known && primary.yields,
+            "only the standby can use the archive, so the primary lets its permit expire",
+        ),
+        (
+            is_known && witness.shares_store() == Some(false),
+            "the primary cannot read what the standby writes to the archive, so the standby will \
+             not take over; give both sites the same archive, and check its mount or bucket",
+        ),
+        (
+            is_known && primary.loss_ms_max.is_none(),
             "the primary has writes that it could not archive, so the standby will not take over",
         ),
         (is_known && is_primary && is_silent, "no standby follows this site"),

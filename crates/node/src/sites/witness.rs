@@ -13,11 +13,11 @@ use mainstay_client::{
 };
 use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{
-    PERMIT_TTL, Permit, SiteReport, Witness, WitnessError, WitnessState,
+    Permit, PermitChange, SiteReport, Witness, WitnessError, WitnessState,
 };
 use mainstay_http::json_writer::to_bytes;
-use mainstay_kv::{Compare, KeyRange, KeyValue, Operand, Operation, Put, Relation, Txn};
-use mainstay_world::{BoxFuture, Net, with_causes};
+use mainstay_kv::{Compare, Delete, KeyRange, KeyValue, Operand, Operation, Put, Relation, Txn};
+use mainstay_world::{BoxFuture, Net, whole_ms, with_causes};
 use serde::de::DeserializeOwned;
 
 /// The time limit of a call, and of one attempt at one node.
@@ -26,6 +26,9 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(1);
 
 /// Revisions of the witness that stay readable: the reports of about an hour.
 const REVISIONS_KEPT: u64 = 10_000;
+
+/// The most keys that are read of all pairs, each of which has three.
+const KEYS_MAX: u32 = 3_000;
 
 type Called<'a, T> = BoxFuture<'a, Result<T, WitnessError>>;
 
@@ -104,13 +107,22 @@ impl Witness for WitnessClient {
             }
             let page = PageRequest { prefix: key(home, "").into(), ..PageRequest::default() };
             let pairs = self.client.page(&page).await.map_err(failed)?.value.pairs;
-            let find = |name| pairs.iter().find(|pair| pair.key == key(home, name));
-            Ok(WitnessState {
-                permit: find("permit").map(parse).transpose()?,
-                primary: find("primary").map(parse).transpose()?,
-                version: find("primary").map_or(0, |pair| pair.mod_revision),
-                standby: find("standby").map(parse).transpose()?,
-            })
+            state_of(home, &pairs)
+        })
+    }
+
+    fn pairs(&self) -> Called<'_, Vec<(u64, WitnessState)>> {
+        Box::pin(async move {
+            let limit = Some(KEYS_MAX);
+            let page = PageRequest { prefix: PREFIX.into(), limit, ..PageRequest::default() };
+            let pairs = self.client.page(&page).await.map_err(failed)?.value.pairs;
+            let home = |pair: &KeyValue| {
+                let key = std::str::from_utf8(&pair.key).ok()?;
+                key.strip_prefix(PREFIX)?.strip_suffix("/primary")?.parse().ok()
+            };
+            // What somebody else has written is no pair.
+            let states = pairs.iter().filter_map(home);
+            Ok(states.filter_map(|home| Some((home, state_of(home, &pairs).ok()?))).collect())
         })
     }
 
@@ -119,7 +131,7 @@ impl Witness for WitnessClient {
         home: u64,
         version: u64,
         report: SiteReport,
-        takes_permit: bool,
+        permit: PermitChange,
     ) -> Called<'_, bool> {
         Box::pin(async move {
             let put = |name, value, lease| {
@@ -132,11 +144,18 @@ impl Witness for WitnessClient {
                 })
             };
             let mut success = vec![put("primary", to_bytes(&report), 0)];
-            if takes_permit {
-                let granted = self.client.lease_grant(PERMIT_TTL.as_secs() * 1_000, 0).await;
-                let lease = granted.map_err(failed)?.value.id;
-                let permit = Permit { cluster_id: report.cluster_id, epoch: report.epoch, lease };
-                success.push(put("permit", to_bytes(&permit), lease));
+            match permit {
+                PermitChange::Keep => {}
+                PermitChange::Take(ttl) => {
+                    let (SiteReport { cluster_id, epoch, .. }, ttl_ms) = (&report, whole_ms(ttl));
+                    let lease = self.client.lease_grant(ttl_ms, 0).await.map_err(failed)?.value.id;
+                    let permit = Permit { cluster_id: *cluster_id, epoch: *epoch, lease, ttl_ms };
+                    success.push(put("permit", to_bytes(&permit), lease));
+                }
+                PermitChange::Release => {
+                    let range = KeyRange::key(key(home, "permit").into());
+                    success.push(Operation::Delete(Delete { range, want_previous: false }));
+                }
             }
             let unchanged = Compare {
                 range: KeyRange::key(key(home, "primary").into()),
@@ -176,6 +195,19 @@ fn key(home: u64, name: &str) -> String {
     format!("{PREFIX}{home}/{name}")
 }
 
+fn state_of(home: u64, pairs: &[KeyValue]) -> Result<WitnessState, WitnessError> {
+    let find = |name| {
+        let key = key(home, name);
+        pairs.iter().find(|pair| pair.key == key)
+    };
+    Ok(WitnessState {
+        permit: find("permit").map(parse).transpose()?,
+        primary: find("primary").map(parse).transpose()?,
+        version: find("primary").map_or(0, |pair| pair.mod_revision),
+        standby: find("standby").map(parse).transpose()?,
+    })
+}
+
 fn parse<T: DeserializeOwned>(pair: &KeyValue) -> Result<T, WitnessError> {
     serde_json::from_slice(&pair.value).map_err(|_error| {
         WitnessError(format!(
@@ -187,4 +219,22 @@ fn parse<T: DeserializeOwned>(pair: &KeyValue) -> Result<T, WitnessError> {
 
 fn failed(error: CallError) -> WitnessError {
     WitnessError(with_causes(&error.failure))
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
+
+    use super::*;
+
+    #[test]
+    fn what_the_released_version_wrote_is_read_as_a_site_without_proofs() {
+        let report = r#"{"cluster_id":7,"site":"a","endpoint":"","epoch":1,"term":2,"revision":3,
+            "wall_ms":4,"loss_ms_max":0}"#;
+        let report: SiteReport = serde_json::from_str(report).expect("is a report");
+        assert_eq!((report.loss_ms_max, report.store, report.yields), (Some(0), None, false));
+        let permit = serde_json::from_str(r#"{"cluster_id":7,"epoch":1,"lease":9}"#);
+        let permit: Permit = permit.expect("is a permit");
+        assert_eq!(permit.ttl_ms, whole_ms(PERMIT_TTL_DEFAULT));
+    }
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::{
     commands::recover,
-    encoding::{count, show_time},
+    encoding::{count, legible_line, show_time},
 };
 
 /// The information on which the user decides.
@@ -56,6 +56,9 @@ pub(super) fn text(restored: &Summary, into: Option<&Path>) -> String {
                     .to_owned());
             }
         }
+    }
+    for omitted in &restored.omitted {
+        say(legible_line(&format!("  left out: {omitted}")));
     }
     if let Some(into) = into {
         say(format!(
@@ -111,6 +114,7 @@ pub(super) fn json(restored: &Summary, into: Option<&Path>, new: Option<&NewClus
         "entries": entries.to_string(),
         "hashes_compared": comparisons.to_string(),
         "newest": newest,
+        "omitted": restored.omitted,
         "into": into.map(|into| into.display().to_string()),
         "new_cluster": new.map(recover::new_cluster_json),
     })
@@ -137,6 +141,7 @@ mod tests {
             keys: 1,
             leases: 0,
             revision_new: 5_000_000,
+            omitted: Vec::new(),
         }
     }
 
@@ -158,8 +163,10 @@ mod tests {
     #[test]
     fn the_limitations_of_an_etcd_snapshot_are_stated() {
         let kind = SavedFileKind::Etcd { had_hash: false, had_authentication: true };
-        let summary = Summary { kind: SourceKind::File(kind), cluster_id: 0, ..summary() };
+        let omitted = vec!["a permission of the role r".to_owned()];
+        let summary = Summary { kind: SourceKind::File(kind), cluster_id: 0, omitted, ..summary() };
         let text = text(&summary, None);
+        assert!(text.contains("left out: a permission of the role r"), "{text}");
         assert!(text.contains("has no hash") && text.contains("users and roles"), "{text}");
         assert!(!text.contains("The new cluster"), "{text}");
     }

@@ -1,0 +1,87 @@
+//! Hedged calls to an object store: one that takes long is made again while the first still runs.
+//!
+//! A connection that died silently then delays a call by the hedging delay instead of its whole
+//! deadline, and a call that is merely slow is not given up. All calls of the archive may be
+//! repeated: a second create-only put finds the first one.
+
+use std::{sync::Arc, time::Duration};
+
+use mainstay_world::{self as world, BoxFuture, ObjectError};
+use tokio::sync::Semaphore;
+
+/// How long a call without a large body may take before it is made again.
+pub(crate) const HEDGE_AFTER: Duration = Duration::from_millis(1_500);
+
+/// The most calls that are hedged at once, so that a slow link does not carry everything twice.
+const HEDGED_MAX: usize = 4;
+
+/// Makes hedged calls; clones share the limit.
+#[derive(Debug, Clone)]
+pub(crate) struct Hedging(Arc<Semaphore>);
+
+impl Default for Hedging {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(HEDGED_MAX)))
+    }
+}
+
+impl Hedging {
+    /// The result of the first attempt, or an earlier definite one of a later attempt; `None` if
+    /// there is neither within `deadline`.
+    pub(crate) async fn call<'a, T>(
+        &self,
+        delay: Duration,
+        deadline: Duration,
+        attempt: impl Fn() -> BoxFuture<'a, Result<T, ObjectError>>,
+    ) -> Option<Result<T, ObjectError>> {
+        let later = async {
+            world::sleep(delay).await;
+            let _permit = self.0.acquire().await;
+            loop {
+                match world::timeout(2 * delay, attempt()).await {
+                    Ok(Err(error)) if error.may_pass() => world::sleep(delay).await,
+                    Ok(result) => return result,
+                    Err(_elapsed) => {}
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            result = attempt() => Some(result),
+            result = later => Some(result),
+            () = world::sleep(deadline) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    use mainstay_world::Instant;
+
+    use super::*;
+
+    /// The attempt that answered and the milliseconds until then, if attempts take these seconds.
+    async fn answered(seconds: &'static [u64]) -> Option<(usize, u128)> {
+        let (attempts, started) = (AtomicUsize::new(0), Instant::now());
+        let attempt = || -> BoxFuture<'static, _> {
+            let number = attempts.fetch_add(1, Relaxed);
+            Box::pin(async move {
+                world::sleep(Duration::from_secs(*seconds.get(number).unwrap_or(&999))).await;
+                Ok(number)
+            })
+        };
+        let result = Hedging::default().call(HEDGE_AFTER, Duration::from_secs(30), attempt).await;
+        Some((result?.ok()?, started.elapsed().as_millis()))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hanging_call_is_overtaken_and_a_slow_one_is_not_given_up() {
+        assert_eq!(answered(&[1]).await, Some((0, 1_000)));
+        assert_eq!(answered(&[999, 0]).await, Some((1, 1_500)));
+        assert_eq!(answered(&[999, 999, 0]).await, Some((2, 4_500)));
+        assert_eq!(answered(&[20]).await, Some((0, 20_000)));
+        assert_eq!(answered(&[]).await, None);
+    }
+}

@@ -1,0 +1,158 @@
+//! Keeps a new cluster from becoming a second primary of an existing pair.
+//!
+//! A restore, a recovery and a site that is built anew all give a new cluster with the options of an
+//! old one. It is *fenced*, and neither takes writes nor archives, until the witness and the archive
+//! have shown that no other cluster holds its site's name. From then on its own report and record
+//! say so, and either is enough for a restart.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, future::select_ok, stream};
+use mainstay_world::{self as world, BoxFuture, Instant};
+
+use crate::{
+    names::cluster_of,
+    sabotage,
+    site_record::SiteRecord,
+    sites::{Moment, PROPOSAL_DEADLINE, Sites, StepError, WitnessState},
+};
+
+/// How long a cluster without a witness waits for its archive. It then takes writes, as it does in
+/// any outage of the archive, and is fenced later if it has to be.
+const UNCHECKED_MAX: Duration = Duration::from_secs(2);
+
+/// How many directories of the archive are listed at once.
+const LISTINGS_MAX: usize = 16;
+
+impl Sites {
+    /// Whether the cluster has yet to be checked, or has failed the check.
+    pub(super) fn awaits_admission(&self, now: &Moment) -> bool {
+        now.site.chain.id == 0
+            && self.consensus().gate().rules().is_primary(&now.site)
+            && !self.task.archiver.shared.inputs.borrow().is_admitted
+    }
+
+    pub(super) fn fence(&self, is_fenced: bool) {
+        // A cluster in its own first chain has the epoch 0 at its gate.
+        self.consensus().gate().note(0, |facts| facts.is_fenced = is_fenced);
+    }
+}
+
+/// Admits the cluster, or fences it.
+pub(super) async fn check(sites: &Sites, now: &Moment) -> Result<(), StepError> {
+    let may_open = sites.task.witness.is_none() && sites.findings.borrow().fenced_by.is_none();
+    let open_meanwhile = async {
+        world::sleep(UNCHECKED_MAX).await;
+        sites.fence(false);
+        std::future::pending().await
+    };
+    let found = tokio::select! {
+        biased;
+        found = pair_with_own_name(sites, now) => found,
+        never = open_meanwhile, if may_open => never,
+    };
+    let home = match found {
+        Ok(Some(home)) if !sabotage::ignores_taken_name(&sites.task.buggify) => home,
+        Ok(_free) => {
+            sites.fence(false);
+            sites.findings.send_modify(|findings| findings.fenced_by = None);
+            sites.task.archiver.shared.inputs.send_modify(|inputs| inputs.is_admitted = true);
+            return Ok(());
+        }
+        // The archiver reports the outage.
+        Err(_unreachable) if may_open => {
+            sites.fence(false);
+            return Ok(());
+        }
+        Err(error) => return Err(StepError::Unchecked(Box::new(error))),
+    };
+    sites.fence(true);
+    // After a restart, the log may still hold a change of roles.
+    let is_current = sites.consensus().read_index(Instant::now() + PROPOSAL_DEADLINE).await.is_ok();
+    if !is_current || sites.consensus().site().chain.id != 0 {
+        return Ok(());
+    }
+    sites.findings.send_modify(|findings| findings.fenced_by = Some(home));
+    Err(StepError::Fenced { home })
+}
+
+/// The pair in which another cluster holds the name of this cluster's site.
+pub(super) async fn pair_with_own_name(
+    sites: &Sites,
+    now: &Moment,
+) -> Result<Option<u64>, StepError> {
+    let own = sites.task.archiver.shared.site_record(&now.site, now.identity);
+    if is_established(sites, own).await {
+        return Ok(None);
+    }
+    let archive = sites.archive(own.home);
+    let names = archive.first_of_each_directory("").await?;
+    let mut homes: Vec<u64> = names.iter().filter_map(|name| cluster_of(name)).collect();
+    homes.retain(|home| *home != own.home);
+    let origin = now.site.chain.home;
+    let mut taken = Vec::new();
+    if let Some(witness) = &sites.task.witness {
+        let name = sites.consensus().own_record().site;
+        for (home, state) in witness.pairs().await? {
+            let shares_store =
+                state.primary.as_ref().and_then(|last| last.store) == Some(own.store);
+            let is_related = home == origin || homes.contains(&home) || shares_store;
+            if home != own.home && is_related && may_hold_name(home, &state, &name) {
+                taken.push(home);
+            }
+        }
+    }
+    // A cluster that has archived here was admitted, or is older than this check.
+    if archive.segments_after(0).await?.is_empty() {
+        let listings = stream::iter(homes).map(|home| SiteRecord::list(&archive, home));
+        let mut pairs = listings.buffered(LISTINGS_MAX);
+        while let Some(records) = pairs.try_next().await? {
+            let is_pair = records.iter().any(|record| record.is_paired);
+            let namesake = records.iter().find(|record| is_pair && record.site == own.site);
+            taken.extend(namesake.map(|record| record.home));
+        }
+    }
+    Ok(if taken.contains(&origin) { Some(origin) } else { taken.first().copied() })
+}
+
+/// Whether the archive has the cluster's own record, or the witness its report; as soon as one says
+/// so.
+async fn is_established(sites: &Sites, own: SiteRecord) -> bool {
+    let in_archive: BoxFuture<'_, Result<(), ()>> = Box::pin(async move {
+        own.exists(&sites.archive(own.home)).await.unwrap_or(false).then_some(()).ok_or(())
+    });
+    let at_witness = Box::pin(async move {
+        let state = sites.task.witness.as_ref().ok_or(())?.read(own.home).await;
+        state.ok().and_then(|state| state.primary).map(drop).ok_or(())
+    });
+    select_ok([in_archive, at_witness]).await.is_ok()
+}
+
+/// Whether a site of the pair `home` has this name. After a failover, the name of the lost site is
+/// not known there until it has reported again.
+fn may_hold_name(home: u64, state: &WitnessState, name: &str) -> bool {
+    let Some(primary) = &state.primary else { return false };
+    let standby = state.standby.as_ref().filter(|standby| standby.cluster_id != primary.cluster_id);
+    primary.site == name
+        || standby.map_or(primary.cluster_id != home, |standby| standby.site == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sites::SiteReport;
+
+    #[test]
+    fn a_name_is_taken_by_either_site_and_by_a_lost_site_whose_name_is_unknown() {
+        let report = |cluster_id, site: &str| {
+            Some(SiteReport { cluster_id, site: site.to_owned(), ..SiteReport::default() })
+        };
+        let takes = |primary, standby| {
+            let state = WitnessState { primary, standby, ..WitnessState::default() };
+            ["a", "b", "c"].map(|name| may_hold_name(1, &state, name))
+        };
+        assert_eq!(takes(report(1, "a"), None), [true, false, false]);
+        assert_eq!(takes(report(1, "a"), report(2, "b")), [true, true, false]);
+        assert_eq!(takes(report(2, "b"), report(2, "b")), [true, true, true]);
+    }
+}
