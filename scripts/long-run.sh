@@ -9,7 +9,7 @@
 #   scripts/long-run.sh jitter      24 simulated hours of 30 % jitter, without an election
 #   scripts/long-run.sh maintenance 24 simulated hours of restarts, transfers, compactions and
 #                                   changes of members
-#   scripts/long-run.sh sites       1,000 lost sites with their recovery times, and 10,000 failovers
+#   scripts/long-run.sh sites       1,000 lost sites with their recovery times, and twice 10,000 failovers
 #   scripts/long-run.sh load        an hour of real processes under full load without an election
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -49,6 +49,10 @@ case "${1:-}" in
     sites)
         "$chaos" run --scenario lost-site --seeds 1..1000 --report "$out/sites"
         "$chaos" run --scenario failovers --seeds 1..1000 --jobs "$jobs" --json "$out/failovers.json"
+        "$chaos" run --scenario mistakes --seeds 1..1250 --jobs "$jobs" --json "$out/mistakes.json"
+        "$chaos" run --scenario short-permit --seeds 1..200 --report "$out/short-permit"
+        # Twenty times 72 minutes.
+        "$chaos" run --scenario short-permit-for-an-hour --seeds 1..20 --jobs "$jobs"
         ;;
     load)
         scripts/full-load.sh --seconds 3600 --keep-logs "$out/load"

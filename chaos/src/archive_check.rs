@@ -6,19 +6,23 @@
 
 use std::{collections::BTreeMap, error::Error, sync::Arc};
 
+use mainstay_client::Backup;
 use mainstay_consensus::{MemberRecord, NewCluster, Seed, Survivor};
 use mainstay_disaster_recovery::{
     Archive, Base, Restored, Segment, Target, restore as restore_point,
 };
-use mainstay_kv::{Envelope, KeyRange, KeyValue, RangeQuery, Store, StoreRestore};
+use mainstay_kv::{Envelope, KeyRange, KeyValue, RangeQuery, Reached, Store, StoreRestore};
 use mainstay_storage::FolderReading;
-use mainstay_world::{MemoryObjects, ObjectStore, with_causes};
+use mainstay_world::{MemoryObjects, NodeClock, ObjectStore, Scope, with_causes};
 
 use crate::{
+    checkers::Rule,
     cluster::{Shape, storage_options, task_ids},
     dice::Dice,
-    disk::SimulatedDisk,
+    disk::{DiskImage, SimulatedDisk},
+    hosts::{EPOCH_MS, host_name},
     saboteur::planting,
+    story::Story,
     trace::Trace,
 };
 
@@ -55,27 +59,102 @@ pub(crate) fn restore_cluster(
     revision: u64,
     shape: &Shape,
 ) -> Result<Store, String> {
-    let store = on_the_side(async {
-        let archive = only_archive(objects).await?;
-        let restored = restore_point(&archive, Target::Revision(revision), &|_step| {}).await;
-        let Restored { store, last, epoch, reached, newest, .. } = restored.map_err(explained)?;
-        let (term, member) = (newest.position.term, MemberRecord::default());
-        let seed = Seed { store, last, term, reached, epoch, member };
-        let disk = SimulatedDisk::new(revision, 0, Trace::default()).lane();
-        let (options, buggify) = (storage_options(shape), planting(shape.planted));
-        NewCluster::write(&disk, seed, options, buggify, &|_bytes| {}).await.map_err(explained)?;
-        let folder = FolderReading::open(disk).await.map_err(explained)?;
+    let archive = on_the_side(only_archive(objects))?;
+    let (image, _revision) =
+        restored_image(&archive, Target::Revision(revision), revision, shape, 0)?;
+    with_a_disk(revision, async |disk| {
+        disk.put_back(&image);
+        let folder = FolderReading::open(disk.lane()).await.map_err(explained)?;
         Ok(Survivor::of(&folder).await.map_err(explained)?.store)
+    })
+}
+
+/// The disk of `node` as `mainstay restore` writes it, and the revision that was restored.
+pub(crate) fn restored_image(
+    archive: &Archive,
+    target: Target,
+    seed: u64,
+    shape: &Shape,
+    node: u32,
+) -> Result<(DiskImage, u64), String> {
+    with_a_disk(seed, async |disk| {
+        let restored = restore_point(archive, target, &|_step| {}).await.map_err(explained)?;
+        let Restored { mut store, last, epoch, reached, newest, .. } = restored;
+        store.note_origin(archive.cluster_id());
+        let (term, member) = (newest.position.term, member(node));
+        found(disk, Seed { store, last, term, reached, epoch, member }, shape).await
+    })
+}
+
+/// The same as `mainstay recover` writes it from the disk `old`.
+pub(crate) fn recovered_image(
+    old: &DiskImage,
+    seed: u64,
+    shape: &Shape,
+    node: u32,
+) -> Result<(DiskImage, u64), String> {
+    with_a_disk(seed, async |disk| {
+        disk.put_back(old);
+        let reading = FolderReading::open(disk.lane()).await.map_err(explained)?;
+        let Survivor { mut store, last, .. } = Survivor::of(&reading).await.map_err(explained)?;
+        store.note_origin(reading.folder().cluster_id);
+        let (term, epoch) = (reading.vote().map_or(0, |vote| vote.term), reading.folder().epoch);
+        disk.lose_everything();
+        let (reached, member) = (Reached::default(), member(node));
+        found(disk, Seed { store, last, term, reached, epoch, member }, shape).await
+    })
+}
+
+fn member(node: u32) -> MemberRecord {
+    MemberRecord { name: host_name(node), ..MemberRecord::default() }
+}
+
+async fn found(
+    disk: &SimulatedDisk,
+    seed: Seed,
+    shape: &Shape,
+) -> Result<(DiskImage, u64), String> {
+    let (options, buggify) = (storage_options(shape), planting(shape.planted));
+    let revision = seed.store.revision();
+    NewCluster::write(&disk.lane(), seed, options, buggify, &|_bytes| {})
+        .await
+        .map_err(explained)?;
+    Ok((disk.image(), revision))
+}
+
+/// Runs a command with an empty disk between two steps of a simulation.
+fn with_a_disk<T>(seed: u64, command: impl AsyncFnOnce(&SimulatedDisk) -> T) -> T {
+    let disk = SimulatedDisk::new(seed, 0, Trace::default());
+    let result = on_the_side(async {
+        let clock = Arc::new(NodeClock::simulated(EPOCH_MS, 1.0));
+        Scope::simulated(seed, clock).run(Box::pin(command(&disk))).await
     });
     // The number of tasks that the storage has started must not influence the rest of the run.
     task_ids::align();
-    store
+    result
+}
+
+/// The revision that `mainstay restore` reaches, or why it fails.
+pub(crate) fn restored_revision(archive: &Archive, target: Target) -> Result<u64, String> {
+    let restored = on_the_side(restore_point(archive, target, &|_step| {}));
+    restored.map(|restored| restored.store.revision()).map_err(explained)
+}
+
+/// Demands that the first and the last point that a node calls restorable can be restored.
+pub(crate) fn demand_status_is_true(story: &Story, archive: &Archive, status: &Backup) {
+    for revision in [status.oldest, status.newest].iter().filter_map(|point| (*point)?.revision) {
+        let restored = restored_revision(archive, Target::Revision(revision));
+        story.demand(restored == Ok(revision), Rule::StatusTruth, || {
+            format!("the status calls revision {revision} restorable; a restore gives {restored:?}")
+        });
+    }
 }
 
 /// Reads an archive between two steps of a simulation.
 pub(crate) fn on_the_side<T>(reading: impl Future<Output = T>) -> T {
     // The objects are in memory, so nothing blocks; the runtime only provides timers for timeouts.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime without I/O needs nothing that could fail").block_on(reading)
 }
 

@@ -87,7 +87,7 @@ pub const PLANTS: &[Plant] = &[
         name: "ack-before-archive",
         summary: "a write that is to wait for the archive is acknowledged at once",
         scenario: "failovers",
-        rules: &[Rule::LostWrite],
+        rules: &[Rule::LostWrite, Rule::StatusTruth],
     },
     Plant {
         name: "lag-unbounded",
@@ -352,6 +352,72 @@ pub const PLANTS: &[Plant] = &[
         summary: "a restored cluster uses the revisions after its restored point again",
         scenario: "archive",
         rules: &[Rule::Revisions],
+    },
+    Plant {
+        name: "second-primary",
+        summary: "a new cluster does not look whether its site's name is taken",
+        scenario: "mistakes",
+        rules: &[Rule::OneSiteAnswers],
+    },
+    Plant {
+        name: "takeover-unproven",
+        summary: "a standby takes over without the proofs that both sites use one store",
+        scenario: "mistakes",
+        rules: &[Rule::OneSiteAnswers, Rule::NothingBehindEnd, Rule::LostWrite],
+    },
+    Plant {
+        name: "store-change-unreported",
+        summary: "a leader uses another store without telling the witness",
+        scenario: "mistakes",
+        rules: &[Rule::OneSiteAnswers, Rule::LostWrite],
+    },
+    Plant {
+        name: "forget-higher-epoch",
+        summary: "a primary that has seen its successor at the witness does not close",
+        scenario: "mistakes",
+        rules: &[Rule::OneSiteAnswers],
+    },
+    Plant {
+        name: "adopt-fork",
+        summary: "a cluster whose disks were put back takes the chain for its own",
+        scenario: "mistakes",
+        rules: &[Rule::Revisions, Rule::LostWrite],
+    },
+    Plant {
+        name: "keep-permit",
+        summary: "a site keeps the permit although only the other one can use the store",
+        scenario: "mistakes",
+        rules: &[Rule::RecoveryTime],
+    },
+    Plant {
+        name: "wait-for-hanging-call",
+        summary: "a call to the store is not made again before its deadline",
+        scenario: "mistakes",
+        rules: &[Rule::RecoveryTime],
+    },
+    Plant {
+        name: "trust-listing",
+        summary: "the last listed segment counts as the end of the chain",
+        scenario: "archive-damage",
+        rules: &[Rule::StatusTruth],
+    },
+    Plant {
+        name: "trust-conflict",
+        summary: "an object counts as written when the store reports a conflict",
+        scenario: "archive-damage",
+        rules: &[Rule::StatusTruth, Rule::ArchiveComplete],
+    },
+    Plant {
+        name: "restore-assumes-end",
+        summary: "a base without segments counts as the newest point",
+        scenario: "archive-damage",
+        rules: &[Rule::StatusTruth],
+    },
+    Plant {
+        name: "audit-once",
+        summary: "objects that were in the archive once count as being there",
+        scenario: "archive-damage",
+        rules: &[Rule::ArchiveComplete],
     },
 ];
 

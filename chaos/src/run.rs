@@ -224,6 +224,10 @@ fn bounds(shape: &Shape) -> Bounds {
 
 /// The second phase of a run: ends all faults and waits for the cluster to recover.
 fn recover(story: &mut Story) -> Result<(), Stuck> {
+    if story.orders().is_stopped() {
+        // The scenario has ended its clients, to measure an idle cluster.
+        return Ok(());
+    }
     if story.shape().sites.is_some() {
         return Pair::of(story).finish();
     }

@@ -5,4 +5,5 @@
 
 pub(crate) mod clients;
 pub(crate) mod episodes;
+pub(crate) mod mistakes;
 pub(crate) mod pair;

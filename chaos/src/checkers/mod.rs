@@ -221,6 +221,10 @@ rules! {
     ArchiveTruth => "archive-truth",
     /// After an outage, the archive has every acknowledged write within the bound.
     ArchiveComplete => "archive-complete",
+    /// What a status, the history or a restore calls restorable, complete or free of loss is so.
+    StatusTruth => "status-truth",
+    /// The requests of an idle cluster to its object store cost less than the documented price.
+    RequestsBounded => "requests-bounded",
 }
 
 #[cfg(test)]

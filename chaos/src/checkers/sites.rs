@@ -1,7 +1,7 @@
 //! The record of a run with two sites, and its checks: the answers that clients received, and when
 //! each site opened as the primary.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use mainstay_consensus::{ARCHIVE_LAG_MAX, ArchiveAck};
 
@@ -26,6 +26,12 @@ pub(crate) struct Ledger {
     pub(crate) shared_locks: Vec<String>,
     /// The site to which the operator must send a switchover request.
     pub(crate) switchover_at: Option<u32>,
+    /// The site at which the operator has forced a failover that has not happened yet.
+    pub(crate) forced: Option<u32>,
+    /// The revision that this site was restored to, if it replaces the pair with that state.
+    pub(crate) restored_revision: Option<u64>,
+    /// Whether the archive has lost objects, so that a standby may need a base again.
+    pub(crate) has_lost_objects: bool,
     /// The number of episodes; each counts as one fault.
     pub(crate) episodes: u64,
     pub(crate) recoveries: Vec<Recovery>,
@@ -50,6 +56,10 @@ pub(crate) struct Opening {
     pub(crate) epoch: u64,
     pub(crate) at_us: u64,
     pub(crate) is_failover: bool,
+    /// Whether an operator forced it, and so gave up the bound of the loss and the locks.
+    pub(crate) is_forced: bool,
+    /// Whether its history says that no acknowledged write was lost.
+    pub(crate) claims_no_loss: bool,
     /// The last revision of the previous primary that the new one reports to have.
     pub(crate) kept_revision: u64,
 }
@@ -62,6 +72,22 @@ pub(crate) struct HeldLock {
 }
 
 impl Ledger {
+    /// Notes a successful call that took the time `during_us`.
+    pub(crate) fn note(
+        &mut self,
+        site: u32,
+        written: Option<String>,
+        during_us: Range<u64>,
+        revision: u64,
+    ) {
+        let (sent_us, answered_us) = (during_us.start, during_us.end);
+        self.answers.push(Answered { site, written, sent_us, answered_us, revision });
+    }
+
+    pub(crate) fn was_forced_since(&self, since_us: u64) -> bool {
+        self.openings.iter().any(|opening| opening.is_forced && opening.at_us >= since_us)
+    }
+
     /// The first write that was sent after `since_us` and acknowledged by `site`.
     pub(crate) fn first_write(&self, site: u32, since_us: u64) -> Option<&Answered> {
         let earlier = self.answers.partition_point(|answer| answer.answered_us < since_us);
@@ -125,10 +151,22 @@ impl Ledger {
                 continue;
             };
             let failover = self.openings.get(tenure).filter(|next| next.is_failover);
-            let is_behind_end = failover.is_some_and(|next| answer.revision > next.kept_revision);
+            let is_behind = |next: &Opening| answer.revision > next.kept_revision;
+            let is_behind_end = failover.is_some_and(is_behind);
             loss.acknowledged += 1;
+            // A restored cluster also lacks what earlier primaries wrote.
+            let is_given_up =
+                self.openings[tenure..].iter().any(|next| next.is_forced && is_behind(next));
+            if !has(key) && failover.is_some_and(|next| next.claims_no_loss && is_behind(next)) {
+                return Some((
+                    Rule::StatusTruth,
+                    format!("{key} is gone after a failover with RPO 0"),
+                ));
+            }
             match (has(key), is_behind_end) {
                 (true, false) => {}
+                (_, _) if is_given_up => {}
+                (true, true) if self.was_forced_since(answer.answered_us) => {}
                 (true, true) => {
                     return Some((
                         Rule::NothingBehindEnd,

@@ -124,6 +124,15 @@ impl Cluster {
         self.begin(FaultKind::JitteryLinks, group, &detail, Undo::Latency(pairs))
     }
 
+    /// Gives each message between `group` and the other nodes a random latency within `ms`.
+    pub fn distant_links(&mut self, group: &[u32], ms: std::ops::RangeInclusive<u64>) -> FaultId {
+        let pairs = self.pairs_across(group);
+        for &(a, b) in &pairs {
+            self.set_latency(a, b, *ms.start(), *ms.end());
+        }
+        self.begin(FaultKind::JitteryLinks, group, &format!("{ms:?} ms"), Undo::Latency(pairs))
+    }
+
     /// Drops `per_mille` of a thousand messages between `group` and the other nodes. A stream that
     /// loses a message stays blocked, because there is no retransmission.
     pub fn lossy_links(&mut self, group: &[u32], per_mille: u32) -> FaultId {

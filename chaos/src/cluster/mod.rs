@@ -8,6 +8,7 @@ mod crowds;
 mod hardship;
 mod members;
 mod observation;
+mod operators;
 mod processes;
 mod seat;
 mod shape;
@@ -83,6 +84,7 @@ pub struct Cluster {
     open_faults: OpenFaults,
     over: Option<Over>,
     crash_points: BTreeMap<&'static str, u64>,
+    operator_calls: Option<tokio::sync::mpsc::UnboundedSender<operators::OperatorCall>>,
 }
 
 impl Cluster {
@@ -144,6 +146,7 @@ impl Cluster {
             open_faults: OpenFaults::default(),
             over: None,
             crash_points: BTreeMap::new(),
+            operator_calls: None,
             shape,
         }
     }

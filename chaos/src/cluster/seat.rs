@@ -96,7 +96,7 @@ impl Seat {
                 seed,
                 trace,
                 config: Mutex::new(config(shape, number)),
-                bucket: shape.has_archive(number).then(|| bucket.seen_from(number)),
+                bucket: shape.has_archive(number).then(|| bucket.clone()),
                 storage,
                 incarnation: AtomicU32::new(0),
                 process: Mutex::new(Process { rate_per_mille: 1000, ..Process::default() }),
@@ -157,7 +157,10 @@ impl Seat {
             snapshot_disk: self.disk.lane(),
             net,
             history: Arc::new(MemoryHistory::default()),
-            archive: inner.bucket.clone().map(|bucket| Arc::new(bucket) as _),
+            archive: inner
+                .bucket
+                .as_ref()
+                .map(|bucket| Arc::new(bucket.seen_from(self.number)) as _),
             buggify: self.saboteur.buggify(),
         };
         match Box::pin(self.serve(world)).await {
@@ -203,6 +206,11 @@ impl Seat {
     /// Changes a protection setting of the next process.
     pub(crate) fn protect(&self, key: &str, value: &str) {
         self.config().protection.set(key, value).expect("a scenario has valid settings");
+    }
+
+    /// Changes the configuration of the next process.
+    pub(crate) fn configure(&self, change: impl FnOnce(&mut Config)) {
+        change(&mut self.config());
     }
 
     fn config(&self) -> MutexGuard<'_, Config> {

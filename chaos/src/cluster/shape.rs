@@ -1,5 +1,7 @@
 //! The parameters of a cluster, and the configuration of its nodes.
 
+use std::time::Duration;
+
 use mainstay_consensus::{ArchiveAck, Birth, BootstrapPeer, Versions};
 use mainstay_disaster_recovery::{ARCHIVE_INTERVAL_DEFAULT, FailoverMode, RetentionRule};
 use mainstay_node::{
@@ -78,6 +80,7 @@ fn sites_config(sites: SitesShape, node: u32) -> SitesConfig {
         begins_as_standby: node >= sites.nodes_each,
         witness: witness.map(|url| url.parse().expect("a simulated host has a URL")).collect(),
         failover: FailoverMode::On,
+        permit_ttl: Some(Duration::from_millis(sites.permit_ms)),
         ack: sites.ack,
         ..SitesConfig::default()
     }
@@ -101,7 +104,7 @@ pub(super) fn config(shape: &Shape, node: u32) -> Config {
         advertise_peer_addr: peer_address(node),
         birth: Birth::Bootstrap(peers),
         zone: String::new(),
-        site: String::new(),
+        site: sites.map(|sites| format!("site-{}", node / sites.nodes_each)).unwrap_or_default(),
         profile: shape.profile,
         quota_bytes: Some(64 * 1024 * 1024),
         join_timeout: JOIN_TIMEOUT_DEFAULT,
@@ -149,6 +152,8 @@ pub struct SitesShape {
     pub nodes_each: u32,
     /// When writes are acknowledged.
     pub ack: ArchiveAck,
+    /// The time to live of the permit in milliseconds.
+    pub permit_ms: u64,
 }
 
 impl SitesShape {

@@ -8,7 +8,7 @@ use crate::dice::Dice;
 const SECTOR_LEN: u64 = 512;
 
 /// The content of a file.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct File {
     durable: Vec<u8>,
     cache: Vec<u8>,
@@ -16,7 +16,7 @@ pub(super) struct File {
 }
 
 /// An unsynced write.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Pending {
     number: u64,
     offset: u64,
@@ -26,7 +26,7 @@ struct Pending {
     given_up: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum Content {
     Bytes(Bytes),
     Zeros(u64),

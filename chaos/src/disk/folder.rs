@@ -8,14 +8,14 @@ use crate::dice::Dice;
 pub(super) type Inode = u64;
 
 /// The entries of a directory.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Names {
     shown: BTreeMap<String, Inode>,
     durable: BTreeMap<String, Inode>,
     pending: Vec<(u64, Change)>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum Change {
     Link { name: String, inode: Inode },
     Rename { from: String, to: String, inode: Inode },

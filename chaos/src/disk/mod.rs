@@ -24,7 +24,7 @@ use tokio::sync::Notify;
 use crate::{dice::Dice, trace::Trace};
 
 pub use hardship::{Hardship, Rot};
-pub use platter::DiskCounters;
+pub use platter::{DiskCounters, DiskImage};
 
 use self::{lane::Lane, platter::Platter};
 
@@ -78,6 +78,17 @@ impl SimulatedDisk {
     pub fn lose_everything(&self) {
         self.shared.platter().lose_everything();
         self.shared.trace.record("disk-lost", self.shared.node, &[], &[]);
+    }
+
+    /// What the disk holds now.
+    #[must_use]
+    pub fn image(&self) -> DiskImage {
+        self.shared.platter().image()
+    }
+
+    /// Replaces what the disk holds, and disconnects the process.
+    pub fn put_back(&self, image: &DiskImage) {
+        self.shared.platter().put_back(image.clone());
     }
 
     /// Flips a bit of synced data; `None` if there is none.

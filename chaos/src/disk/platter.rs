@@ -40,6 +40,16 @@ pub struct DiskCounters {
     pub passing_errors: u64,
 }
 
+/// The content of a disk at one moment, with what was not synced yet.
+#[derive(Debug, Clone)]
+pub struct DiskImage {
+    files: BTreeMap<Inode, File>,
+    names: Names,
+    used_bytes: u64,
+    next_inode: Inode,
+    next_number: u64,
+}
+
 /// The state of a disk; see the module comment.
 pub(super) struct Platter {
     files: BTreeMap<Inode, File>,
@@ -121,6 +131,19 @@ impl Platter {
         self.files.clear();
         self.names = Names::default();
         self.used_bytes = 0;
+    }
+
+    pub(super) fn image(&self) -> DiskImage {
+        let Self { used_bytes, next_inode, next_number, .. } = *self;
+        let (files, names) = (self.files.clone(), self.names.clone());
+        DiskImage { files, names, used_bytes, next_inode, next_number }
+    }
+
+    pub(super) fn put_back(&mut self, image: DiskImage) {
+        (self.files, self.names, self.used_bytes) = (image.files, image.names, image.used_bytes);
+        self.next_inode = self.next_inode.max(image.next_inode);
+        self.next_number = self.next_number.max(image.next_number);
+        self.kill();
     }
 
     pub(super) fn rot(&mut self) -> Option<Rot> {

@@ -5,6 +5,7 @@
 //! must hold are the same for all scenarios and are defined in the checkers.
 
 mod archive;
+mod archive_damage;
 mod bit_rot;
 mod bridge;
 mod cascading_failures;
@@ -132,10 +133,16 @@ pub const SCENARIOS: &[Scenario] = &[
     etcd::SLOW_WATCHERS,
     swarm::OVER_ETCD,
     archive::SCENARIO,
+    archive_damage::DAMAGE,
     sites::SITES,
     sites::LOST_SITE,
     sites::MANY_FAILOVERS,
+    sites::MISTAKES,
+    sites::MISTAKES_AT_THREE_NODES,
+    sites::SHORT_PERMIT,
     sites::ARCHIVE_ACK,
+    archive_damage::IDLE,
+    sites::IDLE,
     sites::STRETCHED,
     cascading_failures::SCENARIO,
     raft_under_chaos::SCENARIO,
@@ -143,8 +150,11 @@ pub const SCENARIOS: &[Scenario] = &[
 ];
 
 /// Scenarios that take an hour of simulated time or more; `all` does not include them.
-pub const LONG_SCENARIOS: &[Scenario] =
-    &[jitter::JITTER_FOR_AN_HOUR, maintenance::MAINTENANCE_FOR_AN_HOUR];
+pub const LONG_SCENARIOS: &[Scenario] = &[
+    jitter::JITTER_FOR_AN_HOUR,
+    maintenance::MAINTENANCE_FOR_AN_HOUR,
+    sites::SHORT_PERMIT_FOR_AN_HOUR,
+];
 
 /// All scenarios, including the long ones.
 pub fn every() -> impl Iterator<Item = &'static Scenario> {

@@ -2,16 +2,20 @@
 //! cluster that spans three locations.
 
 use mainstay_consensus::ArchiveAck;
+use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
 use mainstay_node::Profile;
+use mainstay_world::whole_ms;
 
-use super::{Scenario, usual};
+use super::{Scenario, archive_damage::demand_price, usual};
 use crate::{
-    bucket::BucketHardship,
-    cluster::{Shape, SitesShape},
+    bucket::{BucketHardship, Quirks},
+    checkers::Rule,
+    cluster::{Shape, SitesShape, WITNESS},
     dice::Dice,
     history::Call,
     sites::{
         episodes::{self, Episode},
+        mistakes,
         pair::Pair,
     },
     story::{Story, Stuck},
@@ -49,6 +53,71 @@ pub(super) const MANY_FAILOVERS: Scenario = Scenario {
     },
 };
 
+pub(super) const MISTAKES: Scenario = Scenario {
+    name: "mistakes",
+    summary: "`failovers` mixed with restores, rebuilt sites, disks put back, clones and other stores",
+    shape: |dice| {
+        let has_short_permit = dice.percent(75);
+        let shape =
+            if has_short_permit { with_short_permit(1, dice) } else { shape(1, any_ack(dice)) };
+        Shape { spares: 1, ..shape }
+    },
+    workload: usual,
+    story: |story| {
+        let quirks = Quirks::any(story.dice());
+        story.bucket().set_quirks(quirks);
+        let all =
+            [FAILOVERS, FAILOVERS, OTHERS, MISTAKES_OF_ANY_SITE, &[mistakes::clone_the_primary]];
+        play(story, &all.concat(), 12)
+    },
+};
+
+pub(super) const MISTAKES_AT_THREE_NODES: Scenario = Scenario {
+    name: "mistakes-at-three-nodes",
+    summary: "one of those mistakes at sites of three nodes, after a failover",
+    shape: |dice| shape(3, any_ack(dice)),
+    workload: usual,
+    story: |story| {
+        play(story, FAILOVERS, 1)?;
+        play(story, MISTAKES_OF_ANY_SITE, 1)
+    },
+};
+
+pub(super) const SHORT_PERMIT: Scenario = Scenario {
+    name: "short-permit",
+    summary: "a permit of 3 s outlasts round trips of 50 ms with jitter; then the primary is lost",
+    shape: |dice| with_short_permit(3, dice),
+    workload: usual,
+    story: |story| {
+        keep_the_roles(story, 10_000)?;
+        play(story, &[episodes::lose_the_site], 1)
+    },
+};
+
+/// Twenty runs correspond to a day.
+pub(super) const SHORT_PERMIT_FOR_AN_HOUR: Scenario = Scenario {
+    name: "short-permit-for-an-hour",
+    summary: "72 minutes of `short-permit` without a fault, with sites of one node",
+    shape: |dice| with_short_permit(1, dice),
+    workload: usual,
+    story: |story| keep_the_roles(story, 72 * 60_000),
+};
+
+pub(super) const IDLE: Scenario = Scenario {
+    name: "sites-idle",
+    summary: "an idle pair of sites; the timeline has the price of its requests",
+    shape: |dice| shape(3, any_ack(dice)),
+    workload: usual,
+    story: |story| {
+        Pair::of(story).settle()?;
+        story.orders().stop();
+        // Until the last locks have expired and all nodes have noticed.
+        story.run_ms(100_000);
+        demand_price(story, 3.0);
+        Ok(())
+    },
+};
+
 pub(super) const ARCHIVE_ACK: Scenario = Scenario {
     name: "archive-ack",
     summary: "writes wait for stores that take 5, 20 and 50 ms; the timeline has their latency",
@@ -81,18 +150,60 @@ const OTHERS: &[Episode] = &[
     episodes::interrupt_a_switchover,
 ];
 
+const MISTAKES_OF_ANY_SITE: &[Episode] = &[
+    mistakes::restore_beside_the_standby,
+    mistakes::rebuild_the_site,
+    mistakes::roll_back_the_primary,
+    mistakes::roll_back_a_part,
+    mistakes::roll_back_a_change_of_roles,
+    mistakes::move_the_primary,
+    mistakes::divert_the_standby,
+    mistakes::empty_the_store,
+    mistakes::force_a_moved_primary_out,
+    mistakes::cut_the_primary_from_the_store,
+    mistakes::strand_a_failover,
+    mistakes::hang_a_call,
+    mistakes::set_clocks_wrong,
+];
+
 const LATENCIES_MS: [u64; 3] = [5, 20, 50];
 
 fn shape(nodes_each: u32, ack: ArchiveAck) -> Shape {
-    let sites = Some(SitesShape { nodes_each, ack });
+    let sites = Some(SitesShape { nodes_each, ack, permit_ms: whole_ms(PERMIT_TTL_DEFAULT) });
     Shape { nodes: 3 * nodes_each, sites, log_bytes_min: 32 * 1024, ..Shape::default() }
+}
+
+fn with_short_permit(nodes_each: u32, dice: &mut Dice) -> Shape {
+    let shape = shape(nodes_each, any_ack(dice));
+    Shape {
+        sites: shape.sites.map(|sites| SitesShape { permit_ms: 3_000, ..sites }),
+        link_curve: 1.0,
+        ..shape
+    }
+}
+
+/// Puts 50 ms, more or less by 30 %, between the locations and to the store, and demands that the
+/// roles stay for `ms` milliseconds.
+fn keep_the_roles(story: &mut Story, ms: u64) -> Result<(), Stuck> {
+    let mut pair = Pair::of(story);
+    pair.settle()?;
+    for place in [0, 1, WITNESS].map(|number| pair.sites.place(number)) {
+        let _until_healed = pair.distant_links(&place, 17..=33);
+    }
+    pair.bucket().set(BucketHardship { least_ms: 35, slow_ms: 65, ..BucketHardship::default() });
+    pair.pass(ms);
+    let changes = pair.running(1).map(|node| node.site().history.len()).max();
+    pair.demand(pair.primary() == 0 && changes == Some(1), Rule::NeedlessElection, || {
+        "the standby began a failover without a fault".to_owned()
+    });
+    Ok(())
 }
 
 fn any_ack(dice: &mut Dice) -> ArchiveAck {
     *dice.pick(&[ArchiveAck::Before, ArchiveAck::Before, ArchiveAck::Bounded, ArchiveAck::After])
 }
 
-/// Runs `count` distinct episodes, chosen at random.
+/// Runs `count` of the episodes, in random order.
 fn play(story: &mut Story, episodes: &[Episode], count: usize) -> Result<(), Stuck> {
     let (mut pair, mut episodes) = (Pair::of(story), episodes.to_vec());
     pair.dice().shuffle(&mut episodes);

@@ -9,7 +9,7 @@ use mainstay_client::{
 use mainstay_world::{self as world, Net, NodeClock, Scope};
 
 use crate::{
-    checkers::sites::{Answered, HeldLock},
+    checkers::sites::HeldLock,
     cluster::SitesShape,
     dice::Dice,
     hosts::{EPOCH_MS, client_url},
@@ -79,9 +79,7 @@ impl Caller {
     }
 
     fn note(&self, written: Option<String>, sent_us: u64, revision: u64) {
-        let answered =
-            Answered { site: self.site, written, sent_us, answered_us: now_us(), revision };
-        self.record.lock().sites.answers.push(answered);
+        self.record.lock().sites.note(self.site, written, sent_us..now_us(), revision);
     }
 
     async fn write(self) {
@@ -127,6 +125,7 @@ impl Caller {
             if let Some(HeldLock { key, until_us }) = rival
                 && take(&key).await.is_ok()
                 && now_us() < until_us
+                && !self.record.lock().sites.was_forced_since(until_us - LOCK_TTL_MS * 950)
             {
                 self.record.lock().sites.shared_locks.push(key);
             }

@@ -11,7 +11,7 @@ use crate::{
 pub(crate) type Episode = fn(&mut Pair<'_>, u32);
 
 /// The time limit from the loss of a site to a write at the other, in milliseconds.
-const RTO_MS: u64 = 15_000;
+pub(crate) const RTO_MS: u64 = 15_000;
 
 /// The same for a switchover.
 const SWITCHOVER_MS: u64 = 2_000;
@@ -24,9 +24,10 @@ pub(crate) fn lose_the_site(pair: &mut Pair<'_>, primary: u32) {
         if is_killed { pair.kill_process(node) } else { pair.cut_power(node) }
     }
     // By now the standby has the whole chain, and `dr status` shows this revision.
-    pair.pass(5_000);
+    pair.pass(pair.sites.permit_ms / 2);
     let predicted = pair.revision(1 - primary);
-    pair.demand_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
+    let rto_ms = RTO_MS.min(pair.sites.permit_ms * 5 / 3);
+    pair.demand_write(1 - primary, since_us, rto_ms, FaultKind::LostSite);
     let kept = pair.ledger(|ledger| ledger.openings.last().map(|last| last.kept_revision));
     pair.demand(
         kept == Some(predicted) && predicted >= promised || pair.is_over(),
@@ -35,14 +36,9 @@ pub(crate) fn lose_the_site(pair: &mut Pair<'_>, primary: u32) {
     );
 }
 
-/// A new primary is lost as soon as it has the permit, before its archive has the newest format.
+/// A new primary is lost as soon as its standby is eligible.
 pub(crate) fn lose_a_young_site(pair: &mut Pair<'_>) {
-    pair.until(RTO_MS, |pair| {
-        pair.running(0).any(|node| {
-            node.gate().facts(0).permit_until.is_some()
-                && node.gate().facts(0).archived_until.is_some()
-        })
-    });
+    pair.wait_for_status(RTO_MS, 1, |status| status.loss_ms_max.is_some());
     lose_the_site(pair, 0);
 }
 
@@ -66,8 +62,9 @@ pub(crate) fn isolate_the_site(pair: &mut Pair<'_>, primary: u32) {
 pub(crate) fn pause_the_site(pair: &mut Pair<'_>, primary: u32) {
     let nodes = pair.sites.cluster(primary);
     let _until_healed = pair.slow_links(&nodes, 300);
+    let permit_ms = pair.sites.permit_ms;
     let (before_ms, paused_ms) =
-        (pair.dice().between(1_000..=4_000), pair.dice().between(2_000..=13_000));
+        (pair.dice().between(1_000..=4_000), pair.dice().between(2_000..=permit_ms + 3_000));
     pair.pass(before_ms);
     let pauses: Vec<_> = nodes.iter().map(|node| pair.pause(*node)).collect();
     pair.pass(700);
@@ -75,7 +72,7 @@ pub(crate) fn pause_the_site(pair: &mut Pair<'_>, primary: u32) {
     pair.bucket().cut_off(&nodes);
     pair.pass(paused_ms);
     pauses.into_iter().for_each(|pause| pair.end(pause));
-    pair.pass(14_000 - paused_ms);
+    pair.pass(permit_ms + 4_000 - paused_ms);
 }
 
 /// A majority of the primary is lost; the rest still reaches the witness.
@@ -93,7 +90,7 @@ pub(crate) fn lose_the_witness(pair: &mut Pair<'_>, primary: u32) {
     for node in pair.sites.cluster(WITNESS) {
         pair.cut_power(node);
     }
-    for _look in 0..13 {
+    for _look in 0..pair.sites.permit_ms / 1_000 + 3 {
         pair.demand_write(primary, pair.now_us(), 500, FaultKind::LostWitness);
         pair.pass(1_000);
     }
@@ -110,7 +107,7 @@ pub(crate) fn lose_the_store(pair: &mut Pair<'_>, primary: u32) {
     for node in pair.sites.cluster(primary) {
         pair.kill_process(node);
     }
-    pair.pass(13_000);
+    pair.pass(pair.sites.permit_ms + 3_000);
 }
 
 /// Cuts random one-way links between the three locations, and a random site from the object store.
@@ -177,6 +174,7 @@ fn unreliable_store(pair: &mut Pair<'_>) {
         slow_ms,
         lost_answers: 30,
         late_puts: 20,
+        conflicts: 10,
         ..BucketHardship::default()
     });
 }

@@ -5,12 +5,13 @@ use std::{
     sync::Arc,
 };
 
+use mainstay_client::SiteStatus;
 use mainstay_consensus::Consensus;
-use mainstay_disaster_recovery::{Archive, Target, restore};
-use mainstay_kv::{KeyRange, RangeQuery, Site, SiteEventKind, SiteRole, Store};
+use mainstay_disaster_recovery::{Archive, Target};
+use mainstay_kv::{Chain, KeyRange, RangeQuery, Site, SiteEventKind, SiteRole, Store};
 
 use crate::{
-    archive_check::on_the_side,
+    archive_check::{demand_status_is_true, on_the_side, restored_revision},
     bucket::BucketHardship,
     checkers::{
         Rule,
@@ -19,7 +20,7 @@ use crate::{
     },
     cluster::SitesShape,
     story::{Story, Stuck},
-    timeline::FaultKind,
+    timeline::{FaultKind, Role},
 };
 
 /// The time limit for one primary and one standby after all faults have ended, in milliseconds.
@@ -84,8 +85,23 @@ impl<'a> Pair<'a> {
         };
         self.note(format!("site {site} in epoch {epoch}: {}", event.detail));
         let (is_failover, kept_revision) = (event.kind == SiteEventKind::Failover, event.revision);
-        let opening = Opening { site, epoch, at_us: self.now_us(), is_failover, kept_revision };
+        let (is_forced, restored) = self.ledger(|ledger| {
+            let is_forced = ledger.forced.take_if(|forced| *forced == site).is_some();
+            (is_forced, ledger.restored_revision.take_if(|_revision| is_forced))
+        });
+        let opening = Opening {
+            site,
+            epoch,
+            at_us: self.now_us(),
+            is_failover,
+            is_forced,
+            claims_no_loss: event.rpo_ms == Some(0),
+            kept_revision: restored.unwrap_or(kept_revision),
+        };
         self.ledger(|ledger| ledger.openings.push(opening));
+        if restored.is_some() {
+            return;
+        }
         let ended = self.archive(state.earlier_chains.last().copied().unwrap_or(0));
         let end = on_the_side(async {
             let (last, _digest) =
@@ -97,8 +113,96 @@ impl<'a> Pair<'a> {
         });
     }
 
-    fn archive(&self, chain: u64) -> Archive {
+    pub(crate) fn archive(&self, chain: u64) -> Archive {
         Archive::new(self.bucket().objects() as Arc<_>, chain)
+    }
+
+    /// The chain that a running site writes or follows.
+    pub(crate) fn chain(&self, site: u32) -> Chain {
+        let chains = self.running(site).map(|node| match node.site().chain {
+            Chain { id: 0, .. } => {
+                let id = node.status().cluster_id;
+                Chain { id, epoch: 0, home: id }
+            }
+            chain => chain,
+        });
+        chains.max_by_key(|chain| chain.epoch).unwrap_or_default()
+    }
+
+    pub(crate) fn allow_lost_objects(&self) {
+        self.ledger(|ledger| ledger.has_lost_objects = true);
+    }
+
+    /// Restarts both sites with the archive of `host`, or with the usual one.
+    pub(crate) fn share_the_store(&mut self, host: Option<u32>) {
+        let nodes = [self.sites.cluster(0), self.sites.cluster(1)].concat();
+        nodes.into_iter().for_each(|node| self.kill_process(node));
+        self.bucket().reunite(host);
+    }
+
+    /// The leader of a site, or any of its nodes.
+    fn leader_of(&self, site: u32) -> u32 {
+        let nodes = self.sites.cluster(site);
+        let leads = |node: &u32| self.state(*node).is_some_and(|state| state.role == Role::Leader);
+        nodes.iter().copied().find(leads).unwrap_or(nodes[0])
+    }
+
+    /// What `dr status` says at a site.
+    fn status(&mut self, site: u32) -> Option<SiteStatus> {
+        let leader = self.leader_of(site);
+        let status = self.call(leader, async |client| client.site().await);
+        self.until(1_000, |_pair| status.is_ready());
+        Some(status.take()?.ok()?.value)
+    }
+
+    /// Waits for at most `ms` milliseconds until the status of a site is `wanted`; returns whether it
+    /// was.
+    pub(crate) fn wait_for_status(
+        &mut self,
+        ms: u64,
+        site: u32,
+        wanted: impl Fn(&SiteStatus) -> bool,
+    ) -> bool {
+        let end_us = self.now_us() + ms * 1_000;
+        while self.now_us() < end_us && !self.is_over() {
+            if self.status(site).as_ref().is_some_and(&wanted) {
+                return true;
+            }
+            self.pass(200);
+        }
+        false
+    }
+
+    /// Demands that a standby which does not read the primary's store says so.
+    pub(crate) fn demand_ineligible(&mut self, standby: u32) {
+        let status = self.status(standby);
+        let is_true =
+            |status: &SiteStatus| status.loss_ms_max.is_none() && !status.alarms.is_empty();
+        self.demand(status.as_ref().is_none_or(is_true), Rule::StatusTruth, || {
+            let said = status.map(|status| (status.loss_ms_max, status.alarms));
+            format!("site {standby} reads another store, and its bound and alarms are {said:?}")
+        });
+    }
+
+    /// Waits until both sites call themselves sound and the newest point restorable, and checks that.
+    fn wait_for_green_status(&mut self) -> bool {
+        let primary = self.primary();
+        let is_sound =
+            |status: &SiteStatus| status.loss_ms_max.is_some() && status.alarms.is_empty();
+        for _second in 0..SETTLING_MS / 1_000 {
+            let leader = self.leader_of(primary);
+            let backup = self.call(leader, async |client| client.backup().await);
+            self.until(3_000, |_pair| backup.is_ready());
+            let backup = backup.take().and_then(Result::ok).map(|answer| answer.value);
+            if let Some(backup) = backup.filter(|backup| backup.newest.is_some()) {
+                demand_status_is_true(self, &self.archive(self.chain(primary).id), &backup);
+                return [primary, 1 - primary]
+                    .into_iter()
+                    .all(|site| self.wait_for_status(SETTLING_MS, site, is_sound));
+            }
+            self.pass(1_000);
+        }
+        false
     }
 
     /// Demands a write at `site` within `ms` milliseconds after `since_us`, and records the time.
@@ -126,6 +230,7 @@ impl<'a> Pair<'a> {
         self.heal();
         self.bucket().set(BucketHardship::default());
         self.bucket().cut_off(&[]);
+        self.bucket().hang_once(&[]);
         let mut since_us = self.now_us();
         let has_settled = self.until(SETTLING_MS, |pair| {
             if !pair.has_roles() {
@@ -137,6 +242,7 @@ impl<'a> Pair<'a> {
                 pair.ledger(|ledger| ledger.first_write(first, since_us + 2_000_000).cloned());
             written.is_some_and(|written| pair.revision(1 - first) >= written.revision)
         });
+        let has_settled = has_settled && self.wait_for_green_status();
         let mut broken = self.ledger(|ledger| ledger.check_answers());
         let newest = self.running(self.primary()).max_by_key(|node| node.read(Store::sequence));
         if let Some(node) = newest.filter(|_node| has_settled) {
@@ -148,9 +254,10 @@ impl<'a> Pair<'a> {
         } else if !self.is_over() {
             let roles =
                 [0, 1].map(|site| self.running(site).map(|node| node.site().change()).next());
+            let alarms = [0, 1].map(|site| self.status(site).map(|status| status.alarms));
             broken.push((
                 Rule::SitesConverge,
-                format!("after {SETTLING_MS} ms the sites are {roles:?}"),
+                format!("after {SETTLING_MS} ms the sites say {alarms:?} and are {roles:?}"),
             ));
         }
         for (rule, what) in &broken {
@@ -182,19 +289,20 @@ impl<'a> Pair<'a> {
     pub(crate) fn finish(&mut self) -> Result<(), Stuck> {
         self.settle()?;
         let standby = 1 - self.primary();
+        let has_lost_objects = self.ledger(|ledger| ledger.has_lost_objects);
         for site in self.running(0).chain(self.running(1)).map(|node| node.site()) {
-            let again = site.history.iter().skip(1).find(|event| event.kind == SiteEventKind::Fill);
+            let is_needless = |detail: &str| !has_lost_objects || detail.contains("hash");
+            let mut fills =
+                site.history.iter().skip(1).filter(|event| event.kind == SiteEventKind::Fill);
+            let again = fills.find(|event| is_needless(&event.detail));
             self.demand(again.is_none(), Rule::SameState, || {
                 format!("a standby was filled again: {again:?}")
             });
         }
-        let home = self.running(standby).next().map_or(0, |node| node.site().chain.home);
-        let (archive, followed) = (self.archive(home), self.revision(standby));
-        let restored = || {
-            on_the_side(restore(&archive, Target::Newest, &|_progress| {}))
-                .map(|restored| restored.store.revision())
-                .map_err(|failure| failure.to_string())
-        };
+        let Chain { id, home, .. } = self.chain(standby);
+        let archive = self.archive(if has_lost_objects { id } else { home });
+        let followed = self.revision(standby);
+        let restored = || restored_revision(&archive, Target::Newest);
         // The first base of the newest chain may not be uploaded yet.
         for _second in 0..SETTLING_MS / 1_000 {
             if restored().is_ok_and(|revision| revision >= followed) {

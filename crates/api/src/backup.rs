@@ -27,14 +27,20 @@ pub struct Backup {
     pub cluster_id: u64,
     /// Whether this node writes the archive. The others look there every few seconds.
     pub archives: bool,
-    /// The oldest point from which on every point can be restored.
+    /// The oldest point from which on every point can be restored, by the last audit.
     pub oldest: Option<BackupPoint>,
     /// The newest point that can be restored.
     pub newest: Option<BackupPoint>,
+    /// The points from before each change of roles that can be restored, the oldest first.
+    #[serde(default)]
+    pub earlier: Vec<BackupRange>,
+    /// The time since the last audit of the archive's objects; `None` before the first one.
+    #[serde(default)]
+    pub audit_age_ms: Option<u64>,
     /// The newest base.
     pub newest_base: Option<BackupPoint>,
     /// How long the oldest write that is not archived has been waiting; 0 on nodes that do not write
-    /// the archive.
+    /// the archive, until that is an alarm.
     pub lag_ms: f64,
     /// The bytes of log that are not archived yet, as far as this node knows.
     #[serde(with = "As::<Decimal>")]
@@ -45,14 +51,24 @@ pub struct Backup {
     /// Failed attempts since this node started.
     #[serde(with = "As::<Decimal>")]
     pub failures: u64,
-    /// Gaps that this node had to leave in the archive since it started.
+    /// How often since its start this node has found archived points lost, or had to leave a gap.
     #[serde(with = "As::<Decimal>")]
     pub gaps: u64,
-    /// Why the last attempt failed; `None` if it succeeded.
+    /// What is wrong: a fork, lost objects, or why the last attempt failed.
     pub trouble: Option<String>,
     /// The cluster that has taken over and ended this archive.
     #[serde(with = "As::<Option<Decimal>>")]
     pub successor: Option<u64>,
+}
+
+/// Two points, and all between them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct BackupRange {
+    /// The first one.
+    pub oldest: BackupPoint,
+    /// The last one.
+    pub newest: BackupPoint,
 }
 
 /// A point in the history of the store.

@@ -49,7 +49,7 @@ pub use auth::{
     Users,
 };
 pub use autopilot::{Autopilot, AutopilotAdvice, AutopilotDecision};
-pub use backup::{Backup, BackupPoint};
+pub use backup::{Backup, BackupPoint, BackupRange};
 pub use base64_text::{FOR_URLS, decode as decode_base64};
 pub use capacity::Capacity;
 pub use cluster::{Cluster, Member, NodeState, SnapshotTaken};

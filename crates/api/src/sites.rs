@@ -14,7 +14,8 @@ pub struct SiteStatus {
     /// Its cluster.
     #[serde(with = "As::<Decimal>")]
     pub cluster_id: u64,
-    /// `primary` or `standby`; during a change `closed`, `filling` or `taking_over`.
+    /// `primary` or `standby`; during a change `closed`, `filling` or `taking_over`; `fenced`
+    /// while another cluster holds the name of this site.
     pub role: String,
     /// Raised by every failover and switchover.
     #[serde(with = "As::<Decimal>")]

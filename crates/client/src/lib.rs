@@ -97,14 +97,15 @@ pub use keys::{Condition, Consistency, DeleteRequest, GetRequest, PageRequest, P
 pub use lock::{Lock, LockRequest};
 pub use mainstay_api::{
     Alert, AuthChange, AuthChanged, AuthStatus, Autopilot, AutopilotAdvice, AutopilotDecision,
-    Backup, BackupPoint, BurnRate, Capacity, CircuitBreaker, Compacted, Deleted, DiskReport, Drill,
-    DrillStarted, Drills, Election, ElectionPhases, ErrorBudget, FailureDetector, FormatReport,
-    Health, HealthCheck, HealthMonitor, HeldUpFormat, IgnoredHeartbeats, ImportProgress,
-    ImportState, KeyAuthor, KeyUse, KeyWatcher, LatencyBudget, LatencyStage, LeaderChange, Lease,
-    LeaseGranted, LimitReport, MemberChange, MonitorCheck, NewMember, NodeReport, OtherSite,
-    OwnReading, Page, Password, PeerReading, PeerReport, Problem, Protection, ProtectionChange,
-    ReadOnly, Reliability, Role, SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, Span,
-    StoreReport, TookEffect, TxnAnswer, Uptime, User, Version, Written,
+    Backup, BackupPoint, BackupRange, BurnRate, Capacity, CircuitBreaker, Compacted, Deleted,
+    DiskReport, Drill, DrillStarted, Drills, Election, ElectionPhases, ErrorBudget,
+    FailureDetector, FormatReport, Health, HealthCheck, HealthMonitor, HeldUpFormat,
+    IgnoredHeartbeats, ImportProgress, ImportState, KeyAuthor, KeyUse, KeyWatcher, LatencyBudget,
+    LatencyStage, LeaderChange, Lease, LeaseGranted, LimitReport, MemberChange, MonitorCheck,
+    NewMember, NodeReport, OtherSite, OwnReading, Page, Password, PeerReading, PeerReport, Problem,
+    Protection, ProtectionChange, ReadOnly, Reliability, Role, SiteHistoryEvent, SitePlan,
+    SiteRequest, SiteStatus, Span, StoreReport, TookEffect, TxnAnswer, Uptime, User, Version,
+    Written,
 };
 pub use mainstay_kv::{
     Event, EventKind, IMPORT_FORMAT, Import, ImportedLease, Origin, RevisionChanges,

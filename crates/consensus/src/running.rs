@@ -417,7 +417,8 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
         max_payload_entries: 1024,
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
-        allow_log_reversion: Some(false),
+        // A follower whose disk was put back is sent its entries again.
+        allow_log_reversion: Some(true),
         backoff: "25ms 50ms 100ms ...500ms".to_owned(),
         ..Config::default()
     };

@@ -12,11 +12,12 @@ use tracing::warn;
 
 use crate::{
     Archive, ArchiveError,
-    archiver::Shared,
+    archiver_state::Shared,
     audit::Audit,
     base::Base,
     base_writer::BaseError,
     cleaner::{clean_up, clean_up_ended},
+    names::BaseName,
     point::Point,
     sabotage,
     tail::Tail,
@@ -148,7 +149,7 @@ impl Housekeeping {
             }
             Err(error) => {
                 self.note_failure(&error);
-                self.shared.state.send_modify(|state| state.audited_at = Some(began));
+                self.shared.state.send_modify(|state| state.attempted_at = Some(began));
                 (self.audit_at, self.lists_bases) = (Some(Instant::now() + RETRY_INTERVAL), true);
                 None
             }
@@ -177,7 +178,7 @@ impl Housekeeping {
             }
             // While a base is wanted, the failure of the last one still matters.
             state.upkeep_failure.take_if(|_why| audit.bases.is_some() && is_due(self.base_at));
-            state.audited_at = Some(began);
+            (state.attempted_at, state.status.audited_at) = (Some(began), Some(began));
         });
     }
 
@@ -204,9 +205,12 @@ impl Housekeeping {
         let is_current = self.auditing.is_none() && !self.lists_bases && self.writing.is_none();
         if is_current && is_due(self.base_at) && (self.is_broken || needs_base(audit, turn)) {
             self.writing = Some(world::spawn(self.shared.write_base(turn.written_by, turn.tail)));
-        } else if audit.bases.is_some() && is_due(self.cleaning_at) && self.cleaning.is_none() {
+        } else if let Some(oldest) = audit.bases.as_ref().map(|(oldest, _newest)| oldest.name)
+            && is_due(self.cleaning_at)
+            && self.cleaning.is_none()
+        {
             self.cleaning_at = Some(Instant::now() + ROUND_INTERVAL);
-            self.start_cleaning(turn);
+            self.start_cleaning(turn, oldest);
         }
     }
 
@@ -235,7 +239,7 @@ impl Housekeeping {
         self.auditing = Some((began, world::spawn(auditing)));
     }
 
-    fn start_cleaning(&mut self, turn: &Turn<'_>) {
+    fn start_cleaning(&mut self, turn: &Turn<'_>, oldest: BaseName) {
         let (shared, tail) = (Arc::clone(&self.shared), turn.tail.clone());
         let archive = shared.archive(turn.written_by.cluster_id);
         let earlier_chains = turn.earlier_chains.to_vec();
@@ -243,7 +247,9 @@ impl Housekeeping {
             let rule = shared.task.retention;
             // A wrong clock must not delete anything: the archive's own time counts, too.
             let now_ms = world::wall_clock_ms().min(tail.to.wall_ms);
-            sabotage::delete_needed_base(&shared.task.buggify, &archive).await?;
+            if sabotage::deletes_needed_base(&shared.task.buggify) {
+                archive.delete(&archive.names().base(&oldest)).await?;
+            }
             clean_up(&archive, rule, now_ms, tail.number).await?;
             let mut later = archive.bases().await?;
             for chain in chains_before(&archive, &earlier_chains).await?.iter().rev() {

@@ -39,7 +39,7 @@ use tracing::{info, warn};
 use self::store_change::Registration;
 use crate::{
     Archive, ArchiveError,
-    archiver::{Inputs, Shared, State},
+    archiver_state::{Inputs, Shared, State},
     base_writer::BaseError,
     housekeeping::{Housekeeping, Turn},
     marks::Marks,
@@ -337,7 +337,7 @@ impl Keeper {
                 idle,
             });
         } else if let Some(at) = self.chain.looked_at {
-            self.publish(|state| state.audited_at = Some(at));
+            self.publish(|state| state.attempted_at = Some(at));
         }
         Ok(())
     }

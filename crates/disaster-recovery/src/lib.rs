@@ -37,6 +37,7 @@
 
 mod archive;
 mod archiver;
+mod archiver_state;
 mod audit;
 mod base;
 mod base_writer;
@@ -69,7 +70,8 @@ mod verification;
 mod writer;
 
 pub use archive::{Archive, ArchiveError, BaseReader};
-pub use archiver::{ARCHIVE_INTERVAL_DEFAULT, Archiver, ArchiverTask};
+pub use archiver::{ARCHIVE_INTERVAL_DEFAULT, Archiver};
+pub use archiver_state::ArchiverTask;
 pub use base::{Base, BasePart};
 pub use base_writer::BaseError;
 pub use digest::Digest;

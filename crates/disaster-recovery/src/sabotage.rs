@@ -5,7 +5,6 @@ use mainstay_storage::LogEntry;
 use mainstay_world::{Buggify, Instant};
 
 use crate::{
-    Archive, ArchiveError,
     digest::Digest,
     offered::counted,
     point::Point,
@@ -29,11 +28,11 @@ pub(crate) fn end_of_segment(
 }
 
 /// `archive-exists-is-success`: a segment whose number is taken counts as written.
-pub(crate) fn written(
+pub(crate) fn written<E>(
     buggify: &Buggify,
-    written: Result<Option<Digest>, ArchiveError>,
+    written: Result<Option<Digest>, E>,
     segment: &Segment,
-) -> Result<Option<Digest>, ArchiveError> {
+) -> Result<Option<Digest>, E> {
     match written {
         Ok(None) if buggify.is_planted("archive-exists-is-success") => {
             Ok(Some(segment.to_bytes().1))
@@ -43,16 +42,8 @@ pub(crate) fn written(
 }
 
 /// `archive-delete-needed-base`: the oldest base is deleted whatever its age.
-pub(crate) async fn delete_needed_base(
-    buggify: &Buggify,
-    archive: &Archive,
-) -> Result<(), ArchiveError> {
-    if buggify.is_planted("archive-delete-needed-base")
-        && let Some(oldest) = archive.bases().await?.first()
-    {
-        archive.delete(&archive.names().base(oldest)).await?;
-    }
-    Ok(())
+pub(crate) fn deletes_needed_base(buggify: &Buggify) -> bool {
+    buggify.is_planted("archive-delete-needed-base")
 }
 
 /// `permit-from-answer`: the permit counts from the answer to a renewal, not from when it was `sent`.

@@ -97,6 +97,8 @@ pub struct Findings {
     pub fenced_by: Option<u64>,
     /// At a standby: it has not reached a segment that the primary reported seconds ago.
     pub lags_report: bool,
+    /// On a standby's leader: a reported segment was missing, and no newer proof was read.
+    pub doubts_store: bool,
     /// On a standby's leader: the token of its newest proof, and when it last read the chain.
     proof: Option<u64>,
     followed_at: Option<Instant>,
@@ -145,7 +147,7 @@ enum StepError {
          of sites {home}. To make it the standby, start it with --standby-of in place of --archive, \
          and empty data directories. To make it the primary with the state that it has, run \
          mainstay dr failover --force with its endpoints only. A cluster that has nothing to do \
-         with that pair needs another --site"
+         with that pair needs another --site. See docs/runbook/fenced-site.md"
     )]
     Fenced { home: u64 },
     #[error("a new cluster takes no writes until it knows that its site's name is free")]
@@ -195,6 +197,7 @@ impl Sites {
                 && last.has_read(now.identity.cluster_id, Some(self.store()))
                 && findings.trouble.is_none()
                 && !findings.lags_report
+                && !findings.doubts_store
         };
         last.loss_ms_max.filter(|_bound| is_checked && findings.witness_trouble.is_none())
     }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use mainstay_world::Instant;
+
 use crate::{point::Point, segment::End};
 
 /// What a node knows of its cluster's archive. A follower polls it every few seconds.
@@ -13,12 +15,14 @@ pub struct ArchiveStatus {
     pub archives: bool,
     /// The number of the newest segment; 0 if there is none.
     pub newest_segment: u64,
-    /// The newest archived point. It can be restored only if there is an `oldest`.
+    /// Where the newest segment ends.
     pub newest: Option<Point>,
     /// The last audit found the objects for every point from here to the newest one.
     pub oldest: Option<Point>,
     /// The point of the newest base.
     pub newest_base: Option<Point>,
+    /// When the last audit began that came to an end.
+    pub audited_at: Option<Instant>,
     /// The first and the last point that can be restored of each earlier chain, the oldest first.
     pub earlier: Vec<[Point; 2]>,
     /// How long the oldest write that is missing in the archive has been waiting. A node that does
@@ -34,4 +38,13 @@ pub struct ArchiveStatus {
     pub alarm: Option<String>,
     /// The archive has ended: another cluster has taken over.
     pub end: Option<End>,
+}
+
+impl ArchiveStatus {
+    /// The newest point that can be restored. A base can be ahead of the known segments.
+    #[must_use]
+    pub fn newest_restorable(&self) -> Option<Point> {
+        self.oldest?;
+        self.newest.into_iter().chain(self.newest_base).max_by_key(|point| point.position.index)
+    }
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use mainstay_api::{Backup, BackupPoint};
+use mainstay_api::{Backup, BackupPoint, BackupRange};
 use mainstay_consensus::{ArchiveFloor, Consensus};
 use mainstay_disaster_recovery::{ArchiveStatus, Archiver, ArchiverTask, EncryptedStore, Point};
 use mainstay_object_store::{Environment, OpenError, open};
-use mainstay_world::{ObjectStore, World};
+use mainstay_world::{ObjectStore, World, whole_ms};
 use tracing::info;
 
 use crate::config::Config;
@@ -49,7 +49,7 @@ pub(crate) fn start(
 /// The archive as this node sees it.
 pub(crate) fn report(archiver: Option<&Archiver>, consensus: &Consensus) -> Backup {
     let status = archiver.map(Archiver::status).unwrap_or_default();
-    let ArchiveStatus { newest, oldest, newest_base, .. } = status;
+    let ArchiveStatus { oldest, newest_base, .. } = status;
     let chain = consensus.site().chain;
     Backup {
         archive: archiver.map(|archiver| archiver.place().to_owned()),
@@ -60,7 +60,9 @@ pub(crate) fn report(archiver: Option<&Archiver>, consensus: &Consensus) -> Back
         cluster_id: if chain.id == 0 { consensus.status().cluster_id } else { chain.home },
         archives: status.archives,
         oldest: oldest.map(point),
-        newest: oldest.and(newest).map(point),
+        newest: status.newest_restorable().map(point),
+        earlier: status.earlier.iter().map(range).collect(),
+        audit_age_ms: status.audited_at.map(|at| whole_ms(at.elapsed())),
         newest_base: newest_base.map(point),
         lag_ms: status.lag.as_secs_f64() * 1000.0,
         log_bytes: archiver.map_or(0, Archiver::unarchived_bytes),
@@ -70,6 +72,10 @@ pub(crate) fn report(archiver: Option<&Archiver>, consensus: &Consensus) -> Back
         trouble: status.trouble,
         successor: status.end.map(|end| end.successor),
     }
+}
+
+fn range([oldest, newest]: &[Point; 2]) -> BackupRange {
+    BackupRange { oldest: point(*oldest), newest: point(*newest) }
 }
 
 pub(crate) fn point(point: Point) -> BackupPoint {

@@ -94,6 +94,7 @@ impl Drills {
     /// Restores the newest point and a random one.
     async fn drill(&self) {
         self.log.set_running(true);
+        self.sites.archiver().audit().await;
         for (point, revision) in [("newest", None), ("random", self.random_revision())] {
             if point == "random" && revision.is_none() {
                 continue;

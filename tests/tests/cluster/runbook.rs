@@ -13,10 +13,12 @@ use crate::PROGRAM;
 const ARCHIVED: &str = "archive = \"/var/lib/mainstay/archive\"\n";
 
 /// The pages that are tested below, or with the sites.
-const TESTED: [&str; 18] = [
+const TESTED: [&str; 21] = [
     "archive-unreachable.md",
     "deleted-keys.md",
     "failback.md",
+    "fenced-site.md",
+    "forked-cluster.md",
     "full-disk.md",
     "leaked-token.md",
     "lost-node.md",
@@ -28,6 +30,7 @@ const TESTED: [&str; 18] = [
     "rolling-upgrade.md",
     "rotating-authority.md",
     "securing.md",
+    "separate-archives.md",
     "sites-without-archive.md",
     "slow-disk.md",
     "tuning.md",

@@ -10,6 +10,7 @@ use crate::{PROGRAM, runbook::page};
 const PRIMARY: &str = "archive = \"/var/lib/mainstay/archive\"\n";
 const STANDBY: &str = "standby_of = \"/var/lib/mainstay/archive\"\n";
 const WITNESS: &str = "witness = [\"10.0.0.3:2379\"]\n";
+const SHORT_PERMIT: &str = "permit_ttl_ms = 3000\n";
 
 /// A primary (n1), its standby (n2) and their witness (n3), ready for a switchover.
 async fn sites(options: &str) -> Operator {
@@ -94,6 +95,78 @@ async fn writes_that_a_forced_failover_gives_up_are_listed_when_the_primary_is_b
     assert!(report.contains(r#"put "late" "write""#), "{report}");
     succeeds(&operator, "mainstay dr failback").await;
     assert_eq!(succeeds(&operator, "mainstay get late --prefix --count-only").await.trim(), "0");
+}
+
+/// Follows a page that makes a new cluster at n1, as far as it concerns that node, and then the page
+/// for a fenced site. The standby has taken over meanwhile, or is still the standby.
+async fn replace_the_primary(name: &str, options: &str) {
+    let mut operator = sites(&format!("{SHORT_PERMIT}{options}")).await;
+    succeeds(&operator, "mainstay put kept 1").await;
+    succeeds(&operator, "mainstay get kept --consistency stale --endpoints 10.0.0.2:2379").await;
+    let mut making = page(name);
+    for step in &mut making.steps {
+        step.commands.retain(|command| command.contains("n1") && !command.contains("status"));
+        // One node is a majority here, which `recover` otherwise refuses.
+        step.commands.iter_mut().for_each(|command| {
+            *command = command.replace("recover --data-dir", "recover --force --data-dir");
+        });
+    }
+    operator.follow(&making).await;
+    succeeds(&operator, "mainstay dr status | grep 'is fenced'").await;
+    is_refused(&operator, "mainstay put a b --endpoints 10.0.0.1:2379", "disaster_recovery").await;
+    is_refused(&operator, "mainstay dr failover --force --yes", "Name only the endpoints").await;
+    if !options.is_empty() {
+        succeeds(&operator, "mainstay put lost 1 --endpoints 10.0.0.2:2379").await;
+    }
+    operator.follow(&page("fenced-site.md")).await;
+    succeeds(&operator, "mainstay dr switchover").await;
+    let keys = succeeds(&operator, "mainstay get '' --prefix --endpoints 10.0.0.2:2379").await;
+    assert!(keys.contains("kept") && !keys.contains("lost"), "{keys}");
+    succeeds(&operator, "mainstay backup status --endpoints 10.0.0.2:2379 | grep also_restorable")
+        .await;
+}
+
+#[tokio::test]
+async fn a_cluster_that_is_restored_beside_a_standby_is_fenced_until_it_replaces_the_primary() {
+    replace_the_primary("restored-cluster.md", "failover = \"on\"\n").await;
+}
+
+#[tokio::test]
+async fn a_cluster_that_is_recovered_beside_a_standby_is_fenced_until_it_replaces_the_primary() {
+    replace_the_primary("lost-quorum.md", "").await;
+}
+
+#[tokio::test]
+async fn a_primary_whose_disk_is_put_back_closes_and_the_standby_has_every_write() {
+    let mut operator = sites(&format!("{SHORT_PERMIT}archive_ack = \"after\"\n")).await;
+    operator.kill("n1").await;
+    succeeds(&operator, "cd /var/lib/mainstay && cp -a n1 snapshot").await;
+    operator.start("n1");
+    let writer = Writer::start(&[operator.client("n1")], "load", 2);
+    writer.acknowledges(20).await;
+    let ledger = writer.stop().await;
+    succeeds(&operator, "mainstay dr switchover --dry-run").await;
+    operator.kill("n1").await;
+    succeeds(&operator, "cd /var/lib/mainstay && rm -r n1 && mv snapshot n1").await;
+    operator.start("n1");
+    operator.follow(&page("forked-cluster.md")).await;
+    ledger.assert_newest_kept_by(&operator.client("n2")).await;
+}
+
+#[tokio::test]
+async fn a_standby_that_reads_another_archive_does_not_take_over() {
+    let mut operator = sites(&format!("{SHORT_PERMIT}archive_ack = \"after\"\n")).await;
+    operator.kill("n1").await;
+    succeeds(&operator, "sed -i '/^archive =/s|archive\"|archive-2\"|' /etc/mainstay/n1.toml")
+        .await;
+    operator.start("n1");
+    succeeds(&operator, "mainstay put moved 1").await;
+    operator.kill("n1").await;
+    succeeds(&operator, "mainstay dr failover 2>&1 | grep 'use the same archive'").await;
+    succeeds(&operator, "mainstay dr status | grep 'may lose all later ones'").await;
+    operator.start("n1");
+    operator.follow(&page("separate-archives.md")).await;
+    succeeds(&operator, "mainstay get moved --consistency stale --endpoints 10.0.0.2:2379").await;
 }
 
 #[tokio::test]

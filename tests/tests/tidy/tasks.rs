@@ -45,6 +45,7 @@ const UNSUPERVISED: &[(&str, usize, &str)] = &[
     ("http/src/server/brief.rs", 1, "one connection"),
     ("node/src/doctor.rs", 1, "one call, awaited"),
     ("service/src/keep_alive.rs", 1, "one batch of requests"),
+    ("service/src/passwords.rs", 1, "one check of a password"),
     ("tls/src/turns.rs", 1, "one handshake"),
 ];
 

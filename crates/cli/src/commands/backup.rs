@@ -209,6 +209,13 @@ fn status_text(backup: &Backup) -> String {
         ("not_archived_bytes", backup.log_bytes.to_string()),
         ("gaps", backup.gaps.to_string()),
     ];
+    for range in &backup.earlier {
+        rows.push((
+            "also_restorable",
+            format!("{} to {}", point(&range.oldest), point(&range.newest)),
+        ));
+    }
+    rows.extend(backup.audit_age_ms.map(|ms| ("audited", format!("{} ago", show_ms(ms)))));
     if !backup.keys.is_empty() {
         rows.push(("keys", backup.keys.join(", ")));
     }

@@ -41,7 +41,8 @@ enum DrCommand {
     Failover {
         #[command(flatten)]
         rehearsal: Rehearsal,
-        /// Even if the witness does not allow it; says what that gives up, and asks
+        /// Even if the witness does not allow it, or to a fenced cluster; says what that gives up,
+        /// and asks
         #[arg(long)]
         force: bool,
         /// Do not ask
@@ -90,9 +91,17 @@ pub(crate) async fn run(
             (SiteOrder::Failover, rehearsal, force, yes)
         }
     };
+    let is_fenced = |site: &Asked| site.status.role == "fenced";
+    if force && sites.len() > 1 && sites.iter().any(is_fenced) {
+        let why = "a fenced cluster is among the endpoints, and a forced failover to it replaces the \
+                   data of the others; nothing was done. Name only the endpoints of the site that \
+                   is to take over";
+        return Err(Refusal(why.to_owned()).into());
+    }
     // If no site has the required role, the first one is asked: its refusal says what to do.
-    let is_meant =
-        |site: &&Asked| (site.status.role == "primary") != (order == SiteOrder::Failover);
+    let is_meant = |site: &&Asked| {
+        !is_fenced(site) && (site.status.role == "primary") != (order == SiteOrder::Failover)
+    };
     let newest = sites.iter().filter(is_meant).max_by_key(|site| site.status.epoch);
     let client = &newest.unwrap_or(&sites[0]).client;
     if force && !yes && !dry_run {
@@ -224,6 +233,7 @@ fn loss(revision: u64, loss_ms_max: Option<u64>) -> String {
             "keeps every write up to revision {revision}, and loses those of the primary's last {} at most",
             show_ms(ms)
         ),
+        None if revision == 0 => "keeps only what this cluster has".to_owned(),
         None => format!("keeps every write up to revision {revision}, and may lose all later ones"),
     }
 }

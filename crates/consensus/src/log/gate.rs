@@ -45,6 +45,8 @@ pub struct GateRules {
     pub ack: ArchiveAck,
     /// Whether there is a witness, and so a permit.
     pub has_witness: bool,
+    /// The time to live of the permit, unless it is the default.
+    pub permit_ttl: Option<Duration>,
     /// Whether a new cluster is to become a standby, and takes no writes until then.
     pub begins_as_standby: bool,
 }
@@ -201,7 +203,9 @@ impl GateRules {
         }
         let contact_age = facts.contact_at.filter(|_at| !facts.is_forked).map(|at| now.since(at));
         if self.lacks_permit(facts, now) {
-            return contact_age.is_some_and(|age| age < CONTACT_VALID);
+            // An isolated site closes before its successor opens.
+            let valid = self.permit_ttl.map_or(CONTACT_VALID, |ttl| CONTACT_VALID.min(ttl * 3 / 4));
+            return contact_age.is_some_and(|age| age < valid);
         }
         self.ack == ArchiveAck::Before || contact_age.is_some() && !facts.is_stalled(now)
     }
@@ -259,7 +263,7 @@ mod tests {
     const WRITE: Acknowledgement = Acknowledgement { term: 2, sequence: 10, is_barrier: false };
 
     fn rules(ack: ArchiveAck) -> GateRules {
-        GateRules { ack, has_witness: true, begins_as_standby: false }
+        GateRules { ack, has_witness: true, ..GateRules::default() }
     }
 
     fn healthy(now: Instant) -> GateFacts {

@@ -14,7 +14,7 @@ use tracing::error;
 
 use crate::{
     Archive, ArchiveError,
-    archiver::FORK,
+    archiver_state::FORK,
     digest::Digest,
     keeper::{Failure, Keeper, TURN_MAX},
     point::Point,

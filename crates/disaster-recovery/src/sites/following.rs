@@ -157,6 +157,7 @@ impl Follower {
         if !sabotage::skips_proofs(&sites.task.buggify)
             && !self.proofs.has_reached(sites, now, state).await?
         {
+            self.proofs.withdraw(sites);
             let number = proof::reported(state, now).map_or(0, |segment| segment.number);
             return Ok(Some(format!(
                 "the primary has archived segment {number}, which this site cannot reach at {}, so \

@@ -160,6 +160,7 @@ impl Sites {
     ) -> Result<u64, OrderError> {
         let is_proven = |last: &SiteReport| {
             last.has_read(now.identity.cluster_id, Some(self.store()))
+                && !self.findings.borrow().doubts_store
                 || sabotage::skips_proofs(&self.task.buggify)
         };
         match &state.primary {

@@ -15,7 +15,7 @@ use tracing::{error, info, warn};
 
 use self::report::Reporter;
 use crate::{
-    archiver::{FORK, State},
+    archiver_state::{FORK, State},
     sabotage,
     sites::{
         Moment, Sites, proof,

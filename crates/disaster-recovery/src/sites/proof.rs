@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// How long an object that the primary has read serves as the proof.
-const RENEW_AFTER: Duration = Duration::from_secs(120);
+const RENEW_AFTER: Duration = Duration::from_secs(60);
 
 /// The same for one that it has not found.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -59,6 +59,13 @@ impl Proofs {
                 proof.token == token && at.elapsed() > wait
             })
         });
+        if self
+            .written
+            .zip(result)
+            .is_some_and(|((token, _at), read)| read.is_read && read.token == token)
+        {
+            sites.findings.send_modify(|findings| findings.doubts_store = false);
+        }
         let archive = sites.archive(now.chain.id);
         let is_due = is_due && sites.task.witness.is_some();
         if !self.is_recorded || is_due {
@@ -94,6 +101,13 @@ impl Proofs {
             discard(sites, now, unread);
         }
         Ok(())
+    }
+
+    /// Withdraws the proof, because a reported segment was not there: a replica that catches up
+    /// would pass the other check. The next one has to be read first.
+    pub(super) fn withdraw(&mut self, sites: &Sites) {
+        self.written = None;
+        sites.findings.send_modify(|findings| findings.doubts_store = true);
     }
 
     /// Notes a segment that this standby has applied.

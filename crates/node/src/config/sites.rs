@@ -138,6 +138,7 @@ impl SitesConfig {
         GateRules {
             ack: self.ack,
             has_witness: !self.witness.is_empty(),
+            permit_ttl: self.permit_ttl,
             begins_as_standby: self.begins_as_standby,
         }
     }

@@ -140,6 +140,8 @@ fn every_option_can_be_set_in_the_file_and_in_the_environment() {
         ("WITNESS", "w:1"),
         ("WITNESS_USER_FILE", "/etc/witness"),
         ("FAILOVER", "on"),
+        ("ARCHIVE_INTERVAL_MS", "2000"),
+        ("PERMIT_TTL_MS", "3000"),
         ("SWITCHOVER_DRILLS", "0 5 * * 2"),
         ("LOG", "debug"),
         ("LOG_FORMAT", "json"),

@@ -3,13 +3,15 @@
 use super::html::Html;
 
 /// The pages by name, as Markdown.
-const PAGES: [(&str, &str); 21] = [
+const PAGES: [(&str, &str); 24] = [
     ("README.md", include_str!("../../../../docs/runbook/README.md")),
     ("archive-unreachable.md", include_str!("../../../../docs/runbook/archive-unreachable.md")),
     ("deleted-keys.md", include_str!("../../../../docs/runbook/deleted-keys.md")),
     ("escalation.md", include_str!("../../../../docs/runbook/escalation.md")),
     ("expired-credentials.md", include_str!("../../../../docs/runbook/expired-credentials.md")),
     ("failback.md", include_str!("../../../../docs/runbook/failback.md")),
+    ("fenced-site.md", include_str!("../../../../docs/runbook/fenced-site.md")),
+    ("forked-cluster.md", include_str!("../../../../docs/runbook/forked-cluster.md")),
     ("full-disk.md", include_str!("../../../../docs/runbook/full-disk.md")),
     ("leaked-token.md", include_str!("../../../../docs/runbook/leaked-token.md")),
     ("lost-node.md", include_str!("../../../../docs/runbook/lost-node.md")),
@@ -21,6 +23,7 @@ const PAGES: [(&str, &str); 21] = [
     ("rolling-upgrade.md", include_str!("../../../../docs/runbook/rolling-upgrade.md")),
     ("rotating-authority.md", include_str!("../../../../docs/runbook/rotating-authority.md")),
     ("securing.md", include_str!("../../../../docs/runbook/securing.md")),
+    ("separate-archives.md", include_str!("../../../../docs/runbook/separate-archives.md")),
     ("sites-without-archive.md", include_str!("../../../../docs/runbook/sites-without-archive.md")),
     ("slow-disk.md", include_str!("../../../../docs/runbook/slow-disk.md")),
     ("tuning.md", include_str!("../../../../docs/runbook/tuning.md")),

@@ -53,7 +53,7 @@ impl Sources {
             (
                 "mainstay_archive_restorable_to_seconds",
                 "The time of the newest write that can be restored, since 1970",
-                seconds(status.oldest.and(status.newest)),
+                seconds(status.newest_restorable()),
             ),
         ])
     }

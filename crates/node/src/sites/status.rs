@@ -20,8 +20,14 @@ pub(crate) fn of(sites: &Sites) -> SiteStatus {
     let (consensus, findings) = (sites.consensus(), sites.findings());
     let (own, site, gate) = (consensus.status(), consensus.site(), consensus.gate());
     let is_primary = gate.rules().is_primary(&site);
+    // A restored cluster with `standby_of` keeps its data, like a fenced one.
+    let has_own_data = !is_primary && consensus.read(Store::revision) > 1;
     let role = match site.role {
-        SiteRole::Primary if site.chain.id == 0 && findings.fenced_by.is_some() => "fenced",
+        SiteRole::Primary
+            if site.chain.id == 0 && (findings.fenced_by.is_some() || has_own_data) =>
+        {
+            "fenced"
+        }
         SiteRole::Primary if is_primary => "primary",
         SiteRole::Closed(_) if site.takeover.is_some() => "taking_over",
         SiteRole::Closed(_) => "closed",
@@ -75,7 +81,7 @@ pub(crate) fn of(sites: &Sites) -> SiteStatus {
 }
 
 fn alarms(status: &SiteStatus, findings: Findings, is_primary: bool) -> Vec<String> {
-    let Findings { witness, witness_trouble, trouble, .. } = findings;
+    let Findings { witness, witness_trouble, trouble, doubts_store, .. } = findings;
     let is_known = witness_trouble.is_none() && witness.primary.is_some();
     let primary = witness.primary.clone().unwrap_or_default();
     let is_silent = status.other.as_ref().is_none_or(|other| other.age_ms > SILENCE_MS_MAX);
@@ -93,7 +99,7 @@ fn alarms(status: &SiteStatus, findings: Findings, is_primary: bool) -> Vec<Stri
             "only the standby can use the archive, so the primary lets its permit expire",
         ),
         (
-            is_known && witness.shares_store() == Some(false),
+            is_known && (witness.shares_store() == Some(false) || doubts_store && !is_primary),
             "the primary cannot read what the standby writes to the archive, so the standby will \
              not take over; give both sites the same archive, and check its mount or bucket",
         ),

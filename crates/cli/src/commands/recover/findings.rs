@@ -126,6 +126,7 @@ pub(crate) fn done(new: &NewCluster, into: &Path) -> String {
          Then let others join it, each with an empty folder:\n  \
          mainstay serve --name NAME --data-dir DIR --client-addr HOST:PORT --peer-addr HOST:PORT \
          --join URL\n\
+         With the options of one of two sites it starts fenced; mainstay dr status says how to go on.\n\
          Keep the old folders until you are sure that nothing in them is needed.\n",
         new.cluster_id,
         into.display(),

@@ -151,7 +151,7 @@ fn problems_that_nodes_report_become_findings() {
     assert_verdict("serving", Warn, |told| {
         told[0].cluster.node.read_only = Some("operator".to_owned());
     });
-    assert_verdict("cluster", Fail, |told| told[0].cluster.epoch = 2);
+    assert_verdict("cluster", Fail, |told| told[0].cluster.cluster_id += 1);
     assert_verdict("quorum", Warn, |told| {
         told.iter_mut().for_each(|told| told.cluster.failures_tolerated = 0);
     });
