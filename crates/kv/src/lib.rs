@@ -36,6 +36,7 @@ mod chunk;
 pub mod command;
 mod compaction;
 mod deletion;
+mod duplicate_keys;
 mod envelope;
 mod idempotency;
 mod import;

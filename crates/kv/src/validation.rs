@@ -8,10 +8,9 @@
 //! may change a key twice. One rule is stricter: a key that one nested transaction puts and a later
 //! sibling deletes is changed twice, as in the opposite order.
 
-use std::collections::BTreeSet;
-
 use crate::{
     command::{Command, Delete, Operation, Put, Txn},
+    duplicate_keys::changed_twice,
     envelope::ENVELOPE_BYTES_MAX,
     import::{IMPORT_FORMAT, Import, ImportRefusal},
     key_range::{KeyRange, RangeEnd},
@@ -69,7 +68,7 @@ impl Txn {
     /// messages, since [`Refusal::DuplicateKey`] does not name it.
     #[must_use]
     pub fn changed_twice(&self) -> Option<&[u8]> {
-        [&self.success, &self.failure].into_iter().find_map(|branch| Changes::of(branch).err())
+        [&self.success, &self.failure].into_iter().find_map(|branch| changed_twice(branch))
     }
 }
 
@@ -118,53 +117,6 @@ fn check_range(range: &KeyRange) -> Result<(), Refusal> {
         return Err(Refusal::KeyEmpty);
     }
     Ok(())
-}
-
-/// The keys that the paths through a list of operations change.
-#[derive(Default)]
-struct Changes<'a> {
-    puts: BTreeSet<&'a [u8]>,
-    deletes: Vec<&'a KeyRange>,
-}
-
-impl<'a> Changes<'a> {
-    /// The changes of a list, or a key that some path changes twice.
-    fn of(operations: &'a [Operation]) -> Result<Self, &'a [u8]> {
-        let mut all = Self::default();
-        for operation in operations {
-            let mut one = Self::default();
-            match operation {
-                Operation::Range(_) => continue,
-                Operation::Put(put) => {
-                    one.puts.insert(&put.key);
-                }
-                Operation::Delete(delete) => one.deletes.push(&delete.range),
-                // Only one branch runs, so both may change the same keys.
-                Operation::Txn(nested) => {
-                    one.merge(Self::of(&nested.success)?);
-                    one.merge(Self::of(&nested.failure)?);
-                }
-            }
-            let put_twice = one.puts.intersection(&all.puts).next().copied();
-            let twice = put_twice.or_else(|| one.deletes_of(&all)).or_else(|| all.deletes_of(&one));
-            if let Some(key) = twice {
-                return Err(key);
-            }
-            all.merge(one);
-        }
-        Ok(all)
-    }
-
-    /// A key that `self` deletes and `other` puts.
-    fn deletes_of(&self, other: &Self) -> Option<&'a [u8]> {
-        let is_deleted = |key: &&&[u8]| self.deletes.iter().any(|range| range.contains(key));
-        other.puts.iter().find(is_deleted).copied()
-    }
-
-    fn merge(&mut self, other: Self) {
-        self.puts.extend(other.puts);
-        self.deletes.extend(other.deletes);
-    }
 }
 
 impl Import {
@@ -233,6 +185,9 @@ impl Settings {
 
     /// The highest [`value_bytes_max`](Self::value_bytes_max): a key and a value must fit into an
     /// entry, with room for a transaction around them.
+    ///
+    /// `apply` refuses settings above this and the other ceilings, so raising one needs a new
+    /// replicated format.
     pub const VALUE_BYTES_MAX: u64 = ENVELOPE_BYTES_MAX as u64 / 4;
 
     /// Validates the settings.
