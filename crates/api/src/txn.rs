@@ -10,7 +10,7 @@ use mainstay_kv::{
 };
 use serde::{
     Deserialize, Deserializer, Serialize,
-    de::{Error as _, MapAccess, Visitor},
+    de::{Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor},
 };
 use serde_json::Value;
 
@@ -54,7 +54,54 @@ struct CompareForm {
     relation: Relation,
     /// Base64 for a value, otherwise a whole number as a string or a JSON number.
     #[cfg_attr(feature = "schema", schemars(extend("type" = ["string", "integer"])))]
+    #[serde(deserialize_with = "scalar")]
     operand: Value,
+}
+
+/// Reads a string or a number. Anything else is read as null: as a [`Value`], an object would take
+/// a hundred times the size of its text.
+fn scalar<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Value, D::Error> {
+    struct Scalar;
+    impl<'de> Visitor<'de> for Scalar {
+        type Value = Value;
+
+        fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            formatter.write_str("a string or a whole number")
+        }
+
+        fn visit_str<E>(self, text: &str) -> Result<Value, E> {
+            Ok(text.into())
+        }
+
+        fn visit_i64<E>(self, number: i64) -> Result<Value, E> {
+            Ok(number.into())
+        }
+
+        fn visit_u64<E>(self, number: u64) -> Result<Value, E> {
+            Ok(number.into())
+        }
+
+        fn visit_f64<E>(self, number: f64) -> Result<Value, E> {
+            Ok(number.into())
+        }
+
+        fn visit_bool<E>(self, _flag: bool) -> Result<Value, E> {
+            Ok(Value::Null)
+        }
+
+        fn visit_unit<E>(self) -> Result<Value, E> {
+            Ok(Value::Null)
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Value, A::Error> {
+            IgnoredAny.visit_seq(list).map(|_skipped| Value::Null)
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<Value, A::Error> {
+            IgnoredAny.visit_map(object).map(|_skipped| Value::Null)
+        }
+    }
+    deserializer.deserialize_any(Scalar)
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

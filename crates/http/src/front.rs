@@ -9,12 +9,15 @@ use std::{
     time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http::StatusCode;
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use mainstay_etcd::EtcdApi;
-use mainstay_service::Door;
+use mainstay_service::{
+    Access, Door, DoorError, RequestContext,
+    request_limits::{Excess, JsonScan, ListLimits, arriving_bytes_max},
+};
 use tokio::sync::Notify;
 
 use crate::{
@@ -24,10 +27,6 @@ use crate::{
 
 /// The longest time to receive the body of a request.
 const BODY_MAX: Duration = Duration::from_secs(30);
-
-/// The limit on the bytes of incomplete bodies over all requests. A body that arrives together with
-/// the head does not count, because it is in the buffer of the connection.
-const ARRIVING_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// The state that all routes share.
 pub struct Front {
@@ -42,7 +41,10 @@ pub struct Front {
     pub(crate) site_drain: SiteDrain,
     all_done: Notify,
     stopping: AtomicBool,
+    /// The memory for incomplete bodies over all requests. A body that arrives together with the
+    /// head does not count, because it is in the buffer of the connection.
     arriving_bytes: AtomicUsize,
+    arriving_bytes_max: usize,
 }
 
 impl Front {
@@ -58,6 +60,7 @@ impl Front {
             all_done: Notify::new(),
             stopping: AtomicBool::new(false),
             arriving_bytes: AtomicUsize::new(0),
+            arriving_bytes_max: arriving_bytes_max(),
         }
     }
 
@@ -89,11 +92,48 @@ impl Front {
         self.requests.running.load(Ordering::Acquire)
     }
 
+    /// Checks that the client may have `access`, before a large body is read.
+    pub(crate) async fn require(
+        &self,
+        context: &RequestContext,
+        operation: &'static str,
+        access: Access<'_>,
+    ) -> Result<(), Problem> {
+        let allowed = self.door.require(context, operation, access).await;
+        allowed.map_err(|denied| DoorError::from(denied).into())
+    }
+
     /// Reads the body of a request. One larger than `limit` bytes is refused as early as possible.
-    pub async fn read_body(&self, mut body: RequestBody, limit: usize) -> Result<Bytes, Problem> {
+    pub async fn read_body(&self, body: RequestBody, limit: usize) -> Result<Bytes, Problem> {
+        self.read_checked(body, limit, |_part| Ok(())).await
+    }
+
+    /// As [`Self::read_body`], for JSON with lists. The first item over their limits ends the
+    /// reading, with the error that `refusal` makes.
+    pub(crate) async fn read_json(
+        &self,
+        body: RequestBody,
+        (limit, lists): (usize, ListLimits),
+        refusal: fn(Excess) -> Problem,
+    ) -> Result<Bytes, Problem> {
+        let (mut scan, mut has_ended) = (JsonScan::new(lists), false);
+        let check = move |part: &[u8]| {
+            has_ended = has_ended || scan.push(part).map_err(refusal)?.is_some();
+            Ok(())
+        };
+        self.read_checked(body, limit, check).await
+    }
+
+    async fn read_checked(
+        &self,
+        mut body: RequestBody,
+        limit: usize,
+        mut check: impl FnMut(&[u8]) -> Result<(), Problem>,
+    ) -> Result<Bytes, Problem> {
         let too_large = || Problem::too_large("the body", limit);
         let read = async {
-            if body.size_hint().lower() > limit as u64 {
+            let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+            if announced > limit {
                 return Err(too_large());
             }
             let mut first = Bytes::new();
@@ -104,20 +144,26 @@ impl Front {
                 }
             }
             if body.is_end_stream() && first.len() <= limit {
-                return Ok(first);
+                return check(&first).map(|()| first);
             }
             let mut arriving = Arriving { front: self, bytes: 0 };
-            let mut whole = BytesMut::new();
+            let mut whole = Vec::new();
             let mut part = first;
             loop {
-                if whole.len() + part.len() > limit {
+                let len = whole.len() + part.len();
+                if len > limit {
                     return Err(too_large());
                 }
-                arriving.grow(part.len())?;
+                check(&part)?;
+                if len > whole.capacity() {
+                    let capacity = capacity_for(len, announced).min(limit);
+                    arriving.grow(capacity - whole.capacity())?;
+                    whole.reserve_exact(capacity - whole.len());
+                }
                 whole.extend_from_slice(&part);
                 match next_data(&mut body).await? {
                     Some(data) => part = data,
-                    None => return Ok(whole.freeze()),
+                    None => return Ok(whole.into()),
                 }
             }
         };
@@ -127,6 +173,12 @@ impl Front {
             Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "bad_request", title, detail))
         })
     }
+}
+
+/// The size of the buffer for a body of which `len` bytes have arrived. Once a sixteenth is there,
+/// the `announced` length is trusted: doubling to the end would leave as much again in old buffers.
+const fn capacity_for(len: usize, announced: usize) -> usize {
+    if len <= announced && len >= announced / 16 { announced } else { 2 * len }
 }
 
 /// Reads the next part of a body.
@@ -169,12 +221,11 @@ struct Arriving<'a> {
 impl Arriving<'_> {
     fn grow(&mut self, bytes: usize) -> Result<(), Problem> {
         self.bytes += bytes;
-        if self.front.arriving_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes
-            > ARRIVING_BYTES_MAX
-        {
+        let limit = self.front.arriving_bytes_max;
+        if self.front.arriving_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > limit {
             let detail = format!(
                 "the requests that are arriving have more than {} MiB; nothing was done",
-                ARRIVING_BYTES_MAX >> 20
+                limit >> 20
             );
             return Err(Problem::overloaded(detail, Duration::from_millis(500)));
         }
@@ -188,7 +239,8 @@ impl Drop for Arriving<'_> {
     }
 }
 
-/// The limit for bodies that only have a few fields.
+/// The limit for bodies that only have a few fields. A larger body is read only after its client is
+/// authenticated.
 pub const SMALL_BODY_BYTES_MAX: usize = 64 * 1024;
 
 /// The front as passed to handlers behind the router.

@@ -1,5 +1,7 @@
 //! Parses the JSON of requests; `mainstay_api` defines what is read.
 
+use std::fmt::{self, Write};
+
 use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::problem::Problem;
@@ -13,7 +15,9 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     let body = if body.is_empty() { b"{}" } else { body };
     let parsed = serde_json::from_slice(body).map_err(|error| {
         // serde_json appends the position to its message; ours starts with it.
-        let text = error.to_string();
+        let mut text = Excerpt::default();
+        let _is_cut = write!(text, "{error}");
+        let Excerpt(text) = text;
         let place = format!(" at line {} column {}", error.line(), error.column());
         let why = in_words(text.strip_suffix(&place).unwrap_or(&text));
         Problem::bad_request(
@@ -27,6 +31,23 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
         return Err(Problem::bad_request("malformed_json", detail));
     }
     Ok(parsed)
+}
+
+/// The start of a message, which may quote a string of any length from the request.
+#[derive(Default)]
+struct Excerpt(String);
+
+impl Write for Excerpt {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        const BYTES_MAX: usize = 1_024;
+        let len = text.floor_char_boundary(BYTES_MAX.saturating_sub(self.0.len()));
+        self.0.push_str(&text[..len]);
+        if len < text.len() {
+            self.0.push_str("...");
+            return Err(fmt::Error);
+        }
+        Ok(())
+    }
 }
 
 /// serde's message without the names of Rust types.
@@ -85,6 +106,14 @@ mod tests {
         for nothing in [&b""[..], BYTE_ORDER_MARK] {
             assert!(parse::<Wanted>(nothing).is_ok());
         }
+    }
+
+    #[test]
+    fn an_error_quotes_only_the_start_of_a_long_string() {
+        let body = format!(r#"{{"{}":1}}"#, "ä ".repeat(100_000));
+        let problem = parse::<Wanted>(body.as_bytes()).expect_err("has an unknown field");
+        assert!(problem.detail().contains("unknown field `ä ä"), "{}", problem.detail());
+        assert!(problem.detail().len() < 1_200);
     }
 
     #[test]

@@ -38,6 +38,7 @@ mod protection;
 mod range_tree;
 mod read_only;
 mod reads;
+pub mod request_limits;
 mod sabotage;
 mod sampling;
 mod sorted_read;

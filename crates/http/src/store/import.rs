@@ -3,19 +3,28 @@
 //! `mainstay import-etcd` is the client. Each request is one step and one log entry;
 //! `mainstay_kv::Import` specifies the steps.
 
+use http::StatusCode;
 use mainstay_api::{ImportProgress, ImportRequest, ImportState};
 use mainstay_kv::ENVELOPE_BYTES_MAX;
+use mainstay_service::{
+    Access,
+    request_limits::{Excess, ListLimits},
+};
 
 use crate::{
     answer, context,
     front::SharedFront,
     json,
+    problem::Problem,
     query::Query,
     router::{Answered, Asked},
 };
 
 /// The largest step as JSON: the content of a log entry in base64, with room for the numbers.
 const BODY_BYTES_MAX: usize = ENVELOPE_BYTES_MAX / 3 * 4 + 4 * 1024 * 1024;
+
+/// A revision cannot be split, so a step may have as many pairs as fit into a body.
+const LISTS: ListLimits = ListLimits::flat(256 * 1024);
 
 /// `GET /v1/cluster/import`.
 pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
@@ -36,7 +45,8 @@ pub(crate) async fn post(front: SharedFront, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     let (head, body) = request.into_parts();
     Query::parse(head.uri.query(), &[])?;
-    let body = front.read_body(body, BODY_BYTES_MAX).await?;
+    front.require(&context, "import", Access::Administer).await?;
+    let body = front.read_json(body, (BODY_BYTES_MAX, LISTS), too_large).await?;
     let ImportRequest(step) = json::parse(&body)?;
     // Frees the memory of the JSON while the step waits.
     drop(body);
@@ -45,4 +55,9 @@ pub(crate) async fn post(front: SharedFront, mut request: Asked) -> Answered {
     let answer = ImportProgress { revision: written.revision, keys, leases };
     let response = answer::json(front.stamp.at(written.revision), &answer);
     Ok(answer::repeated(response, written.repeated))
+}
+
+fn too_large(excess: Excess) -> Problem {
+    let detail = format!("in this step of the import, {excess}; nothing was done: split it");
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", "Too large", detail)
 }

@@ -11,18 +11,19 @@ use http::{
     header::{ALLOW, ETAG},
     request::Parts,
 };
+use http_body::Body as _;
 use mainstay_api::{Deleted, Written};
 use mainstay_kv::{
     Compare, Delete, KeyRange, KeyValue, Operand, Operation, OperationOutcome, Put, RangeQuery,
     Relation, Txn,
 };
-use mainstay_service::{Consistency, RequestContext};
+use mainstay_service::{Access, Consistency, RequestContext};
 use mainstay_world::BoxFuture;
 
 use crate::{
     answer,
     body::Body,
-    front::Front,
+    front::{Front, SMALL_BODY_BYTES_MAX},
     problem::Problem,
     query::{Query, percent_decode},
     request_body::RequestBody,
@@ -166,6 +167,10 @@ async fn put(
     condition: Option<Condition>,
     body: RequestBody,
 ) -> Answered {
+    if body.size_hint().upper().is_none_or(|len| len > SMALL_BODY_BYTES_MAX as u64) {
+        // Boxed: rare, and it keeps the futures of small writes small.
+        Box::pin(front.require(&context, "put", Access::Status)).await?;
+    }
     let limit = front.door.settings().value_bytes_max;
     let value = front.read_body(body, usize::try_from(limit).unwrap_or(usize::MAX));
     let value = value.await.map_err(|problem| problem.of_setting("value_bytes_max"))?;

@@ -2,6 +2,10 @@
 
 use mainstay_api::{TxnAnswer, TxnForm};
 use mainstay_kv::{ENVELOPE_BYTES_MAX, Txn};
+use mainstay_service::{
+    Access,
+    request_limits::{Excess, ListLimits},
+};
 
 use crate::{
     answer, context,
@@ -21,7 +25,10 @@ pub(crate) async fn post(front: SharedFront, mut request: Asked) -> Answered {
     let context = context::take(&mut request);
     let (head, body) = request.into_parts();
     let consistency = consistency(&Query::parse(head.uri.query(), &["consistency"])?)?;
-    let body = front.read_body(body, BODY_BYTES_MAX).await?;
+    // Every user has this access; the permissions for the keys are checked when they are known.
+    front.require(&context, "txn", Access::Status).await?;
+    let limits = (BODY_BYTES_MAX, ListLimits::of_txn(&front.door.settings()));
+    let body = front.read_json(body, limits, too_large).await?;
     let txn = Txn::try_from(json::parse::<TxnForm>(&body)?)
         .map_err(|malformed| Problem::bad_request("bad_request", malformed.to_string()))?;
     if let Some(key) = txn.changed_twice() {
@@ -33,6 +40,24 @@ pub(crate) async fn post(front: SharedFront, mut request: Asked) -> Answered {
     let headers = front.stamp.read(done.revision, done.freshness);
     let answer = TxnAnswer { revision: done.revision, outcome: done.outcome };
     Ok(answer::repeated(answer::json(headers, &answer), done.repeated))
+}
+
+fn too_large(excess: Excess) -> Problem {
+    let too_many = |what: String| {
+        let detail = format!("the transaction has {what}; nothing was done: split it");
+        Problem::bad_request("too_many_operations", detail)
+    };
+    match excess {
+        Excess::Items(limit) => {
+            too_many(format!("more than the {limit} operations of the setting txn_operations_max"))
+        }
+        Excess::Total(limit) => too_many(format!(
+            "more than {limit} compares and operations on all levels together, the most that the \
+             setting txn_operations_max allows"
+        )),
+        Excess::Depth => Problem::bad_request("too_deep", format!("{excess}; nothing was done")),
+        Excess::Text(limit) => Problem::too_large("a key or value in base64", limit),
+    }
 }
 
 /// Checked here although `apply` also does it, because its refusal does not name the key.

@@ -1,0 +1,66 @@
+//! The limits that both APIs apply to a request before they decode it.
+//!
+//! A list item takes two bytes on the wire and over a hundred when decoded, so a limit on bytes does
+//! not bound memory. Lists are therefore counted first, in one pass that keeps no item. The content
+//! is validated after decoding, in `validation` and by [`mainstay_kv::Command::check`].
+
+mod json_scan;
+
+use mainstay_kv::{Settings, TXN_DEPTH_MAX};
+
+pub use self::json_scan::JsonScan;
+
+const MIB: usize = 1024 * 1024;
+
+/// The limits on the lists of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ListLimits {
+    /// The most items in the longest list of an object, together with the longest lists of the
+    /// objects around it. This is how etcd counts the operations of nested transactions.
+    pub items: u64,
+    /// The most items in all lists together.
+    pub total: u64,
+}
+
+impl ListLimits {
+    /// The limits of a transaction.
+    ///
+    /// etcd's rule alone lets the total grow exponentially with the depth. With the default
+    /// settings, the total here admits every transaction of two levels.
+    #[must_use]
+    pub const fn of_txn(settings: &Settings) -> Self {
+        let items = settings.txn_operations_max;
+        Self { items, total: items.saturating_mul(256) }
+    }
+
+    /// The limits of a request without nested lists.
+    #[must_use]
+    pub const fn flat(items: u64) -> Self {
+        Self { items, total: items.saturating_mul(2) }
+    }
+}
+
+/// The limit that a request exceeds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Excess {
+    /// [`ListLimits::items`].
+    #[error("a list has more than the {0} items allowed")]
+    Items(u64),
+    /// [`ListLimits::total`].
+    #[error("all lists together have more than the {0} items allowed")]
+    Total(u64),
+    /// Lists are nested deeper than transactions may be.
+    #[error("the nesting is deeper than the {TXN_DEPTH_MAX} levels allowed")]
+    Depth,
+    /// A string of JSON is longer than the encoding of any value.
+    #[error("a string has more than the {0} bytes allowed")]
+    Text(usize),
+}
+
+/// The limit on the memory for requests that have not arrived completely, for each of the two APIs:
+/// an eighth of what the process may use.
+#[must_use]
+pub fn arriving_bytes_max() -> usize {
+    let share = mainstay_world::memory_bytes_max().and_then(|all| usize::try_from(all / 8).ok());
+    share.unwrap_or(usize::MAX).clamp(32 * MIB, 512 * MIB)
+}
