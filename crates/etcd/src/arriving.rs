@@ -1,7 +1,7 @@
 //! A limit on the memory for partially received messages.
 //!
-//! A message is buffered until it is complete, and clients can start many of them. So the received
-//! bytes of incomplete messages are counted over all requests: above a limit further ones are
+//! A message is buffered until it is complete, and clients can start many of them. So the
+//! buffers of incomplete messages are counted over all requests: above a limit further ones are
 //! refused, and a message that takes too long is abandoned. Messages that arrive in one piece, as
 //! nearly all do, are not counted.
 
@@ -17,19 +17,26 @@ use std::{
 
 use bytes::{Buf as _, Bytes};
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use mainstay_service::request_limits::arriving_bytes_max;
 use tonic::{Status, body::Body};
 
-use crate::{error, frames::HEAD_BYTES};
-
-/// The limit on the bytes of incomplete messages over all requests.
-const ARRIVING_BYTES_MAX: usize = 512 * 1024 * 1024;
+use crate::{error, frames::HEAD_BYTES, limits::MESSAGE_BYTES_CEILING};
 
 /// The longest time between the first and the last byte of a message.
 pub(crate) const MESSAGE_MAX: Duration = Duration::from_secs(30);
 
 /// The bytes of all incomplete messages.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Arriving(Arc<AtomicUsize>);
+#[derive(Debug, Clone)]
+pub(crate) struct Arriving {
+    bytes: Arc<AtomicUsize>,
+    bytes_max: usize,
+}
+
+impl Default for Arriving {
+    fn default() -> Self {
+        Self { bytes: Arc::default(), bytes_max: arriving_bytes_max() }
+    }
+}
 
 /// The bytes of one request, released when dropped.
 #[derive(Debug)]
@@ -46,17 +53,17 @@ impl Arriving {
 }
 
 impl Share {
-    /// Sets the number of bytes received of an incomplete message.
+    /// Sets the size of the buffer for an incomplete message.
     ///
     /// # Errors
     /// The limit is exceeded.
     pub(crate) fn set(&mut self, bytes: usize) -> Result<(), Status> {
-        let Arriving(all) = &self.all;
+        let Arriving { bytes: all, bytes_max } = &self.all;
         let grown = bytes.saturating_sub(self.bytes);
         all.fetch_sub(self.bytes.saturating_sub(bytes), Ordering::Relaxed);
         let before = all.fetch_add(grown, Ordering::Relaxed);
         self.bytes = bytes;
-        if grown > 0 && before + grown > ARRIVING_BYTES_MAX {
+        if grown > 0 && before + grown > *bytes_max {
             return Err(error::too_many_requests());
         }
         Ok(())
@@ -65,7 +72,7 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.all.0.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.all.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -116,6 +123,15 @@ impl FrameProgress {
     const fn unfinished_bytes(&self) -> usize {
         self.head_len + self.arrived
     }
+
+    /// tonic allocates the announced length at once, unless it refuses the message.
+    const fn buffer_bytes(&self) -> usize {
+        if self.announced <= MESSAGE_BYTES_CEILING {
+            self.head_len + self.announced
+        } else {
+            self.unfinished_bytes()
+        }
+    }
 }
 
 impl CountedBody {
@@ -148,9 +164,8 @@ impl HttpBody for CountedBody {
         let frame = frame?;
         if let Some(data) = frame.data_ref() {
             this.progress.see(data);
-            let unfinished = this.progress.unfinished_bytes();
-            this.share.set(unfinished)?;
-            if unfinished == 0 {
+            this.share.set(this.progress.buffer_bytes())?;
+            if this.progress.unfinished_bytes() == 0 {
                 this.late = None;
             } else if this.late.is_none() {
                 this.late = Some(Box::pin(mainstay_world::sleep(MESSAGE_MAX)));
@@ -196,25 +211,27 @@ mod tests {
     fn shares_have_a_common_limit_and_are_released_on_drop() {
         let arriving = Arriving::default();
         let mut first = arriving.share();
-        first.set(ARRIVING_BYTES_MAX).expect("fits");
+        first.set(arriving.bytes_max).expect("fits");
         let mut second = arriving.share();
         assert!(second.set(1).is_err());
         drop(first);
         second.set(10).expect("there is room again");
         second.set(3).expect("is less");
-        assert_eq!(arriving.0.load(Ordering::Relaxed), 3);
+        assert_eq!(arriving.bytes.load(Ordering::Relaxed), 3);
         drop(second);
-        assert_eq!(arriving.0.load(Ordering::Relaxed), 0);
+        assert_eq!(arriving.bytes.load(Ordering::Relaxed), 0);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_incomplete_message_times_out() {
+    async fn an_incomplete_message_counts_with_its_announced_length_and_times_out() {
         use futures_util::{StreamExt as _, stream};
         use http_body_util::BodyExt as _;
         let begun = Ok(Bytes::from_static(b"\0\0\0\0\x09half"));
         let body = crate::frames::streamed(stream::iter([begun]).chain(stream::pending()).boxed());
-        let mut body = CountedBody::new(body, &Arriving::default());
+        let arriving = Arriving::default();
+        let mut body = CountedBody::new(body, &arriving);
         assert!(body.frame().await.expect("comes").is_ok());
+        assert_eq!(arriving.bytes.load(Ordering::Relaxed), HEAD_BYTES + 9);
         let refused = body.frame().await.expect("comes").expect_err("is given up");
         assert_eq!(refused.code(), tonic::Code::DeadlineExceeded);
     }

@@ -9,7 +9,7 @@
 //! bytes are base64, and enums are names.
 
 mod calls;
-mod from_json;
+pub(crate) mod from_json;
 mod refusal;
 mod requests;
 #[cfg(test)]
@@ -88,7 +88,10 @@ impl Gateway {
         request: Request<Body>,
     ) -> Result<Response<Body>, Status> {
         let (head, body) = request.into_parts();
-        let mut requests = Requests::new(body, call.input, self.arriving.share());
+        let (api, metadata) = (self.services.api(), metadata(&head.headers));
+        let context = api.context(client, call.path, &metadata, &head.extensions)?;
+        api.authenticate_early(&context, call).await?;
+        let mut requests = Requests::new(body, api.limits(call), self.arriving.share());
         let body = if call.client_streams {
             // Waits for the first message, so that malformed JSON is refused with its own error.
             let first = stream::iter(requests.next().await?.map(Ok));
@@ -101,7 +104,7 @@ impl Gateway {
         let mut request = Request::new(body);
         *request.method_mut() = Method::POST;
         *request.uri_mut() = Uri::from_static(call.path);
-        *request.headers_mut() = metadata(&head.headers);
+        *request.headers_mut() = metadata;
         if let Some(user) = head.extensions.get::<CertificateUser>() {
             request.extensions_mut().insert(user.clone());
         }

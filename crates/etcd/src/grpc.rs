@@ -11,6 +11,7 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use http::{Request, Response};
+use mainstay_etcd_protocol::schema::Method;
 use mainstay_service::RequestContext;
 use mainstay_world::BoxFuture;
 use prost::Message;
@@ -23,11 +24,7 @@ use tonic::{
 use tower::service_fn;
 
 use crate::{
-    context::requires_leader,
-    error,
-    reply::Reply,
-    shared::{MESSAGE_BYTES_MAX, Shared},
-    stop::Answers,
+    context::requires_leader, error, limits::Limits, reply::Reply, shared::Shared, stop::Answers,
 };
 
 /// The implementation of a method.
@@ -48,6 +45,7 @@ type Unary =
 /// The stream of a client.
 pub(crate) struct Requests {
     messages: Streaming<Bytes>,
+    limits: Limits,
     /// Whether the client wants the stream to end when there is no leader.
     pub(crate) requires_leader: bool,
 }
@@ -56,26 +54,36 @@ impl Requests {
     pub(crate) fn decoded<M: Message + Default + 'static>(
         self,
     ) -> BoxStream<'static, Result<M, Status>> {
-        Box::pin(self.messages.map(|message| decode(message.map_err(error::of_message)?)))
+        let Self { messages, limits, .. } = self;
+        Box::pin(messages.map(move |message| {
+            let message = message.map_err(error::of_message)?;
+            limits.check(&message)?;
+            decode(message)
+        }))
     }
 }
 
 impl Handler {
-    /// Answers a call.
+    /// Answers a call of `method`.
     pub(crate) async fn call(
         self,
         api: &Arc<Shared>,
+        method: &Method,
         context: RequestContext,
         request: Request<Body>,
     ) -> Response<Body> {
+        if let Err(status) = api.authenticate_early(&context, method).await {
+            return error::response(&status);
+        }
+        let limits = api.limits(method);
         let mut grpc = Grpc::new(Encoded)
             .accept_compressed(CompressionEncoding::Gzip)
             .send_compressed(CompressionEncoding::Gzip)
-            // Also applies to decompressed messages.
-            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+            .max_decoding_message_size(limits.message_bytes);
         match self {
             Self::Unary(handler) => {
                 let service = service_fn(|request: tonic::Request<Bytes>| async {
+                    limits.check(request.get_ref())?;
                     let answer = handler(api, context.clone(), request.into_inner()).await?;
                     Ok(tonic::Response::new(stream::iter([Ok(Reply::Frame(answer))]).boxed()))
                 });
@@ -83,7 +91,9 @@ impl Handler {
             }
             Self::ServerStream(handler) => {
                 let service = service_fn(|request: tonic::Request<Bytes>| {
-                    let answers = handler(api, context.clone(), request.into_inner());
+                    let answers = limits
+                        .check(request.get_ref())
+                        .and_then(|()| handler(api, context.clone(), request.into_inner()));
                     ready(answers.map(tonic::Response::new))
                 });
                 grpc.server_streaming(service, request).await
@@ -91,7 +101,8 @@ impl Handler {
             Self::BothStreams(handler) => {
                 let (api, requires_leader) = (Arc::clone(api), requires_leader(request.headers()));
                 let service = service_fn(move |request: tonic::Request<Streaming<Bytes>>| {
-                    let requests = Requests { messages: request.into_inner(), requires_leader };
+                    let requests =
+                        Requests { messages: request.into_inner(), limits, requires_leader };
                     ready(Ok(tonic::Response::new(handler(&api, context.clone(), requests))))
                 });
                 grpc.streaming(service, request).await

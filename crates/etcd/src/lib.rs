@@ -29,6 +29,8 @@ mod deadline;
 mod election;
 mod error;
 mod frames;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 mod gateway;
 mod grpc;
 mod health;
@@ -37,6 +39,7 @@ mod key_hash;
 mod key_range;
 mod kv;
 mod lease;
+mod limits;
 mod lock;
 mod maintenance;
 mod methods;

@@ -102,7 +102,9 @@ impl Services {
         let answering = async {
             let (path, headers) = (request.uri().path(), request.headers());
             match self.api.context(client, path, headers, request.extensions()) {
-                Ok(context) => method.handler.call(&self.api, context, request).await,
+                Ok(context) => {
+                    method.handler.call(&self.api, method.schema, context, request).await
+                }
                 Err(status) => error::response(&status),
             }
         };
@@ -134,9 +136,21 @@ impl Services {
         let (path, started) = (head.uri.path(), Instant::now());
         let method = self.method(path);
         let context = self.api.context(client, path, &head.headers, &head.extensions);
-        let answering = context.and_then(|context| match method.map(|method| method.handler) {
-            Some(Handler::Unary(handler)) => Ok(handler(&self.api, context, message)),
-            _ => Err(unknown(path)),
+        let answering = context.and_then(|context| {
+            let Some(&Method { handler: Handler::Unary(handler), schema, .. }) =
+                method.map(Arc::as_ref)
+            else {
+                return Err(unknown(path));
+            };
+            // The message is one frame of HTTP/2, and the handler authenticates. So only a refusal
+            // has to wait for the authentication here.
+            Ok(match self.api.check_lists(schema, &message) {
+                Ok(()) => handler(&self.api, context, message),
+                Err(status) => Box::pin(async move {
+                    self.api.authenticate_early(&context, schema).await?;
+                    Err(status)
+                }),
+            })
         });
         answering.unwrap_or_else(|status| Box::pin(ready(Err(status)))).inspect(move |answered| {
             if let Some(method) = method {
@@ -144,6 +158,11 @@ impl Services {
                 method.end(answered.as_ref().err().map_or(Code::Ok, Status::code), started);
             }
         })
+    }
+
+    /// The state that the services share.
+    pub(crate) fn api(&self) -> &Shared {
+        &self.api
     }
 
     fn method(&self, path: &str) -> Option<&Arc<Method>> {

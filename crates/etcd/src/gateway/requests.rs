@@ -3,39 +3,45 @@
 //! The documents of a stream need no separator. The end of the body ends the client's half of the
 //! stream, not the server's, and so does a malformed document after the first one.
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use futures_util::{Stream, stream};
 use http_body_util::BodyExt as _;
-use mainstay_etcd_protocol::schema::Message;
-use serde_json::error::Category;
+use mainstay_service::request_limits::JsonScan;
+use mainstay_world::{Instant, timeout};
 use tonic::{Status, body::Body};
 
 use super::from_json;
-use crate::{arriving::Share, error, frames::frame_for, shared::MESSAGE_BYTES_MAX};
-
-/// The largest document: a message in base64, with room for the names of fields.
-const DOCUMENT_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 3 * 4 + 64 * 1024;
+use crate::{
+    arriving::{MESSAGE_MAX, Share},
+    error,
+    frames::frame_for,
+    limits::Limits,
+};
 
 /// The documents of a request, as gRPC frames.
 pub(crate) struct Requests {
     body: Body,
-    read: BytesMut,
-    ended: bool,
-    input: &'static Message,
+    /// What has arrived and is not scanned yet.
+    unread: Bytes,
+    limits: Limits,
     share: Share,
 }
 
 impl Requests {
-    pub(crate) fn new(body: Body, input: &'static Message, share: Share) -> Self {
-        Self { body, read: BytesMut::new(), ended: false, input, share }
+    pub(crate) const fn new(body: Body, limits: Limits, share: Share) -> Self {
+        Self { body, unread: Bytes::new(), limits, share }
     }
 
-    /// Reads the message of a call that takes one; an empty body is a message without fields.
+    /// Reads the message of a call that takes one; an empty body is a message without fields. As in
+    /// etcd, what follows the document is ignored.
     pub(crate) async fn only(mut self) -> Result<Bytes, Status> {
-        while !self.ended {
-            self.read_more().await?;
+        let Some(message) = self.next().await? else { return frame(&[]) };
+        let mut left = self.document_bytes_max();
+        while self.fill().await? {
+            left = left.checked_sub(self.unread.len()).ok_or_else(error::request_too_large)?;
+            self.unread.clear();
         }
-        self.take()?.map_or_else(|| frame(&[]), Ok)
+        Ok(message)
     }
 
     /// The remaining messages.
@@ -48,58 +54,67 @@ impl Requests {
 
     /// The next message; `None` after the last.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        loop {
-            if let Some(message) = self.take()? {
-                return Ok(Some(message));
-            }
-            if self.ended {
-                return Ok(None);
-            }
-            self.read_more().await?;
-        }
-    }
-
-    async fn read_more(&mut self) -> Result<(), Status> {
-        let broken = |_| Status::invalid_argument("the body broke off");
-        match self.body.frame().await.transpose().map_err(broken)? {
-            Some(part) => {
-                if let Ok(data) = part.into_data() {
-                    if self.read.len() + data.len() > DOCUMENT_BYTES_MAX {
-                        return Err(error::request_too_large());
-                    }
-                    self.read.extend_from_slice(&data);
-                    self.share.set(self.read.len())?;
+        while self.fill().await? {
+            self.unread.advance(self.unread.len() - self.unread.trim_ascii_start().len());
+            match self.unread.first() {
+                None => {}
+                Some(b'{') => {
+                    let document = self.document().await;
+                    self.share.set(0)?;
+                    return self.convert(document?).map(Some);
                 }
+                Some(_other) => return Err(Status::invalid_argument("expected an object")),
             }
-            None => self.ended = true,
         }
-        Ok(())
+        Ok(None)
     }
 
-    /// Parses the next document, if it is complete.
-    fn take(&mut self) -> Result<Option<Bytes>, Status> {
-        let blank = self.read.iter().take_while(|byte| byte.is_ascii_whitespace()).count();
-        self.read.advance(blank);
-        if self.read.is_empty() {
-            return Ok(None);
-        }
-        // The end of the document is found first, without allocating: an incomplete document is
-        // scanned again.
-        let mut documents =
-            serde_json::Deserializer::from_slice(&self.read).into_iter::<serde::de::IgnoredAny>();
-        let found = documents.next();
-        let len = documents.byte_offset();
-        match found {
-            Some(Err(error)) if error.classify() == Category::Eof && !self.ended => Ok(None),
-            Some(Err(error)) => Err(Status::invalid_argument(error.to_string())),
-            None => Ok(None),
-            Some(Ok(_)) => {
-                let document = self.read.split_to(len);
-                let json = serde_json::from_slice(&document).map_err(|error| error.to_string());
-                let message = json.and_then(|json| from_json::encode(self.input, &json));
-                frame(&message.map_err(Status::invalid_argument)?).map(Some)
+    /// The largest document: a message in base64, with room for the names of fields.
+    const fn document_bytes_max(&self) -> usize {
+        self.limits.message_bytes / 3 * 4 + 64 * 1024
+    }
+
+    /// Reads to the end of the document that has begun, or of the body.
+    async fn document(&mut self) -> Result<Vec<u8>, Status> {
+        let (mut scan, mut document) = (JsonScan::new(self.limits.lists), Vec::new());
+        let deadline = Instant::now() + MESSAGE_MAX;
+        loop {
+            let end = scan.push(&self.unread).map_err(|excess| self.limits.refusal(excess))?;
+            let part = self.unread.split_to(end.unwrap_or(self.unread.len()));
+            if document.len() + part.len() > self.document_bytes_max() {
+                return Err(error::request_too_large());
+            }
+            document.extend_from_slice(&part);
+            if end.is_some() {
+                return Ok(document);
+            }
+            self.share.set(document.capacity())?;
+            let late = |_| Status::deadline_exceeded("the body did not arrive");
+            if !timeout(deadline.since(Instant::now()), self.fill()).await.map_err(late)?? {
+                return Ok(document);
             }
         }
+    }
+
+    /// Waits for unread bytes; false at the end of the body.
+    async fn fill(&mut self) -> Result<bool, Status> {
+        while self.unread.is_empty() {
+            let Some(part) = self.body.frame().await else {
+                // A body must not be polled after its end.
+                self.body = Body::empty();
+                return Ok(false);
+            };
+            let part = part.map_err(|_| Status::invalid_argument("the body broke off"))?;
+            self.unread = part.into_data().unwrap_or_default();
+        }
+        Ok(true)
+    }
+
+    fn convert(&self, document: Vec<u8>) -> Result<Bytes, Status> {
+        let mut json = serde_json::Deserializer::from_slice(&document);
+        let message = from_json::encode(self.limits.input, &mut json);
+        drop(document);
+        frame(&message.map_err(Status::invalid_argument)?)
     }
 }
 

@@ -41,7 +41,7 @@ fn write(name: &str, message: &impl prost::Message) -> String {
 }
 
 fn read<M: prost::Message + Default>(name: &str, json: &str) -> M {
-    let json = serde_json::from_str(json).expect("is JSON");
+    let json: Value = serde_json::from_str(json).expect("is JSON");
     let message = from_json::encode(kind(name), &json).expect("is read");
     M::decode(&message[..]).expect("is such a message")
 }
