@@ -11,6 +11,7 @@ mod frames;
 mod large_work;
 mod log_targets;
 mod memory;
+mod oversized_requests;
 mod processor;
 mod single_faults;
 mod small_disks;
