@@ -83,6 +83,8 @@ pub use mainstay_failure_detector::{
 };
 pub use new_cluster::{NewCluster, NewClusterError, Seed};
 pub use options::{Birth, Options};
+#[cfg(any(test, feature = "fuzzing"))]
+pub use peer::fuzzing;
 pub use peer::{
     inquiry::{PeerAnswer, ask_peer},
     message::{

@@ -24,6 +24,8 @@
 pub(crate) mod channel;
 mod contact;
 pub(crate) mod frame;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 pub(crate) mod handshake;
 pub(crate) mod inquiry;
 pub(crate) mod leader_call;
