@@ -14,7 +14,9 @@ use tower::BoxError;
 use crate::{
     alarm,
     arriving::{Arriving, CountedBody},
-    auth, error,
+    auth,
+    client_requests::ClientRequestCount,
+    error,
     gateway::{Gateway, refusal},
     hot_calls::{self, AnswerBody, GRPC_ENCODING, is_hot, put_back, read_message},
     services::{CallCounts, Services},
@@ -25,6 +27,9 @@ use crate::{
 const GRPC: [&[u8]; 2] = [b"application/grpc", b"application/grpc+proto"];
 
 const GRPC_ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
+
+/// With the value `no`, nginx forwards each line of a stream at once.
+const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 /// The prefixes of the paths of calls.
 const CALLS: [&str; 4] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb.", "/grpc."];
@@ -71,7 +76,11 @@ impl EtcdApi {
         B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<BoxError> + Send + Unpin,
     {
-        if !is_grpc(&request) || !is_hot(&request) || self.shared.is_stopping() {
+        let is_grpc = is_grpc(&request);
+        if is_grpc {
+            self.shared.client_requests.count(&request);
+        }
+        if !is_grpc || !is_hot(&request) {
             return self.answer_generally(client, request.map(Body::new));
         }
         let (head, mut body) = request.into_parts();
@@ -90,7 +99,8 @@ impl EtcdApi {
         })
     }
 
-    /// The answer of a node that is still starting. Clients then use another node or retry.
+    /// The answer of a node that is still starting or has too many connections. etcd's Go client
+    /// repeats only reads after it, so the server withholds the handshake from gRPC clients.
     #[must_use]
     pub fn answer_of_none<B>(request: &Request<B>) -> Response<AnswerBody> {
         refused(request, &error::unhealthy())
@@ -108,12 +118,18 @@ impl EtcdApi {
                 let mut response = Response::new(Body::new(text));
                 *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
                 response.map(AnswerBody::general)
+            } else if !is_json {
+                self.call_service(client, request).await
             } else if self.shared.is_stopping() {
                 refused(&request, &error::server_stopped())
-            } else if is_json {
-                self.gateway.answer(client, request).await.map(AnswerBody::general)
             } else {
-                self.call_service(client, request).await
+                let mut response = self.gateway.answer(client, request).await;
+                if response.body().size_hint().exact().is_none() {
+                    response
+                        .headers_mut()
+                        .insert(X_ACCEL_BUFFERING, HeaderValue::from_static("no"));
+                }
+                response.map(AnswerBody::general)
             }
         })
     }
@@ -138,7 +154,15 @@ impl EtcdApi {
         self.services.counts()
     }
 
-    /// Refuses new work from now on and ends all streams.
+    /// The counts of gRPC calls by the version of their client.
+    #[must_use]
+    pub fn client_request_counts(&self) -> Vec<ClientRequestCount> {
+        self.shared.client_requests.counts()
+    }
+
+    /// Ends all streams, and refuses requests to the gateway from now on. Unary gRPC calls are still
+    /// served: their client sent them before it learned of the shutdown, and would not repeat a
+    /// refused write.
     pub fn stop(&self) {
         self.shared.stop();
     }

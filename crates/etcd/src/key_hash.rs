@@ -15,6 +15,9 @@ use crate::error;
 const SLICE_KEYS: u64 = 1_024;
 const SLICE_BYTES: usize = 256 * 1024;
 
+/// The hash of a store without versions, as in etcd. Tools take 0 for a missing hash.
+const EMPTY_HASH: u32 = 1_084_519_789;
+
 /// A hash and the revisions that it covers.
 pub(crate) struct KeyHash {
     pub(crate) hash: u32,
@@ -69,6 +72,7 @@ pub(crate) async fn key_hash(
         next_revision = changes.next_revision;
         breathe(deadline).await?;
     }
+    let hash = if hash == 0 { EMPTY_HASH } else { hash };
     Ok(KeyHash { hash, revision, compact_revision })
 }
 

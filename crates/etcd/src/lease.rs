@@ -20,6 +20,7 @@ use crate::{
     context::next_step,
     error,
     grpc::Requests,
+    leader_loss::until_leaderless,
     reply::Reply,
     sabotage,
     shared::{Shared, signed},
@@ -69,12 +70,13 @@ pub(crate) fn keep_alive(
     context: RequestContext,
     requests: Requests,
 ) -> Answers<Reply> {
-    let answering = Arc::clone(api);
+    let (answering, requires_leader) = (Arc::clone(api), requests.requires_leader);
     let answers = requests
         .decoded()
         .map(move |request| renew(Arc::clone(&answering), next_step(&context), request))
         .buffered(KEEP_ALIVES_AT_A_TIME);
-    until_stopped(answers.map(Reply::of), api.stopping())
+    let answers = until_stopped(answers.map(Reply::of), api.stopping());
+    until_leaderless(answers, api, requires_leader)
 }
 
 pub(crate) async fn time_to_live(
@@ -93,7 +95,8 @@ pub(crate) async fn time_to_live(
     let response = match read.answer {
         None => none,
         Some(lease) => LeaseTimeToLiveResponse {
-            ttl: signed(lease.remaining_ms / MS_PER_SECOND),
+            // Some time has passed since the store's clock was last advanced.
+            ttl: signed(lease.remaining_ms.saturating_sub(1) / MS_PER_SECOND),
             granted_ttl: seconds_up(lease.ttl_ms),
             keys: lease.keys,
             ..none

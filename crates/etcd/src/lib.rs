@@ -22,6 +22,7 @@ mod alarm;
 mod api;
 mod arriving;
 mod auth;
+mod client_requests;
 mod cluster;
 mod context;
 mod database;
@@ -38,6 +39,7 @@ mod hot_calls;
 mod key_hash;
 mod key_range;
 mod kv;
+mod leader_loss;
 mod lease;
 mod limits;
 mod lock;
@@ -60,6 +62,7 @@ mod watch_stream;
 mod watchers;
 
 pub use api::EtcdApi;
+pub use client_requests::ClientRequestCount;
 pub use hot_calls::AnswerBody;
 pub use mainstay_bbolt::Source as DatabaseSource;
 pub use saved_database::{

@@ -33,6 +33,8 @@ pub(crate) async fn status(
     api.require(context, "status", Access::Status).await?;
     let status = api.consensus().status();
     let space = api.door.store(mainstay_kv::Store::space);
+    // `etcdctl endpoint status` divides by the size.
+    let db_size = signed(space.bytes.max(1));
     let mut errors = Vec::new();
     let leader = leader(&status);
     if leader.is_none() {
@@ -42,13 +44,13 @@ pub(crate) async fn status(
     Ok(StatusResponse {
         header: Some(api.header()),
         version: ETCD_VERSION.to_owned(),
-        db_size: signed(space.bytes),
+        db_size,
         leader: leader.unwrap_or_default(),
         raft_index: status.committed_index,
         raft_term: status.term,
         raft_applied_index: status.applied_index,
         errors,
-        db_size_in_use: signed(space.bytes),
+        db_size_in_use: db_size,
         is_learner: status.role == Role::Learner,
         storage_version: STORAGE_VERSION.to_owned(),
         db_size_quota: signed(space.quota_bytes),
@@ -126,7 +128,11 @@ pub(crate) async fn hash_kv(
     Ok(HashKvResponse {
         header: Some(api.header()),
         hash: found.hash,
-        compact_revision: signed(found.compact_revision),
+        compact_revision: match found.compact_revision {
+            // etcd's value for a store that was never compacted.
+            0 => -1,
+            revision => signed(revision),
+        },
         hash_revision: signed(found.revision),
     })
 }

@@ -11,7 +11,7 @@ use mainstay_service::{Access, Door, RequestContext};
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::error;
+use crate::{client_requests::ClientRequests, error};
 
 /// The largest request, as in etcd.
 pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024 + 512 * 1024;
@@ -39,6 +39,7 @@ pub(crate) struct Shared {
     member_id: AtomicU64,
     stopping: watch::Sender<bool>,
     pub(crate) raised: Raised,
+    pub(crate) client_requests: ClientRequests,
 }
 
 impl Shared {
@@ -52,6 +53,7 @@ impl Shared {
             member_id: AtomicU64::new(0),
             stopping: watch::Sender::new(false),
             raised: Raised::default(),
+            client_requests: ClientRequests::default(),
         }
     }
 
@@ -107,7 +109,7 @@ impl Shared {
         allowed.map_err(|denied| error::of_denied(&denied))
     }
 
-    /// Refuses new work from now on and ends all streams.
+    /// Ends all present and future streams.
     pub(crate) fn stop(&self) {
         self.stopping.send_replace(true);
     }

@@ -27,21 +27,26 @@ pub(crate) fn until_stopped<T: 'static>(
     let stopped = async move {
         // The API also stops when its sender is dropped.
         let _either = stopping.wait_for(|stopping| *stopping).await;
+        error::server_stopped()
     };
-    Box::pin(UntilStopped {
-        stream: Box::pin(stream),
-        stopped: WhenWoken::new(stopped),
-        ended: false,
-    })
+    until(Box::pin(stream), stopped)
 }
 
-struct UntilStopped<T> {
+/// Ends `stream` with the error that `end` returns.
+pub(crate) fn until<T: 'static>(
     stream: Answers<T>,
-    stopped: WhenWoken<'static, ()>,
+    end: impl Future<Output = Status> + Send + 'static,
+) -> Answers<T> {
+    Box::pin(Until { stream, end: WhenWoken::new(end), ended: false })
+}
+
+struct Until<T> {
+    stream: Answers<T>,
+    end: WhenWoken<'static, Status>,
     ended: bool,
 }
 
-impl<T> Stream for UntilStopped<T> {
+impl<T> Stream for Until<T> {
     type Item = Result<T, Status>;
 
     fn poll_next(
@@ -51,9 +56,9 @@ impl<T> Stream for UntilStopped<T> {
         if self.ended {
             return Poll::Ready(None);
         }
-        if Pin::new(&mut self.stopped).poll(context).is_ready() {
+        if let Poll::Ready(status) = Pin::new(&mut self.end).poll(context) {
             self.ended = true;
-            return Poll::Ready(Some(Err(error::server_stopped())));
+            return Poll::Ready(Some(Err(status)));
         }
         self.stream.as_mut().poll_next(context)
     }

@@ -32,6 +32,7 @@ use crate::{
     error,
     grpc::Requests,
     key_range::key_range,
+    leader_loss::until_leaderless,
     reply::{Reply, WatchAnswer, encoded_event},
     sabotage,
     shared::{MESSAGE_BYTES_MAX, Shared, signed},
@@ -44,10 +45,6 @@ const WATCHERS_MAX: usize = 10_000;
 
 /// The interval at which a pending progress request checks whether all watchers have caught up.
 const PROGRESS_CHECK: Duration = Duration::from_millis(5);
-
-/// The interval of checks for a leader, and the number of failed ones in a row that end the stream.
-const LEADER_CHECK: Duration = Duration::from_millis(300);
-const LEADERLESS_CHECKS_MAX: u32 = 3;
 
 /// The watcher id in answers that concern all watchers or none.
 const NO_WATCHER: i64 = -1;
@@ -62,13 +59,6 @@ struct WatchStream {
     progress_check: Option<Pin<Box<Sleep>>>,
     /// The highest revision that was sent in a header.
     sent_revision: i64,
-    leader: Option<LeaderCheck>,
-}
-
-/// Checks for a leader, for clients that require one.
-struct LeaderCheck {
-    next: Pin<Box<Sleep>>,
-    leaderless: u32,
 }
 
 /// The method `Watch`.
@@ -78,8 +68,9 @@ pub(crate) fn watch(
     requests: Requests,
 ) -> Answers<Reply> {
     let requires_leader = requests.requires_leader;
-    let stream = WatchStream::new(Arc::clone(api), context, requests.decoded(), requires_leader);
-    until_stopped(stream.map(|answer| answer.map(Reply::Watch)), api.stopping())
+    let stream = WatchStream::new(Arc::clone(api), context, requests.decoded());
+    let answers = until_stopped(stream.map(|answer| answer.map(Reply::Watch)), api.stopping());
+    until_leaderless(answers, api, requires_leader)
 }
 
 impl Stream for WatchStream {
@@ -104,12 +95,7 @@ impl WatchStream {
         api: Arc<Shared>,
         context: RequestContext,
         requests: BoxStream<'static, Result<WatchRequest, Status>>,
-        requires_leader: bool,
     ) -> Self {
-        let leader = requires_leader.then(|| LeaderCheck {
-            next: Box::pin(mainstay_world::sleep(LEADER_CHECK)),
-            leaderless: 0,
-        });
         Self {
             api,
             context,
@@ -117,7 +103,6 @@ impl WatchStream {
             answers: VecDeque::new(),
             progress_check: None,
             sent_revision: 0,
-            leader,
         }
     }
 
@@ -130,11 +115,6 @@ impl WatchStream {
                 Input::Message(id, message) => self.forward(id, message),
             }
             return Poll::Ready(Ok(()));
-        }
-        if let Some(check) = &mut self.leader
-            && check.next.as_mut().poll(context).is_ready()
-        {
-            return Poll::Ready(self.check_leader());
         }
         if let Some(check) = &mut self.progress_check
             && check.as_mut().poll(context).is_ready()
@@ -298,17 +278,6 @@ impl WatchStream {
                 self.progress_check = Some(Box::pin(mainstay_world::sleep(PROGRESS_CHECK)));
             }
         }
-    }
-
-    fn check_leader(&mut self) -> Result<(), Status> {
-        let has_leader = self.api.has_leader();
-        let Some(check) = &mut self.leader else { return Ok(()) };
-        check.leaderless = if has_leader { 0 } else { check.leaderless + 1 };
-        if check.leaderless >= LEADERLESS_CHECKS_MAX {
-            return Err(error::no_leader());
-        }
-        check.next.set(mainstay_world::sleep(LEADER_CHECK));
-        Ok(())
     }
 
     fn push(&mut self, head: WatchResponse) {

@@ -10,11 +10,12 @@ use hyper_util::{
     rt::TokioExecutor,
 };
 use mainstay_etcd_protocol::etcdserverpb::{
-    HashKvRequest, MoveLeaderRequest, PutRequest, RangeRequest, ResponseHeader, StatusRequest,
-    WatchCreateRequest, WatchRequest, WatchResponse, kv_client::KvClient,
-    maintenance_client::MaintenanceClient, watch_client::WatchClient, watch_request::RequestUnion,
+    HashKvRequest, LeaseKeepAliveRequest, MoveLeaderRequest, PutRequest, RangeRequest,
+    ResponseHeader, StatusRequest, WatchCreateRequest, WatchRequest, WatchResponse,
+    kv_client::KvClient, lease_client::LeaseClient, maintenance_client::MaintenanceClient,
+    watch_client::WatchClient, watch_request::RequestUnion,
 };
-use mainstay_tests::{Cluster, until};
+use mainstay_tests::{Cluster, PATIENCE, until};
 use tonic::{Code, Request, Status, Streaming, body::Body, metadata::MetadataValue};
 
 use crate::{PROGRAM, monitoring::metric};
@@ -25,6 +26,7 @@ type Channel = Client<HttpConnector, Body>;
 struct Api {
     kv: KvClient<Channel>,
     watch: WatchClient<Channel>,
+    lease: LeaseClient<Channel>,
     maintenance: MaintenanceClient<Channel>,
 }
 
@@ -38,6 +40,7 @@ impl Api {
         Self {
             kv: KvClient::with_origin(channel.clone(), origin.clone()),
             watch: WatchClient::with_origin(channel.clone(), origin.clone()),
+            lease: LeaseClient::with_origin(channel.clone(), origin.clone()),
             maintenance: MaintenanceClient::with_origin(channel, origin),
         }
     }
@@ -178,6 +181,9 @@ async fn calls_that_require_a_leader_fail_when_there_is_none() {
     api.put("k", "v".to_owned()).await.expect("is written");
     let mut cut = api.watch_with_leader("k").await.expect("there is a leader");
     let mut kept = api.watch_from("k", 1).await;
+    let mut request = Request::new(stream::pending::<LeaseKeepAliveRequest>());
+    wants_leader(&mut request);
+    let mut renewals = api.lease.lease_keep_alive(request).await.expect("is a stream").into_inner();
     for at in cluster.others(leader) {
         cluster[at].kill().await;
     }
@@ -190,6 +196,9 @@ async fn calls_that_require_a_leader_fail_when_there_is_none() {
         }
     };
     let no_leader = (Code::Unavailable, "etcdserver: no leader");
+    assert_eq!((ended.code(), ended.message()), no_leader);
+    let ended = tokio::time::timeout(PATIENCE, renewals.message()).await;
+    let ended = ended.expect("an idle stream ends, too").expect_err("there is no leader");
     assert_eq!((ended.code(), ended.message()), no_leader);
     let created = kept.message().await.expect("goes on").expect("has not ended");
     assert!(created.created, "{created:?}");

@@ -44,6 +44,7 @@ fn a_quiet_json_watch_stays_for_as_long_as_its_client() {
     with_node(async |node| {
         let wanted = Bytes::from_static(br#"{"create_request":{"key":"cXVpZXQ="}}"#);
         let watch = node.open("POST", "/v3/watch", &[], wanted).await.expect("is answered");
+        assert_eq!(watch.headers()["x-accel-buffering"], "no");
         let mut body = watch.into_body();
         let created = body.frame().await.expect("goes on").expect("is whole");
         assert!(created.is_data());

@@ -27,7 +27,7 @@ fn a_lease_is_granted_renewed_shown_and_ends_with_its_keys() {
         let show = LeaseTimeToLiveRequest { id: 7, keys: true };
         let shown = api.lease.lease_time_to_live(show).await.expect("is shown").into_inner();
         assert_eq!((shown.id, shown.granted_ttl, shown.keys.len()), (7, 60, 2));
-        assert!((55..=60).contains(&shown.ttl), "{shown:?}");
+        assert!((55..60).contains(&shown.ttl), "{shown:?}");
         let all = api.lease.lease_leases(LeaseLeasesRequest {}).await.expect("are listed");
         assert_eq!(all.into_inner().leases.len(), 2);
 

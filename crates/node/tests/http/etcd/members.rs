@@ -40,6 +40,19 @@ fn a_member_shows_itself_and_the_cluster() {
 }
 
 #[test]
+fn a_new_store_has_a_size_and_a_hash() {
+    with_node(async |node| {
+        let mut api = Api::of(&node);
+        let status = api.maintenance.status(StatusRequest {}).await.expect("is shown").into_inner();
+        assert!(status.db_size > 0 && status.db_size_in_use == status.db_size, "{status:?}");
+        let hash = api.maintenance.hash_kv(HashKvRequest { revision: 0 }).await;
+        let hash = hash.expect("is made").into_inner();
+        assert!(hash.hash != 0 && hash.compact_revision == -1, "{hash:?}");
+        node
+    });
+}
+
+#[test]
 fn invalid_membership_changes_are_refused_with_etcds_messages() {
     with_node(async |node| {
         let mut api = Api::of(&node);
@@ -77,7 +90,7 @@ fn the_key_hash_depends_on_the_revision_and_not_on_the_time_of_the_call() {
             hash.map(|hash| hash.into_inner())
         };
         let now = hash(0).await.expect("is made");
-        assert_eq!((now.hash_revision, now.compact_revision), (7, 0));
+        assert_eq!((now.hash_revision, now.compact_revision), (7, -1));
         let before = hash(6).await.expect("is made");
         assert_ne!(before.hash, now.hash);
         assert_eq!(hash(7).await.expect("is made").hash, now.hash);
