@@ -11,6 +11,7 @@ mod gathered_stream;
 mod http1;
 mod http2;
 mod http2_answer;
+mod paced_stream;
 mod responder;
 pub(crate) mod starting;
 mod watched_stream;

@@ -32,6 +32,7 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+pub(crate) use self::frames::BLOCK_BYTES_MAX;
 use self::frames::Frames;
 use super::watched_stream::HTTP2_PREFACE as PREFACE;
 

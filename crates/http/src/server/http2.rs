@@ -1,4 +1,7 @@
 //! Serves a connection of HTTP/2 with h2, see ADR 17.
+//!
+//! h2 closes a connection, with all of its watches, when one of its limits is exceeded. They are
+//! set so that a client that follows the protocol and the announced settings does not reach them.
 
 use std::{
     task::{Context, Poll, ready},
@@ -7,15 +10,17 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future::Fuse};
-use h2::{Ping, PingPong, server::Builder};
+use h2::{Ping, PingPong, RecvStream, server::Builder};
+use http::{Request, Response, StatusCode};
 use mainstay_world::{self as world, Instant, WhenWoken};
 
 use super::{
-    authority::AuthorityStream,
+    authority::{self, AuthorityStream},
     connection::OpenConnection,
     connection_task::{ConnectionTask, RunningRequests},
     gathered_stream::GatheredStream,
     http2_answer,
+    paced_stream::{PacedStream, ReadTurn, TURN_BYTES},
     responder::{HEAD_BYTES_MAX, ServedClient},
     watched_stream::WatchedStream,
 };
@@ -26,6 +31,26 @@ const STREAMS_MAX: u32 = 1_000;
 
 /// The flow-control window for requests, of the connection and of each stream.
 const WINDOW_BYTES: u32 = 1024 * 1024;
+
+/// The most requests that are cancelled before they are accepted. Each turn accepts all that were
+/// read, and a request with its cancellation has two frames: at least 22 bytes. h2 may still hold
+/// unparsed bytes of the turn before.
+const CANCELLED_UNACCEPTED_MAX: usize = 2 * TURN_BYTES / 22;
+
+/// The limit on h2's memory for unread DATA frames, of which it counts each as 256 bytes. It
+/// suffices for a whole window of the smallest requests of a stream, which have 7 bytes.
+const SMALL_FRAMES_BYTES_MAX: usize = WINDOW_BYTES as usize / 7 * 256;
+
+/// The most streams that h2 resets for an error during the life of a connection. It bounds the
+/// resets that are queued for a client that reads nothing. A message that arrives long after its
+/// call was refused also counts.
+const STREAM_ERRORS_MAX: usize = 65_536;
+
+/// The largest head that h2 decodes, which is announced to the client. Above [`HEAD_BYTES_MAX`]
+/// only the request is refused; h2 closes the connection a little above this size.
+const DECODED_HEAD_BYTES_MAX: u32 = 1024 * 1024;
+
+const _: () = assert!(authority::BLOCK_BYTES_MAX >= HEAD_BYTES_MAX as usize);
 
 /// With this much of an answer unsent, its body is not read further.
 const UNSENT_BYTES_MAX: usize = 400 * 1024;
@@ -42,7 +67,8 @@ const DRAIN_AGE_MIN: Duration = Duration::from_secs(1);
 /// resume their watches on another one.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
-type Connection = h2::server::Connection<GatheredStream<AuthorityStream<WatchedStream>>, Bytes>;
+type Connection<'a> =
+    h2::server::Connection<PacedStream<'a, GatheredStream<AuthorityStream<WatchedStream>>>, Bytes>;
 
 /// Answers the requests of `client` until the connection ends or the client has vanished. After
 /// `leaving`, or when it belongs at another site, the client is told to send no new ones.
@@ -52,14 +78,20 @@ pub(super) async fn serve(
     leaving: impl Future<Output = ()> + Send,
 ) -> Result<(), h2::Error> {
     let stream = GatheredStream::new(AuthorityStream::new(stream));
+    let turn = ReadTurn::default();
     // This never waits: the preface has arrived, and the settings go into the stream's buffer.
-    let mut connection: Connection = Builder::new()
+    let mut connection: Connection<'_> = Builder::new()
         .max_concurrent_streams(STREAMS_MAX)
-        .max_header_list_size(HEAD_BYTES_MAX)
+        .max_pending_accept_reset_streams(CANCELLED_UNACCEPTED_MAX)
+        // Messages that were in transit when their call was refused are then ignored.
+        .max_concurrent_reset_streams(STREAMS_MAX as usize)
+        .max_local_error_reset_streams(Some(STREAM_ERRORS_MAX))
+        .data_frame_budget(SMALL_FRAMES_BYTES_MAX)
+        .max_header_list_size(DECODED_HEAD_BYTES_MAX)
         .initial_connection_window_size(WINDOW_BYTES)
         .initial_window_size(WINDOW_BYTES)
         .max_send_buffer_size(UNSENT_BYTES_MAX)
-        .handshake(stream.clone())
+        .handshake(PacedStream::new(stream.clone(), &turn))
         .await?;
     let pings = connection.ping_pong().expect("they are taken only here");
     let mut vanished = WhenWoken::new(vanished(pings, &client.open));
@@ -73,8 +105,10 @@ pub(super) async fn serve(
     let mut drained = Fuse::terminated();
     let mut task = ConnectionTask::new(stream);
     loop {
-        let serving =
-            task.run(|requests, context| accept(&mut connection, client, requests, context));
+        let serving = task.run(|requests, context| {
+            turn.begin();
+            accept(&mut connection, client, requests, context)
+        });
         tokio::select! {
             biased;
             served = serving => return served,
@@ -89,17 +123,40 @@ pub(super) async fn serve(
 
 /// Reads and writes frames, and starts the requests that have arrived.
 fn accept<'a>(
-    connection: &mut Connection,
+    connection: &mut Connection<'_>,
     client: &'a ServedClient,
     requests: &mut RunningRequests<'a>,
     context: &mut Context<'_>,
 ) -> Poll<Result<(), h2::Error>> {
-    while let Some((request, stream)) = ready!(connection.poll_accept(context)).transpose()? {
+    while let Some((request, mut stream)) = ready!(connection.poll_accept(context)).transpose()? {
+        // A request that is already cancelled causes no work.
+        if stream.poll_reset(context).is_ready() {
+            continue;
+        }
+        if head_bytes(&request) > HEAD_BYTES_MAX as usize {
+            let mut response = Response::new(());
+            *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
+            let _unless_reset = stream.send_response(response, true);
+            continue;
+        }
         let answering = client.answer(RequestBody::of_http2(request));
         // An error here concerns one stream, and its client has caused it or is told by h2.
         requests.start(Box::pin(http2_answer::send(answering, stream).map(drop)));
     }
     Poll::Ready(Ok(()))
+}
+
+/// The size of the target and the fields of a request, each with the overhead of RFC 9113, 6.5.2.
+fn head_bytes(request: &Request<RecvStream>) -> usize {
+    const FIELD_BYTES: usize = 32;
+    let uri = request.uri();
+    let target = [
+        request.method().as_str(),
+        uri.authority().map_or("", |authority| authority.as_str()),
+        uri.path_and_query().map_or("", |path| path.as_str()),
+    ];
+    let fields = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len());
+    target.map(str::len).into_iter().chain(fields).map(|len| len + FIELD_BYTES).sum()
 }
 
 /// Returns when an idle client does not answer a ping.

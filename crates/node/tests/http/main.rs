@@ -7,6 +7,7 @@ mod disk;
 mod etcd;
 mod harness;
 mod health;
+mod http2;
 mod keys;
 mod leaders;
 mod leases;

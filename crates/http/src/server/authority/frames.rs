@@ -8,11 +8,11 @@ use tokio::io::ReadBuf;
 
 use super::hpack::Rewriter;
 
-/// The largest header block that is parsed; requests with larger heads are refused anyway.
-pub(super) const BLOCK_BYTES_MAX: usize = 64 * 1024;
+/// The largest header block that is encoded again; requests with larger heads are refused anyway.
+pub(crate) const BLOCK_BYTES_MAX: usize = 64 * 1024;
 
-/// The most frames of a header block.
-const BLOCK_FRAMES_MAX: usize = 16;
+/// The most frames of a header block. h2 closes the connection if there are more.
+const BLOCK_FRAMES_MAX: usize = 82;
 
 /// The most output that is buffered. A block can become much larger when it is encoded again.
 const READY_BYTES_MAX: usize = 64 * 1024;
@@ -171,7 +171,7 @@ impl Headers {
             let is_next = nth == 0 || (head.kind == CONTINUATION && head.stream == first.stream);
             let payload_begin = frames_bytes + HEAD_BYTES;
             frames_bytes = payload_begin + head.len;
-            if !is_next || head.len > PAYLOAD_BYTES_MAX || frames_bytes > BLOCK_BYTES_MAX {
+            if !is_next || head.len > PAYLOAD_BYTES_MAX {
                 return Err(Unreadable);
             }
             let Some(payload) = bytes.get(payload_begin..frames_bytes) else { return Ok(None) };

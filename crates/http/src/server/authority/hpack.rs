@@ -62,7 +62,8 @@ enum Name {
 }
 
 impl Rewriter {
-    /// Converts the next block; `None` if it is malformed or too large.
+    /// Converts the next block; `None` if it is malformed. One that is too large is still decoded to
+    /// its end, because later blocks refer to the fields that it adds to the table.
     pub(super) fn rewrite(&mut self, mut rest: &[u8]) -> Option<Rewritten> {
         let mut block = Vec::with_capacity(rest.len() * 2);
         let mut left_out = false;
@@ -87,14 +88,17 @@ impl Rewriter {
                 }
                 _ => self.read_field(&mut rest, 4)?,
             };
+            if block.len() > BLOCK_BYTES_MAX {
+                continue;
+            }
             if field.is_taken() {
                 field.write(&mut block);
             } else {
                 left_out = true;
             }
-            if block.len() > BLOCK_BYTES_MAX {
-                return None;
-            }
+        }
+        if block.len() > BLOCK_BYTES_MAX {
+            block = too_large();
         }
         Some(Rewritten { block, left_out })
     }
@@ -182,6 +186,15 @@ impl Field {
         }
         write_string(block, &self.value);
     }
+}
+
+/// The block of a request that is refused for the size of its head.
+fn too_large() -> Vec<u8> {
+    // `GET`, `http` and `/` from the static table.
+    let mut block = vec![0x82, 0x86, 0x84];
+    let name = Name::Text(Bytes::from_static(b"padding"));
+    Field { name, value: vec![b'x'; BLOCK_BYTES_MAX].into() }.write(&mut block);
+    block
 }
 
 /// Decodes an integer with a prefix in the low bits of a byte (RFC 7541, section 5.1).

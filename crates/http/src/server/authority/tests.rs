@@ -383,15 +383,27 @@ fn first_request(block: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_head_that_is_too_large_is_left_for_h2_to_refuse() {
-    let mut block = b"\x01\x08http://a".to_vec();
-    for _ in 0..20 {
-        block.push(0);
-        write_string(&mut block, b"x", false);
-        write_string(&mut block, &[b'a'; 4_000], false);
+fn a_head_that_is_too_large_is_refused_and_later_ones_can_refer_to_its_fields() {
+    let sent = |fields: &[(&str, usize)]| Sent {
+        fields: fields.iter().map(|(name, len)| ((*name).to_owned(), vec![b'a'; *len])).collect(),
+        // Indexed where possible, and without Huffman coding.
+        forms: vec![48; 9],
+        cuts: Vec::new(),
+        padding: None,
+        priority: false,
+        table_bytes: None,
+    };
+    for len in [70_000, 1_000_000] {
+        let (large, small) = (sent(&[("x", len), ("x-a", 5)]), sent(&[("x-a", 5)]));
+        let requests = [large.clone(), small.clone(), large, small.clone()];
+        let seen = seen(Client::connection(b"http://a", &requests), &[5_000], requests.len());
+        let served = |path: &str| Seen {
+            path: path.to_owned(),
+            authority: None,
+            fields: small.fields.clone(),
+        };
+        assert_eq!(seen, [served("/1"), served("/3")]);
     }
-    let bytes = first_request(&block);
-    assert!(read_through(bytes.clone(), &[5_000]) == bytes, "it was changed");
 }
 
 #[test]
@@ -401,6 +413,5 @@ fn a_small_header_block_that_expands_to_a_huge_one_is_not_expanded() {
     write_string(&mut block, b"x", false);
     write_string(&mut block, &[b'a'; 4_000], false);
     block.extend([0xbe; 10_000]);
-    let bytes = first_request(&block);
-    assert!(read_through(bytes.clone(), &[5_000]) == bytes, "it was changed");
+    assert!(read_through(first_request(&block), &[5_000]).len() < 2 * super::BLOCK_BYTES_MAX);
 }

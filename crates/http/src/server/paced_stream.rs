@@ -1,0 +1,123 @@
+//! A stream of which a connection reads only a limited amount in one turn.
+//!
+//! h2 reads for as long as bytes are available, and only then lets requests run. After a pause of
+//! the node, it would decode the whole backlog of a client at once, and close the connection
+//! because too much of it is waiting. Here reading is interrupted after [`TURN_BYTES`], so the
+//! backlog stays in the socket, where TCP slows the client down. Writes are not limited.
+
+use std::{
+    io::{self, IoSlice},
+    pin::Pin,
+    sync::atomic::{AtomicUsize, Ordering},
+    task::{Context, Poll, ready},
+};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// The most bytes that are read in one turn.
+pub(super) const TURN_BYTES: usize = 32 * 1024;
+
+/// The bytes that were read in the present turn.
+#[derive(Default)]
+pub(super) struct ReadTurn(AtomicUsize);
+
+impl ReadTurn {
+    /// Begins the next turn.
+    pub(super) fn begin(&self) {
+        self.0.store(0, Ordering::Relaxed);
+    }
+}
+
+/// See the module comment.
+pub(super) struct PacedStream<'a, S> {
+    stream: S,
+    turn: &'a ReadTurn,
+}
+
+impl<'a, S> PacedStream<'a, S> {
+    pub(super) const fn new(stream: S, turn: &'a ReadTurn) -> Self {
+        Self { stream, turn }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for PacedStream<'_, S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read = self.turn.0.load(Ordering::Relaxed);
+        let left = TURN_BYTES - read;
+        if left == 0 {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        let before = buffer.filled().len();
+        if buffer.remaining() <= left {
+            ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        } else {
+            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(left));
+            ready!(Pin::new(&mut self.stream).poll_read(context, &mut part))?;
+            let len = part.filled().len();
+            buffer.advance(len);
+        }
+        self.turn.0.store(read + buffer.filled().len() - before, Ordering::Relaxed);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for PacedStream<'_, S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(context, parts)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use tokio::io::AsyncReadExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_backlog_is_read_in_turns_of_limited_size_and_nothing_is_lost() {
+        let sent: Vec<u8> = (0..=250).cycle().take(3 * TURN_BYTES + 5).collect();
+        for buffer_bytes in [1_000, TURN_BYTES, 2 * TURN_BYTES] {
+            let turn = ReadTurn::default();
+            let mut stream = PacedStream::new(&sent[..], &turn);
+            let (mut read, mut buffer) = (Vec::new(), vec![0; buffer_bytes]);
+            for turns in 1..=4 {
+                turn.begin();
+                while let Some(Ok(len @ 1..)) = stream.read(&mut buffer).now_or_never() {
+                    read.extend_from_slice(&buffer[..len]);
+                }
+                assert_eq!(read.len(), sent.len().min(turns * TURN_BYTES));
+            }
+            assert_eq!(read, sent);
+        }
+    }
+}
