@@ -8,6 +8,7 @@ mod brief;
 pub(crate) mod connection;
 mod connection_task;
 mod gathered_stream;
+mod handshake;
 mod http1;
 mod http2;
 mod http2_answer;
@@ -183,6 +184,11 @@ async fn speak(
         protocol = stream.detect_protocol() => protocol?,
         () = reached(stages.clone(), Stage::Closing) => return Ok(()),
     };
+    if let (Protocol::Http2, Responder::Refusal(refusal)) = (protocol, &client.responder)
+        && !refusal.hold_back(&mut stream).await?
+    {
+        return Ok(());
+    }
     // HTTP/2 can announce the shutdown at any time. With HTTP/1.1 the next answer does, and
     // connections without one are closed in the next stage.
     match protocol {

@@ -16,6 +16,7 @@ mod encryption;
 mod etcd;
 mod exactly_once;
 mod full_disk;
+mod grpc_restart;
 mod half_done;
 mod holding;
 mod joining;

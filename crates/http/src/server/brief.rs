@@ -5,10 +5,11 @@
 //! probes succeed, because a supervisor would otherwise restart the node. The number of such
 //! connections and their duration are limited; further clients wait.
 //!
-//! A connection that was accepted is always answered, even if the reason has ended by then: closing
-//! it would leave the client in doubt whether its write took effect.
+//! A request on an accepted connection is always answered, even if the reason has ended by then:
+//! closing it would leave the client in doubt whether its write took effect. gRPC clients are kept
+//! from sending one, see `handshake`.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{
@@ -19,15 +20,26 @@ use mainstay_etcd::EtcdApi;
 use mainstay_world::Stream;
 use tokio::sync::{Semaphore, watch};
 
-use super::{Stage, connection::Connections, responder::Responder, serve};
+use super::{
+    Stage, connection::Connections, handshake, responder::Responder, serve,
+    watched_stream::WatchedStream,
+};
 use crate::{answer, body::Body, problem::Problem, request_body::RequestBody, stamp};
 
-/// Refuses clients.
+/// The time for a client of HTTP/2 to begin a request while too many others wait for a handshake.
+/// One that does not wait for the handshake sends the request right after its preface.
+const FIRST_REQUEST_MAX: Duration = Duration::from_millis(100);
+
+/// Refuses clients, until it is dropped.
 pub(crate) struct BriefAnswers {
     connections: Arc<Connections>,
     why: Problem,
     places: Arc<Semaphore>,
+    /// For clients that wait for a handshake: half of the places, so that probes find one.
+    waiting: Arc<Semaphore>,
     within: Duration,
+    /// Closed when the reason has ended.
+    lasts: watch::Sender<()>,
 }
 
 impl BriefAnswers {
@@ -35,8 +47,9 @@ impl BriefAnswers {
     /// to send its request and receive the answer `within` that time.
     pub(crate) fn new(why: Problem, places: usize, within: Duration) -> Self {
         let connections = Arc::new(Connections::new(places));
+        let waiting = Arc::new(Semaphore::new(places / 2));
         let places = Arc::new(Semaphore::new(places));
-        Self { connections, why, places, within }
+        Self { connections, why, places, waiting, within, lasts: watch::Sender::new(()) }
     }
 
     /// Refuses a client; waits while there are too many.
@@ -45,7 +58,9 @@ impl BriefAnswers {
         let place = Arc::clone(&self.places).acquire_owned().await;
         let Some(open) = self.connections.open() else { return };
         let (stage, stages) = watch::channel(Stage::Serving);
-        let responder = Responder::Refusal(Refusal { why: self.why.clone(), stage });
+        let (waiting, lasts) = (Arc::clone(&self.waiting), self.lasts.subscribe());
+        let responder =
+            Responder::Refusal(Refusal { why: self.why.clone(), stage, waiting, lasts });
         let within = self.within;
         mainstay_world::spawn(async move {
             let serving = serve(responder, stream, client, open, stages);
@@ -59,9 +74,28 @@ impl BriefAnswers {
 pub(super) struct Refusal {
     why: Problem,
     stage: watch::Sender<Stage>,
+    waiting: Arc<Semaphore>,
+    lasts: watch::Receiver<()>,
 }
 
 impl Refusal {
+    /// Holds back the handshake of HTTP/2. Returns whether the client has begun a request without
+    /// it; otherwise the connection is to be closed.
+    pub(super) async fn hold_back(&self, stream: &mut WatchedStream) -> io::Result<bool> {
+        let Ok(_waiting) = self.waiting.try_acquire() else {
+            let request = handshake::first_request(stream);
+            let request = mainstay_world::timeout(FIRST_REQUEST_MAX, request).await;
+            return request.map_or(Ok(false), |request| request.map(|()| true));
+        };
+        let mut lasts = self.lasts.clone();
+        tokio::select! {
+            biased;
+            request = handshake::first_request(stream) => return request.map(|()| true),
+            _ended = lasts.changed() => {}
+        }
+        handshake::ask_to_reconnect(stream).await.map(|()| false)
+    }
+
     pub(super) fn respond(&self, request: &Request<RequestBody>) -> Response<Body> {
         self.stage.send_replace(Stage::Closing);
         let mut response = if EtcdApi::is_meant(request) {

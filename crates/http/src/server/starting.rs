@@ -2,7 +2,8 @@
 //!
 //! Liveness probes succeed, and all other requests are refused with an error that makes clients use
 //! another node or retry. Otherwise connections would be accepted by the OS and not answered until
-//! the node has started, which looks like a hanging node.
+//! the node has started, which looks like a hanging node. gRPC clients get no handshake, so they
+//! send their calls to other nodes.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -36,10 +37,11 @@ pub async fn answer_meanwhile(listener: &mut dyn Listener) -> Infallible {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_world::{Net as _, RealNet, Scope};
+    use mainstay_world::{Net as _, RealNet, Scope, Stream};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
+    use crate::server::watched_stream::HTTP2_PREFACE;
 
     /// The answer of a starting node to one request.
     async fn asked(net: &RealNet, address: &str, path: &str) -> String {
@@ -87,6 +89,66 @@ mod tests {
                 let mut said = String::new();
                 late.read_to_string(&mut said).await.expect("is answered");
                 assert!(said.contains("\"took_effect\":\"no\""), "{said}");
+            }))
+            .await;
+    }
+
+    /// A client that waits for the settings of the server, as those of gRPC do.
+    async fn waiting_client(address: &str) -> Stream {
+        let mut stream = RealNet.connect(address).await.expect("connects");
+        let settings = b"\0\0\0\x04\0\0\0\0\0";
+        stream.write_all(&[HTTP2_PREFACE, settings].concat()).await.expect("sends");
+        stream
+    }
+
+    async fn received(mut stream: Stream) -> Vec<u8> {
+        let mut received = Vec::new();
+        stream.read_to_end(&mut received).await.expect("is closed");
+        received
+    }
+
+    /// The status for a client of HTTP/2 that sends its request without waiting for settings.
+    async fn status_over_http2(address: &str, path: &str) -> u16 {
+        let stream = RealNet.connect(address).await.expect("connects");
+        let (mut client, connection) = h2::client::handshake(stream).await.expect("begins");
+        let request =
+            http::Request::get(format!("http://node{path}")).body(()).expect("is a request");
+        let (answer, _body) = client.send_request(request, true).expect("is sent");
+        mainstay_world::spawn(connection);
+        answer.await.expect("is answered").status().as_u16()
+    }
+
+    #[tokio::test]
+    async fn grpc_clients_get_no_handshake_until_the_start_and_leave_room_for_probes() {
+        Scope::production()
+            .run(Box::pin(async {
+                let mut listener = RealNet.bind("127.0.0.1:0").await.expect("binds");
+                let address = listener.local_addr().expect("is bound").to_string();
+                let asking = async {
+                    let first = waiting_client(&address).await;
+                    let mut others = Vec::new();
+                    for _ in 0..CONNECTIONS_MAX {
+                        others.push(waiting_client(&address).await);
+                    }
+                    assert_eq!(status_over_http2(&address, "/livez").await, 200);
+                    assert_eq!(status_over_http2(&address, "/readyz").await, 503);
+                    let last = others.pop().expect("there is one");
+                    assert_eq!(received(last).await, b"", "it got a handshake");
+                    first
+                };
+                let first = tokio::select! {
+                    first = asking => first,
+                    never = answer_meanwhile(listener.as_mut()) => match never {},
+                };
+                let (mut client, connection) = {
+                    let (near, mut far) = tokio::io::duplex(1024);
+                    far.write_all(&received(first).await).await.expect("fits");
+                    let (client, connection) = h2::client::handshake(near).await.expect("begins");
+                    (client, async move { (connection.await, far).0 })
+                };
+                connection.await.expect("ends without an error");
+                let refused = std::future::poll_fn(|context| client.poll_ready(context)).await;
+                assert!(refused.expect_err("has ended").is_go_away());
             }))
             .await;
     }

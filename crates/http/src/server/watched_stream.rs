@@ -29,7 +29,7 @@ pub(crate) struct WatchedStream {
     stream: Stream,
     state: Arc<ConnectionState>,
     traffic: Arc<ClientTraffic>,
-    /// The bytes that told the protocol, until they are read again.
+    /// The first bytes, which were examined, until they are read again.
     first: Bytes,
 }
 
@@ -57,6 +57,12 @@ impl WatchedStream {
         }
         self.state.multiplex();
         Ok(Protocol::Http2)
+    }
+
+    /// Makes the following reads return `bytes` first.
+    pub(crate) fn unread(&mut self, mut bytes: Vec<u8>) {
+        bytes.extend_from_slice(&self.first);
+        self.first = bytes.into();
     }
 
     fn note_write(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
