@@ -65,6 +65,8 @@ pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
     let freshness = Freshness::Stale(front.door.consensus().staleness());
     let mut headers = front.stamp.read(revision, freshness);
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    // Otherwise nginx holds events back until its buffer is full.
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     let mut response = answer::bytes(headers, "text/event-stream", Bytes::new());
     if request.method() != Method::HEAD {
         *response.body_mut() = Body::stream(stream::unfold(watch, next_piece));

@@ -29,6 +29,7 @@ impl Events {
         let response = node.open("GET", &path, headers, Bytes::new()).await.expect("answers");
         assert_eq!(response.status(), 200);
         assert_eq!(response.headers()["content-type"], "text/event-stream");
+        assert_eq!(response.headers()["x-accel-buffering"], "no");
         assert!(response.headers().contains_key("mainstay-revision"));
         // A watch delivers this node's state, which may be stale.
         assert!(response.headers().contains_key("mainstay-staleness-ms"));
