@@ -447,8 +447,7 @@ pub const ROUTES: [Route; 58] = [
     route(
         "/metrics",
         READ,
-        &[probe("GET", "metrics", "Metrics for Prometheus")
-            .answers(Text("application/openmetrics-text"))],
+        &[probe("GET", "metrics", "Metrics for Prometheus").answers(Text("text/plain"))],
     ),
     route(
         "/openapi.json",

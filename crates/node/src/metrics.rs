@@ -7,6 +7,7 @@
 mod admission;
 mod archive;
 mod certificates;
+mod descriptors;
 mod detector;
 mod drills;
 mod grpc;
@@ -73,7 +74,7 @@ impl Metrics {
         self.requests.totals()
     }
 
-    /// All metrics in the Prometheus text format.
+    /// All metrics as OpenMetrics text.
     pub(crate) fn render(&self) -> Result<String, fmt::Error> {
         let mut text = String::with_capacity(16 * 1024);
         encode(&mut text, &self.registry)?;

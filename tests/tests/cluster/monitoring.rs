@@ -49,4 +49,5 @@ async fn a_leader_that_lost_its_quorum_reports_that_there_is_no_leader() {
         value => Err(format!("etcd_server_has_leader is {value}")),
     })
     .await;
+    assert!(metric(&client, "etcd_server_is_leader").await.abs() < f64::EPSILON);
 }

@@ -8,6 +8,11 @@ use super::{page::Page, sources::Sources};
 
 impl Sources {
     pub(super) fn calls(&self, page: &mut Page<'_>) -> fmt::Result {
+        let requests = self.etcd.client_request_counts().into_iter().map(|of| {
+            ([("client_api_version", of.api_version), ("type", of.kind.to_owned())], of.count)
+        });
+        let name = ("etcd_server_client_requests", "Calls of gRPC by the version of their client");
+        page.labelled_counter(name, requests)?;
         let calls = self.etcd.call_counts();
         let started = calls.iter().map(|call| (labels(call), call.started));
         page.labelled_counter(("grpc_server_started", "Calls of the etcd API"), started)?;

@@ -12,7 +12,10 @@ use mainstay_service::Door;
 use mainstay_world::Instant;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
 
-use super::page::{Histogram, Page};
+use super::{
+    descriptors,
+    page::{Histogram, Page},
+};
 use crate::{process, reliability::Reliability, tls::NodeTls, version::VERSION};
 
 /// The sources of all metrics.
@@ -55,6 +58,7 @@ impl Collector for Sources {
         self.reliability(&mut page)?;
         self.tasks(&mut page)?;
         self.certificates(&mut page)?;
+        descriptors::encode(&mut page)?;
         self.process(&mut page)
     }
 }
@@ -62,10 +66,10 @@ impl Collector for Sources {
 impl Sources {
     fn consensus(&self, page: &mut Page<'_>) -> fmt::Result {
         let status = self.door.consensus().status();
-        let leads = status.role == Role::Leader;
         // As in etcd: a leader without a quorum counts as no leader, which is what alerts are based
         // on.
         let has_leader = status.leader.is_some() && status.has_quorum;
+        let leads = status.role == Role::Leader && has_leader;
         let learns = status.role == Role::Learner;
         let read_only = self.door.write_mode().reason();
         page.gauges(&[
@@ -74,7 +78,7 @@ impl Sources {
                 "Whether a leader with a quorum is known",
                 has_leader.into(),
             ),
-            ("etcd_server_is_leader", "Whether this node leads", leads.into()),
+            ("etcd_server_is_leader", "Whether this node leads a quorum", leads.into()),
             ("etcd_server_is_learner", "Whether this node is a learner", learns.into()),
             (
                 "etcd_server_proposals_committed_total",

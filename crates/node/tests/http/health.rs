@@ -81,7 +81,7 @@ fn metrics_have_the_names_that_dashboards_know() {
         node.put("/v1/kv/a", "1").await;
         node.get("/v1/kv/none").await;
         let page = node.get("/metrics").await;
-        assert!(page.header("content-type").starts_with("application/openmetrics-text"));
+        assert!(page.header("content-type").starts_with("text/plain; version=0.0.4"));
         let text = String::from_utf8(page.body.to_vec()).expect("is text");
         for line in [
             "etcd_server_has_leader 1",
@@ -107,13 +107,20 @@ fn metrics_have_the_names_that_dashboards_know() {
             "etcd_debugging_mvcc_watcher_total",
             "mainstay_http_request_duration_seconds_bucket{le=\"+Inf\",route=\"/v1/kv/{key}\"}",
             "process_start_time_seconds",
+            "process_open_fds",
+            "process_max_fds",
+            "etcd_server_client_requests_total{client_api_version=\"unknown\",type=\"unary\"}",
+            "# TYPE grpc_server_started_total counter",
         ] {
             assert!(
                 text.lines().any(|line| line.starts_with(name)),
                 "{name} is missing in\n{text}"
             );
         }
-        assert!(text.ends_with("# EOF\n"));
+        let accept = [("accept", "application/openmetrics-text")];
+        let page = node.send("GET", "/metrics?module=etcd", &accept, "").await;
+        assert!(page.header("content-type").starts_with("application/openmetrics-text"));
+        assert!(page.body.ends_with(b"# EOF\n") && !text.contains("# EOF"));
         node
     });
 }
