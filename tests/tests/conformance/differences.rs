@@ -234,6 +234,7 @@ const DOCUMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/etcd-compat
 /// Rows of the documentation with a difference that no case can show, and the reason.
 const NOT_COMPARED: &[(&str, &str)] = &[
     ("| learners |", "etcd is one node here"),
+    ("| a read during a change of leader |", "etcd is one node here"),
     ("| `traceparent` metadata |", "a trace id shows in no answer"),
     ("| sizes |", "held by the tests of the node"),
     ("| a message that does not arrive |", "held by the tests of the API"),
@@ -247,6 +248,7 @@ const NOT_COMPARED: &[(&str, &str)] = &[
     ("| `Compact`: `revision` |", "every case begins compacted"),
     ("| `Compact`: `physical` |", "when memory is freed shows in no answer"),
     ("| `progress_request` |", "an answer that etcd never gives cannot be waited for"),
+    ("| the size of a message |", "no case has such large values"),
     ("| `cancel_reason` |", "nothing is stopped here"),
     ("| watchers |", "so many are not made here"),
     ("| a change of leader |", "etcd is one node here"),
@@ -262,6 +264,8 @@ const NOT_COMPARED: &[(&str, &str)] = &[
     ("| a watch whose user", "held by the tests of the cluster"),
     ("| `Compact` |", "shown in the documentation of security"),
     ("| `LeaseGrant` without a user |", "shown in the documentation of security"),
+    ("| `AuthStatus` without a user |", "shown in the documentation of security"),
+    ("| a login of a user without a password |", "no case has such a user"),
     ("| `LeaseLeases` |", "shown in the documentation of security"),
     ("| lease ids below 0 |", "shown in the documentation of security"),
     ("| wrong passwords |", "no case is wrong so often"),
