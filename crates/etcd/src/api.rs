@@ -15,7 +15,7 @@ use crate::{
     alarm,
     arriving::{Arriving, CountedBody},
     auth,
-    client_requests::ClientRequestCount,
+    client_requests::{ClientRequestCount, ClientRequests},
     error,
     gateway::{Gateway, refusal},
     hot_calls::{self, AnswerBody, GRPC_ENCODING, is_hot, put_back, read_message},
@@ -41,6 +41,7 @@ pub struct EtcdApi {
     services: Services,
     gateway: Gateway,
     arriving: Arriving,
+    client_requests: Arc<ClientRequests>,
 }
 
 impl EtcdApi {
@@ -54,7 +55,7 @@ impl EtcdApi {
         let services = Services::new(Arc::clone(&shared));
         let arriving = Arriving::default();
         let gateway = Gateway::new(services.clone(), arriving.clone());
-        Self { shared, services, gateway, arriving }
+        Self { shared, services, gateway, arriving, client_requests: Arc::default() }
     }
 
     /// Whether a request belongs to this API, by its content type or its path.
@@ -78,7 +79,7 @@ impl EtcdApi {
     {
         let is_grpc = is_grpc(&request);
         if is_grpc {
-            self.shared.client_requests.count(&request);
+            self.client_requests.count(&request);
         }
         if !is_grpc || !is_hot(&request) {
             return self.answer_generally(client, request.map(Body::new));
@@ -157,7 +158,7 @@ impl EtcdApi {
     /// The counts of gRPC calls by the version of their client.
     #[must_use]
     pub fn client_request_counts(&self) -> Vec<ClientRequestCount> {
-        self.shared.client_requests.counts()
+        self.client_requests.counts()
     }
 
     /// Ends all streams, and refuses requests to the gateway from now on. Unary gRPC calls are still

@@ -11,7 +11,7 @@ use mainstay_service::{Access, Door, RequestContext};
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::{client_requests::ClientRequests, error};
+use crate::error;
 
 /// The largest request, as in etcd.
 pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024 + 512 * 1024;
@@ -39,7 +39,6 @@ pub(crate) struct Shared {
     member_id: AtomicU64,
     stopping: watch::Sender<bool>,
     pub(crate) raised: Raised,
-    pub(crate) client_requests: ClientRequests,
 }
 
 impl Shared {
@@ -53,7 +52,6 @@ impl Shared {
             member_id: AtomicU64::new(0),
             stopping: watch::Sender::new(false),
             raised: Raised::default(),
-            client_requests: ClientRequests::default(),
         }
     }
 
