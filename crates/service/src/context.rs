@@ -65,21 +65,29 @@ impl RequestContext {
     /// Reads a W3C `traceparent` header. A malformed one is ignored, because tracing must not fail
     /// a request.
     pub fn join_trace(&mut self, traceparent: &[u8]) {
-        let mut fields = std::str::from_utf8(traceparent).unwrap_or_default().split('-').skip(1);
-        let mut number = |len: usize| {
-            u128::from_str_radix(fields.next().filter(|digits| digits.len() == len)?, 16).ok()
-        };
-        let Some(trace) = number(32) else { return };
+        let Some((trace, parent, flags)) = trace_fields(traceparent) else { return };
         self.trace_id = trace.to_be_bytes();
-        let sampled = number(16).zip(number(2)).filter(|(_span, flags)| flags & 1 == 1);
-        self.sampled_span =
-            sampled.and_then(|(span, _flags)| span.to_be_bytes().last_chunk().copied());
+        self.sampled_span = parent.to_be_bytes().last_chunk().copied().filter(|_| flags & 1 == 1);
     }
 
     /// How long the request can wait and still have time for its work.
     pub(crate) fn patience(&self, now: Instant) -> Duration {
         self.deadline.since(now) / 2
     }
+}
+
+/// Trace id, parent id and flags of a valid `traceparent`.
+fn trace_fields(traceparent: &[u8]) -> Option<(u128, u128, u128)> {
+    let mut fields = std::str::from_utf8(traceparent).ok()?.split('-');
+    let mut number = |len: usize| {
+        let digits = fields.next().filter(|digits| digits.len() == len)?;
+        let is_lower_hex = digits.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
+        u128::from_str_radix(digits, 16).ok().filter(|_| is_lower_hex)
+    };
+    let (version, trace, parent, flags) = (number(2)?, number(32)?, number(16)?, number(2)?);
+    // Later versions may append fields.
+    let is_known = version != 0xff && (version > 0 || fields.next().is_none());
+    (is_known && trace != 0 && parent != 0).then_some((trace, parent, flags))
 }
 
 /// One of the APIs on the client port. Each protection can be rolled out for one of them alone.
@@ -170,6 +178,25 @@ mod tests {
             RequestContext::new(Identity::Anonymous, client, Instant::now(), Priority::Write);
         context.join_trace(traceparent);
         (context.trace_id, context.sampled_span)
+    }
+
+    #[test]
+    fn a_traceparent_that_the_standard_calls_invalid_joins_no_trace() {
+        let (id, parent, zeros) = ("a".repeat(32), "b".repeat(16), "0".repeat(32));
+        for invalid in [
+            format!("ff-{id}-{parent}-01"),
+            format!("0-{id}-{parent}-01"),
+            format!("00-{zeros}-{parent}-01"),
+            format!("00-{id}-{}-01", &zeros[..16]),
+            format!("00-{}-{parent}-01", id.to_uppercase()),
+            format!("00-{id}-{parent}-+1"),
+            format!("00-{id}-{parent}-01-more"),
+            format!("00-{id}"),
+        ] {
+            assert_eq!(trace(invalid.as_bytes()), ([0; 16], None), "{invalid}");
+        }
+        let later = format!("01-{id}-{parent}-01-more");
+        assert_eq!(trace(later.as_bytes()), ([0xaa; 16], Some([0xbb; 8])));
     }
 
     #[test]
