@@ -6,6 +6,7 @@
 use std::{io, path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use chrono::DateTime;
 use http::{
     HeaderMap, HeaderValue, Method, Request, Response, StatusCode,
     header::{CONNECTION, CONTENT_TYPE, HOST, RETRY_AFTER, USER_AGENT},
@@ -15,7 +16,7 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use mainstay_resilience::{Backoff, breaker::BreakerSettings};
 use mainstay_tls::{Files, Protocol, TlsError, TlsNet};
-use mainstay_world::{Instant, Net, random_u64, sleep, timeout};
+use mainstay_world::{Instant, Net, random_u64, sleep, timeout, wall_clock_ms};
 
 use super::{Dependency, HttpUrl, dependency::Outcome};
 
@@ -57,6 +58,8 @@ pub enum ReceiverError {
 pub(crate) struct Receiver {
     url: HttpUrl,
     net: Arc<dyn Net>,
+    /// Whether an answer with this status is worth another attempt.
+    is_temporary: fn(StatusCode) -> bool,
     pub(crate) dependency: Dependency,
 }
 
@@ -82,7 +85,13 @@ impl Receiver {
             net = Arc::new(TlsNet::new(net, Files::default(), Protocol::Http1)?);
         }
         let dependency = Dependency::new(name, url.to_string(), breaker, 1);
-        Ok(Self { url: url.clone(), net, dependency })
+        let is_temporary = |status: StatusCode| matches!(status.as_u16(), 408 | 429 | 500..=599);
+        Ok(Self { url: url.clone(), net, is_temporary, dependency })
+    }
+
+    /// Retries only the answers that OTLP permits to be retried.
+    pub(crate) fn of_otlp(self) -> Self {
+        Self { is_temporary: |status| matches!(status.as_u16(), 429 | 502..=504), ..self }
     }
 
     /// Posts `body` until the server accepts it, refuses it permanently, or `deadline` passes;
@@ -120,7 +129,7 @@ impl Receiver {
         *request.uri_mut() = self.url.path.clone().into();
         *request.headers_mut() = headers;
         let why = match timeout(ATTEMPT_MAX, self.exchange(request)).await {
-            Ok(Ok(answer)) => return judge(&answer),
+            Ok(Ok(answer)) => return judge(&answer, self.is_temporary),
             Ok(Err(error)) => error.to_string(),
             Err(_elapsed) => format!("there was no answer within {} s", ATTEMPT_MAX.as_secs()),
         };
@@ -145,16 +154,23 @@ impl Receiver {
     }
 }
 
-fn judge(answer: &Response<()>) -> Result<(), Failure> {
+fn judge(answer: &Response<()>, is_temporary: fn(StatusCode) -> bool) -> Result<(), Failure> {
     let status = answer.status();
     if status.is_success() {
         return Ok(());
     }
-    let may_pass = status.is_server_error()
-        || matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
-    let seconds = answer.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
-    let pause = Duration::from_secs(seconds.unwrap_or(0)).min(RETRY_AFTER_MAX);
-    Err(Failure { why: format!("it answered {status}"), retry_after: may_pass.then_some(pause) })
+    let said = answer.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok());
+    let pause = said.and_then(|said| requested_pause(said, wall_clock_ms())).unwrap_or_default();
+    let retry_after = is_temporary(status).then_some(pause.min(RETRY_AFTER_MAX));
+    Err(Failure { why: format!("it answered {status}"), retry_after })
+}
+
+/// The value of `Retry-After`: a number of seconds, or a date.
+fn requested_pause(said: &str, now_ms: u64) -> Option<Duration> {
+    said.parse().ok().map(Duration::from_secs).or_else(|| {
+        let at_ms = u64::try_from(DateTime::parse_from_rfc2822(said).ok()?.timestamp_millis());
+        Some(Duration::from_millis(at_ms.ok()?.saturating_sub(now_ms)))
+    })
 }
 
 #[cfg(test)]
@@ -192,10 +208,17 @@ mod tests {
 
     /// Whether a message is accepted, after how many failures, and when.
     async fn delivery(answers: &'static [&'static str]) -> (bool, u64, Duration) {
+        delivery_by(|receiver| receiver, answers).await
+    }
+
+    async fn delivery_by(
+        adapt: fn(Receiver) -> Receiver,
+        answers: &'static [&'static str],
+    ) -> (bool, u64, Duration) {
         let net: Arc<dyn Net> = Arc::new(Scripted(Mutex::new(answers.iter())));
         let url = "http://localhost/hook".parse().unwrap();
         let receiver =
-            Receiver::new(String::new(), &url, &net, BreakerSettings::default()).unwrap();
+            adapt(Receiver::new(String::new(), &url, &net, BreakerSettings::default()).unwrap());
         let started = Instant::now();
         let accepted = receiver.deliver(&"{}".into(), HeaderMap::new, started + HOUR).await;
         (accepted, receiver.dependency.report().failed, started.elapsed())
@@ -207,6 +230,23 @@ mod tests {
         let (accepted, failures, took) = delivery(answers).await;
         assert_eq!((accepted, failures), (true, 3));
         assert!((31..=33).contains(&took.as_secs()), "{took:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_collector_is_called_again_only_after_the_answers_that_otlp_names() {
+        let answers = &["502 Gateway", "504 Gateway", "500 Bug", "200 OK"];
+        assert!(delivery(answers).await.0);
+        let (accepted, failures, _took) = delivery_by(Receiver::of_otlp, answers).await;
+        assert_eq!((accepted, failures), (false, 3));
+    }
+
+    #[test]
+    fn a_pause_is_requested_in_seconds_or_as_a_date() {
+        let pause = |said| requested_pause(said, 1_767_225_600_000).map(|pause| pause.as_secs());
+        assert_eq!(pause("7"), Some(7));
+        assert_eq!(pause("Thu, 01 Jan 2026 00:00:20 GMT"), Some(20));
+        assert_eq!(pause("Wed, 31 Dec 2025 23:00:00 GMT"), Some(0));
+        assert_eq!(pause("soon"), None);
     }
 
     #[tokio::test(start_paused = true)]

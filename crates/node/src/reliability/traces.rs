@@ -32,7 +32,7 @@ pub(super) struct Exporter {
 
 impl Exporter {
     pub(super) fn new(receiver: Receiver) -> Self {
-        Self { receiver, waiting: Outbox::new(WAITING_MAX) }
+        Self { receiver: receiver.of_otlp(), waiting: Outbox::new(WAITING_MAX) }
     }
 
     pub(super) fn queue(&self, spans: Vec<Span>) {
