@@ -191,6 +191,11 @@ pub(crate) async fn next_time(schedule: Option<&str>) {
     let schedule = schedule.map(Cron::from_str);
     let Some(Ok(schedule)) = schedule else { return std::future::pending().await };
     let Some(next_ms) = next_after(&schedule, wall_clock_ms()) else {
+        let schedule = schedule.as_str();
+        warn!(
+            schedule,
+            "a schedule of drills names no future time, so they never run; correct it, or write off"
+        );
         return std::future::pending().await;
     };
     loop {

@@ -116,6 +116,8 @@ impl ArchiveConfig {
 pub(super) fn schedule(option: &'static str, said: &str) -> Result<Option<String>, ConfigError> {
     match said {
         "off" => Ok(None),
+        // The parser knows cron's other names.
+        "@midnight" => Ok(Some("@daily".to_owned())),
         schedule if Cron::from_str(schedule).is_ok() => Ok(Some(schedule.to_owned())),
         other => Err(ConfigError::invalid(
             option,
@@ -182,6 +184,7 @@ mod tests {
         let schedule = |said| drills(said).expect("is valid");
         assert_eq!(schedule(None).as_deref(), Some(DRILLS_DEFAULT));
         assert_eq!(schedule(Some("off")), None);
+        assert_eq!(schedule(Some("@midnight")).as_deref(), Some("@daily"));
         assert_eq!(schedule(Some("*/5 * * * *")).as_deref(), Some("*/5 * * * *"));
         let refused = drills(Some("every night")).expect_err("no schedule").to_string();
         assert!(refused.contains("archive_drills") && refused.contains("0 3 * * *"), "{refused}");
