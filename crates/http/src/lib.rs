@@ -23,6 +23,7 @@ mod dispatch;
 mod front;
 pub mod json;
 pub mod json_writer;
+mod probes;
 mod problem;
 mod query;
 mod request_body;
@@ -37,6 +38,7 @@ mod traffic;
 
 pub use body::Body;
 pub use front::{Front, SMALL_BODY_BYTES_MAX};
+pub use probes::Probes;
 pub use problem::Problem;
 pub use query::Query;
 pub use request_body::RequestBody;

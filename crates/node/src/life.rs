@@ -36,7 +36,7 @@ use crate::{
     drills, each_second,
     http::router::router,
     joining::{join, scaling_down},
-    listeners::Listeners,
+    listeners::{Listeners, bind_probes},
     metrics::Metrics,
     process::default_quota_bytes,
     reliability::{Reliability, monitor},
@@ -253,6 +253,8 @@ async fn start_and_serve(
     let started = Instant::now();
     let reliability = Reliability::open(&config, &mut world)?;
     let witness_user = sites::witness_user(&config)?;
+    let probes = bind_probes(world.net.as_ref(), &config).await?;
+    let mut probing = probes.serve();
     let Listeners { mut client, peer } = listeners;
     let client_addr = bound(client.as_ref(), &config.client_addr);
     let peer_addr = bound(peer.as_ref(), &config.peer_addr);
@@ -264,6 +266,7 @@ async fn start_and_serve(
         () = shutdown.as_mut() => return Ok(ExitReason::Requested),
         started = Consensus::start(options, tls.world_of_peers(&world), peer) => started?,
         never = answer_meanwhile(client.as_mut()) => match never {},
+        never = &mut probing => match never {},
     };
     observe(&consensus);
     let archiver = archive::start(&config, &world, &consensus, floor);
@@ -291,6 +294,7 @@ async fn start_and_serve(
     let allowed = &config.security.allowed_hosts;
     let web_pages = WebPages::new(&config.client_addr, &config.advertise_client_urls, allowed);
     let server = Server::start(client, front, router(&node, &console), connections, web_pages);
+    probes.attach(Arc::clone(&node.front), router(&node, &console));
     let status = consensus.status();
     info!(
         name = config.name,
@@ -321,9 +325,14 @@ async fn start_and_serve(
         reason = until_the_end(&consensus, shutdown) => Ok(reason),
         Err(error) = joining => Err(RunError::Join(error)),
         never = run_loops(&node, &console, &config) => match never {},
+        never = &mut probing => match never {},
     };
     info!(?reason, "the node is stopping");
-    stop(&node, &server, archiver).await;
+    tokio::select! {
+        biased;
+        () = stop(&node, &server, archiver) => {}
+        never = probing => match never {},
+    }
     reason
 }
 

@@ -1,10 +1,14 @@
-//! Binds the sockets for clients and for peers.
+//! Binds the sockets for clients, for peers, and for probes and metrics.
 
 use std::io;
 
+use mainstay_http::Probes;
 use mainstay_world::{Listener, Net};
 
-use crate::{config::Config, run_error::RunError};
+use crate::{
+    config::{Config, MetricsAccess},
+    run_error::RunError,
+};
 
 /// The bound sockets of a node.
 pub struct Listeners {
@@ -26,6 +30,15 @@ impl Listeners {
             peer: bind(net, "peer_addr", &config.peer_addr).await?,
         })
     }
+}
+
+/// The listener for probes and metrics, bound if `config` asks for one.
+pub(crate) async fn bind_probes(net: &dyn Net, config: &Config) -> Result<Probes, RunError> {
+    let listener = match &config.security.metrics_addr {
+        Some(address) => Some(bind(net, "metrics_addr", address).await?),
+        None => None,
+    };
+    Ok(Probes::new(listener, config.security.metrics_access == MetricsAccess::All))
 }
 
 async fn bind(

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use mainstay_api::CertificateReport;
 use mainstay_tls::{
-    Acceptor, Certificate, Files, Protocol, ServerOptions, TlsError, TlsNet, peer_net,
+    Acceptor, Certificate, Files, PeerNet, Protocol, ServerOptions, TlsError, TlsNet,
 };
 use mainstay_world::{Net, World, whole_ms};
 
@@ -30,7 +30,7 @@ pub(crate) struct NodeTls {
     client: Option<Acceptor>,
     peer: Option<Acceptor>,
     /// The network for dialling peers, if it is another one than for everything else.
-    peer_net: Option<Arc<dyn Net>>,
+    peer_net: Option<Arc<PeerNet>>,
 }
 
 impl NodeTls {
@@ -42,7 +42,8 @@ impl NodeTls {
         };
         let security = &config.security;
         let dial_peers = |options: &ServerOptions| {
-            peer_net(Arc::clone(net), options.files.clone(), options.mode)
+            let (files, allowed) = (security.files_to_dial_peers(options), options.allowed.clone());
+            PeerNet::new(Arc::clone(net), files, options.mode, allowed).map(Arc::new)
         };
         Ok(Self {
             client: open(&security.client, FOR_CLIENTS, TLS_REQUIRED)?,
@@ -65,8 +66,8 @@ impl NodeTls {
 
     /// The world of consensus, which dials peers only.
     pub(crate) fn world_of_peers(&self, world: &World) -> World {
-        let net = self.peer_net.as_ref().unwrap_or(&world.net);
-        World { net: Arc::clone(net), ..world.clone() }
+        let net = self.peer_net.clone().map_or_else(|| Arc::clone(&world.net), |net| net as _);
+        World { net, ..world.clone() }
     }
 
     /// The scheme of the URLs of peers.
@@ -74,17 +75,28 @@ impl NodeTls {
         if self.peer_net.is_some() { "https" } else { "http" }
     }
 
-    /// The certificates in use, by listener.
+    /// For each listener, the certificate that expires first: its own, one of its chain, or a
+    /// trusted authority.
     pub(crate) fn certificates(&self) -> Vec<(&'static str, Certificate)> {
-        let listeners = [("client", &self.client), ("peer", &self.peer)];
-        let certificates = listeners
-            .into_iter()
-            .filter_map(|(listener, acceptor)| Some((listener, acceptor.as_ref()?.certificate()?)));
-        certificates.collect()
+        let first = |(listener, all): (_, Vec<Certificate>)| {
+            Some((listener, all.into_iter().min_by_key(|one| one.not_after)?))
+        };
+        self.expiring().into_iter().filter_map(first).collect()
     }
-}
 
-impl NodeTls {
+    /// By listener, the certificates that are presented, and those that expire before them.
+    fn expiring(&self) -> [(&'static str, Vec<Certificate>); 2] {
+        let of =
+            |acceptor: &Option<Acceptor>| acceptor.iter().flat_map(Acceptor::expiring).collect();
+        let mut of_peers: Vec<Certificate> = of(&self.peer);
+        for dialling in self.peer_net.iter().flat_map(|net| net.expiring()) {
+            if !of_peers.contains(&dialling) {
+                of_peers.push(dialling);
+            }
+        }
+        [("client", of(&self.client)), ("peer", of_peers)]
+    }
+
     /// The certificates in use, as the API reports them.
     pub(crate) fn reports(&self) -> Vec<CertificateReport> {
         let report = |(listener, certificate): (&str, Certificate)| CertificateReport {
@@ -92,7 +104,10 @@ impl NodeTls {
             name: certificate.name.map(|name| name.to_string()),
             expires_at_ms: whole_ms(certificate.not_after),
         };
-        self.certificates().into_iter().map(report).collect()
+        let all = self.expiring().into_iter();
+        all.flat_map(|(listener, all)| all.into_iter().map(move |one| (listener, one)))
+            .map(report)
+            .collect()
     }
 }
 
@@ -101,8 +116,10 @@ impl NodeTls {
 pub(crate) fn client_net(config: &Config, net: Arc<dyn Net>) -> Result<Arc<dyn Net>, TlsError> {
     let dials = config.birth.join_url().is_some_and(|url| url.starts_with("https://"))
         || config.sites.witness.iter().any(mainstay_client::Endpoint::is_secured);
-    let options = [&config.security.client, &config.security.peer];
-    let mut files = options.into_iter().flatten().map(|options| options.files.clone());
+    let security = &config.security;
+    let of_clients = security.client.as_ref().map(|options| options.files.clone());
+    let of_peers = security.peer.as_ref().map(|options| security.files_to_dial_peers(options));
+    let mut files = of_clients.into_iter().chain(of_peers);
     let first = files.next();
     if first.is_none() && !dials {
         return Ok(net);

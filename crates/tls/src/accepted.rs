@@ -24,7 +24,7 @@ use tokio_rustls::{FallibleAccept, server::TlsStream};
 
 use crate::{
     accepting::Accepting, certificate::Certificate, explanation::explained_handshake,
-    turns::Waiting,
+    revocation::Registration, turns::Waiting,
 };
 
 /// The first byte of a TLS handshake record.
@@ -61,6 +61,7 @@ pub(crate) struct AcceptedStream {
     accepting: Arc<Accepting>,
     from: SocketAddr,
     client: CertifiedClient,
+    registration: Registration,
     stage: Stage,
 }
 
@@ -95,7 +96,7 @@ struct Refusal {
 impl AcceptedStream {
     pub(crate) fn new(stream: Stream, from: SocketAddr, accepting: Arc<Accepting>) -> Self {
         let (client, stage) = (CertifiedClient::default(), Stage::Silent(stream));
-        Self { accepting, from, client, stage }
+        Self { accepting, from, client, registration: Registration::default(), stage }
     }
 
     /// Completes when requests can pass.
@@ -156,6 +157,7 @@ impl AcceptedStream {
 
     fn secure(&mut self, stream: TlsStream<Begun>) {
         let presented = stream.get_ref().1.peer_certificates();
+        self.registration = self.accepting.open.register(presented);
         let presented = presented.and_then(|chain| Certificate::read(chain.first()?));
         if let Some(name) = presented.and_then(|certificate| certificate.name) {
             // Set only once, as there is one handshake.
@@ -274,10 +276,11 @@ impl AsyncWrite for Begun {
     }
 }
 
-/// Calls a method of the open stream, whichever it is, after the handshake.
+/// Calls a method of the open stream, whichever it is, after the handshake and if `check` passes.
 macro_rules! when_open {
-    ($self:ident, $context:ident, $method:ident $(, $argument:expr)*) => {{
+    ($self:ident, $context:ident, $check:expr, $method:ident $(, $argument:expr)*) => {{
         loop {
+            $check?;
             match &mut $self.stage {
                 Stage::Secured(stream) => {
                     return Pin::new(stream.as_mut()).$method($context $(, $argument)*);
@@ -295,7 +298,7 @@ impl AsyncRead for AcceptedStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        when_open!(self, context, poll_read, buffer)
+        when_open!(self, context, self.registration.check_and_watch(context), poll_read, buffer)
     }
 }
 
@@ -305,7 +308,7 @@ impl AsyncWrite for AcceptedStream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        when_open!(self, context, poll_write, bytes)
+        when_open!(self, context, self.registration.check(), poll_write, bytes)
     }
 
     fn poll_write_vectored(
@@ -313,7 +316,7 @@ impl AsyncWrite for AcceptedStream {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        when_open!(self, context, poll_write_vectored, parts)
+        when_open!(self, context, self.registration.check(), poll_write_vectored, parts)
     }
 
     /// This is called before the handshake. Both TLS and TCP support vectored writes.

@@ -9,10 +9,7 @@ use std::{
 };
 
 use mainstay_world::Instant;
-use rustls::{
-    ServerConfig,
-    server::{NoServerSessionStorage, WebPkiClientVerifier},
-};
+use rustls::{ServerConfig, server::NoServerSessionStorage};
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, warn};
 
@@ -21,11 +18,12 @@ use crate::{
     cryptography,
     dialling::Protocol,
     error::TlsError,
-    files::{Contents, Files, root_store},
+    files::{Contents, Files},
     reloaded::Reloaded,
+    revocation::OpenConnections,
     server_options::{Certificates, Mode, ServerOptions},
     turns::Turns,
-    verification::ClientVerifier,
+    verification::Verifier,
 };
 
 /// The shortest time between two log messages about refused connections, and between two with the
@@ -38,6 +36,7 @@ pub(crate) struct Accepting {
     mode: Mode,
     side: Arc<Reloaded<Side>>,
     pub(crate) turns: Turns,
+    pub(crate) open: Arc<OpenConnections>,
     /// The answer to plain text where TLS is required.
     pub(crate) answer_to_plain_text: &'static [u8],
     told: Mutex<Option<(Instant, String)>>,
@@ -50,16 +49,18 @@ impl Accepting {
         protocols: &'static [Protocol],
         answer_to_plain_text: &'static [u8],
     ) -> Result<Self, TlsError> {
-        let ServerOptions { mode, files, certificates } = options;
-        let make = move |files: &Files, contents: &Contents| {
-            side(files, contents, certificates, protocols)
+        let (mode, files) = (options.mode, options.files.clone());
+        let open = Arc::new(OpenConnections::default());
+        let connections = Arc::clone(&open);
+        let make = move |_files: &Files, contents: &Contents| {
+            side(&options, contents, protocols, &connections)
         };
-        let side = Reloaded::open(files, make)?;
-        Ok(Self { mode, side, turns: Turns::new(), answer_to_plain_text, told: Mutex::new(None) })
+        let (side, turns) = (Reloaded::open(files, make)?, Turns::new());
+        Ok(Self { mode, side, turns, open, answer_to_plain_text, told: Mutex::new(None) })
     }
 
-    pub(crate) fn certificate(&self) -> Option<Certificate> {
-        self.side.get().certificate.clone()
+    pub(crate) fn expiring(&self) -> Vec<Certificate> {
+        self.side.get().expiring.clone()
     }
 
     pub(crate) fn refresh(&self) {
@@ -94,42 +95,36 @@ impl Accepting {
 /// The TLS configuration that is built from the files.
 struct Side {
     acceptor: TlsAcceptor,
-    certificate: Option<Certificate>,
+    expiring: Vec<Certificate>,
 }
 
 fn side(
-    files: &Files,
+    ServerOptions { files, certificates, allowed, .. }: &ServerOptions,
     contents: &Contents,
-    certificates: Certificates,
     protocols: &[Protocol],
+    open: &OpenConnections,
 ) -> Result<Side, TlsError> {
-    let provider = cryptography();
-    let unusable = |error: rustls::Error| files.refusal(&error);
-    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
+    let builder = ServerConfig::builder_with_provider(cryptography())
         .with_safe_default_protocol_versions()
-        .map_err(unusable)?;
-    let builder = if certificates == Certificates::NotAsked {
-        builder.with_no_client_auth()
+        .map_err(|error| files.refusal(&error))?;
+    let (builder, lists) = if *certificates == Certificates::NotAsked {
+        (builder.with_no_client_auth(), None)
     } else {
-        let trusted = files.authorities(contents)?;
-        let roots = Arc::new(root_store(&trusted));
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider)
-            .with_crls(files.revoked(contents)?)
-            .allow_unknown_revocation_status();
-        let verifier = match certificates {
-            Certificates::Optional => verifier.allow_unauthenticated(),
-            Certificates::NotAsked | Certificates::Required => verifier,
-        };
-        let standard = verifier.build().map_err(|error| files.refusal_of_lists(&error))?;
-        builder.with_client_cert_verifier(Arc::new(ClientVerifier { standard, trusted }))
+        let (trusted, lists) = (files.authorities(contents)?, files.revoked(contents)?);
+        let verifier = Verifier::new(trusted, lists.clone().unwrap_or_default(), allowed.clone());
+        let mut verifier = verifier.ok_or_else(|| files.refusal_of_authorities())?;
+        verifier.demands_certificate = *certificates == Certificates::Required;
+        (builder.with_client_cert_verifier(Arc::new(verifier)), lists)
     };
-    let (chain, key) = files.identity(contents)?.ok_or(TlsError::Incomplete)?;
-    let certificate = chain.first().and_then(|certificate| Certificate::read(certificate));
-    let mut config = builder.with_single_cert(chain, key).map_err(unusable)?;
+    let identity = files.identity(contents)?.ok_or(TlsError::Incomplete)?;
+    let mut config = builder.with_cert_resolver(identity);
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.name()).collect();
     // Every connection is verified anew, so that a revocation takes effect. Connections are kept
     // for long, so resuming sessions would save little.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
-    Ok(Side { acceptor: TlsAcceptor::from(Arc::new(config)), certificate })
+    if let Some(lists) = lists {
+        open.enforce(lists);
+    }
+    Ok(Side { acceptor: TlsAcceptor::from(Arc::new(config)), expiring: contents.expiring() })
 }

@@ -33,11 +33,11 @@ impl Acceptor {
         Box::new(TlsListener { listener, accepting: Arc::clone(&self.0) })
     }
 
-    /// The certificate that is presented to new connections; `None` if it does not follow the
-    /// standard.
+    /// The certificate that is presented to new connections, then the first of its chain and of the
+    /// trusted authorities to expire, if that is earlier.
     #[must_use]
-    pub fn certificate(&self) -> Option<Certificate> {
-        self.0.certificate()
+    pub fn expiring(&self) -> Vec<Certificate> {
+        self.0.expiring()
     }
 
     /// Reads the files at once, instead of within a few seconds.

@@ -9,22 +9,20 @@ use std::{
 };
 
 use mainstay_world::{Listener, Net, NetFuture, Stream, timeout};
-use rustls::{
-    ClientConfig,
-    client::{Resumption, WebPkiServerVerifier},
-    pki_types::ServerName,
-};
+use rustls::{ClientConfig, client::Resumption, pki_types::ServerName};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::{
+    certificate::Certificate,
     cryptography,
     error::TlsError,
     explanation::{explained, explained_handshake, is_of_plain_text},
-    files::{Contents, Files, root_store},
+    files::{Contents, Files},
     reloaded::Reloaded,
-    server_options::Mode,
-    verification::ServerVerifier,
+    revocation::{OpenConnections, Registration},
+    server_options::{AllowedNames, Mode},
+    verification::Verifier,
 };
 
 /// The longest handshake. Callers have shorter timeouts for all of connecting.
@@ -70,8 +68,8 @@ impl TlsNet {
     /// # Errors
     /// [`TlsError`] names the file that cannot be used.
     pub fn new(plain: Arc<dyn Net>, files: Files, protocol: Protocol) -> Result<Self, TlsError> {
-        let secured = Arc::new(SecuredNet::new(Arc::clone(&plain), files, protocol)?);
-        Ok(Self { plain, secured })
+        let secured = SecuredNet::new(Arc::clone(&plain), files, protocol, AllowedNames::default());
+        Ok(Self { plain, secured: Arc::new(secured?) })
     }
 }
 
@@ -93,29 +91,32 @@ impl Net for TlsNet {
     }
 }
 
-/// The network on which a node dials its peers. With [`Mode::Allow`] it falls back to plain text
-/// for peers that do not speak TLS yet.
-///
-/// # Errors
-/// [`TlsError`] names the file that cannot be used.
-pub fn peer_net(plain: Arc<dyn Net>, files: Files, mode: Mode) -> Result<Arc<dyn Net>, TlsError> {
-    let secured = SecuredNet::new(plain, files, Protocol::Peer)?;
-    Ok(match mode {
-        Mode::Require => Arc::new(secured),
-        Mode::Allow => Arc::new(MigratingNet(secured)),
-    })
-}
-
 /// A network on which every dialled connection speaks TLS.
 struct SecuredNet {
     plain: Arc<dyn Net>,
-    connector: Arc<Reloaded<TlsConnector>>,
+    side: Arc<Reloaded<Side>>,
+    open: Arc<OpenConnections>,
+}
+
+/// The TLS configuration that is built from the files.
+struct Side {
+    connector: TlsConnector,
+    expiring: Vec<Certificate>,
 }
 
 impl SecuredNet {
-    fn new(plain: Arc<dyn Net>, files: Files, protocol: Protocol) -> Result<Self, TlsError> {
-        let make = move |files: &Files, contents: &Contents| connector(files, contents, protocol);
-        Ok(Self { plain, connector: Reloaded::open(files, make)? })
+    fn new(
+        plain: Arc<dyn Net>,
+        files: Files,
+        protocol: Protocol,
+        allowed: AllowedNames,
+    ) -> Result<Self, TlsError> {
+        let open = Arc::new(OpenConnections::default());
+        let connections = Arc::clone(&open);
+        let make = move |files: &Files, contents: &Contents| {
+            side(files, contents, protocol, &allowed, &connections)
+        };
+        Ok(Self { plain, side: Reloaded::open(files, make)?, open })
     }
 
     /// The connection, or the original error of the handshake.
@@ -125,11 +126,12 @@ impl SecuredNet {
             let why = format!("{:?} is no host name, as a certificate has it", host(address));
             io::Error::new(io::ErrorKind::InvalidInput, why)
         })?;
-        let handshake = self.connector.get().connect(name, stream);
+        let handshake = self.side.get().connector.connect(name, stream);
         let stream = timeout(HANDSHAKE_MAX, handshake).await.map_err(|_elapsed| {
             io::Error::new(io::ErrorKind::TimedOut, "it does not answer the TLS handshake")
         })??;
-        Ok(Box::new(DialledStream(stream)))
+        let registration = self.open.register(stream.get_ref().1.peer_certificates());
+        Ok(Box::new(DialledStream(stream, registration)))
     }
 }
 
@@ -147,25 +149,52 @@ impl Net for SecuredNet {
     }
 }
 
-/// A network for the time in which some peers speak TLS and others do not.
-struct MigratingNet(SecuredNet);
+/// The network on which a node dials its peers.
+pub struct PeerNet {
+    secured: SecuredNet,
+    mode: Mode,
+}
 
-impl Net for MigratingNet {
+impl PeerNet {
+    /// With [`Mode::Allow`] it falls back to plain text for peers that do not speak TLS yet.
+    ///
+    /// # Errors
+    /// [`TlsError`] names the file that cannot be used.
+    pub fn new(
+        plain: Arc<dyn Net>,
+        files: Files,
+        mode: Mode,
+        allowed: AllowedNames,
+    ) -> Result<Self, TlsError> {
+        Ok(Self { secured: SecuredNet::new(plain, files, Protocol::Peer, allowed)?, mode })
+    }
+
+    /// As [`Acceptor::expiring`](crate::Acceptor::expiring).
+    #[must_use]
+    pub fn expiring(&self) -> Vec<Certificate> {
+        self.secured.side.get().expiring.clone()
+    }
+}
+
+impl Net for PeerNet {
     fn connect<'a>(&'a self, address: &'a str) -> NetFuture<'a, Stream> {
+        if self.mode == Mode::Require {
+            return self.secured.connect(address);
+        }
         Box::pin(async move {
-            match self.0.dial(address).await {
-                Err(error) if is_of_plain_text(&error) => self.0.plain.connect(address).await,
+            match self.secured.dial(address).await {
+                Err(error) if is_of_plain_text(&error) => self.secured.plain.connect(address).await,
                 dialled => dialled.map_err(explained),
             }
         })
     }
 
     fn bind<'a>(&'a self, address: &'a str) -> NetFuture<'a, Box<dyn Listener>> {
-        self.0.bind(address)
+        self.secured.bind(address)
     }
 
     fn connections_max(&self) -> usize {
-        self.0.connections_max()
+        self.secured.connections_max()
     }
 }
 
@@ -175,34 +204,27 @@ fn host(address: &str) -> &str {
     host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
 }
 
-fn connector(
+fn side(
     files: &Files,
     contents: &Contents,
     protocol: Protocol,
-) -> Result<TlsConnector, TlsError> {
-    let provider = cryptography();
-    let trusted = if files.authorities.is_some() {
-        files.authorities(contents)?
+    allowed: &AllowedNames,
+    open: &OpenConnections,
+) -> Result<Side, TlsError> {
+    let (trusted, if_none) = if files.authorities.is_some() {
+        (files.authorities(contents)?, files.refusal_of_authorities())
     } else {
-        rustls_native_certs::load_native_certs().certs
+        (rustls_native_certs::load_native_certs().certs, TlsError::NoAuthorities)
     };
-    let roots = root_store(&trusted);
-    if roots.is_empty() {
-        return Err(TlsError::NoAuthorities);
-    }
-    let standard = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone())
-        .with_crls(files.revoked(contents)?)
-        .allow_unknown_revocation_status()
-        .build()
-        .map_err(|error| files.refusal_of_lists(&error))?;
-    let unusable = |error: rustls::Error| files.refusal(&error);
-    let builder = ClientConfig::builder_with_provider(provider)
+    let lists = files.revoked(contents)?;
+    let verifier = Verifier::new(trusted, lists.clone().unwrap_or_default(), allowed.clone());
+    let builder = ClientConfig::builder_with_provider(cryptography())
         .with_safe_default_protocol_versions()
-        .map_err(unusable)?
+        .map_err(|error| files.refusal(&error))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(ServerVerifier { standard, trusted }));
+        .with_custom_certificate_verifier(Arc::new(verifier.ok_or(if_none)?));
     let mut config = match files.identity(contents)? {
-        Some((chain, key)) => builder.with_client_auth_cert(chain, key).map_err(unusable)?,
+        Some(identity) => builder.with_client_cert_resolver(identity),
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = vec![protocol.name()];
@@ -210,12 +232,15 @@ fn connector(
         config.alpn_protocols.extend([PADDING.to_vec(), PADDING.to_vec()]);
     }
     config.resumption = Resumption::disabled();
-    Ok(TlsConnector::from(Arc::new(config)))
+    if let Some(lists) = lists {
+        open.enforce(lists);
+    }
+    Ok(Side { connector: TlsConnector::from(Arc::new(config)), expiring: contents.expiring() })
 }
 
 /// A dialled connection. With TLS 1.3 the server checks the client's certificate after the client
 /// has finished its handshake, so a refusal surfaces on the first read.
-struct DialledStream(TlsStream<Stream>);
+struct DialledStream(TlsStream<Stream>, Registration);
 
 impl AsyncRead for DialledStream {
     fn poll_read(
@@ -223,6 +248,7 @@ impl AsyncRead for DialledStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.1.check_and_watch(context)?;
         Pin::new(&mut self.0).poll_read(context, buffer).map_err(explained)
     }
 }
@@ -233,6 +259,7 @@ impl AsyncWrite for DialledStream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.1.check()?;
         Pin::new(&mut self.0).poll_write(context, bytes)
     }
 
@@ -249,6 +276,7 @@ impl AsyncWrite for DialledStream {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.1.check()?;
         Pin::new(&mut self.0).poll_write_vectored(context, parts)
     }
 

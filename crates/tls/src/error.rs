@@ -23,7 +23,11 @@ pub enum TlsError {
         wanted: &'static str,
     },
     /// The private key is encrypted.
-    #[error("the private key in {} has a passphrase; store it without one", file.display())]
+    #[error(
+        "the private key in {0} has a passphrase; store it without one: \
+         `openssl pkey -in {0} -out NEW`",
+        file.display()
+    )]
     Encrypted {
         /// The file.
         file: PathBuf,
@@ -51,7 +55,10 @@ pub enum TlsError {
         why: String,
     },
     /// The machine has no trusted authorities, and none was given.
-    #[error("this machine has no list of trusted authorities; name the one of the server")]
+    #[error(
+        "this machine has no list of trusted authorities; install the package ca-certificates, or \
+         name the authority of the server"
+    )]
     NoAuthorities,
     /// The thread that reads changed files could not be started.
     #[error("the thread that watches the certificates could not be started")]

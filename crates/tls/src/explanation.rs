@@ -6,12 +6,18 @@
 
 use std::{io, time::Duration};
 
-use rustls::{AlertDescription, CertificateError, Error, pki_types::UnixTime};
+use rustls::{
+    AlertDescription, CertificateError, Error, PeerIncompatible,
+    pki_types::{ServerName, UnixTime},
+};
 
-use crate::{certificate::date, verification::SelfSigned};
+use crate::{
+    certificate::date,
+    diagnosis::{Cause, NEW_KEY, in_words},
+};
 
 /// The alerts that are only sent during a handshake, because of the certificate of this end.
-const CERTIFICATE_ALERTS: [AlertDescription; 7] = [
+const CERTIFICATE_ALERTS: [AlertDescription; 8] = [
     AlertDescription::CertificateRequired,
     AlertDescription::CertificateExpired,
     AlertDescription::UnknownCA,
@@ -19,6 +25,7 @@ const CERTIFICATE_ALERTS: [AlertDescription; 7] = [
     AlertDescription::CertificateRevoked,
     AlertDescription::UnsupportedCertificate,
     AlertDescription::CertificateUnknown,
+    AlertDescription::DecryptError,
 ];
 
 /// The error with its explanation, if it is one of TLS. Its kind is `PermissionDenied` if one end
@@ -66,18 +73,27 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()
 }
 
-fn explain(error: &Error) -> String {
+pub(crate) fn explain(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(certificate) => of_certificate(certificate),
-        Error::NoCertificatesPresented => "it presented no certificate".to_owned(),
+        Error::NoCertificatesPresented => {
+            "it presented no certificate; a client that has one withholds it if its \
+             authority is not trusted here, or its key is on the curve P-521"
+                .to_owned()
+        }
         Error::AlertReceived(alert) => of_alert(*alert),
         Error::InvalidMessage(_) => "it does not speak TLS".to_owned(),
-        Error::PeerIncompatible(why) => format!("its TLS is not compatible: {why:?}"),
+        Error::PeerIncompatible(why) => of_incompatibility(why),
+        Error::PeerMisbehaved(_)
+        | Error::InappropriateMessage { .. }
+        | Error::InappropriateHandshakeMessage { .. } => {
+            "it sent a message that violates the TLS protocol".to_owned()
+        }
         other => format!("TLS failed: {other}"),
     }
 }
 
-fn of_certificate(error: &CertificateError) -> String {
+pub(crate) fn of_certificate(error: &CertificateError) -> String {
     let date = |time: &UnixTime| date(Duration::from_secs(time.as_secs()));
     match error {
         CertificateError::ExpiredContext { not_after, .. } => {
@@ -92,9 +108,15 @@ fn of_certificate(error: &CertificateError) -> String {
             let names = if presented.is_empty() {
                 "has no alternative names".to_owned()
             } else {
-                format!("is for {}", presented.join(", "))
+                let names: Vec<_> = presented.iter().map(|name| bare_name(name)).collect();
+                format!("is for {}", names.join(", "))
             };
-            format!("its certificate {names}, and not for {}", expected.to_str())
+            format!(
+                "its certificate {names}, and not for {host}; dial a name that it has, or issue it \
+                 again with `openssl x509 -req -extfile <(echo subjectAltName={kind}:{host})`",
+                host = expected.to_str(),
+                kind = if matches!(expected, ServerName::IpAddress(_)) { "IP" } else { "DNS" },
+            )
         }
         CertificateError::UnknownIssuer => {
             "its certificate was signed by an authority that is not trusted here".to_owned()
@@ -102,14 +124,43 @@ fn of_certificate(error: &CertificateError) -> String {
         CertificateError::Revoked => "its certificate was revoked".to_owned(),
         CertificateError::InvalidPurposeContext { .. } | CertificateError::InvalidPurpose => {
             "its certificate is not for this purpose; a client's needs the extended key usage \
-             clientAuth, a server's serverAuth"
+             clientAuth, a server's serverAuth, and anyExtendedKeyUsage does not count; issue it \
+             again with `openssl x509 -req -extfile <(echo extendedKeyUsage=serverAuth,clientAuth)`"
                 .to_owned()
         }
         CertificateError::BadEncoding => "its certificate cannot be read".to_owned(),
-        CertificateError::Other(other) if other.0.is::<SelfSigned>() => {
-            "its certificate is self-signed and not trusted here".to_owned()
+        CertificateError::Other(other) => {
+            let cause = other.0.downcast_ref::<Cause>().map(ToString::to_string);
+            let cause = cause.or_else(|| Some(in_words(other.0.downcast_ref()?).to_owned()));
+            format!("its certificate {}", cause.as_deref().unwrap_or("is not valid"))
         }
-        other => format!("its certificate is not valid: {other}"),
+        CertificateError::BadSignature => {
+            "it does not have the private key of its certificate".to_owned()
+        }
+        _ => "its certificate is not valid; `openssl verify -CAfile AUTHORITY FILE` checks it"
+            .to_owned(),
+    }
+}
+
+/// webpki reports names in forms such as `DnsName("n1")` and `IpAddress(10.0.0.1)`.
+fn bare_name(reported: &str) -> String {
+    let inner = reported.split_once('(').and_then(|(_kind, rest)| rest.strip_suffix(')'));
+    inner.unwrap_or(reported).trim_matches('"').escape_debug().to_string()
+}
+
+fn of_incompatibility(why: &PeerIncompatible) -> String {
+    match why {
+        PeerIncompatible::NoCipherSuitesInCommon => {
+            "it offers no cipher suite with ECDHE and AES-GCM or ChaCha20 for this key".to_owned()
+        }
+        PeerIncompatible::NoKxGroupsInCommon => {
+            "it offers neither X25519 nor P-256 for the exchange of keys".to_owned()
+        }
+        PeerIncompatible::NoSignatureSchemesInCommon
+        | PeerIncompatible::NoCertificateRequestSignatureSchemesInCommon => {
+            format!("it does not support the type of this end's key; {NEW_KEY}")
+        }
+        _ => "it speaks neither TLS 1.2 nor TLS 1.3, or lacks an extension of them".to_owned(),
     }
 }
 
@@ -128,8 +179,25 @@ fn of_alert(alert: AlertDescription) -> String {
         }
         AlertDescription::CertificateRevoked => "was revoked",
         AlertDescription::UnsupportedCertificate => "is not for this purpose",
-        AlertDescription::CertificateUnknown => "is not acceptable, for example self-signed",
-        other => return format!("it ended the TLS connection with the alert {other:?}"),
+        AlertDescription::CertificateUnknown => {
+            "is not acceptable, for example self-signed; its log has the cause"
+        }
+        AlertDescription::DecryptError => {
+            "has a signature that it cannot verify, for example of ECDSA with SHA-512; issue it \
+             again with `openssl x509 -req -sha256`"
+        }
+        AlertDescription::ProtocolVersion => {
+            return "it speaks neither TLS 1.2 nor TLS 1.3".to_owned();
+        }
+        AlertDescription::HandshakeFailure | AlertDescription::InsufficientSecurity => {
+            return "it demands a certificate, or has no cipher suite, curve or type of key in \
+                    common with this end, for example because its key is on the curve P-521"
+                .to_owned();
+        }
+        other => {
+            let number = u8::from(other);
+            return format!("it ended the connection with TLS alert {number}; its log may say why");
+        }
     };
     format!("it refuses the certificate that was presented to it, which {why}")
 }

@@ -5,8 +5,8 @@
 //! clients and commands contain no code for TLS, and the simulator runs without it.
 //!
 //! Certificates, keys, authorities and revocation lists are files. They are read again when their
-//! content changes, without a restart and without an effect on open connections; files that cannot
-//! be used leave the old ones in force.
+//! content changes, without a restart; files that cannot be used leave the old ones in force. Open
+//! connections stay, unless their certificate is revoked.
 //!
 //! [`authority`] makes certificates for development and small clusters, and [`SigningKey`] signs
 //! tokens with the same cryptography. The crate does not know HTTP, users or members.
@@ -18,11 +18,13 @@ mod accepting;
 mod acceptor;
 pub mod authority;
 mod certificate;
+mod diagnosis;
 mod dialling;
 mod error;
 mod explanation;
 mod files;
 mod reloaded;
+mod revocation;
 mod server_options;
 mod signing_key;
 mod turns;
@@ -31,10 +33,11 @@ mod verification;
 pub use accepted::{CertifiedClient, certified_client};
 pub use acceptor::Acceptor;
 pub use certificate::Certificate;
-pub use dialling::{Protocol, TlsNet, peer_net};
+pub use dialling::{PeerNet, Protocol, TlsNet};
 pub use error::TlsError;
 pub use files::Files;
-pub use server_options::{Certificates, Mode, ServerOptions};
+pub use reloaded::reload_now;
+pub use server_options::{AllowedNames, Certificates, Mode, ServerOptions};
 pub use signing_key::{SignMethod, SigningKey};
 
 use std::sync::Arc;

@@ -6,8 +6,7 @@
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError, RwLock, Weak},
-    thread,
+    sync::{Arc, Condvar, Mutex, PoisonError, RwLock, Weak},
     time::Duration,
 };
 
@@ -21,6 +20,17 @@ use crate::{
 
 /// The interval at which the files are read.
 const INTERVAL: Duration = Duration::from_secs(3);
+
+/// The number of calls of [`reload_now`], and where the threads wait for the next.
+static RELOADS: Mutex<u64> = Mutex::new(0);
+static RELOAD_REQUESTED: Condvar = Condvar::new();
+
+/// Makes every listener and dialler of this process read its files at once, instead of within a
+/// few seconds. It does not wait for them; the log says what changed, or why files cannot be used.
+pub fn reload_now() {
+    *RELOADS.lock().unwrap_or_else(PoisonError::into_inner) += 1;
+    RELOAD_REQUESTED.notify_all();
+}
 
 type Make<T> = Box<dyn Fn(&Files, &Contents) -> Result<T, TlsError> + Send + Sync>;
 
@@ -47,13 +57,14 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         files: Files,
         make: impl Fn(&Files, &Contents) -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Arc<Self>, TlsError> {
+        let mut reloads = *RELOADS.lock().unwrap_or_else(PoisonError::into_inner);
         let contents = files.read()?;
         let value = RwLock::new(Arc::new(make(&files, &contents)?));
         let seen = Seen { in_force: Some(contents.fingerprint()), error: None };
         let this = Self { files, make: Box::new(make), value, seen: Mutex::new(seen) };
         let this = Arc::new(this);
         let watched = Arc::downgrade(&this);
-        spawn_restarted_thread("certificates", move || watch(&watched))
+        spawn_restarted_thread("certificates", move || watch(&watched, &mut reloads))
             .map_err(TlsError::Thread)?;
         Ok(this)
     }
@@ -104,10 +115,17 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
     }
 }
 
-fn watch<T: Send + Sync + 'static>(watched: &Weak<Reloaded<T>>) {
+/// `handled` is the number of calls of [`reload_now`] that the files in force have followed.
+fn watch<T: Send + Sync + 'static>(watched: &Weak<Reloaded<T>>, handled: &mut u64) {
     loop {
-        thread::sleep(INTERVAL);
+        let reloads = RELOADS.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = RELOAD_REQUESTED.wait_timeout_while(reloads, INTERVAL, |now| now == handled);
+        let reloads = *waited.unwrap_or_else(PoisonError::into_inner).0;
         let Some(reloaded) = watched.upgrade() else { return };
         reloaded.refresh();
+        if std::mem::replace(handled, reloads) != reloads {
+            // An error is logged when it is seen twice, and whoever asked waits for the result.
+            reloaded.refresh();
+        }
     }
 }

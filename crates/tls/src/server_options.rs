@@ -1,5 +1,7 @@
 //! What an operator sets for a listener that serves TLS.
 
+use rustls::pki_types::ServerName;
+
 use crate::files::Files;
 
 /// How a listener serves TLS.
@@ -11,6 +13,31 @@ pub struct ServerOptions {
     pub files: Files,
     /// Whether the other end has to present a certificate.
     pub certificates: Certificates,
+    /// The names of which that certificate must have one.
+    pub allowed: AllowedNames,
+}
+
+/// The names of which a certificate must have at least one. Without any, all are allowed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AllowedNames {
+    /// Compared with its last common name, exactly.
+    pub common_names: Vec<String>,
+    /// Host names and IP addresses, compared with its alternative names.
+    pub hosts: Vec<String>,
+}
+
+impl AllowedNames {
+    /// Whether all names are allowed.
+    #[must_use]
+    pub fn is_unrestricted(&self) -> bool {
+        self.common_names.is_empty() && self.hosts.is_empty()
+    }
+
+    /// The first of `hosts` that is neither a host name nor an IP address.
+    #[must_use]
+    pub fn malformed_host(&self) -> Option<&str> {
+        self.hosts.iter().map(String::as_str).find(|host| ServerName::try_from(*host).is_err())
+    }
 }
 
 /// Whether a port with TLS serves plain text, too.

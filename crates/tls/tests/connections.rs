@@ -3,11 +3,12 @@
 use std::{fs, io, sync::Arc, time::Duration};
 
 use mainstay_tls::{
-    Acceptor, Certificates, Files, Mode, Protocol, ServerOptions, TlsNet,
+    Acceptor, AllowedNames, Certificates, Files, Mode, PeerNet, Protocol, ServerOptions, TlsNet,
     authority::{Authority, Days, Issued},
-    certified_client, peer_net,
+    certified_client, reload_now,
 };
 use mainstay_world::{Listener, Net, NetFuture, RealNet, Scope, Stream, spawn};
+use rustls::pki_types::{CertificateRevocationListDer, pem::PemObject as _};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -59,7 +60,7 @@ struct Server {
 
 impl Server {
     async fn start(mode: Mode, files: Files, certificates: Certificates) -> Self {
-        let options = ServerOptions { mode, files, certificates };
+        let options = ServerOptions { mode, files, certificates, allowed: AllowedNames::default() };
         let acceptor = Acceptor::open(options, &[Protocol::Http1, Protocol::Peer], SPEAK_TLS);
         let acceptor = acceptor.expect("usable files");
         let mut listener = acceptor.wrap(RealNet.bind("127.0.0.1:0").await.expect("binds"));
@@ -172,7 +173,7 @@ fn the_reason_for_an_invalid_certificate_is_reported_on_both_ends() {
             ),
             (
                 office.issue("other", "n2.example", Days::default()),
-                "and not for 127.0.0.1",
+                "is for n2.example, and not for 127.0.0.1",
                 "not valid for the name that was dialled",
             ),
             (self_signed(&foreign), "self-signed and not trusted here", "self-signed"),
@@ -272,7 +273,9 @@ fn while_peers_migrate_one_without_tls_is_dialled_in_plain_text() {
     run(async {
         let office = Office::open();
         let files = office.files(Some(&office.node()));
-        let net = peer_net(Arc::new(RealNet), files.clone(), Mode::Allow).expect("usable files");
+        let net =
+            PeerNet::new(Arc::new(RealNet), files.clone(), Mode::Allow, AllowedNames::default())
+                .expect("usable files");
         let mut listener = RealNet.bind("127.0.0.1:0").await.expect("binds");
         let address = listener.local_addr().expect("is bound").to_string();
         spawn(async move {
@@ -291,7 +294,7 @@ fn while_peers_migrate_one_without_tls_is_dialled_in_plain_text() {
         stream.read_exact(&mut answer).await.expect("an answer");
         assert_eq!(&answer, b"a frame\n");
         let server = Server::start(Mode::Require, files, Certificates::Required).await;
-        assert_eq!(ask_over(&*net, &server.address).await, "node");
+        assert_eq!(ask_over(&net, &server.address).await, "node");
     });
 }
 
@@ -305,11 +308,11 @@ fn changed_files_apply_to_new_connections_and_bad_ones_not_at_all() {
         let net = secured(office.files(None));
         let mut old = net.connect(&server.address).await.expect("connects");
         assert_eq!(ask(&mut old).await.expect("answers"), "nobody");
-        let before = server.acceptor.certificate().expect("a certificate").not_after;
+        let before = server.acceptor.expiring()[0].not_after;
 
         office.issue("node", "127.0.0.1", Days { from: -1, to: 5 });
         server.acceptor.refresh();
-        let after = server.acceptor.certificate().expect("a certificate").not_after;
+        let after = server.acceptor.expiring()[0].not_after;
         assert!(after < before, "the new certificate is shorter");
         assert_eq!(ask(&mut old).await.expect("the old connection stays"), "nobody");
 
@@ -318,7 +321,75 @@ fn changed_files_apply_to_new_connections_and_bad_ones_not_at_all() {
             server.acceptor.refresh();
             assert_eq!(ask_over(&*net, &server.address).await, "nobody");
         }
-        assert_eq!(server.acceptor.certificate().expect("the last good one").not_after, after);
+        assert_eq!(server.acceptor.expiring()[0].not_after, after);
+    });
+}
+
+#[test]
+fn every_revocation_list_of_an_authority_counts_in_pem_and_in_der() {
+    run(async {
+        let office = Office::open();
+        let [ann, bob, eve] =
+            ["ann", "bob", "eve"].map(|name| office.issue(name, "localhost", Days::default()));
+        let pem = [&ann, &bob].map(|one| {
+            fs::read(office.authority.revoke(&[&one.certificate]).expect("a list")).expect("reads")
+        });
+        let der = pem
+            .each_ref()
+            .map(|pem| CertificateRevocationListDer::from_pem_slice(pem).expect("is PEM").to_vec());
+        for lists in [pem, der] {
+            let file = office.folder.path().join("lists");
+            fs::write(&file, lists.concat()).expect("written");
+            let files = Files { revoked: Some(file), ..office.files(Some(&office.node())) };
+            let server = Server::start(Mode::Require, files, Certificates::Required).await;
+            for (client, wanted) in [(&ann, "was revoked"), (&bob, "was revoked"), (&eve, "eve")] {
+                let told = ask_over(&*secured(office.files(Some(client))), &server.address).await;
+                assert!(told.ends_with(wanted), "{told}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_revocation_ends_the_idle_connections_of_that_certificate_on_request_and_no_others() {
+    run(async {
+        let office = Office::open();
+        let node = office.node();
+        let [ann, bob] =
+            ["ann", "bob"].map(|name| office.issue(name, "localhost", Days::default()));
+        let revoked = Some(office.authority.revoke(&[] as &[&str]).expect("an empty list"));
+        let files = |own| Files { revoked: revoked.clone(), ..office.files(Some(own)) };
+        let server = Server::start(Mode::Require, files(&node), Certificates::Required).await;
+        let nets = [secured(office.files(Some(&ann))), secured(files(&bob))];
+        let mut of_ann = nets[0].connect(&server.address).await.expect("connects");
+        let mut of_bob = nets[1].connect(&server.address).await.expect("connects");
+        assert_eq!(ask(&mut of_ann).await.expect("answers"), "ann");
+
+        office.authority.revoke(&[&ann.certificate]).expect("a list");
+        reload_now();
+        let before_the_next_poll = Duration::from_secs(2);
+        let closed = mainstay_world::timeout(before_the_next_poll, of_ann.read_u8()).await;
+        closed.expect("the files are read at once").expect_err("is closed");
+        assert_eq!(ask(&mut of_bob).await.expect("stays"), "bob");
+
+        // The end that dialled does the same.
+        office.authority.revoke(&[&node.certificate]).expect("a list");
+        reload_now();
+        let error = of_bob.read_u8().await.expect_err("is closed");
+        assert_eq!(error.to_string(), "its certificate was revoked");
+    });
+}
+
+#[test]
+fn a_private_key_works_under_the_label_of_another_format() {
+    run(async {
+        let office = Office::open();
+        let node = office.node();
+        let key = fs::read_to_string(&node.key).expect("reads");
+        fs::write(&node.key, key.replace("PRIVATE KEY", "EC PRIVATE KEY")).expect("written");
+        let files = office.files(Some(&node));
+        let server = Server::start(Mode::Require, files, Certificates::NotAsked).await;
+        assert_eq!(ask_over(&*secured(office.files(None)), &server.address).await, "nobody");
     });
 }
 
@@ -342,8 +413,12 @@ fn files_that_cannot_be_used_are_named() {
         (Files { key: Some(other.key), ..good.clone() }, "does not belong to the certificate in"),
         (Files { key: None, ..good }, "given together"),
     ] {
-        let options =
-            ServerOptions { mode: Mode::Require, files, certificates: Certificates::Required };
+        let options = ServerOptions {
+            mode: Mode::Require,
+            files,
+            certificates: Certificates::Required,
+            allowed: AllowedNames::default(),
+        };
         let error = Acceptor::open(options, &[Protocol::Http1], b"").err().expect("is refused");
         assert!(error.to_string().contains(wanted), "{error}");
     }
@@ -370,6 +445,7 @@ async fn a_stalled_handshake_times_out_after_ten_seconds() {
         mode: Mode::Require,
         files: office.files(Some(&office.node())),
         certificates: Certificates::NotAsked,
+        allowed: AllowedNames::default(),
     };
     let acceptor = Acceptor::open(options, &[Protocol::Http1], b"").expect("usable files");
     let (mut near, far) = tokio::io::duplex(1024);

@@ -4,7 +4,7 @@
 use std::{path::Path, sync::Arc};
 
 use mainstay_client::{Client, ClientOptions};
-use mainstay_tests::{Cluster, CommandLine, Signal, free_stretch, place, until};
+use mainstay_tests::{Cluster, CommandLine, Signal, free_port, free_stretch, place, until};
 use mainstay_tls::{
     Files, Protocol, TlsNet,
     authority::{Authority, Days, Issued},
@@ -125,6 +125,63 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
         cluster.start(at);
         cluster.serves().await;
     }
+}
+
+#[tokio::test]
+async fn probes_need_no_certificate_and_peers_need_an_allowed_name() {
+    let mut cluster = Cluster::planned(PROGRAM, 3).await;
+    let folder = cluster.folder().join("tls");
+    let (authority, _client) = issue(&folder);
+    std::fs::copy(authority.certificate(), folder.join("trusted.crt")).expect("copies");
+    let dial_as = |name: &str| {
+        let issued = authority.issue(name, name, &[], Days::default()).expect("a certificate");
+        [
+            format!("--peer-client-cert-file={}", issued.certificate.display()),
+            format!("--peer-client-key-file={}", issued.key.display()),
+        ]
+    };
+    let (member, ports) = (dial_as("member"), [(); 3].map(|()| free_port()));
+    for (at, port) in ports.into_iter().enumerate() {
+        let mut extra = flags(&folder, &cluster[at].plan.name, "require", "require");
+        extra.push(format!("--metrics-addr={port}"));
+        extra.push("--peer-cert-allowed-cn=member,n1,n2,n3".to_owned());
+        extra.extend((at == 1).then(|| "--metrics-access=users".to_owned()));
+        extra.extend(member.clone());
+        cluster[at].plan.extra = extra;
+        cluster.start(at);
+    }
+    let probes = ports.map(|port| mainstay_tests::Client::new(&format!("http://127.0.0.1:{port}")));
+    for probe in &probes {
+        until("a ready node", async || match probe.request("GET", "/readyz").send().await {
+            Ok(answer) if answer.status == 200 => Ok(()),
+            other => Err(format!("{other:?}")),
+        })
+        .await;
+    }
+    let metrics = probes[0].request("GET", "/metrics").answer().await;
+    assert!(metrics.expect_status(200).text().contains("mainstay_certificate_expiry"));
+    assert_eq!(probes[1].request("GET", "/metrics").status().await, 404);
+    for path in ["/v1/kv/a", "/v1/cluster", "/v3/kv/range", "/"] {
+        assert_eq!(probes[0].request("GET", path).status().await, 404, "{path}");
+    }
+
+    // A node that hears no leader dials the others for their votes.
+    let stranger = dial_as("stranger");
+    for at in [1, 2] {
+        cluster[at].kill().await;
+    }
+    cluster[2].plan.extra.retain(|word| !member.contains(word));
+    cluster[2].plan.extra.extend(stranger);
+    cluster.start(2);
+    until("the refusal", async || {
+        let log = cluster[0].log();
+        if log.contains("stranger") && log.contains("peer_cert_allowed_cn") {
+            Ok(())
+        } else {
+            Err(log)
+        }
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -42,6 +42,8 @@ impl Kind {
             | "bootstrap"
             | "witness"
             | "allowed_hosts"
+            | "peer_cert_allowed_cn"
+            | "peer_cert_allowed_hostname"
             | "webhook_urls" => Self::List,
             "client_cert_auth" | "peer_client_cert_auth" => Self::Switch,
             "availability_objective" | "latency_objective" | "trace_percent" => Self::Percent,

@@ -98,7 +98,7 @@ pub struct Options {
 impl Options {
     /// The names of all options as written in the file. Flags use dashes, and environment variables
     /// capitals.
-    pub const NAMES: [&'static str; 62] = [
+    pub const NAMES: [&'static str; 67] = [
         "name",
         "data_dir",
         "client_addr",
@@ -136,6 +136,7 @@ impl Options {
         "runtime",
         "allowed_hosts",
         "metrics_access",
+        "metrics_addr",
         "console_access",
         "auth_token",
         "tls_mode",
@@ -150,6 +151,10 @@ impl Options {
         "peer_trusted_ca_file",
         "peer_client_cert_auth",
         "peer_crl_file",
+        "peer_client_cert_file",
+        "peer_client_key_file",
+        "peer_cert_allowed_cn",
+        "peer_cert_allowed_hostname",
         "health_check_interval_ms",
         "availability_objective",
         "latency_budget_ms",

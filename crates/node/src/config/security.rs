@@ -5,11 +5,12 @@ mod auth_token;
 
 use std::{path::PathBuf, str::FromStr};
 
-use mainstay_tls::{Certificates, Files, Mode, ServerOptions};
+use mainstay_tls::{AllowedNames, Certificates, Files, Mode, ServerOptions};
 
 use self::auth_token::AuthToken;
 use super::{
     ConfigError, Options,
+    addresses::host_and_port,
     options::{UnknownChoice, list, word},
 };
 
@@ -21,6 +22,8 @@ pub struct SecurityOptions {
     pub allowed_hosts: Option<Vec<String>>,
     /// Who may read the metrics once authentication is enabled.
     pub metrics_access: Option<MetricsAccess>,
+    /// Where probes and metrics are served in plain text: `host:port`, or a port of loopback.
+    pub metrics_addr: Option<String>,
     /// What the console may do: `read` or `administer`.
     pub console_access: Option<String>,
     /// The tokens for logins: `simple` or `jwt`, with their parameters.
@@ -29,6 +32,14 @@ pub struct SecurityOptions {
     pub client: TlsOptions,
     /// For peers.
     pub peer: TlsOptions,
+    /// The certificate with which peers are dialled, if it is not the one that they are served with.
+    pub peer_client_cert_file: Option<PathBuf>,
+    /// Its private key.
+    pub peer_client_key_file: Option<PathBuf>,
+    /// The common names that the certificate of a peer may have.
+    pub peer_cert_allowed_cn: Option<Vec<String>>,
+    /// The hosts that the certificate of a peer may be for.
+    pub peer_cert_allowed_hostname: Option<Vec<String>>,
 }
 
 /// The options of one listener, see [`SecurityOptions`].
@@ -139,10 +150,17 @@ impl SecurityOptions {
         Self {
             allowed_hosts: self.allowed_hosts.or(lower.allowed_hosts),
             metrics_access: self.metrics_access.or(lower.metrics_access),
+            metrics_addr: self.metrics_addr.or(lower.metrics_addr),
             console_access: self.console_access.or(lower.console_access),
             auth_token: self.auth_token.or(lower.auth_token),
             client: self.client.over(lower.client),
             peer: self.peer.over(lower.peer),
+            peer_client_cert_file: self.peer_client_cert_file.or(lower.peer_client_cert_file),
+            peer_client_key_file: self.peer_client_key_file.or(lower.peer_client_key_file),
+            peer_cert_allowed_cn: self.peer_cert_allowed_cn.or(lower.peer_cert_allowed_cn),
+            peer_cert_allowed_hostname: self
+                .peer_cert_allowed_hostname
+                .or(lower.peer_cert_allowed_hostname),
         }
     }
 
@@ -157,6 +175,7 @@ impl SecurityOptions {
         match name {
             "allowed_hosts" => self.allowed_hosts = Some(list(text)),
             "metrics_access" => self.metrics_access = Some(text.parse().map_err(choices)?),
+            "metrics_addr" => self.metrics_addr = Some(text.to_owned()),
             "console_access" => self.console_access = Some(text.to_owned()),
             "auth_token" => self.auth_token = Some(text.to_owned()),
             "tls_mode" => options.mode = Some(text.parse().map_err(choices)?),
@@ -165,6 +184,10 @@ impl SecurityOptions {
             "trusted_ca_file" => options.trusted_ca_file = path(),
             "client_cert_auth" => options.cert_auth = Some(text.parse().map_err(choices)?),
             "client_crl_file" | "crl_file" => options.crl_file = path(),
+            "client_cert_file" => self.peer_client_cert_file = path(),
+            "client_key_file" => self.peer_client_key_file = path(),
+            "cert_allowed_cn" => self.peer_cert_allowed_cn = Some(list(text)),
+            "cert_allowed_hostname" => self.peer_cert_allowed_hostname = Some(list(text)),
             _ => {}
         }
         Ok(())
@@ -191,6 +214,8 @@ pub struct Security {
     pub allowed_hosts: Vec<String>,
     /// See [`SecurityOptions::metrics_access`].
     pub metrics_access: MetricsAccess,
+    /// Where probes and metrics are served in plain text, as `host:port`.
+    pub(crate) metrics_addr: Option<String>,
     /// Whether the console carries out administrative commands.
     pub(crate) console_administers: bool,
     pub(crate) auth_token: AuthToken,
@@ -198,6 +223,8 @@ pub struct Security {
     pub client: Option<ServerOptions>,
     /// How peers are served and dialled; `None` for plain text.
     pub peer: Option<ServerOptions>,
+    /// The certificate and key with which peers are dialled, if they are not those of `peer`.
+    peer_client: Option<(PathBuf, PathBuf)>,
 }
 
 impl Security {
@@ -213,14 +240,27 @@ impl Security {
                 ));
             }
         };
+        let mut peer = server(options.peer, &PEER)?;
+        restrict(peer.as_mut(), options.peer_cert_allowed_cn, options.peer_cert_allowed_hostname)?;
         Ok(Self {
             allowed_hosts: options.allowed_hosts.unwrap_or_default(),
             metrics_access: options.metrics_access.unwrap_or_default(),
+            metrics_addr: metrics_addr(options.metrics_addr.as_deref().unwrap_or_default())?,
             console_administers,
             auth_token: AuthToken::resolve(&options.auth_token.unwrap_or_default())?,
             client: server(options.client, &CLIENT)?,
-            peer: server(options.peer, &PEER)?,
+            peer,
+            peer_client: peer_client(options.peer_client_cert_file, options.peer_client_key_file)?,
         })
+    }
+
+    /// The files of `peer`, with the certificate for dialling.
+    pub(crate) fn files_to_dial_peers(&self, peer: &ServerOptions) -> Files {
+        let mut files = peer.files.clone();
+        if let Some((certificate, key)) = self.peer_client.clone() {
+            (files.certificate, files.key) = (Some(certificate), Some(key));
+        }
+        files
     }
 
     /// Refuses a URL with the node's own address and a scheme that it does not serve there. Any other
@@ -332,12 +372,104 @@ fn server(options: TlsOptions, names: &Names) -> Result<Option<ServerOptions>, C
         authorities: trusted_ca_file,
         revoked: crl_file,
     };
-    Ok(Some(ServerOptions { mode, files, certificates }))
+    Ok(Some(ServerOptions { mode, files, certificates, allowed: AllowedNames::default() }))
+}
+
+/// Restricts peers to these names. A restriction that could have no effect is refused.
+fn restrict(
+    peer: Option<&mut ServerOptions>,
+    common_names: Option<Vec<String>>,
+    hosts: Option<Vec<String>>,
+) -> Result<(), ConfigError> {
+    let names = |said: Option<Vec<String>>| list(&said.unwrap_or_default().join(","));
+    let allowed = AllowedNames { common_names: names(common_names), hosts: names(hosts) };
+    if let Some(host) = allowed.malformed_host() {
+        let why = "it lists host names and IP addresses, without ports and wildcards";
+        return Err(ConfigError::invalid("peer_cert_allowed_hostname", host, why));
+    }
+    let (option, name) = match (allowed.common_names.first(), allowed.hosts.first()) {
+        (Some(name), _) => ("peer_cert_allowed_cn", name),
+        (None, Some(host)) => ("peer_cert_allowed_hostname", host),
+        (None, None) => return Ok(()),
+    };
+    let Some(peer) = peer.filter(|peer| peer.certificates == Certificates::Required) else {
+        let why = "names can be checked only if peers speak TLS and must present a certificate; \
+                   set peer_cert_file, peer_key_file, peer_trusted_ca_file and \
+                   peer_client_cert_auth = true";
+        return Err(ConfigError::invalid(option, name, why));
+    };
+    peer.allowed = allowed;
+    Ok(())
+}
+
+fn peer_client(
+    certificate: Option<PathBuf>,
+    key: Option<PathBuf>,
+) -> Result<Option<(PathBuf, PathBuf)>, ConfigError> {
+    if certificate.is_none() && key.is_none() {
+        return Ok(None);
+    }
+    let checked = |option, path: Option<PathBuf>| {
+        let why = "peer_client_cert_file and peer_client_key_file are given together";
+        let path = path.ok_or_else(|| ConfigError::invalid(option, "", why))?;
+        Options::check_path(&path)
+            .map_err(|why| ConfigError::invalid(option, &path.to_string_lossy(), why))?;
+        Ok::<_, ConfigError>(path)
+    };
+    let certificate = checked("peer_client_cert_file", certificate)?;
+    Ok(Some((certificate, checked("peer_client_key_file", key)?)))
+}
+
+/// A port alone is one of loopback, so that other machines are admitted only on purpose.
+fn metrics_addr(said: &str) -> Result<Option<String>, ConfigError> {
+    let address = match said.trim() {
+        "" => return Ok(None),
+        port if port.parse::<u16>().is_ok() => format!("127.0.0.1:{port}"),
+        address => address.to_owned(),
+    };
+    host_and_port("metrics_addr", &address)?;
+    Ok(Some(address))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn resolved(options: &[(&str, &str)]) -> Result<Security, String> {
+        let mut all = SecurityOptions::default();
+        for (name, text) in options {
+            all.set_text(name, text)?;
+        }
+        Security::resolve(all).map_err(|error| error.to_string())
+    }
+
+    const PEER_TLS: [(&str, &str); 3] =
+        [("peer_cert_file", "a"), ("peer_key_file", "b"), ("peer_trusted_ca_file", "c")];
+
+    #[test]
+    fn allowed_names_are_refused_where_they_could_have_no_effect() {
+        let names = ("peer_cert_allowed_cn", "n1, n2");
+        let with = |more: &[_]| resolved(&[&PEER_TLS[..], more].concat());
+        let peer = with(&[names]).expect("is valid").peer.expect("has TLS");
+        assert_eq!(peer.allowed.common_names, ["n1", "n2"]);
+        for (refused, option) in [
+            (resolved(&[names]), "peer_cert_allowed_cn"),
+            (with(&[names, ("peer_client_cert_auth", "optional")]), "peer_cert_allowed_cn"),
+            (with(&[("peer_cert_allowed_hostname", "n1:2380")]), "peer_cert_allowed_hostname"),
+            (with(&[("peer_client_cert_file", "d")]), "peer_client_key_file"),
+        ] {
+            assert!(refused.expect_err(option).contains(option));
+        }
+    }
+
+    #[test]
+    fn a_port_for_metrics_is_one_of_loopback_unless_a_host_is_named() {
+        let address = |said| resolved(&[("metrics_addr", said)]).map(|all| all.metrics_addr);
+        assert_eq!(address(""), Ok(None));
+        assert_eq!(address("2381"), Ok(Some("127.0.0.1:2381".to_owned())));
+        assert_eq!(address("0.0.0.0:2381"), Ok(Some("0.0.0.0:2381".to_owned())));
+        assert!(address("http://n1:2381").expect_err("is a URL").contains("host:port"));
+    }
 
     #[test]
     fn an_own_url_with_an_unserved_scheme_is_refused_and_a_proxy_url_is_not() {

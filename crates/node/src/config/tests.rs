@@ -82,6 +82,7 @@ const EVERY_OPTION: &str = r#"
         runtime = "multi_thread"
         allowed_hosts = ["console.example.com"]
         metrics_access = "users"
+        metrics_addr = "2381"
         console_access = "administer"
         auth_token = "simple,ttl=1h"
         tls_mode = "allow"
@@ -96,6 +97,10 @@ const EVERY_OPTION: &str = r#"
         peer_trusted_ca_file = "ca.crt"
         peer_client_cert_auth = "optional"
         peer_crl_file = "revoked.pem"
+        peer_client_cert_file = "dial.crt"
+        peer_client_key_file = "dial.key"
+        peer_cert_allowed_cn = ["n1", "n2"]
+        peer_cert_allowed_hostname = ["n3"]
         health_check_interval_ms = 1000
         availability_objective = 99.95
         latency_budget_ms = 20
@@ -150,6 +155,7 @@ fn every_option_can_be_set_in_the_file_and_in_the_environment() {
         ("RUNTIME", "multi_thread"),
         ("ALLOWED_HOSTS", "console.example.com"),
         ("METRICS_ACCESS", "users"),
+        ("METRICS_ADDR", "2381"),
         ("CONSOLE_ACCESS", "administer"),
         ("AUTH_TOKEN", "simple,ttl=1h"),
         ("TLS_MODE", "allow"),
@@ -164,6 +170,10 @@ fn every_option_can_be_set_in_the_file_and_in_the_environment() {
         ("PEER_TRUSTED_CA_FILE", "ca.crt"),
         ("PEER_CLIENT_CERT_AUTH", "optional"),
         ("PEER_CRL_FILE", "revoked.pem"),
+        ("PEER_CLIENT_CERT_FILE", "dial.crt"),
+        ("PEER_CLIENT_KEY_FILE", "dial.key"),
+        ("PEER_CERT_ALLOWED_CN", "n1,n2"),
+        ("PEER_CERT_ALLOWED_HOSTNAME", "n3"),
         ("HEALTH_CHECK_INTERVAL_MS", "1000"),
         ("AVAILABILITY_OBJECTIVE", "99.95"),
         ("LATENCY_BUDGET_MS", "20"),

@@ -14,6 +14,9 @@ pub(super) struct SecurityArguments {
     /// Who may read the metrics once authentication is enabled: all, or users [default: all]
     #[arg(long, value_name = "WHO")]
     metrics_access: Option<MetricsAccess>,
+    /// Also serve probes and metrics here, in plain text; a port alone is one of 127.0.0.1
+    #[arg(long, value_name = "[HOST:]PORT")]
+    metrics_addr: Option<String>,
     /// What the web console may do: read, or administer [default: read]
     #[arg(long, value_name = "WHAT")]
     console_access: Option<String>,
@@ -36,7 +39,7 @@ pub(super) struct SecurityArguments {
     trusted_ca_file: Option<PathBuf>,
     /// Whether clients must present a certificate: true, false or optional [default: true if
     /// --trusted-ca-file is given]
-    #[arg(long, value_name = "WHETHER", num_args = 0..=1, require_equals = true)]
+    #[arg(long, value_name = "WHETHER", num_args = 0..=1)]
     #[arg(default_missing_value = "true")]
     client_cert_auth: Option<CertAuth>,
     /// Client certificates that were revoked
@@ -55,12 +58,24 @@ pub(super) struct SecurityArguments {
     #[arg(long, value_name = "FILE")]
     peer_trusted_ca_file: Option<PathBuf>,
     /// Whether peers must present a certificate [default: true]
-    #[arg(long, value_name = "WHETHER", num_args = 0..=1, require_equals = true)]
+    #[arg(long, value_name = "WHETHER", num_args = 0..=1)]
     #[arg(default_missing_value = "true")]
     peer_client_cert_auth: Option<CertAuth>,
     /// Peers' certificates that were revoked
     #[arg(long, value_name = "FILE")]
     peer_crl_file: Option<PathBuf>,
+    /// The certificate with which peers are dialled [default: --peer-cert-file]
+    #[arg(long, value_name = "FILE")]
+    peer_client_cert_file: Option<PathBuf>,
+    /// The private key of --peer-client-cert-file
+    #[arg(long, value_name = "FILE")]
+    peer_client_key_file: Option<PathBuf>,
+    /// Accept only peers whose certificate has one of these common names
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    peer_cert_allowed_cn: Option<Vec<String>>,
+    /// Accept only peers whose certificate is for one of these hosts
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
+    peer_cert_allowed_hostname: Option<Vec<String>>,
 }
 
 impl SecurityArguments {
@@ -68,6 +83,7 @@ impl SecurityArguments {
         SecurityOptions {
             allowed_hosts: self.allowed_hosts,
             metrics_access: self.metrics_access,
+            metrics_addr: self.metrics_addr,
             console_access: self.console_access,
             auth_token: self.auth_token,
             client: TlsOptions {
@@ -86,6 +102,10 @@ impl SecurityArguments {
                 cert_auth: self.peer_client_cert_auth,
                 crl_file: self.peer_crl_file,
             },
+            peer_client_cert_file: self.peer_client_cert_file,
+            peer_client_key_file: self.peer_client_key_file,
+            peer_cert_allowed_cn: self.peer_cert_allowed_cn,
+            peer_cert_allowed_hostname: self.peer_cert_allowed_hostname,
         }
     }
 }

@@ -10,17 +10,19 @@ const LEFT_WARN: Duration = Duration::from_secs(30 * DAY.as_secs());
 /// With less time left than this, clients may soon be refused.
 const LEFT_FAIL: Duration = Duration::from_secs(3 * DAY.as_secs());
 
-/// The findings about the certificates that a node presents; none without TLS.
+/// The findings about the certificates that a node presents and trusts; none without TLS.
 pub(super) fn certificates(told: &Told) -> Vec<Finding> {
     let certificates = told.node.certificates.iter().map(|certificate| {
         let left_ms = certificate.expires_at_ms.saturating_sub(told.node.wall_clock_ms);
         let left = Duration::from_millis(left_ms);
         let listener = &certificate.listener;
+        // It may be one of the chain or an authority, which only the name tells.
+        let which = certificate.name.as_deref().unwrap_or("no name").escape_debug();
         let found = match left.as_secs() / DAY.as_secs() {
-            0 if left.is_zero() => format!("the certificate for {listener}s has expired"),
-            days => format!("the certificate for {listener}s expires in {days} days"),
+            0 if left.is_zero() => format!("the certificate for {listener}s has expired ({which})"),
+            days => format!("the certificate for {listener}s expires in {days} days ({which})"),
         };
-        let remedy = "replace its files, which needs no restart; docs/security.md";
+        let remedy = "replace it in its file, which needs no restart; docs/security.md";
         if left < LEFT_FAIL {
             Finding::fail("certificate", &name(told), found, remedy)
         } else if left < LEFT_WARN {

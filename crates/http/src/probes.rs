@@ -1,0 +1,193 @@
+//! A listener in plain text for probes and metrics, whose clients cannot present a certificate.
+//!
+//! It passes reads of a fixed list of routes to the handlers of the client port, without their
+//! headers: it accepts no credentials and reaches no data. Each connection gets one answer.
+
+use std::{
+    collections::VecDeque,
+    convert::Infallible,
+    future::{pending, poll_fn},
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    task::Poll,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use http::{HeaderMap, Method, Request, Response, StatusCode};
+use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
+use hyper_util::rt::TokioIo;
+use mainstay_world::{BoxFuture, Listener, Stream, restarted, sleep, timeout};
+use tokio::sync::Mutex;
+
+use crate::{
+    answer, body::Body, front::Front, problem::Problem, request_body::RequestBody, route::Route,
+    router::Router,
+};
+
+/// The most open connections. A further one replaces the oldest, so that silent clients cannot
+/// make a liveness probe fail.
+const CONNECTIONS_MAX: usize = 64;
+
+/// The longest time for a request and its answer.
+const CONNECTION_MAX: Duration = Duration::from_secs(10);
+
+/// The largest head of a request.
+const HEAD_BYTES_MAX: usize = 16 * 1024;
+
+/// The pause after an error in accept.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// The routes that need no running node.
+const LIVENESS: [&str; 3] = ["/livez", "/livez/{check}", "/health/live"];
+
+/// The other routes, without `/metrics`.
+const STATUS: [&str; 5] = ["/readyz", "/readyz/{check}", "/health", "/health/ready", "/version"];
+
+/// See the module comment.
+pub struct Probes {
+    listener: Option<Mutex<Box<dyn Listener>>>,
+    serves_metrics: bool,
+    node: OnceLock<(Arc<Front>, Router)>,
+}
+
+impl Probes {
+    /// Without a `listener`, nothing is served.
+    #[must_use]
+    pub fn new(listener: Option<Box<dyn Listener>>, serves_metrics: bool) -> Self {
+        Self { listener: listener.map(Mutex::new), serves_metrics, node: OnceLock::new() }
+    }
+
+    /// Passes requests to the node from now on. Until then it is live and not ready.
+    pub fn attach(&self, front: Arc<Front>, router: Router) {
+        self.node.get_or_init(|| (front, router));
+    }
+
+    /// Serves until it is dropped, which closes the connections.
+    pub fn serve(&self) -> BoxFuture<'_, Infallible> {
+        Box::pin(async move {
+            if let Some(listener) = &self.listener {
+                restarted("metrics-listener", move || self.accept(listener)).await;
+            }
+            pending().await
+        })
+    }
+
+    async fn accept(&self, listener: &Mutex<Box<dyn Listener>>) {
+        let mut listener = listener.lock().await;
+        let mut open: VecDeque<BoxFuture<'_, ()>> = VecDeque::new();
+        loop {
+            let serving = poll_fn(|context| {
+                open.retain_mut(|connection| connection.poll_unpin(context).is_pending());
+                Poll::<Infallible>::Pending
+            });
+            let accepted = tokio::select! {
+                biased;
+                never = serving => match never {},
+                accepted = listener.accept() => accepted,
+            };
+            let Ok((stream, client)) = accepted else {
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            };
+            if open.len() == CONNECTIONS_MAX {
+                open.pop_front();
+            }
+            open.push_back(Box::pin(self.serve_connection(stream, client)));
+        }
+    }
+
+    async fn serve_connection(&self, stream: Stream, client: SocketAddr) {
+        let service = service_fn(|request| self.answer(client, request).map(Ok::<_, Infallible>));
+        let connection = Builder::new()
+            .auto_date_header(false)
+            .keep_alive(false)
+            .max_buf_size(HEAD_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service);
+        let _concerns_the_client = timeout(CONNECTION_MAX, connection).await;
+    }
+
+    async fn answer(&self, client: SocketAddr, mut request: Request<Incoming>) -> Response<Body> {
+        let route = Route::of(request.uri().path()).label().trim_end_matches('/');
+        if let Err(problem) = self.admit(request.method(), route) {
+            return problem.respond(HeaderMap::new());
+        }
+        match self.node.get() {
+            Some((front, router)) => {
+                request.headers_mut().clear();
+                front.answer(router, client, RequestBody::of_http1(request)).await
+            }
+            None if LIVENESS.contains(&route) => {
+                answer::bytes(HeaderMap::new(), "text/plain", Bytes::from_static(b"ok\n"))
+            }
+            None => Problem::unavailable("not_ready", "this node is starting and reads its log")
+                .respond(HeaderMap::new()),
+        }
+    }
+
+    fn admit(&self, method: &Method, route: &str) -> Result<(), Problem> {
+        let refused = |detail| {
+            Err(Problem::new(StatusCode::NOT_FOUND, "unknown_route", "Not on this port", detail))
+        };
+        let is_metrics = route == "/metrics";
+        if is_metrics && !self.serves_metrics {
+            refused("metrics_access is users, and this port accepts none; ask the client port")
+        } else if !(is_metrics || LIVENESS.contains(&route) || STATUS.contains(&route)) {
+            refused("this port serves only probes and metrics; ask the client port")
+        } else if method != Method::GET && method != Method::HEAD {
+            Err(Problem::method_not_allowed(method.as_str(), Some("GET, HEAD")))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_world::{Net as _, RealNet, Scope};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[test]
+    fn only_probes_and_metrics_of_all_routes_are_admitted() {
+        let probes = Probes::new(None, true);
+        for route in Route::all().map(|route| route.label().trim_end_matches('/')) {
+            let kinds = ["/health", "/livez", "/readyz", "/version", "/metrics"];
+            let is_probe = kinds.iter().any(|kind| route.starts_with(kind));
+            assert_eq!(probes.admit(&Method::GET, route).is_ok(), is_probe, "{route}");
+            assert!(probes.admit(&Method::POST, route).is_err(), "{route}");
+        }
+        assert!(Probes::new(None, false).admit(&Method::GET, "/metrics").is_err());
+    }
+
+    #[tokio::test]
+    async fn a_starting_node_is_live_and_not_ready_however_many_clients_are_silent() {
+        let test = async {
+            let listener = RealNet.bind("127.0.0.1:0").await.expect("binds");
+            let address = listener.local_addr().expect("is bound").to_string();
+            let probes = Probes::new(Some(listener), true);
+            let asking = async {
+                let mut silent = Vec::new();
+                for _client in 0..=CONNECTIONS_MAX {
+                    silent.push(RealNet.connect(&address).await.expect("connects"));
+                }
+                for (path, status) in [("/livez", 200), ("/readyz", 503), ("/v1/kv/a", 404)] {
+                    let mut stream = RealNet.connect(&address).await.expect("connects");
+                    let request = format!("GET {path} HTTP/1.1\r\n\r\n");
+                    stream.write_all(request.as_bytes()).await.expect("sends");
+                    let mut said = String::new();
+                    stream.read_to_string(&mut said).await.expect("answers and closes");
+                    assert!(said.starts_with(&format!("HTTP/1.1 {status}")), "{path}: {said}");
+                }
+                assert!(silent[0].read_u8().await.is_err(), "the oldest is closed");
+            };
+            tokio::select! {
+                in_time = timeout(CONNECTION_MAX / 2, asking) => in_time.expect("no wait"),
+                never = probes.serve() => match never {},
+            }
+        };
+        Scope::production().run(Box::pin(test)).await;
+    }
+}
