@@ -36,6 +36,8 @@ spec:
       message: set podManagementPolicy to Parallel, or the first pod waits for the others for ever
     - expression: object.spec.?volumeClaimTemplates.orValue([]).size() > 0
       message: add a volumeClaimTemplate, or the data is lost with the pods
+    - expression: object.spec.?persistentVolumeClaimRetentionPolicy.?whenScaled.orValue('') != 'Delete'
+      message: set whenScaled to Retain, or scaling to 0 deletes all data
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

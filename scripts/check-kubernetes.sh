@@ -53,6 +53,7 @@ cp -r deploy/kubernetes "$work"
 refuses '/name: MAINSTAY_NAME/d' "set MAINSTAY_NAME"
 refuses 's|value: /data/node|value: ""|' "set MAINSTAY_DATA_DIR"
 refuses '/podManagementPolicy/d' "set podManagementPolicy"
+refuses 's/whenScaled: Retain/whenScaled: Delete/' "set whenScaled to Retain"
 refuses '/MAINSTAY_BOOTSTRAP/,/MAINSTAY_JOIN/d' "set MAINSTAY_BOOTSTRAP or MAINSTAY_JOIN"
 
 kube apply --kustomize deploy/kubernetes >/dev/null

@@ -35,4 +35,9 @@ for one in objects:
         if not labels or not labels.items() <= pods["metadata"]["labels"].items():
             sys.exit(f"FAIL  the {one['kind']} {one['metadata']['name']} does not select the pods")
 print("ok    every selector finds the pods")
+
+spec = next(one for one in objects if one["kind"] == "StatefulSet")["spec"]
+if spec.get("persistentVolumeClaimRetentionPolicy", {}).get("whenScaled") == "Delete":
+    sys.exit("FAIL  scaling to 0 would delete all data; set whenScaled to Retain")
+print("ok    scaling keeps the volumes")
 PYTHON

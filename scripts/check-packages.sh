@@ -44,6 +44,7 @@ serves() { # NAME COMMAND...: a node started with COMMAND takes a write and ends
 
 (cd "$packages" && sha256sum --quiet --check SHA256SUMS)
 jq -e '.bomFormat == "CycloneDX" and (.components | length) > 50' "$packages"/*.cdx.json >/dev/null
+jq -e 'any(.components[]; .name == "libc6")' "$packages"/*.cdx.json >/dev/null
 
 mkdir "$work/tarball"
 tar --extract --directory "$work/tarball" --strip-components 2 --file "$packages"/*.tar.gz
@@ -52,15 +53,19 @@ serves tarball env MAINSTAY_DATA_DIR="$work/tarball-data" "$work/tarball/mainsta
 
 dpkg-deb --extract "$packages"/*.deb "$work/deb"
 test -s "$work/deb/usr/share/man/man1/mainstay.1.gz"
+[[ "$(dpkg-deb --field "$packages"/*.deb Depends)" == *ca-certificates* ]]
 serves deb env MAINSTAY_DATA_DIR="$work/deb-data" "$work/deb/usr/bin/mainstay" serve
 
 mkdir "$work/image" "$work/root"
 tar --extract --directory "$work/image" --file "$packages"/*.oci.tar
 manifest="$(jq -r '.manifests[0].digest | sub(":"; "/")' "$work/image/index.json")"
 layer="$(jq -r '.layers[0].digest | sub(":"; "/")' "$work/image/blobs/$manifest")"
-tar --extract --directory "$work/root" --gunzip --file "$work/image/blobs/$layer"
+tar --extract --directory "$work/root" --gunzip --same-permissions --file "$work/image/blobs/$layer"
+[[ "$(stat -c %a "$work/root/tmp")" == 1777 ]]
 if ((EUID == 0)); then
-  serves image env MAINSTAY_DATA_DIR=/data/node \
+  # With an https collector, a node starts only if it finds the authorities of the image.
+  serves image env -u SSL_CERT_FILE -u SSL_CERT_DIR MAINSTAY_DATA_DIR=/data/node \
+    MAINSTAY_TRACE_URL="https://127.0.0.1:$port" \
     chroot --userspec=65532:65532 "$work/root" /usr/bin/mainstay serve
 else
   echo "skipped: running the image (chroot needs root)"

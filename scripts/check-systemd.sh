@@ -2,7 +2,7 @@
 # Installs the Debian package in a container with systemd, and follows deploy/README.md there: the node
 # starts, comes back after a kill with its data, and stops when the package is removed.
 #
-#   debootstrap --variant=minbase --include=systemd stable ROOT
+#   debootstrap --variant=minbase --include=systemd,ca-certificates stable ROOT
 #   scripts/check-systemd.sh PACKAGE.deb ROOT
 #
 # It needs root and systemd-nspawn. The container is a copy of ROOT and has no network but loopback.

@@ -4,9 +4,9 @@
 #   scripts/package.sh --binary PROGRAM --into DIR
 #
 # scripts/build-dist.sh calls it with the shipped program. It needs no container engine: the image is
-# written as an OCI layout that `docker load` and `podman load` read. The same commit and program give
-# the same files. It needs dpkg-deb, jq and objdump, and cargo for the SBOM. scripts/check-packages.sh
-# starts a node from each package.
+# written as an OCI layout that `docker load` and `podman load` read. The same commit, program and
+# system give the same files. It needs Debian or Ubuntu with ca-certificates, jq and objdump, and cargo
+# for the SBOM. scripts/check-packages.sh starts a node from each package.
 
 set -euo pipefail
 
@@ -84,7 +84,7 @@ Maintainer: The Mainstay developers <mainstay@localhost>
 Section: database
 Priority: optional
 Installed-Size: $(du -sk --exclude DEBIAN "$deb" | cut -f 1)
-Depends: libc6 (>= ${glibc#GLIBC_}), libgcc-s1, passwd
+Depends: libc6 (>= ${glibc#GLIBC_}), libgcc-s1, passwd, ca-certificates
 Description: Raft-replicated coordination store
  Keys, leases, locks, watches and transactions on three or five nodes. Clients of
  etcd use it unchanged.
@@ -113,13 +113,17 @@ dpkg-deb --root-owner-group -Zgzip --build "$deb" "$into/mainstay_${version}_$ar
 
 # ---- the container image ------------------------------------------------------------------------
 
-# The program, the libraries that it needs, and a folder for data that its user owns.
+# The program, the libraries that it needs, the public certificate authorities, a temporary folder,
+# and a folder for data that its user owns.
 root="$work/root"
 install -D -m 755 "$program" "$root/usr/bin/mainstay"
 ldd "$program" | grep -o '/[^ ]*' | sort -u | while read -r library; do
   install -D -m 755 "$(realpath "$library")" "$root$library"
 done
-mkdir -p "$root/etc" "$root/tmp" "$root/data"
+mkdir -p "$root/etc/ssl/certs" "$root/data"
+install -d -m 1777 "$root/tmp"
+# Not the bundle in /etc/ssl, which also has the authorities that were added on this machine.
+LC_ALL=C awk 1 /usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
 echo "mainstay:x:65532:65532::/data:/usr/bin/mainstay" >"$root/etc/passwd"
 echo "mainstay:x:65532:" >"$root/etc/group"
 echo "hosts: files dns" >"$root/etc/nsswitch.conf"
@@ -175,18 +179,25 @@ pack "$image" >"$into/mainstay-$version-$arch.oci.tar"
 
 # ---- what it consists of ------------------------------------------------------------------------
 
-# CycloneDX, from the crates that are linked into the program.
+# CycloneDX, from the crates that are linked into the program and the packages that the image copies.
+system="$(dpkg-query --show --showformat '${Package} ${Version}\n' \
+  ca-certificates "libc6:$arch" "libgcc-s1:$arch")"
+# shellcheck source=/dev/null
+vendor="$(source /etc/os-release && echo "$ID")"
 cargo tree --locked --quiet -p mainstay-cli --edges normal --prefix none --format '{p}|{l}' |
   sed 's/ (\*)//; s/ (proc-macro)//; s/ (\/[^)]*)//' | sort -u |
-  jq --raw-input --slurp --arg version "$version" '{
+  jq --raw-input --slurp --arg version "$version" --arg system "$system" --arg vendor "$vendor" '{
     bomFormat: "CycloneDX", specVersion: "1.5", version: 1,
     metadata: {component: {type: "application", name: "mainstay", version: $version,
       licenses: [{expression: "Apache-2.0"}]}},
-    components: [split("\n")[] | select(length > 0) | split("|") as [$crate, $license]
+    components: ([split("\n")[] | select(length > 0) | split("|") as [$crate, $license]
       | ($crate | split(" ")) as [$name, $tagged] | ($tagged | ltrimstr("v")) as $number
       | {type: "library", name: $name, version: $number, purl: "pkg:cargo/\($name)@\($number)"}
         + (if $license == "" or $license == null then {}
-           else {licenses: [{expression: ($license | gsub("/"; " OR "))}]} end)]}' \
+           else {licenses: [{expression: ($license | gsub("/"; " OR "))}]} end)]
+      + [$system | split("\n")[] | split(" ") as [$name, $number]
+        | {type: "library", name: $name, version: $number,
+           purl: "pkg:deb/\($vendor)/\($name)@\($number | @uri)"}])}' \
   >"$into/mainstay-$version.cdx.json"
 
 (cd "$into" && find . -maxdepth 1 -type f ! -name SHA256SUMS -printf '%P\n' | sort | xargs sha256sum >SHA256SUMS)

@@ -11,6 +11,7 @@ x-node: &node
   # A stopping node hands over leadership and finishes running requests, for up to 30 s.
   stop_grace_period: 60s
   read_only: true
+  tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   healthcheck: {test: [CMD, mainstay, health], interval: 5s, timeout: 6s, start_period: 30s}

@@ -1,5 +1,5 @@
-# Only the nodes reach the peer port. Clients are let in from the namespace of the cluster;
-# an overlay admits others.
+# Only the nodes reach the peer port. Clients and Prometheus are let in from the namespace of the
+# cluster; an overlay admits others.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -11,4 +11,4 @@ spec:
     - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: mainstay}}}]
       ports: [{port: peer}]
     - from: [{podSelector: {}}]
-      ports: [{port: client}]
+      ports: [{port: client}, {port: metrics}]

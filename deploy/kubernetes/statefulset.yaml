@@ -10,13 +10,13 @@ spec:
   podManagementPolicy: Parallel
   # A restarted node catches up before the next one is restarted.
   minReadySeconds: 10
-  # Nothing is lost with a volume of a node that was scaled away: the others have all data.
-  persistentVolumeClaimRetentionPolicy: {whenScaled: Delete, whenDeleted: Retain}
+  # Scaling to 0 pauses the cluster. With `Delete` it would delete every copy of the data.
+  persistentVolumeClaimRetentionPolicy: {whenScaled: Retain, whenDeleted: Retain}
   template:
     metadata:
       annotations:
         prometheus.io/scrape: "true"
-        prometheus.io/port: "2379"
+        prometheus.io/port: "2381"
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -48,6 +48,8 @@ spec:
             - {name: MAINSTAY_DATA_DIR, value: /data/node}
             - {name: MAINSTAY_CLIENT_ADDR, value: "0.0.0.0:2379"}
             - {name: MAINSTAY_PEER_ADDR, value: "0.0.0.0:2380"}
+            # Probes and metrics stay in plain text when the other ports get TLS.
+            - {name: MAINSTAY_METRICS_ADDR, value: "0.0.0.0:2381"}
             - name: MAINSTAY_ADVERTISE_CLIENT_URLS
               value: http://$(MAINSTAY_NAME).mainstay-nodes:2379
             - name: MAINSTAY_ADVERTISE_PEER_ADDR
@@ -64,6 +66,7 @@ spec:
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
+            - {name: metrics, containerPort: 2381}
           # The quota of a new cluster follows the limit of memory: a quarter of it.
           resources:
             requests: {cpu: 500m, memory: 1Gi}
@@ -74,12 +77,12 @@ spec:
             capabilities: {drop: [ALL]}
           # Ready means: part of the cluster, and a leader with a quorum is known.
           readinessProbe:
-            httpGet: {path: /readyz, port: client}
+            httpGet: {path: /readyz, port: metrics}
             periodSeconds: 2
             failureThreshold: 2
           # Alive means: the process answers, also while it reads a long log or has no quorum.
           livenessProbe:
-            httpGet: {path: /livez, port: client}
+            httpGet: {path: /livez, port: metrics}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
@@ -87,6 +90,10 @@ spec:
           lifecycle: {preStop: {sleep: {seconds: 5}}}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: tmp, mountPath: /tmp}
+      # The root file system is read-only, and `import-etcd` buffers its data in /tmp.
+      volumes:
+        - {name: tmp, emptyDir: {}}
   volumeClaimTemplates:
     - metadata:
         name: data
