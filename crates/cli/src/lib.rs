@@ -24,6 +24,7 @@ mod exit;
 mod log;
 mod output;
 mod point_in_time;
+mod process_tree;
 mod screen;
 mod table;
 
@@ -44,6 +45,9 @@ use crate::{
 /// The exit codes are documented in `docs/cli.md`.
 #[must_use]
 pub fn main() -> ExitCode {
+    if let Some(exit) = process_tree::run_supervisor() {
+        return exit;
+    }
     let matches = arguments::command_line().try_get_matches().unwrap_or_else(|error| refuse(error));
     let parsed = Arguments::from_arg_matches(&matches);
     let arguments = parsed.unwrap_or_else(|error| refuse(error));

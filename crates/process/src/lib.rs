@@ -5,16 +5,19 @@
 //! programs must not depend on it.
 
 mod background_writer;
+mod descendants;
 mod event_loop;
 mod log;
 mod os;
 mod rotated_file;
 
 pub use background_writer::{BackgroundWriter, TellLost};
+pub use descendants::descendants;
 pub use event_loop::{block_on, on_one_thread};
 pub use log::Log;
 pub use os::{
-    Signal, cpu_time, die_with_parent, send_signal, survive_file_size_limits, use_small_pages,
+    Reaped, Signal, adopt_orphans, cpu_time, die_with_parent, leave_session, reap, send_signal,
+    signal_at_parent_death, survive_file_size_limits, use_small_pages,
 };
 pub use rotated_file::RotatedFile;
 

@@ -1,11 +1,14 @@
-//! Process functions that the standard library lacks: children that die with their parent, signals,
-//! and the used CPU time.
+//! Process functions that the standard library lacks: children that die with their parent, orphans,
+//! signals, and the used CPU time.
 //!
 //! This module contains all unsafe code of this crate. Each unsafe block calls a function of the C
 //! library that keeps no pointers to memory of the program.
 #![expect(unsafe_code, reason = "calls of the C library that no safe crate of the house wraps")]
 
-use std::{io, mem::MaybeUninit, time::Duration};
+use std::{
+    io, mem::MaybeUninit, os::unix::process::ExitStatusExt as _, process::ExitStatus,
+    time::Duration,
+};
 
 use tokio::process::Command;
 
@@ -37,6 +40,59 @@ pub fn die_with_parent(command: &mut Command) {
     }
     #[cfg(not(target_os = "linux"))]
     let _no_such_signal = command;
+}
+
+/// Makes the kernel send `signal` to this process when the thread that started it ends. Only Linux
+/// supports this.
+pub fn signal_at_parent_death(signal: Signal) {
+    #[cfg(target_os = "linux")]
+    {
+        // SAFETY: the call takes numbers only. It fails only for a signal that does not exist.
+        let _valid = unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, signal.number()) };
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _no_such_call = signal;
+}
+
+/// Makes this process the parent of every descendant whose own parent ends, so that none can leave
+/// its tree. Only Linux supports this.
+pub fn adopt_orphans() {
+    #[cfg(target_os = "linux")]
+    {
+        // SAFETY: the call takes numbers only.
+        let _unsupported = unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) };
+    }
+}
+
+/// Moves this process out of its process group and session, and away from their terminal. Its
+/// present children stay there. Nothing changes if it leads its group.
+pub fn leave_session() {
+    // SAFETY: the call takes no arguments.
+    let _leads_its_group = unsafe { libc::setsid() };
+}
+
+/// The result of [`reap`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reaped {
+    /// The child with this process id has ended.
+    Ended(u32, ExitStatus),
+    /// All children are running.
+    Running,
+    /// This process has no children.
+    NoChildren,
+}
+
+/// Collects any one child that has ended, without waiting.
+pub fn reap() -> Reaped {
+    let mut status = 0;
+    // SAFETY: `status` is a valid place for the answer.
+    let pid = unsafe { libc::waitpid(-1, &raw mut status, libc::WNOHANG) };
+    match u32::try_from(pid) {
+        Ok(0) => Reaped::Running,
+        Ok(pid) => Reaped::Ended(pid, ExitStatus::from_raw(status)),
+        // A call that does not wait is not interrupted, so this is ECHILD.
+        Err(_negative) => Reaped::NoChildren,
+    }
 }
 
 /// Disables transparent huge pages for this process.
@@ -74,6 +130,10 @@ pub enum Signal {
     Stop,
     /// SIGCONT: resumes the process.
     Continue,
+    /// SIGUSR1.
+    User1,
+    /// SIGUSR2.
+    User2,
 }
 
 impl Signal {
@@ -86,6 +146,8 @@ impl Signal {
             Self::Kill => libc::SIGKILL,
             Self::Stop => libc::SIGSTOP,
             Self::Continue => libc::SIGCONT,
+            Self::User1 => libc::SIGUSR1,
+            Self::User2 => libc::SIGUSR2,
         }
     }
 }

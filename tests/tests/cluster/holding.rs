@@ -1,5 +1,8 @@
 //! Tests `mainstay lock` and `mainstay elect`: commands that run while a lock or an office is held.
 
+#[cfg(target_os = "linux")]
+mod process_trees;
+
 use mainstay_tests::{Cluster, CommandLine, Operator, Signal, until};
 
 use crate::PROGRAM;
@@ -79,6 +82,8 @@ async fn elect_with_listen_prints_each_change_of_the_leader() {
     let office = ["elect", "--endpoints", &endpoints, "--value", "ann:80", "chair"];
     let mut elected = commands.start(&office);
     hears("\tann:80").await;
+    // The listener may know it first, and a candidate that still waits ends with another code.
+    until("the key", async || (!elected.stdout().is_empty()).then_some(()).ok_or("none")).await;
     elected.signal(Signal::Terminate);
     assert_eq!(elected.exit_code().await, 0);
     hears("nobody is elected").await;

@@ -2,14 +2,13 @@
 //!
 //! The command gets the fencing token in its environment, and this program ends with the command's
 //! exit code. Signals are passed on. If the lease may have ended, another program may soon be first:
-//! the command is told to stop at once, and killed when the rest of the lease is over. It is also
-//! killed if this program is.
+//! the command and all that it has started are told to stop at once, and killed when the rest of the
+//! lease is over. The lock is given back only when that whole [`ProcessTree`] has ended.
 
 use std::{
     ffi::{OsStr, OsString},
-    io::{self, ErrorKind, IsTerminal as _},
-    os::unix::{ffi::OsStrExt as _, process::ExitStatusExt as _},
-    process::ExitStatus,
+    io::{self, IsTerminal as _},
+    os::unix::ffi::OsStrExt as _,
     time::Duration,
 };
 
@@ -17,18 +16,15 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use clap::Args;
 use mainstay_client::{CallError, Candidacy, Client, Lock, LockRequest, Office, QueueError};
-use mainstay_process::{Signal, die_with_parent, send_signal};
-use mainstay_world::{BoxFuture, sleep, timeout};
-use tokio::{
-    process::{Child, Command},
-    signal::unix::{Signal as SignalStream, SignalKind, signal},
-};
+use mainstay_process::Signal;
+use mainstay_world::{BoxFuture, sleep};
 
 use crate::{
     complaint::note,
     encoding::{escaped, parse_duration},
     exit::{Exit, Interrupted},
     output::Output,
+    process_tree::{ENDING, ProcessTree, Signals},
     screen::{self, Screen},
 };
 
@@ -39,13 +35,6 @@ const LEAVING_MAX: Duration = Duration::from_millis(250);
 /// The share of the time to live between the loss of the lease, as this program sees it, and the
 /// earliest time at which another program can be first: one over this.
 const REST_OF_THE_LEASE: u32 = 10;
-
-/// The exit codes of shells for a command that does not exist or cannot be executed.
-const NOT_FOUND: u8 = 127;
-const NOT_EXECUTABLE: u8 = 126;
-
-/// Added to the number of the signal that ended a command, as in shells.
-const BY_SIGNAL: i32 = 128;
 
 #[derive(Debug, Args)]
 #[command(
@@ -187,7 +176,7 @@ async fn hold(
     tenure: &TenureArguments,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let mut signals = Signals::new()?;
+    let mut signals = Signals::new(&ENDING).context("listen for signals")?;
     let waited = tokio::select! {
         held = waiting => held.map_err(explained),
         signal = signals.next() => Err(Interrupted(signal.number()).into()),
@@ -200,13 +189,10 @@ async fn hold(
             return Err(error);
         }
     };
-    let exit = match tenure.command.split_first() {
-        Some((program, words)) => {
-            let mut command = Command::new(program);
-            command.args(words);
-            run(command, &held, tenure.ttl / REST_OF_THE_LEASE, &mut signals, output).await
-        }
-        None => stay(&held, &mut signals, output).await,
+    let exit = if tenure.command.is_empty() {
+        stay(&held, &mut signals, output).await
+    } else {
+        run(&tenure.command, &held, tenure.ttl / REST_OF_THE_LEASE, &mut signals, output).await
     };
     let was_lost = matches!(exit, Ok(Exit::Unavailable));
     if let Err(error) = held.give_back().await
@@ -219,40 +205,37 @@ async fn hold(
 
 /// Runs the command until it ends or the lease is lost.
 async fn run(
-    mut command: Command,
+    command: &[OsString],
     held: &Held,
     rest_of_the_lease: Duration,
     signals: &mut Signals,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    command
-        .env("MAINSTAY_FENCING_TOKEN", held.token().to_string())
-        .env("MAINSTAY_LOCK_KEY", OsStr::from_bytes(held.key()));
-    die_with_parent(&mut command);
-    let mut child = match command.spawn() {
-        Ok(child) => child,
-        Err(error) => {
-            let program = command.as_std().get_program().to_string_lossy().into_owned();
-            note(&format!("error: {program} cannot be run: {error}"), output);
-            let is_missing = error.kind() == ErrorKind::NotFound;
-            return Ok(Exit::Command(if is_missing { NOT_FOUND } else { NOT_EXECUTABLE }));
-        }
-    };
+    let token = held.token().to_string();
+    let variables = [
+        ("MAINSTAY_FENCING_TOKEN", OsStr::new(&token)),
+        ("MAINSTAY_LOCK_KEY", OsStr::from_bytes(held.key())),
+    ];
+    let mut tree = ProcessTree::start(command, variables, output).context("start the command")?;
     loop {
         tokio::select! {
-            status = child.wait() => {
-                return Ok(Exit::Command(code(status.context("wait for the command")?)));
-            }
+            code = tree.wait() => return Ok(Exit::Command(code.context("wait for the command")?)),
             () = held.lost() => {
                 note(
                     "the lease could not be renewed in time or has ended, so another program may soon \
                      be first: the command is told to stop",
                     output,
                 );
-                stop(&mut child, rest_of_the_lease).await?;
+                if !tree.stop(rest_of_the_lease).await.context("stop the command")? {
+                    note(
+                        "some processes of the command cannot be killed and may run beside the \
+                         next holder; they may belong to another user",
+                        output,
+                    );
+                }
                 return Ok(Exit::Unavailable);
             }
-            signal = signals.next() => pass_on(signal, &child),
+            signal = signals.next() => pass_on(signal, &tree),
         }
     }
 }
@@ -277,30 +260,12 @@ async fn stay(held: &Held, signals: &mut Signals, output: Output) -> anyhow::Res
     }
 }
 
-/// Tells the command to stop, and kills it after `patience`.
-async fn stop(child: &mut Child, patience: Duration) -> io::Result<()> {
-    if let Some(pid) = child.id() {
-        // It may have ended by itself.
-        let _gone = send_signal(pid, Signal::Terminate);
-    }
-    if timeout(patience, child.wait()).await.is_err() {
-        child.kill().await?;
-    }
-    Ok(())
-}
-
-fn pass_on(signal: Signal, child: &Child) {
+fn pass_on(signal: Signal, tree: &ProcessTree) {
     // A terminal sends Ctrl-C to the command, too.
     let has_it = signal == Signal::Interrupt && io::stdin().is_terminal();
-    if let Some(pid) = child.id().filter(|_pid| !has_it) {
-        let _gone = send_signal(pid, signal);
+    if !has_it {
+        tree.signal(signal);
     }
-}
-
-/// The exit code of a command as shells report it.
-fn code(status: ExitStatus) -> u8 {
-    let code = status.code().or_else(|| Some(BY_SIGNAL + status.signal()?));
-    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
 }
 
 /// Unwraps the error of a request, so that it is explained as for other commands.
@@ -309,39 +274,5 @@ fn explained(error: QueueError) -> anyhow::Error {
         QueueError::Call(error) => error.into(),
         QueueError::Watch(error) => error.into(),
         error @ (QueueError::Taken { .. } | QueueError::Lost) => error.into(),
-    }
-}
-
-/// The signals that end programs.
-struct Signals([(Signal, SignalStream); 3]);
-
-impl Signals {
-    fn new() -> anyhow::Result<Self> {
-        let of = |kind| signal(kind).context("listen for signals");
-        Ok(Self([
-            (Signal::Interrupt, of(SignalKind::interrupt())?),
-            (Signal::Terminate, of(SignalKind::terminate())?),
-            (Signal::HangUp, of(SignalKind::hangup())?),
-        ]))
-    }
-
-    async fn next(&mut self) -> Signal {
-        let [(one, ones), (two, twos), (three, threes)] = &mut self.0;
-        tokio::select! {
-            _ = ones.recv() => *one,
-            _ = twos.recv() => *two,
-            _ = threes.recv() => *three,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_exit_code_of_a_command_follows_the_shell_convention() {
-        assert_eq!(code(ExitStatus::from_raw(3 << 8)), 3);
-        assert_eq!(code(ExitStatus::from_raw(libc::SIGKILL)), 137);
     }
 }
