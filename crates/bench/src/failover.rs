@@ -91,7 +91,7 @@ impl Writer {
     /// Sends one write. If it is not acknowledged, returns false and changes to the next endpoint.
     async fn attempt(&mut self, plan: &Plan) -> bool {
         let endpoint = plan.endpoint(self.place);
-        let mut request = Request::put(endpoint.address(), &self.value);
+        let mut request = Request::put(&plan.headers(self.place), &self.value);
         let key = self.random.below(plan.keys);
         let written = timeout(ATTEMPT, async {
             let open = match self.connection.take() {

@@ -174,10 +174,10 @@ enum Done {
 impl Client {
     fn new(index: usize, shared: Arc<Shared>) -> Self {
         let plan = &shared.plan;
-        let host = plan.endpoint(index).address();
+        let headers = plan.headers(index);
         let value = value(plan.value_size);
-        let get = Request::get(host, plan.mode == Mode::StaleGet);
-        let put = Request::put(host, &value);
+        let get = Request::get(&headers, plan.mode == Mode::StaleGet);
+        let put = Request::put(&headers, &value);
         Self {
             place: index,
             connection: None,
@@ -239,8 +239,9 @@ impl Client {
             Mode::Get | Mode::StaleGet => self.get.about(key),
             Mode::Mixed if self.random.below(10) < READS_OF_TEN => self.get.about(key),
             Mode::Cas => {
-                let host = self.shared.plan.endpoint(self.place).address();
-                return compare_and_set(connection, &mut self.get, host, key, &self.value).await;
+                let headers = self.shared.plan.headers(self.place);
+                return compare_and_set(connection, &mut self.get, &headers, key, &self.value)
+                    .await;
             }
             Mode::Put
             | Mode::Mixed
@@ -264,7 +265,7 @@ impl Client {
 async fn compare_and_set(
     connection: &mut Connection,
     get: &mut Request,
-    host: &str,
+    headers: &str,
     key: u64,
     value: &[u8],
 ) -> io::Result<Result<Done, String>> {
@@ -274,7 +275,8 @@ async fn compare_and_set(
         (404, _) => None,
         _ => return Ok(Err(refusal(connection, &read))),
     };
-    let written = connection.exchange(Request::put_over(host, revision, value).about(key)).await?;
+    let written =
+        connection.exchange(Request::put_over(headers, revision, value).about(key)).await?;
     Ok(match written.status {
         200 => Ok(Done::Conditional { is_committed: true }),
         409 | 412 => Ok(Done::Conditional { is_committed: false }),
@@ -332,6 +334,7 @@ mod tests {
         Plan {
             mode: Mode::Put,
             net: Network::default(),
+            credentials: None,
             endpoints: vec!["a:1".parse().expect("an endpoint")],
             clients: 4,
             threads: 1,

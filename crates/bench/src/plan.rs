@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
-use mainstay_client::Endpoint;
+use mainstay_client::{Credentials, Endpoint};
 
 use crate::connection::Network;
 
@@ -51,6 +51,8 @@ pub struct Plan {
     pub mode: Mode,
     /// The network on which clients connect.
     pub net: Network,
+    /// The user that clients log in as.
+    pub credentials: Option<Credentials>,
     /// The nodes; at least one.
     pub endpoints: Vec<Endpoint>,
     /// The number of clients.
@@ -75,6 +77,21 @@ impl Plan {
     /// The endpoint of a client. Clients are assigned to the endpoints in turn.
     pub(crate) fn endpoint(&self, client: usize) -> &Endpoint {
         &self.endpoints[client % self.endpoints.len()]
+    }
+
+    /// The header lines that every request of a client has: its host and its credentials.
+    pub(crate) fn headers(&self, client: usize) -> String {
+        let authorization = self.credentials.as_ref().map(|credentials| {
+            format!(
+                "authorization: {}\r\n",
+                String::from_utf8_lossy(credentials.header().as_bytes())
+            )
+        });
+        format!(
+            "host: {}\r\n{}",
+            self.endpoint(client).address(),
+            authorization.unwrap_or_default()
+        )
     }
 }
 

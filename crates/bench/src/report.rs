@@ -210,6 +210,7 @@ mod tests {
         let plan = Plan {
             mode: Mode::Cas,
             net: Network::default(),
+            credentials: None,
             endpoints: vec!["a:1".parse().expect("an endpoint")],
             clients: 8,
             threads: 1,

@@ -34,7 +34,7 @@ impl Random {
     }
 }
 
-/// One request as bytes.
+/// One request as bytes. `common` stands for the header lines of [`Plan::headers`](crate::Plan).
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
     bytes: Vec<u8>,
@@ -42,30 +42,30 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    pub(crate) fn get(host: &str, is_stale: bool) -> Self {
+    pub(crate) fn get(common: &str, is_stale: bool) -> Self {
         let query = if is_stale { "?consistency=stale" } else { "" };
-        Self::new("GET", query, host, "", b"")
+        Self::new("GET", query, common, "", b"")
     }
 
-    pub(crate) fn put(host: &str, value: &[u8]) -> Self {
-        Self::new("PUT", "", host, &format!("content-length: {}\r\n", value.len()), value)
+    pub(crate) fn put(common: &str, value: &[u8]) -> Self {
+        Self::new("PUT", "", common, &format!("content-length: {}\r\n", value.len()), value)
     }
 
     /// A put on the condition that the key has this mod revision, or does not exist (`None`).
-    pub(crate) fn put_over(host: &str, revision: Option<u64>, value: &[u8]) -> Self {
+    pub(crate) fn put_over(common: &str, revision: Option<u64>, value: &[u8]) -> Self {
         let condition = match revision {
             Some(revision) => format!("if-match: \"{revision}\"\r\n"),
             None => "if-none-match: *\r\n".to_owned(),
         };
         let headers = format!("{condition}content-length: {}\r\n", value.len());
-        Self::new("PUT", "", host, &headers, value)
+        Self::new("PUT", "", common, &headers, value)
     }
 
-    fn new(method: &str, query: &str, host: &str, headers: &str, body: &[u8]) -> Self {
+    fn new(method: &str, query: &str, common: &str, headers: &str, body: &[u8]) -> Self {
         let start = format!("{method} /v1/kv/{PREFIX}");
         let key_at = start.len();
         let mut bytes = start.into_bytes();
-        let head = format!("{:0DIGITS$}{query} HTTP/1.1\r\nhost: {host}\r\n{headers}\r\n", 0);
+        let head = format!("{:0DIGITS$}{query} HTTP/1.1\r\n{common}{headers}\r\n", 0);
         bytes.extend_from_slice(head.as_bytes());
         bytes.extend_from_slice(body);
         Self { bytes, key_at }
@@ -96,12 +96,12 @@ mod tests {
 
     #[test]
     fn a_request_is_prebuilt_except_for_its_key() {
-        let mut put = Request::put("a:1", b"value");
+        let mut put = Request::put("host: a:1\r\n", b"value");
         let text =
             "PUT /v1/kv/bench/00012345 HTTP/1.1\r\nhost: a:1\r\ncontent-length: 5\r\n\r\nvalue";
         assert_eq!(put.about(12_345), text.as_bytes());
         assert_eq!(put.about(99_999_999), text.replace("00012345", "99999999").as_bytes());
-        let mut get = Request::get("a:1", true);
+        let mut get = Request::get("host: a:1\r\n", true);
         let text = "GET /v1/kv/bench/00000007?consistency=stale HTTP/1.1\r\nhost: a:1\r\n\r\n";
         assert_eq!(get.about(7), text.as_bytes());
     }
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn a_conditional_put_names_the_revision_or_its_absence() {
         let over = |revision| {
-            let mut request = Request::put_over("a:1", revision, b"");
+            let mut request = Request::put_over("host: a:1\r\n", revision, b"");
             String::from_utf8(request.about(1).to_vec()).expect("text")
         };
         assert!(over(Some(7)).contains("\r\nif-match: \"7\"\r\n"));

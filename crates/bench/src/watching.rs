@@ -91,7 +91,7 @@ async fn write(shared: Arc<Shared>) {
         let sent_us = shared.start.elapsed().as_micros();
         content[..STAMP_DIGITS].copy_from_slice(format!("{sent_us:0STAMP_DIGITS$}").as_bytes());
         let endpoint = plan.endpoint(place);
-        let mut request = Request::put(endpoint.address(), &content);
+        let mut request = Request::put(&plan.headers(place), &content);
         let written = timeout(plan.timeout, async {
             let open = match connection.take() {
                 Some(open) => open,

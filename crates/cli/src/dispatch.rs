@@ -34,6 +34,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Backup(backup) => {
             on_all_cores(backup::run(backup, &cluster.client()?, cluster.output))
         }
+        Command::ImportEtcd(import) => on_one_thread(Box::pin(import_etcd::run(import, &cluster))),
         Command::Tls(arguments) => tls::run(&arguments),
         command => on_one_thread(run_client(command, cluster)),
     }
@@ -67,8 +68,7 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
         Command::Protection(arguments) => protection::run(&arguments, &client, output).await,
         Command::Health(health) => health::run(&health, &client, output).await,
         Command::Doctor(doctor) => doctor::run(doctor, &client, output).await,
-        Command::ImportEtcd(import) => Box::pin(import_etcd::run(import, &cluster)).await,
-        Command::Bench(bench) => Box::pin(bench::run(bench, &cluster)).await,
+        Command::Bench(bench) => Box::pin(bench::run(bench, &client, &cluster)).await,
         Command::Dev(_)
         | Command::Serve(_)
         | Command::Completion(_)
@@ -77,6 +77,7 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
         | Command::Recover(_)
         | Command::Restore(_)
         | Command::RestoreKeys(_)
+        | Command::ImportEtcd(_)
         | Command::Tls(_)
         | Command::Backup(_) => unreachable!("these commands have runtimes of their own"),
     }

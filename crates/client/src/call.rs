@@ -24,7 +24,7 @@ use std::{
 use bytes::Bytes;
 use http::{
     HeaderName, HeaderValue, Method, Request, StatusCode,
-    header::{CONTENT_TYPE, HOST},
+    header::{AUTHORIZATION, CONTENT_TYPE, HOST},
 };
 use http_body_util::Full;
 use mainstay_api::{Problem, ReadOnly, TookEffect};
@@ -147,9 +147,11 @@ impl Call {
         !self.is_read() && self.path.starts_with("/v1/leases/")
     }
 
-    /// The request for one endpoint, with the timeout `wait`.
+    /// The request for one endpoint, with the timeout `wait`. Every request of a client is made here,
+    /// so none lacks its credentials.
     pub(crate) fn request(
         &self,
+        client: &Shared,
         endpoint: &Endpoint,
         wait: Duration,
     ) -> Result<Request<Full<Bytes>>, Failure> {
@@ -160,6 +162,9 @@ impl Call {
             .header(TIMEOUT_MS, node_timeout_ms(wait));
         for (name, value) in &self.headers {
             builder = builder.header(name, value);
+        }
+        if let Some(credentials) = &client.credentials {
+            builder = builder.header(AUTHORIZATION, credentials.header());
         }
         builder
             .body(Full::new(self.body.clone()))
@@ -300,7 +305,7 @@ impl Shared {
             Repeat::Twice => remaining,
             Repeat::Read | Repeat::Recognised => remaining.min(self.options.attempt_timeout),
         };
-        let request = self.sign(call.request(transport.endpoint(), wait)?);
+        let request = call.request(self, transport.endpoint(), wait)?;
         let attempt = transport.circuit.begin(Instant::now());
         let answer = transport.exchange(request, wait, call.is_urgent()).await;
         if let Some(state) = transport.circuit.end(attempt, answer.as_ref().err(), Instant::now()) {

@@ -2,7 +2,6 @@
 
 use std::{fmt, sync::Arc};
 
-use http::Request;
 use mainstay_resilience::RetryBudget;
 use mainstay_world::{Buggify, Instant, Net};
 
@@ -21,7 +20,7 @@ pub struct Client {
 /// The state shared by the clones of a client.
 pub(crate) struct Shared {
     pub(crate) options: ClientOptions,
-    credentials: Option<Credentials>,
+    pub(crate) credentials: Option<Credentials>,
     pub(crate) net: Arc<dyn Net>,
     pub(crate) endpoints: Endpoints,
     pub(crate) retries: RetryBudget,
@@ -32,16 +31,6 @@ pub(crate) struct Shared {
     pub(crate) started: Instant,
     /// The session for writes without an origin; opened when first needed.
     pub(crate) numbering: tokio::sync::Mutex<Option<Numbering>>,
-}
-
-impl Shared {
-    /// Adds the credentials, if there are any.
-    pub(crate) fn sign<B>(&self, mut request: Request<B>) -> Request<B> {
-        if let Some(credentials) = &self.credentials {
-            credentials.sign(&mut request);
-        }
-        request
-    }
 }
 
 impl Client {
@@ -88,6 +77,12 @@ impl Client {
     #[must_use]
     pub fn options(&self) -> &ClientOptions {
         &self.shared.options
+    }
+
+    /// The user that the client logs in as.
+    #[must_use]
+    pub fn credentials(&self) -> Option<&Credentials> {
+        self.shared.credentials.as_ref()
     }
 
     /// The endpoints known at present: the configured and the discovered ones.

@@ -1,7 +1,7 @@
 //! The user that a client logs in as.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use http::{HeaderValue, Request, header::AUTHORIZATION};
+use http::HeaderValue;
 
 /// A user name with its password, sent with every request.
 ///
@@ -31,9 +31,10 @@ impl Credentials {
         Self(value)
     }
 
-    /// Adds the credentials to a request.
-    pub(crate) fn sign<B>(&self, request: &mut Request<B>) {
-        request.headers_mut().insert(AUTHORIZATION, self.0.clone());
+    /// The value of the header `Authorization`. It contains the password.
+    #[must_use]
+    pub const fn header(&self) -> &HeaderValue {
+        &self.0
     }
 }
 
@@ -44,10 +45,8 @@ mod tests {
     #[test]
     fn credentials_are_sent_and_not_shown() {
         let credentials = Credentials::new("ann", "secret");
-        let mut request = Request::new(());
-        credentials.sign(&mut request);
-        assert_eq!(request.headers()[AUTHORIZATION], "Basic YW5uOnNlY3JldA==");
-        for shown in [format!("{credentials:?}"), format!("{request:?}")] {
+        assert_eq!(credentials.header(), "Basic YW5uOnNlY3JldA==");
+        for shown in [format!("{credentials:?}"), format!("{:?}", credentials.header())] {
             assert!(!shown.contains("YW5u"), "{shown}");
         }
     }

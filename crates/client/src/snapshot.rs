@@ -66,7 +66,7 @@ impl Client {
     }
 
     async fn snapshot_of(&self, node: &Transport, call: &Call) -> Result<SnapshotStream, Failure> {
-        let request = call.request(node.endpoint(), self.options().timeout)?;
+        let request = call.request(&self.shared, node.endpoint(), self.options().timeout)?;
         let response = node.stream(request, FIRST_BYTE_MAX).await?;
         let (head, body) = response.into_parts();
         if head.status != StatusCode::OK {

@@ -221,8 +221,7 @@ impl Watch {
         let wait = options.attempt_timeout;
         let deadline = Instant::now() + wait;
         let transport = &self.node;
-        let request = self.call().request(transport.endpoint(), wait)?;
-        let request = self.client.shared.sign(request);
+        let request = self.call().request(&self.client.shared, transport.endpoint(), wait)?;
         let response = transport.stream(request, wait).await?;
         let parser = Parser::new(options.watch_message_bytes_max);
         let (head, body) = response.into_parts();

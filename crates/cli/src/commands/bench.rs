@@ -7,6 +7,7 @@ use clap::Args;
 use mainstay_bench::{
     Mode, Network, PREFIX, Plan, Report, failover, interruption, measure, preload,
 };
+use mainstay_client::Client;
 
 use crate::{
     cluster_arguments::ClusterArguments,
@@ -64,7 +65,11 @@ pub(crate) struct BenchArguments {
     stop_pid: Option<u32>,
 }
 
-fn plan(arguments: &BenchArguments, cluster: &ClusterArguments) -> anyhow::Result<Plan> {
+fn plan(
+    arguments: &BenchArguments,
+    client: &Client,
+    cluster: &ClusterArguments,
+) -> anyhow::Result<Plan> {
     let keys = if arguments.mode == Mode::Cas { CAS_KEYS } else { KEYS };
     let clients = arguments.clients as usize;
     let cores = || thread::available_parallelism().map_or(1, NonZero::get);
@@ -72,6 +77,7 @@ fn plan(arguments: &BenchArguments, cluster: &ClusterArguments) -> anyhow::Resul
     Ok(Plan {
         mode: arguments.mode,
         net: Network(cluster.net()?),
+        credentials: client.credentials().cloned(),
         endpoints: cluster.endpoints(),
         clients,
         threads: threads.min(clients),
@@ -86,9 +92,10 @@ fn plan(arguments: &BenchArguments, cluster: &ClusterArguments) -> anyhow::Resul
 
 pub(crate) async fn run(
     arguments: BenchArguments,
+    client: &Client,
     cluster: &ClusterArguments,
 ) -> anyhow::Result<Exit> {
-    let plan = plan(&arguments, cluster)?;
+    let plan = plan(&arguments, client, cluster)?;
     for (pid, flag, mode) in [
         (arguments.kill_pid, "--kill-pid", Mode::Failover),
         (arguments.stop_pid, "--stop-pid", Mode::Freeze),
@@ -101,23 +108,27 @@ pub(crate) async fn run(
     let interrupted = match (plan.mode, arguments.kill_pid, arguments.stop_pid) {
         (Mode::FirstWrite, ..) => failover::first_write(&plan).await,
         (Mode::Gap, ..) => interruption::gap(&plan).await,
-        (Mode::Transfer, ..) => interruption::transfer(&plan, &cluster.client()?).await,
+        (Mode::Transfer, ..) => interruption::transfer(&plan, client).await,
         (_, Some(pid), _) => failover::run(&plan, pid).await,
         (_, _, Some(pid)) => interruption::freeze(&plan, pid).await,
-        (_, None, None) => return load(&plan, arguments.preload, cluster).await,
+        (_, None, None) => return load(&plan, arguments.preload, client, cluster.output).await,
     };
     crate::screen::line(&interrupted?.to_string())?;
     Ok(Exit::Done)
 }
 
-async fn load(plan: &Plan, preloads: bool, cluster: &ClusterArguments) -> anyhow::Result<Exit> {
-    let client = cluster.client()?;
+async fn load(
+    plan: &Plan,
+    preloads: bool,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
     // If the cluster cannot be reached, this reports it once, instead of a million failed requests.
     let members = client.cluster().await?.value.members.len();
     if members > plan.endpoints.len() {
         let (asked, all) = (plan.endpoints.len(), members);
         let text = format!("only {asked} of {all} members get load; list all in --endpoints");
-        note(&text, cluster.output);
+        note(&text, output);
     }
     if preloads || plan.mode.writes() {
         // Printed before the load, because a load that is interrupted or fills the store leaves
@@ -126,16 +137,16 @@ async fn load(plan: &Plan, preloads: bool, cluster: &ClusterArguments) -> anyhow
             "the written keys are kept for the next run; `mainstay del {PREFIX} --prefix` deletes \
              them"
         );
-        note(&text, cluster.output);
+        note(&text, output);
     }
     if preloads {
-        preload(plan, &client).await.context("write all keys first")?;
+        preload(plan, client).await.context("write all keys first")?;
     }
     if plan.duration.is_zero() {
         return Ok(Exit::Done);
     }
-    let report = measure(plan, &client).await?;
-    print(&report, cluster.output)?;
+    let report = measure(plan, client).await?;
+    print(&report, output)?;
     Ok(match report.operations() {
         0 => Exit::Unavailable,
         _ if report.is_broken() => Exit::Failed,
