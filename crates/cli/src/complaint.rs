@@ -7,7 +7,7 @@ use mainstay_client::{CallError, Failure, ReadOnly, TookEffect, WatchError};
 use serde::Serialize;
 
 use crate::{
-    encoding::legible,
+    encoding::legible_json,
     exit::{DoneUnseen, LeaderUnknown, MembersUnknown, UsageError},
     output::Output,
     screen,
@@ -29,7 +29,9 @@ struct Complaint {
 /// that programs can parse everything on standard error.
 pub(crate) fn note(text: &str, output: Output) {
     match output {
-        Output::Json => screen::note(&serde_json::json!({ "note": text }).to_string()),
+        Output::Json => {
+            screen::note(&legible_json(&serde_json::json!({ "note": text }).to_string()))
+        }
         Output::Simple | Output::Table => screen::note(text),
     }
 }
@@ -39,10 +41,10 @@ pub(crate) fn print(error: &anyhow::Error, output: Output) {
     let complaint = Complaint::of(error);
     let text = match output {
         Output::Json => {
-            serde_json::to_string(&complaint).expect("a complaint has string keys and cannot fail")
+            let document = serde_json::to_string(&complaint);
+            legible_json(&document.expect("a complaint has string keys and cannot fail"))
         }
-        // The text may come from an unknown server and contain control characters.
-        Output::Simple | Output::Table => legible(complaint.text().as_bytes()),
+        Output::Simple | Output::Table => complaint.text(),
     };
     screen::note(&text);
 }

@@ -62,6 +62,21 @@ pub(crate) fn legible_line(text: &str) -> String {
     })
 }
 
+/// The same JSON document, with JSON's escapes for all characters that are not printable.
+pub(crate) fn legible_json(document: &str) -> String {
+    let mut text = String::with_capacity(document.len());
+    for character in document.chars() {
+        if is_visible(character, ' ') {
+            text.push(character);
+        } else {
+            for unit in character.encode_utf16(&mut [0; 2]) {
+                write!(text, "\\u{unit:04x}").expect("a string takes all that is written");
+            }
+        }
+    }
+    text
+}
+
 /// Escapes characters that are not printable, except those for which `own` returns a replacement.
 fn escape(bytes: &[u8], own: impl Fn(char) -> Option<&'static str>) -> String {
     let mut text = String::with_capacity(bytes.len());
@@ -206,6 +221,7 @@ mod tests {
     fn a_value_on_a_terminal_keeps_its_lines_and_has_control_characters_escaped() {
         let value = b"a: \\d\n\tb\r\n\x1b]0;title\x07\xff";
         assert_eq!(legible(value), "a: \\d\n\tb\\r\n\\x1b]0;title\\x07\\xff");
+        assert_eq!(legible_json("\"ä\u{9b}\u{e0001}\""), r#""ä\u009b\udb40\udc01""#);
         assert_eq!(legible_line("n1\n\x1b[2J"), "n1\\n\\x1b[2J");
     }
 

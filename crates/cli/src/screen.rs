@@ -4,12 +4,15 @@
 //! which the program stops without a message. All other write errors are marked as [`Unwritten`]:
 //! by then the request has taken effect, so the exit code must not say that it failed.
 //!
+//! On a terminal, everything that is not printable is escaped here, so a name or a message from
+//! the cluster cannot control the terminal, whichever command prints it.
+//!
 //! Nodes and development clusters must keep running if their output is not read. For them, [`line`]
 //! and [`note`] write through a background thread ([`write_in_background`]).
 
 use std::{
     fs::File,
-    io::{self, BufWriter, ErrorKind, Write},
+    io::{self, BufWriter, ErrorKind, IsTerminal as _, Write},
     os::fd::AsFd,
     sync::OnceLock,
 };
@@ -17,7 +20,10 @@ use std::{
 use mainstay_process::{BackgroundWriter, TellLost};
 use serde::Serialize;
 
-use crate::output::Output;
+use crate::{
+    encoding::{legible, legible_json},
+    output::Output,
+};
 
 /// Set for processes that must not block on their output.
 static OUTPUT: OnceLock<BackgroundWriter> = OnceLock::new();
@@ -32,16 +38,31 @@ static AUDIT: OnceLock<BackgroundWriter> = OnceLock::new();
 pub(crate) struct Unwritten(io::Error);
 
 /// Buffered standard output; flushed by [`Screen::finish`].
-pub(crate) struct Screen(BufWriter<io::StdoutLock<'static>>);
+pub(crate) struct Screen {
+    buffer: BufWriter<io::StdoutLock<'static>>,
+    is_terminal: bool,
+}
 
 impl Screen {
     pub(crate) fn new() -> Self {
-        Self(BufWriter::new(io::stdout().lock()))
+        Self {
+            buffer: BufWriter::new(io::stdout().lock()),
+            is_terminal: io::stdout().is_terminal(),
+        }
+    }
+
+    /// Writes bytes without escaping them, also to a terminal.
+    pub(crate) fn raw(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.buffer.write_all(bytes).map_err(unwritten)
     }
 
     /// Writes one JSON document and ends the line.
     pub(crate) fn json(&mut self, document: &impl Serialize) -> anyhow::Result<()> {
-        serde_json::to_writer(&mut *self, document).map_err(io::Error::from)?;
+        if self.is_terminal {
+            self.raw(legible_json(&serde_json::to_string(document)?).as_bytes())?;
+        } else {
+            serde_json::to_writer(&mut *self, document).map_err(io::Error::from)?;
+        }
         Ok(writeln!(self)?)
     }
 
@@ -53,11 +74,14 @@ impl Screen {
 
 impl Write for Screen {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.write(bytes).map_err(unwritten)
+        if self.is_terminal {
+            return self.raw(legible(bytes).as_bytes()).map(|()| bytes.len());
+        }
+        self.buffer.write(bytes).map_err(unwritten)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.0.flush().map_err(unwritten)
+        self.buffer.flush().map_err(unwritten)
     }
 }
 
@@ -105,7 +129,7 @@ pub(crate) fn finish() {
 /// Writes one line to standard output and flushes it.
 pub(crate) fn line(text: &str) -> anyhow::Result<()> {
     if let Some(writer) = OUTPUT.get() {
-        writer.line(text);
+        writer.line(&legible(text.as_bytes()));
         return Ok(());
     }
     let mut screen = Screen::new();
@@ -131,8 +155,9 @@ pub(crate) fn show(
 
 /// Writes one line to standard error. Errors are ignored, since they cannot be reported anywhere.
 pub(crate) fn note(text: &str) {
+    let text = legible(text.as_bytes());
     if let Some(writer) = ERRORS.get() {
-        return writer.line(text);
+        return writer.line(&text);
     }
     let _closed = writeln!(io::stderr().lock(), "{text}");
 }

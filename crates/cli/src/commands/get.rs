@@ -134,7 +134,7 @@ async fn one(arguments: GetArguments, client: &Client, output: Output) -> anyhow
         }
         (_, None) => {}
         (Output::Simple, Some(pair)) => match arguments.encoding.encoding() {
-            Encoding::Text if arguments.raw => screen.write_all(&pair.value)?,
+            Encoding::Text if arguments.raw => screen.raw(&pair.value)?,
             // A value may contain control characters, which a terminal would execute.
             Encoding::Text if io::stdout().is_terminal() => {
                 writeln!(screen, "{}", legible(&pair.value))?;

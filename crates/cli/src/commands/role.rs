@@ -10,7 +10,8 @@ use mainstay_client::{
 };
 
 use crate::{
-    commands::auth::change_auth, exit::Exit, output::Output, screen::Screen, table::Table,
+    commands::auth::change_auth, encoding::legible_line, exit::Exit, output::Output,
+    screen::Screen, table::Table,
 };
 
 #[derive(Debug, Args)]
@@ -137,9 +138,9 @@ fn show(roles: &[Role], output: Output) -> anyhow::Result<Exit> {
     match output {
         Output::Simple => {
             for role in roles {
-                writeln!(screen, "{}", role.name)?;
+                writeln!(screen, "{}", legible_line(&role.name))?;
                 for permission in &role.permissions {
-                    writeln!(screen, "  {}", described(permission))?;
+                    writeln!(screen, "  {}", legible_line(&described(permission)))?;
                 }
             }
         }

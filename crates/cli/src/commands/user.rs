@@ -6,8 +6,8 @@ use clap::{Args, Subcommand};
 use mainstay_client::{AuthChange, Client, Password, User};
 
 use crate::{
-    commands::auth::change_auth, credentials::UserArgument, exit::Exit, output::Output,
-    screen::Screen, table::Table,
+    commands::auth::change_auth, credentials::UserArgument, encoding::legible_line, exit::Exit,
+    output::Output, screen::Screen, table::Table,
 };
 
 #[derive(Debug, Args)]
@@ -99,7 +99,8 @@ fn show(users: &[User], output: Output) -> anyhow::Result<Exit> {
     match output {
         Output::Simple => {
             for user in users {
-                writeln!(screen, "{} {}", user.name, user.roles.join(","))?;
+                let line = format!("{} {}", user.name, user.roles.join(","));
+                writeln!(screen, "{}", legible_line(&line))?;
             }
         }
         Output::Table => {
