@@ -23,6 +23,8 @@ pub enum Signal {
     Kill,
     /// SIGTERM: shut down.
     Terminate,
+    /// SIGHUP: reload.
+    HangUp,
     /// SIGSTOP: pause.
     Stop,
     /// SIGCONT: resume.
@@ -169,6 +171,7 @@ pub fn send(id: u32, signal: Signal) {
     let number = match signal {
         Signal::Kill => libc::SIGKILL,
         Signal::Terminate => libc::SIGTERM,
+        Signal::HangUp => libc::SIGHUP,
         Signal::Stop => libc::SIGSTOP,
         Signal::Continue => libc::SIGCONT,
         Signal::StallDisk => libc::SIGUSR1,

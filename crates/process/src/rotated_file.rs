@@ -2,11 +2,13 @@
 //!
 //! `audit.log` becomes `audit.log.1`, that becomes `audit.log.2`, and the oldest is removed. Only
 //! the user of the process may read the files.
+//!
+//! If another program, such as logrotate, moves or removes the file, the next line creates a new one.
 
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
@@ -20,16 +22,25 @@ const KEPT: u32 = 9;
 pub struct RotatedFile {
     path: PathBuf,
     file: File,
-    bytes: u64,
     bytes_max: u64,
 }
 
 impl RotatedFile {
     /// Opens the file and continues at its end; creates it if it is missing.
     pub fn open(path: &Path) -> io::Result<Self> {
-        let file = open(path)?;
-        let bytes = file.metadata()?.len();
-        Ok(Self { path: path.to_path_buf(), file, bytes, bytes_max: BYTES_MAX })
+        Ok(Self { path: path.to_path_buf(), file: open(path)?, bytes_max: BYTES_MAX })
+    }
+
+    /// Changes to the file that has the path now, and returns its size. Returns `None` if that
+    /// cannot be opened: lines in the moved file are better than none.
+    fn follow_path(&mut self) -> Option<u64> {
+        if let (Ok(opened), Ok(named)) = (self.file.metadata(), fs::metadata(&self.path))
+            && (opened.dev(), opened.ino()) == (named.dev(), named.ino())
+        {
+            return Some(opened.len());
+        }
+        self.file = open(&self.path).ok()?;
+        Some(self.file.metadata().ok()?.len())
     }
 
     fn rotate(&mut self) -> io::Result<()> {
@@ -39,7 +50,6 @@ impl RotatedFile {
         // Missing if somebody else has moved the file away.
         ignore_missing(fs::rename(&self.path, self.renamed(1)))?;
         self.file = open(&self.path)?;
-        self.bytes = 0;
         Ok(())
     }
 
@@ -53,12 +63,13 @@ impl RotatedFile {
 impl Write for RotatedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let len = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-        if self.bytes > 0 && self.bytes.saturating_add(len) > self.bytes_max {
+        if self
+            .follow_path()
+            .is_some_and(|size| size > 0 && size.saturating_add(len) > self.bytes_max)
+        {
             self.rotate()?;
         }
-        let written = self.file.write(bytes)?;
-        self.bytes += u64::try_from(written).unwrap_or(0);
-        Ok(written)
+        self.file.write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -80,6 +91,20 @@ fn ignore_missing(renamed: io::Result<()>) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lines_go_to_the_path_after_a_move_and_to_the_moved_file_while_that_fails() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (path, moved) = (folder.path().join("audit.log"), folder.path().join("moved"));
+        let mut file = RotatedFile::open(&path).expect("opens");
+        fs::rename(&path, &moved).expect("moves");
+        fs::create_dir(&path).expect("blocks the path");
+        file.write_all(b"1\n").expect("writes");
+        fs::remove_dir(&path).expect("frees the path");
+        file.write_all(b"2\n").expect("writes");
+        let text = |path| fs::read_to_string(path).expect("reads");
+        assert_eq!([text(&moved), text(&path)], ["1\n", "2\n"]);
+    }
 
     #[test]
     fn a_full_file_is_renamed_and_the_oldest_is_removed() {

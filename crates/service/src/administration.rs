@@ -2,19 +2,72 @@
 //!
 //! They need role `root`, and each leaves a line in the audit log.
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
-use mainstay_consensus::{HandOver, MemberChange, MemberRequest, MembershipError};
+use mainstay_consensus::{
+    HandOver, HandOverError, MemberChange, MemberRequest, MemberWish, MembershipError,
+};
 use mainstay_kv::{Command, Import, Outcome, Settings};
 
 use crate::{
     answer::{Consistency, Freshness, ImportState, Read, Written},
+    audit_log,
     authorization::{Access, Denied},
     context::RequestContext,
     door::{Door, wrong_kind},
     error::{DoorError, MembersError, SnapshotError, TransferError},
     history::History,
 };
+
+/// An administrative request that is permitted and under way.
+///
+/// It leaves one line in the audit log. If it is dropped without an outcome, as when the client
+/// disconnects, the line says that the outcome is unknown.
+#[must_use = "the audit log needs the outcome"]
+pub struct AuditEntry<'a> {
+    door: &'a Door,
+    context: &'a RequestContext,
+    operation: &'static str,
+    subject: String,
+    /// The message of the line; `None` if the request is recorded elsewhere.
+    outcome: Option<&'static str>,
+}
+
+impl<'a> AuditEntry<'a> {
+    const fn new(
+        door: &'a Door,
+        context: &'a RequestContext,
+        operation: &'static str,
+        subject: String,
+    ) -> Self {
+        Self { door, context, operation, subject, outcome: Some("outcome unknown") }
+    }
+
+    /// The request was carried out.
+    pub fn done(mut self) {
+        self.outcome = Some("allowed");
+    }
+
+    /// Only the plan was asked for; nothing was changed.
+    pub fn dry_run(mut self) {
+        self.outcome = Some("dry run");
+    }
+
+    /// The request was refused; nothing was changed.
+    pub fn refused(mut self, why: &dyn fmt::Display) {
+        self.outcome = None;
+        let why = format_args!("{}: {why}", self.subject);
+        self.door.note_refusal(self.operation, self.context, &why);
+    }
+}
+
+impl Drop for AuditEntry<'_> {
+    fn drop(&mut self) {
+        let Some(outcome) = self.outcome else { return };
+        let user = || self.door.writes().permissions.name_of(&self.context.identity);
+        audit_log::administered(self.operation, user, self.context, &self.subject, outcome);
+    }
+}
 
 impl Door {
     /// Replaces the replicated settings; of two concurrent changes the later one wins.
@@ -27,7 +80,7 @@ impl Door {
         settings: Settings,
     ) -> Result<Written<()>, DoorError> {
         let command = Command::Configure(settings);
-        let written = self.writes().write("configure", context, command).await?;
+        let written = self.write_audited("configure", context, command).await?;
         Ok(written.map(|_outcome| ()))
     }
 
@@ -40,7 +93,7 @@ impl Door {
         context: &RequestContext,
         step: Import,
     ) -> Result<Written<(u64, u64)>, DoorError> {
-        let written = self.writes().write("import", context, Command::Import(step)).await?;
+        let written = self.write_audited("import", context, Command::Import(step)).await?;
         Ok(written.map(|outcome| match outcome {
             Outcome::Imported { keys, leases } => (keys, leases),
             other => wrong_kind(&other),
@@ -69,8 +122,13 @@ impl Door {
     /// # Errors
     /// [`SnapshotError`]; the log is kept until a snapshot succeeds.
     pub async fn snapshot(&self, context: &RequestContext) -> Result<u64, SnapshotError> {
-        self.administer(context, "snapshot").await?;
-        Ok(self.consensus().take_snapshot().await?)
+        let entry = self.administer(context, "snapshot", "this node".to_owned()).await?;
+        let taken = self.consensus().take_snapshot().await.map_err(SnapshotError::from);
+        match &taken {
+            Ok(_index) => entry.done(),
+            Err(error) => entry.refused(error),
+        }
+        taken
     }
 
     /// Checks that the caller may have the whole state, and waits until this node's store is as
@@ -87,14 +145,6 @@ impl Door {
             self.catch_up(context, ("whole_state", Access::Administer), consistency).await?;
         self.writes().allowed("whole_state", context, None);
         Ok(freshness)
-    }
-
-    /// Checks that the caller may archive the store, which reads all of it.
-    ///
-    /// # Errors
-    /// [`DoorError::Denied`].
-    pub async fn may_back_up(&self, context: &RequestContext) -> Result<(), DoorError> {
-        Ok(self.administer(context, "backup").await?)
     }
 
     /// Reads all versions of all keys, and all leases, as of this moment on this node. It needs no
@@ -120,15 +170,24 @@ impl Door {
         context: &RequestContext,
         to: Option<u64>,
     ) -> Result<HandOver, TransferError> {
-        self.administer(context, "transfer_leadership").await?;
+        let target = to.map_or_else(|| "any voter".to_owned(), |id| self.member_text(id));
+        let subject = format!("to {target}");
+        let mut entry = self.administer(context, "transfer_leadership", subject).await?;
         let changed = self.consensus().hand_over(to, context.deadline).await;
-        let outcome = changed.map_err(TransferError::from);
-        if let Err(error) = &outcome
-            && error.is_refusal()
-        {
-            self.note_refusal("transfer_leadership", context, error);
+        match &changed {
+            Ok(HandOver { from, leader, .. }) => {
+                let (from, leader) = (self.member_text(*from), self.member_text(*leader));
+                entry.subject = format!("from {from} to {leader}");
+                entry.done();
+            }
+            Err(HandOverError::AlreadyLeads { .. }) => {
+                entry.subject.push_str(", which leads already");
+                entry.done();
+            }
+            Err(HandOverError::OutcomeUnknown) => {}
+            Err(error) => entry.refused(error),
         }
-        outcome
+        Ok(changed?)
     }
 
     /// Changes the members, or reports what a change would do.
@@ -140,28 +199,73 @@ impl Door {
         context: &RequestContext,
         request: &MemberRequest,
     ) -> Result<MemberChange, MembersError> {
-        self.administer(context, "change_members").await?;
+        let subject = self.change_text(request);
+        let entry = self.administer(context, "change_members", subject).await?;
         let changed = self.consensus().change_members(request, context.deadline).await;
-        let outcome = changed.map_err(MembersError::from);
-        if let Err(error) = &outcome
-            && !matches!(error, MembersError::Membership(MembershipError::OutcomeUnknown))
-        {
-            self.note_refusal("change_members", context, error);
+        match &changed {
+            Ok(_plan) if request.dry_run => entry.dry_run(),
+            Ok(_change) => entry.done(),
+            Err(MembershipError::OutcomeUnknown) => {}
+            Err(error) => entry.refused(error),
         }
-        outcome
+        Ok(changed?)
     }
 
-    /// Checks that the client may administer the cluster, and records it.
+    /// Checks that the client may administer the cluster. `subject` names what is to be changed.
     ///
     /// # Errors
     /// [`Denied`], which is also recorded.
-    pub async fn administer(
-        &self,
-        context: &RequestContext,
+    pub async fn administer<'a>(
+        &'a self,
+        context: &'a RequestContext,
         operation: &'static str,
-    ) -> Result<(), Denied> {
-        self.allow(context, operation, Access::Administer).await?;
-        self.writes().allowed(operation, context, None);
-        Ok(())
+        subject: String,
+    ) -> Result<AuditEntry<'a>, Denied> {
+        let admitted = self.writes().permissions.admit(context, Access::Administer).await;
+        let entry = AuditEntry::new(self, context, operation, subject);
+        match admitted {
+            Ok(_caller) => Ok(entry),
+            Err(denied) => {
+                entry.refused(&denied);
+                Err(denied)
+            }
+        }
+    }
+
+    /// An administrative write, which also leaves a line if its outcome is unknown.
+    pub(crate) async fn write_audited(
+        &self,
+        operation: &'static str,
+        context: &RequestContext,
+        command: Command,
+    ) -> Result<Written<Outcome>, DoorError> {
+        // First, so that clients without the permission cannot fill the log by disconnecting.
+        let mut entry = self.administer(context, operation, audit_log::subject(&command)).await?;
+        let written = self.writes().write(operation, context, command).await;
+        if !matches!(written, Err(DoorError::OutcomeUnknown { .. })) {
+            entry.outcome = None;
+        }
+        written
+    }
+
+    fn change_text(&self, request: &MemberRequest) -> String {
+        let change = match &request.wish {
+            MemberWish::Add { peer_address, .. } => format!("add {peer_address}"),
+            MemberWish::Promote { id } => format!("promote {}", self.member_text(*id)),
+            MemberWish::Remove { id } => format!("remove {}", self.member_text(*id)),
+            MemberWish::Describe(record) => {
+                format!("update {} to {}", self.member_text(record.folder_id), record.peer_address)
+            }
+        };
+        let force = if request.force { ", forced" } else { "" };
+        let dry_run = if request.dry_run { ", dry run" } else { "" };
+        format!("{change}{force}{dry_run}")
+    }
+
+    fn member_text(&self, id: u64) -> String {
+        match self.consensus().status().members.get(&id) {
+            Some(member) => format!("{} (node {id})", member.record.name),
+            None => format!("node {id}"),
+        }
     }
 }

@@ -11,11 +11,12 @@ use std::{
 };
 
 use bytes::Bytes;
+use mainstay_kv::auth::NAME_LEN_MAX;
 use mainstay_world::{History, Instant};
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
-use crate::audit_log;
+use crate::audit_log::{self, TEXT_BYTES_MAX, bounded};
 
 /// The kind of these records in the history.
 pub const REFUSED_KIND: &str = "refused";
@@ -71,15 +72,17 @@ impl Audit {
         error: &dyn fmt::Display,
     ) {
         let Some(skipped) = self.admit() else { return };
-        let principal = principal();
+        // Both may repeat whatever a client without a user has sent.
+        let principal = bounded(&principal(), NAME_LEN_MAX);
+        let error = bounded(&error.to_string(), TEXT_BYTES_MAX);
         info!(operation, principal, %client, skipped, %error, "a request was refused");
-        audit_log::refused(operation, &principal, client, &trace_id, skipped, error);
+        audit_log::refused(operation, &principal, client, &trace_id, skipped, &error);
         let record = RefusedRequest {
             wall_ms: mainstay_world::wall_clock_ms(),
             operation: operation.to_owned(),
             principal,
             trace_id,
-            why: error.to_string(),
+            why: error,
             skipped,
         };
         if let Ok(bytes) = mainstay_codec::encode(&record) {
@@ -117,8 +120,18 @@ mod tests {
         let newest = history.newest(REFUSED_KIND, 100);
         newest
             .iter()
-            .map(|record| mainstay_codec::decode(&record.bytes, 1_000).expect("decodes"))
+            .map(|record| mainstay_codec::decode(&record.bytes, 2_000).expect("decodes"))
             .collect()
+    }
+
+    #[tokio::test]
+    async fn a_long_name_or_reason_is_cut_and_stays_on_one_line() {
+        let (history, text) = (MemoryHistory::default(), "ä\n".repeat(100_000));
+        let client = SocketAddr::from(([127, 0, 0, 1], 2379));
+        Audit::new().refused(&history, "log_in", || text.clone(), client, [0; 16], &text);
+        let RefusedRequest { principal, why, .. } = records(&history).remove(0);
+        assert_eq!(principal, "ä\\n".repeat(NAME_LEN_MAX / 4) + "...");
+        assert_eq!(why, "ä\\n".repeat(TEXT_BYTES_MAX / 4) + "...");
     }
 
     #[tokio::test(start_paused = true)]

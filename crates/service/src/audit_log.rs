@@ -1,4 +1,7 @@
-//! The audit log: who did what, and whether it was allowed.
+//! The audit log: who did what, and with which outcome.
+//!
+//! The message of a line is the outcome: `allowed` only for a request that was carried out, else
+//! `refused`, `dry run` or `outcome unknown`.
 //!
 //! The lines are `tracing` events with the target [`AUDIT_TARGET`], which the program writes to a
 //! separate destination. Administration, logins and refusals have the level `info`, and writes the
@@ -7,7 +10,7 @@
 
 use std::{fmt, net::SocketAddr};
 
-use mainstay_kv::{Command, KeyRange, Operation, RangeEnd, Txn};
+use mainstay_kv::{Command, Import, KeyRange, Operation, RangeEnd, Txn};
 use tracing::{debug, info};
 
 use crate::context::RequestContext;
@@ -16,7 +19,7 @@ use crate::context::RequestContext;
 pub const AUDIT_TARGET: &str = "mainstay_audit";
 
 /// The longest text about one request, in bytes.
-const SUBJECT_BYTES_MAX: usize = 1_024;
+pub(crate) const TEXT_BYTES_MAX: usize = 1_024;
 
 /// Records that a request was carried out; `user` is only called if the event is enabled.
 pub(crate) fn allowed(
@@ -41,6 +44,38 @@ pub(crate) fn allowed(
     }
 }
 
+/// Records an administrative request that was not refused.
+pub(crate) fn administered(
+    operation: &'static str,
+    user: impl Fn() -> String,
+    context: &RequestContext,
+    subject: &str,
+    outcome: &'static str,
+) {
+    let (client, trace_id) = (context.client, TraceId(&context.trace_id));
+    info!(
+        target: AUDIT_TARGET,
+        operation, user = user(), %client, %trace_id, subject = bounded(subject, TEXT_BYTES_MAX),
+        "{outcome}"
+    );
+}
+
+/// Text from a client for a record: on one line, and cut with `...` after `bytes_max`.
+pub(crate) fn bounded(text: &str, bytes_max: usize) -> String {
+    let mut line = String::new();
+    for character in text.chars() {
+        if line.len() + character.len_utf8() > bytes_max {
+            return line + "...";
+        }
+        if character.is_control() {
+            line.extend(character.escape_default());
+        } else {
+            line.push(character);
+        }
+    }
+    line
+}
+
 /// Records that a request was refused. `skipped` refusals before it were not recorded.
 pub(crate) fn refused(
     operation: &'static str,
@@ -60,8 +95,8 @@ const fn is_write(command: &Command) -> bool {
 }
 
 /// Describes the subject of a command, such as its keys.
-fn subject(command: &Command) -> String {
-    let mut text = match command {
+pub(crate) fn subject(command: &Command) -> String {
+    let text = match command {
         Command::Put(put) => put.key.escape_ascii().to_string(),
         Command::Delete(delete) => range_text(&delete.range),
         Command::Txn(txn) => {
@@ -74,11 +109,22 @@ fn subject(command: &Command) -> String {
         // Secrets have a `Debug` form without their bytes.
         Command::Auth(command) => format!("{command:?}"),
         Command::Configure(settings) => format!("{settings:?}"),
+        Command::Import(step) => import_text(step),
         _ => String::new(),
     };
-    // Everything in it is ASCII, except for names.
-    text.truncate(text.floor_char_boundary(SUBJECT_BYTES_MAX));
-    text
+    bounded(&text, TEXT_BYTES_MAX)
+}
+
+fn import_text(step: &Import) -> String {
+    match step {
+        Import::Begin { source } => format!("begin, from cluster {source:x}"),
+        Import::Forget { keys } => format!("delete {} keys", keys.len()),
+        Import::Leases { ended, granted } => {
+            format!("grant {} leases, revoke {}", granted.len(), ended.len())
+        }
+        Import::Pairs { pairs, .. } => format!("write {} keys", pairs.len()),
+        Import::End { revision, .. } => format!("end, at revision {revision}"),
+    }
 }
 
 /// Adds the keys that a transaction may write.

@@ -99,16 +99,6 @@ pub enum MembersError {
     Membership(#[from] MembershipError),
 }
 
-impl TransferError {
-    /// Whether the request was refused. A transfer to the present leader is not a refusal.
-    pub(crate) const fn is_refusal(&self) -> bool {
-        !matches!(
-            self,
-            Self::HandOver(HandOverError::AlreadyLeads { .. } | HandOverError::OutcomeUnknown)
-        )
-    }
-}
-
 impl DoorError {
     /// Whether the permissions have changed since the request was checked.
     pub(crate) const fn is_outdated(&self) -> bool {

@@ -2,7 +2,7 @@
 //!
 //! The node itself is `mainstay_node`. This module adds the command-line flags for its options,
 //! starts the log and handles signals: SIGINT and SIGTERM shut the node down in good order, and a
-//! second signal ends the process immediately.
+//! second signal ends the process immediately. SIGHUP reloads files.
 
 mod reliability;
 mod security;
@@ -12,7 +12,8 @@ use std::{ffi::OsString, path::PathBuf, process};
 use anyhow::{Context, bail};
 use clap::Args;
 use mainstay_node::{
-    AuditDetail, Config, ConfigError, ExitReason, LogFormat, Options, Profile, RuntimeKind,
+    AUDIT_TARGET, AuditDetail, Config, ConfigError, ExitReason, LogFormat, Options, Profile,
+    RuntimeKind,
 };
 use mainstay_process::{survive_file_size_limits, use_small_pages};
 use mainstay_world::{raise_open_files_limit, spawn};
@@ -22,6 +23,7 @@ use self::{reliability::ReliabilityFlags, security::SecurityArguments};
 use crate::{
     exit::{Exit, UsageError},
     log,
+    process_tree::own_program,
     screen::{self, note},
 };
 
@@ -196,7 +198,7 @@ impl ServeArguments {
 
 pub(crate) fn run(arguments: ServeArguments) -> anyhow::Result<Exit> {
     let config = match resolve(arguments, std::env::vars_os()) {
-        Ok(config) => Config { program: own_program(), ..config },
+        Ok(config) => Config { program: own_program().ok(), ..config },
         // The whole chain of causes is printed, because the cause names the line and the key in the
         // file.
         Err(error) => bail!(UsageError(format!("{:#}", anyhow::Error::from(error)))),
@@ -208,6 +210,7 @@ pub(crate) fn run(arguments: ServeArguments) -> anyhow::Result<Exit> {
     let runtime = mainstay_node::runtime(config.runtime).context("start the event loop")?;
     let reason = mainstay_process::block_on(&runtime, async {
         let shutdown = shutdown()?;
+        reload_at_hangup()?;
         anyhow::Ok(mainstay_node::run(config, shutdown).await?)
     })?;
     match reason {
@@ -245,12 +248,6 @@ fn resolve(
     Config::resolve(flags, Options::from_environment(variables.filter_map(text))?, file)
 }
 
-/// This program, also if its file was replaced meanwhile by an upgrade.
-fn own_program() -> Option<PathBuf> {
-    let running = PathBuf::from("/proc/self/exe");
-    if running.exists() { Some(running) } else { std::env::current_exe().ok() }
-}
-
 /// A lower limit for open files than this may be too few for the clients of a small cluster.
 const OPEN_FILES_FEW: u64 = 4096;
 
@@ -265,6 +262,19 @@ fn allow_open_files() {
              (LimitNOFILE of systemd, ulimit -Hn)"
         );
     }
+}
+
+/// Makes SIGHUP reload files instead of ending the process.
+fn reload_at_hangup() -> anyhow::Result<()> {
+    let mut hangup = signal(SignalKind::hangup()).context("listen for SIGHUP")?;
+    spawn(async move {
+        while hangup.recv().await.is_some() {
+            tracing::info!("SIGHUP: the audit log is reopened, and certificates are read again");
+            // Writing a line reopens a file that was moved.
+            tracing::info!(target: AUDIT_TARGET, "SIGHUP");
+        }
+    });
+    Ok(())
 }
 
 /// Returns a future that completes at the first SIGINT or SIGTERM.

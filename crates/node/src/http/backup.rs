@@ -35,7 +35,7 @@ pub(crate) async fn archive_base(node: Arc<RunningNode>, mut request: Asked) -> 
     Query::parse(head.uri.query(), &[])?;
     let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
     json::parse_nothing(&body)?;
-    node.door.may_back_up(&context).await?;
+    node.door.require(&context, "backup", Access::Administer).await?;
     let archiver = node.archiver().ok_or_else(no_archive)?;
     let failed = |status, why: String| {
         let detail = format!("no base was archived: {why}");
@@ -47,11 +47,17 @@ pub(crate) async fn archive_base(node: Arc<RunningNode>, mut request: Asked) -> 
     if let Some(trouble) = status.trouble.filter(|_trouble| status.newest.is_none()) {
         return Err(failed(StatusCode::CONFLICT, trouble));
     }
-    let base = archiver
-        .write_base()
-        .await
-        .map_err(|error| failed(StatusCode::SERVICE_UNAVAILABLE, with_causes(&error)))?;
-    Ok(answer::json(node.front.stamp.now(), &point(base.at)))
+    let entry = node.door.administer(&context, "backup", "archive a base".to_owned()).await?;
+    match archiver.write_base().await {
+        Ok(base) => {
+            entry.done();
+            Ok(answer::json(node.front.stamp.now(), &point(base.at)))
+        }
+        Err(error) => {
+            entry.refused(&error);
+            Err(failed(StatusCode::SERVICE_UNAVAILABLE, with_causes(&error)))
+        }
+    }
 }
 
 pub(super) fn no_archive() -> Problem {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use mainstay_api::{DrillStarted, Drills};
 use mainstay_http::{Answered, Asked, Problem, Query, SMALL_BODY_BYTES_MAX, answer, context, json};
+use mainstay_service::Access;
 
 use crate::running_node::RunningNode;
 
@@ -13,7 +14,7 @@ const LIMIT_MAX: u64 = 1_000;
 
 /// `GET /v1/backup/drills`.
 pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    node.door.may_back_up(&context::take(&mut request)).await?;
+    node.door.require(&context::take(&mut request), "backup", Access::Administer).await?;
     let query = Query::parse(request.uri().query(), &["limit"])?;
     let limit = query.number("limit")?.unwrap_or(LIMIT_DEFAULT);
     if !(1..=LIMIT_MAX).contains(&limit) {
@@ -25,12 +26,20 @@ pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered 
 
 /// `POST /v1/backup/drills`.
 pub(crate) async fn start(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    node.door.may_back_up(&context::take(&mut request)).await?;
+    let context = context::take(&mut request);
+    node.door.require(&context, "backup", Access::Administer).await?;
     let (head, body) = request.into_parts();
     Query::parse(head.uri.query(), &[])?;
     let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
     json::parse_nothing(&body)?;
-    match node.reliability.drills.request() {
+    let entry =
+        node.door.administer(&context, "backup", "start a restore drill".to_owned()).await?;
+    let requested = node.reliability.drills.request();
+    match requested {
+        Some(_started) => entry.done(),
+        None => entry.refused(&"this node has no archive"),
+    }
+    match requested {
         Some(started) => Ok(answer::json(node.front.stamp.now(), &DrillStarted { started })),
         None => Err(Problem::new(
             StatusCode::CONFLICT,

@@ -20,12 +20,19 @@ pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered 
 
 /// `PUT /v1/protection`.
 pub(crate) async fn put(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    node.door.administer(&context::take(&mut request), "change_protection").await?;
+    let context = context::take(&mut request);
+    node.door.require(&context, "change_protection", Access::Administer).await?;
     let (head, body) = request.into_parts();
     Query::parse(head.uri.query(), &[])?;
-    let change = json::parse(&node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?)?;
-    apply(&node, &change)
-        .map_err(|error| Problem::bad_request("bad_setting", error.to_string()))?;
+    let change: ProtectionChange =
+        json::parse(&node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?)?;
+    let subject: Vec<_> = change.settings.iter().map(|(key, to)| format!("{key}={to}")).collect();
+    let entry = node.door.administer(&context, "change_protection", subject.join(" ")).await?;
+    if let Err(error) = apply(&node, &change) {
+        entry.refused(&error);
+        return Err(Problem::bad_request("bad_setting", error.to_string()));
+    }
+    entry.done();
     info!(settings = ?change.settings, "the limits of this node are changed until its restart");
     Ok(answer::json(node.front.stamp.now(), &report(&node.door)))
 }

@@ -21,7 +21,8 @@ pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered 
 
 /// `POST /reliability/circuit-breaker/{name}/reset`.
 pub(crate) async fn reset(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    node.door.administer(&context::take(&mut request), "reset_breaker").await?;
+    let context = context::take(&mut request);
+    node.door.require(&context, "reset_breaker", Access::Administer).await?;
     let (head, body) = request.into_parts();
     let hold = Query::parse(head.uri.query(), &["hold"])?.choice("hold", &["open", "closed"])?;
     json::parse_nothing(&node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?)?;
@@ -34,7 +35,10 @@ pub(crate) async fn reset(node: Arc<RunningNode>, mut request: Asked) -> Answere
         let title = "No such circuit breaker";
         return Err(Problem::new(StatusCode::NOT_FOUND, "breaker_not_found", title, detail));
     };
+    let subject = format!("{name}{}", hold.map_or("", |at| [", held open", ", held closed"][at]));
+    let entry = node.door.administer(&context, "reset_breaker", subject).await?;
     dependency
         .switch(hold.map_or(Switch::Reset, |at| [Switch::ForceOpen, Switch::ForceClosed][at]));
+    entry.done();
     Ok(answer::json(node.front.stamp.now(), &dependency.report()))
 }

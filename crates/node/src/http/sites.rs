@@ -35,14 +35,29 @@ pub(crate) async fn order(node: Arc<RunningNode>, mut request: Asked, order: Ord
         }
         Order::Switchover | Order::Failback | Order::Drill => (order, "switchover"),
     };
-    node.door.administer(&context, if dry_run { "site_dry_run" } else { operation }).await?;
-    let sites = node.sites.as_ref().ok_or_else(no_archive)?;
-    let mut plan = sites.plan(order).await.map_err(problem)?;
-    if !dry_run {
-        let started = Instant::now();
-        sites.carry_out(&plan).await.map_err(problem)?;
-        plan.duration = started.elapsed();
+    let operation = if dry_run { "site_dry_run" } else { operation };
+    let entry = node.door.administer(&context, operation, format!("{order:?}")).await?;
+    let Some(sites) = &node.sites else {
+        entry.refused(&"this node has no archive");
+        return Err(no_archive());
+    };
+    let outcome = async {
+        let mut plan = sites.plan(order).await?;
+        if !dry_run {
+            let started = Instant::now();
+            sites.carry_out(&plan).await?;
+            plan.duration = started.elapsed();
+        }
+        Ok::<_, OrderError>(plan)
     }
+    .await;
+    match &outcome {
+        Ok(_plan) if dry_run => entry.dry_run(),
+        Ok(_plan) => entry.done(),
+        Err(OrderError::Unfinished) => {}
+        Err(error) => entry.refused(error),
+    }
+    let plan = outcome.map_err(problem)?;
     let Plan { steps, kept_revision, loss_ms_max, overrides, duration, epoch, .. } = plan;
     let duration_ms = whole_ms(duration);
     let plan =
