@@ -26,7 +26,7 @@ pub(crate) async fn member_list(
     if request.linearizable {
         api.catch_up(context).await?;
     }
-    api.require(context, "member_list", Access::Status).await?;
+    api.door.may_list_members(context).await.map_err(|denied| error::of_denied(&denied))?;
     let members = members(api);
     Ok(MemberListResponse { header: header(api), members })
 }

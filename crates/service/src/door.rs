@@ -483,7 +483,7 @@ impl Door {
         operation: &'static str,
         access: Access<'_>,
     ) -> Result<Caller, Denied> {
-        let allowed = self.0.writes.permissions.check(&context.identity, access);
+        let allowed = self.0.writes.permissions.check_request(context, access);
         allowed.inspect_err(|denied| self.note_refusal(operation, context, denied))
     }
 

@@ -2,16 +2,20 @@
 //!
 //! bcrypt takes about 60 ms on purpose, longer than a heartbeat. So it runs on a thread of its own,
 //! a limited number of passwords may wait, and a correct password is cached until it is changed.
-//! After a few wrong ones in a row, a client has to wait before the next attempt for the same user;
-//! others can still log in.
+//!
+//! After a few different wrong ones, an address has to wait before it may try another one for the
+//! same user ([`guesses`]). Meanwhile the right password is refused as well, or the cache would answer
+//! any number of guesses. Connections that have already given it are exempt.
 //!
 //! A check runs to its end and is recorded even if its caller stops waiting: otherwise a client whose
 //! timeout is shorter than one check would never get in. Simultaneous checks of the same credentials
 //! share one computation.
 
+mod guesses;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
+    net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
@@ -23,10 +27,11 @@ use mainstay_kv::{
     Origin,
     auth::{Secret, User},
 };
-use mainstay_world::{Instant, Worker, secret_bytes, spawn};
+use mainstay_world::{Instant, Worker, secret_bytes, sleep, spawn};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
+use self::guesses::{Client, Digest, FREE_GUESSES, Guesses};
 use crate::{authorization::Denied, error::DoorError};
 
 /// The cost of new hashes, as in etcd.
@@ -38,15 +43,12 @@ const PASSWORD_LEN_MAX: usize = 72;
 /// Passwords that may wait to be hashed.
 const WAITING_MAX: usize = 64;
 
-/// The most correct passwords, and the most failing clients, that are remembered.
+/// The most correct passwords, and the most connections that gave one, that are remembered.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// The number of consecutive wrong passwords that cause no delay.
-const FREE_FAILURES: u32 = 5;
-
-/// The first delay, which doubles with each further wrong password, and its maximum.
-const DELAY: Duration = Duration::from_secs(1);
-const DELAY_MAX: Duration = Duration::from_secs(60);
+/// How long the refusal of a password that was refused often is held back, which slows down a
+/// program that retries in a loop.
+const REPEAT_PAUSE: Duration = Duration::from_secs(1);
 
 /// A hash that no password has. Checking it for unknown users takes as long as for known ones, so
 /// the time does not tell which users exist.
@@ -57,26 +59,48 @@ pub(crate) struct Passwords {
     worker: Worker,
     /// The key for the digests of remembered passwords.
     key: OnceLock<[u8; 32]>,
-    results: Arc<Results>,
+    results: Arc<Mutex<Results>>,
 }
 
 /// What the checks have found, shared with the tasks that finish them.
 #[derive(Default)]
 struct Results {
-    right: Mutex<BTreeSet<Digest>>,
-    failures: Mutex<BTreeMap<Attempt, Failures>>,
+    right: BTreeSet<Digest>,
+    /// The right password that a connection gave last. Any other ends its exemption from the delay,
+    /// so a later connection from the same port gains one guess at most.
+    connections: BTreeMap<SocketAddr, Digest>,
+    guesses: Guesses,
     /// The checks under way; at most [`WAITING_MAX`].
-    running: Mutex<BTreeMap<Digest, Check>>,
+    running: BTreeMap<Digest, Check>,
 }
 
-/// A client and the user that it names.
-type Attempt = (IpAddr, String);
+/// The credentials in one request.
+#[derive(Clone, Copy)]
+pub(crate) struct Attempt<'a> {
+    pub(crate) connection: SocketAddr,
+    pub(crate) name: &'a str,
+    /// `None` if there is no such user.
+    pub(crate) user: Option<&'a User>,
+    pub(crate) password: &'a Secret,
+}
+
+impl Attempt<'_> {
+    fn client(&self) -> Client {
+        Client::new(self.connection.ip(), self.name, self.user.is_some())
+    }
+}
+
+/// What is known about a password without computing its hash.
+#[derive(PartialEq, Eq)]
+enum Known {
+    Right,
+    Wrong { refusals: u32 },
+    Nothing,
+}
 
 /// Tells whether a password is right; it closes without telling if the thread was busy.
 type Check = watch::Receiver<Option<bool>>;
 type Tell = watch::Sender<Option<bool>>;
-
-type Digest = [u8; 32];
 
 /// The length of bcrypt's salts.
 const SALT_LEN: usize = 16;
@@ -104,14 +128,6 @@ pub(crate) fn salt(origin: &Origin, user: &str) -> Salt {
     salt
 }
 
-/// Wrong passwords of one client for one user.
-#[derive(Debug, Clone, Copy)]
-struct Failures {
-    count: u32,
-    /// The earliest time of the next attempt.
-    next: Instant,
-}
-
 impl Passwords {
     pub(crate) fn new() -> Self {
         Self {
@@ -134,49 +150,59 @@ impl Passwords {
         Ok(Secret::new(Bytes::from(hash)))
     }
 
-    /// Whether this password was checked before and was right.
-    pub(crate) fn is_known(&self, name: &str, user: &User, password: &Secret) -> bool {
-        let digest = self.digest(name, Some(user), password);
-        lock(&self.results.right).contains(&digest)
+    /// Whether this password was checked before, was right, and may be tried now. If not,
+    /// [`Self::check`] decides.
+    pub(crate) fn is_known(&self, attempt: Attempt<'_>) -> bool {
+        let digest = self.digest(attempt);
+        lock(&self.results).look_up(attempt, digest) == Ok(Known::Right)
     }
 
-    /// Checks the password that a client gives for a user; `None` for a user that does not exist.
+    /// Checks a password. A refusal is held back for no longer than `patience`.
     pub(crate) async fn check(
         &self,
-        client: IpAddr,
-        name: &str,
-        user: Option<&User>,
-        password: &Secret,
+        attempt: Attempt<'_>,
+        patience: Duration,
     ) -> Result<(), Denied> {
-        if user.is_some_and(|user| self.is_known(name, user, password)) {
-            return Ok(());
+        let (client, digest) = (attempt.client(), self.digest(attempt));
+        let known = lock(&self.results).look_up(attempt, digest)?;
+        let is_right = match known {
+            Known::Right => return Ok(()),
+            Known::Wrong { refusals } => {
+                if refusals > FREE_GUESSES {
+                    sleep(REPEAT_PAUSE.min(patience)).await;
+                }
+                false
+            }
+            Known::Nothing => self.compute(attempt, digest).await?,
+        };
+        let mut results = lock(&self.results);
+        results.note(&client, digest, is_right);
+        if !is_right {
+            return Err(Denied::WrongPassword);
         }
-        let attempt = (client, name.to_owned());
-        self.results.may_try(&attempt)?;
-        let digest = self.digest(name, user, password);
-        let (mut check, tell) = self.results.join(digest)?;
-        let is_first = tell.is_some();
+        results.exempt(attempt.connection, digest);
+        Ok(())
+    }
+
+    /// Starts or joins the computation that tells whether the password is right.
+    async fn compute(&self, attempt: Attempt<'_>, digest: Digest) -> Result<bool, Denied> {
+        let (mut check, tell) = lock(&self.results).join(digest)?;
         if let Some(tell) = tell {
-            let verified = self.worker.run(verification(user, password));
-            let (results, attempt) = (Arc::clone(&self.results), attempt.clone());
+            let verified = self.worker.run(verification(attempt.user, attempt.password));
+            let (results, client) = (Arc::clone(&self.results), attempt.client());
             spawn(async move {
                 if let Ok(is_right) = verified.await {
-                    // A wrong one counts without its caller, or giving up would make guesses free.
-                    results.note(attempt, digest, is_right);
+                    lock(&results).note(&client, digest, is_right);
                     tell.send_replace(Some(is_right));
                 }
             });
         }
         let told = check.wait_for(Option::is_some).await.map(|told| *told == Some(true));
-        let is_right = told.map_err(|_closed| Denied::Busy)?;
-        if !is_first {
-            self.results.note(attempt, digest, is_right);
-        }
-        if is_right { Ok(()) } else { Err(Denied::WrongPassword) }
+        told.map_err(|_closed| Denied::Busy)
     }
 
     /// Identifies a user's credentials together with a password, without revealing it.
-    fn digest(&self, name: &str, user: Option<&User>, password: &Secret) -> Digest {
+    fn digest(&self, Attempt { name, user, password, .. }: Attempt<'_>) -> Digest {
         let key = self.key.get_or_init(|| {
             let mut key = [0; 32];
             secret_bytes(&mut key);
@@ -194,64 +220,72 @@ impl Passwords {
 
 /// The computation that tells whether `password` is that of `user`.
 fn verification(user: Option<&User>, password: &Secret) -> impl FnOnce() -> bool + use<> {
-    let (hash, given) = (user.and_then(User::password).cloned(), password.clone());
+    let hash = user.and_then(User::password).cloned();
+    // A copy of what bcrypt reads, so that a waiting check does not keep a large request in memory.
+    let given: Vec<u8> = password.expose().iter().take(PASSWORD_LEN_MAX).copied().collect();
     move || {
         let text = hash.as_ref().map_or(Ok(NOBODYS_HASH), |hash| str::from_utf8(hash.expose()));
-        bcrypt::verify(given.expose(), text.unwrap_or_default()).unwrap_or(false) && hash.is_some()
+        bcrypt::verify(given, text.unwrap_or_default()).unwrap_or(false) && hash.is_some()
     }
 }
 
 impl Results {
+    /// What is known about a password, if the client may try it now. A new one is counted.
+    fn look_up(&mut self, attempt: Attempt<'_>, digest: Digest) -> Result<Known, Denied> {
+        if self.connections.get(&attempt.connection) == Some(&digest) {
+            return Ok(Known::Right);
+        }
+        self.connections.remove(&attempt.connection);
+        let (client, now) = (attempt.client(), Instant::now());
+        let refusals = self.guesses.find(&client, &digest).map(|guess| guess.refusals);
+        if let (None, Some(retry_after)) = (refusals, self.guesses.delay(&client, now)) {
+            return Err(Denied::TooManyFailures { retry_after });
+        }
+        if self.right.contains(&digest) {
+            self.guesses.take_back(&client, &digest);
+            self.exempt(attempt.connection, digest);
+            return Ok(Known::Right);
+        }
+        match refusals {
+            None => self.guesses.count(client, digest, now),
+            Some(0) => {}
+            Some(refusals) => return Ok(Known::Wrong { refusals }),
+        }
+        Ok(Known::Nothing)
+    }
+
     /// The running check of these credentials, or a new one with the sender of its result.
-    fn join(&self, digest: Digest) -> Result<(Check, Option<Tell>), Denied> {
-        let mut running = lock(&self.running);
-        running.retain(|_digest, check| check.has_changed().is_ok());
-        if let Some(check) = running.get(&digest) {
+    fn join(&mut self, digest: Digest) -> Result<(Check, Option<Tell>), Denied> {
+        self.running.retain(|_digest, check| check.has_changed().is_ok());
+        if let Some(check) = self.running.get(&digest) {
             return Ok((check.clone(), None));
         }
-        if running.len() >= WAITING_MAX {
+        if self.running.len() >= WAITING_MAX {
             return Err(Denied::Busy);
         }
         let (tell, check) = watch::channel(None);
-        running.insert(digest, check.clone());
+        self.running.insert(digest, check.clone());
         Ok((check, Some(tell)))
     }
 
-    fn note(&self, attempt: Attempt, digest: Digest, is_right: bool) {
-        if !is_right {
-            return self.note_failure(attempt);
-        }
-        lock(&self.failures).remove(&attempt);
-        let mut right = lock(&self.right);
-        if right.len() >= REMEMBERED_MAX {
-            right.clear();
-        }
-        right.insert(digest);
-    }
-
-    /// Refuses an attempt that comes too soon after others that failed.
-    fn may_try(&self, attempt: &Attempt) -> Result<(), Denied> {
-        let next = lock(&self.failures).get(attempt).map(|failures| failures.next);
-        let now = Instant::now();
-        match next.filter(|next| *next > now) {
-            Some(next) => Err(Denied::TooManyFailures { retry_after: next.since(now) }),
-            None => Ok(()),
+    fn note(&mut self, client: &Client, digest: Digest, is_right: bool) {
+        if is_right {
+            self.guesses.take_back(client, &digest);
+            if self.right.len() >= REMEMBERED_MAX {
+                self.right.clear();
+            }
+            self.right.insert(digest);
+        } else if let Some(guess) = self.guesses.find(client, &digest) {
+            guess.refusals = guess.refusals.saturating_add(1);
         }
     }
 
-    fn note_failure(&self, attempt: Attempt) {
-        let now = Instant::now();
-        let mut failures = lock(&self.failures);
-        if failures.len() >= REMEMBERED_MAX {
-            failures.retain(|_attempt, failures| failures.next > now);
+    fn exempt(&mut self, connection: SocketAddr, digest: Digest) {
+        // Most have been closed; the others are added again with their next request.
+        if self.connections.len() >= REMEMBERED_MAX {
+            self.connections.clear();
         }
-        let count = failures.get(&attempt).map_or(0, |before| before.count) + 1;
-        let doublings = count.saturating_sub(FREE_FAILURES);
-        let delay = match doublings {
-            0 => Duration::ZERO,
-            _ => DELAY.saturating_mul(1 << (doublings - 1).min(16)).min(DELAY_MAX),
-        };
-        failures.insert(attempt, Failures { count, next: now + delay });
+        self.connections.insert(connection, digest);
     }
 }
 

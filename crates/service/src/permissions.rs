@@ -12,7 +12,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, OnceLock, PoisonError, RwLock, Weak,
+        Arc, Mutex, OnceLock, PoisonError, RwLock, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -28,9 +28,9 @@ use crate::{
     authorization::{Access, Denied, Leases, Rights},
     context::{Identity, RequestContext},
     error::DoorError,
-    passwords::Passwords,
+    passwords::{Attempt, Passwords},
     sabotage::Sabotage,
-    tokens::{Claims, TokenPolicy},
+    tokens::{Claims, Renewals, TokenId, TokenPolicy},
 };
 
 /// The auth revision of a proposal without a user: any value but 0, which marks the cluster's own
@@ -56,6 +56,10 @@ pub(crate) struct Permissions {
     known: RwLock<Arc<Known>>,
     pub(crate) passwords: Passwords,
     pub(crate) policy: OnceLock<TokenPolicy>,
+    /// Unlike [`Known`], they outlast changes of permissions.
+    renewals: Mutex<Renewals>,
+    /// Whether clients without a user may call etcd's `MemberList`.
+    pub(crate) is_member_list_public: AtomicBool,
     /// Signs JWTs: with RSA that takes milliseconds.
     signer: Worker,
     /// Whether this node has been unable to confirm its permissions for too long.
@@ -67,14 +71,14 @@ pub(crate) struct Permissions {
 struct Known {
     auth: Arc<Auth>,
     users: RwLock<BTreeMap<String, Arc<Rights>>>,
-    /// Keyed by the last bytes of the token, which are part of its signature.
-    tokens: RwLock<BTreeMap<[u8; 8], VerifiedToken>>,
+    tokens: RwLock<BTreeMap<TokenId, VerifiedToken>>,
 }
 
 #[derive(Clone)]
 struct VerifiedToken {
     token: Bytes,
-    ends_ms: u64,
+    /// When the token expires or is due for renewal.
+    until_ms: u64,
     rights: Arc<Rights>,
 }
 
@@ -124,6 +128,8 @@ impl Permissions {
             known: RwLock::default(),
             passwords: Passwords::new(),
             policy: OnceLock::new(),
+            renewals: Mutex::default(),
+            is_member_list_public: AtomicBool::new(false),
             signer: Worker::new("tokens", SIGNATURES_MAX),
             is_cut_off: AtomicBool::new(false),
         }
@@ -136,20 +142,31 @@ impl Permissions {
     }
 
     /// Checks a request against the permissions that this node knows.
-    pub(crate) fn check(&self, identity: &Identity, access: Access<'_>) -> Result<Caller, Denied> {
+    pub(crate) fn check_request(
+        &self,
+        context: &RequestContext,
+        access: Access<'_>,
+    ) -> Result<Caller, Denied> {
         if self.consensus.auth_in_force() == 0 {
             return Ok(Caller::Anybody);
         }
-        self.check_user(identity, access)
+        self.check_user(context, access)
     }
 
-    /// As [`Self::check`]; a denied request is checked again once this node has caught up.
+    /// As [`Self::check_request`] without a request; all such passwords count for one address.
+    pub(crate) fn check(&self, identity: &Identity, access: Access<'_>) -> Result<Caller, Denied> {
+        let (client, priority) = (([0, 0, 0, 0], 0).into(), crate::context::Priority::Read);
+        let context = RequestContext::new(identity.clone(), client, Instant::now(), priority);
+        self.check_request(&context, access)
+    }
+
+    /// As [`Self::check_request`]; a denied request is checked again once this node has caught up.
     pub(crate) async fn admit(
         &self,
         context: &RequestContext,
         access: Access<'_>,
     ) -> Result<Caller, Denied> {
-        match self.check(&context.identity, access) {
+        match self.check_request(context, access) {
             Ok(caller) => Ok(caller),
             // Boxed: rare, and it keeps the futures of requests small.
             Err(_denied) => Box::pin(self.admit_again(context, access)).await,
@@ -170,11 +187,11 @@ impl Permissions {
         // that is when operators need the status most.
         let _caught_up = self.catch_up(context).await;
         if let Identity::Password { user, password } = &context.identity {
-            let auth = self.auth();
-            let stored = auth.user(user);
-            self.passwords.check(context.client.ip(), user, stored, password).await?;
+            let (auth, connection) = (self.auth(), context.client);
+            let attempt = Attempt { connection, name: user, user: auth.user(user), password };
+            self.passwords.check(attempt, context.patience(Instant::now())).await?;
         }
-        self.check(&context.identity, access)
+        self.check_request(context, access)
     }
 
     /// Refuses a request that is answered without the leader if this node has been cut off for too
@@ -196,20 +213,25 @@ impl Permissions {
             return Err(DoorError::AuthDisabled);
         }
         let user = auth.user(name);
-        self.passwords.check(context.client.ip(), name, user, password).await?;
+        let attempt = Attempt { connection: context.client, name, user, password };
+        self.passwords.check(attempt, context.patience(Instant::now())).await?;
         let login_revision = user.ok_or(Denied::WrongPassword)?.login_revision();
         let TokenPolicy { ttl, jwt } = self.policy().clone();
         let claims = Claims { user: name.to_owned(), login_revision, ends_ms: end_after(ttl) };
-        let Some(key) = jwt else { return Ok(claims.sign(&auth)) };
+        let Some(key) = jwt else { return Ok(claims.renewable(true).sign(&auth)) };
         let signed = self.signer.run(move || claims.sign_jwt(&auth, &*key)).await;
         Ok(signed.ok().flatten().ok_or(Denied::Busy)?)
     }
 
-    /// A simple token for a verified user; `None` while authentication is disabled.
+    /// A simple token with a fixed expiry for a verified user; `None` while authentication is disabled.
     pub(crate) fn token_of(&self, caller: &Caller, ttl: Duration) -> Option<Bytes> {
         let Caller::User(rights) = caller else { return None };
         let (user, login_revision) = (rights.user.clone(), rights.stored.login_revision());
-        Some(Claims { user, login_revision, ends_ms: end_after(ttl) }.sign(&self.auth()))
+        Some(
+            Claims { user, login_revision, ends_ms: end_after(ttl) }
+                .renewable(false)
+                .sign(&self.auth()),
+        )
     }
 
     fn policy(&self) -> &TokenPolicy {
@@ -242,20 +264,28 @@ impl Permissions {
         }
     }
 
-    fn check_user(&self, identity: &Identity, access: Access<'_>) -> Result<Caller, Denied> {
+    fn check_user(&self, context: &RequestContext, access: Access<'_>) -> Result<Caller, Denied> {
         let known = self.known();
         if !known.auth.is_enabled() {
             return Ok(Caller::Anybody);
         }
-        let rights = match identity {
+        let rights = match &context.identity {
             Identity::Anonymous => return Err(Denied::NoUser),
-            Identity::Token(token) => known.of_token(self.policy(), token)?,
+            Identity::Token(token) => known.of_token(self.policy(), &self.renewals, token)?,
             Identity::Certificate(user) => known
                 .rights(user)
                 .ok_or_else(|| Denied::NotPermitted { user: (**user).to_owned() })?,
             Identity::Password { user, password } => known
                 .rights(user)
-                .filter(|rights| self.passwords.is_known(user, &rights.stored, password))
+                .filter(|rights| {
+                    let (connection, stored) = (context.client, Some(&rights.stored));
+                    self.passwords.is_known(Attempt {
+                        connection,
+                        name: user,
+                        user: stored,
+                        password,
+                    })
+                })
                 .ok_or(Denied::WrongPassword)?,
         };
         if rights.allow(access, &self.consensus) {
@@ -331,28 +361,39 @@ impl Known {
         Some(rights)
     }
 
-    fn of_token(&self, policy: &TokenPolicy, token: &Bytes) -> Result<Arc<Rights>, Denied> {
-        let end = token.last_chunk::<8>().ok_or(Denied::InvalidToken)?;
+    fn of_token(
+        &self,
+        policy: &TokenPolicy,
+        renewals: &Mutex<Renewals>,
+        token: &Bytes,
+    ) -> Result<Arc<Rights>, Denied> {
+        let id: TokenId = *token.last_chunk().ok_or(Denied::InvalidToken)?;
         let now_ms = wall_clock_ms();
         let tokens = self.tokens.read().unwrap_or_else(PoisonError::into_inner);
-        if let Some(verified) = tokens.get(end).filter(|verified| verified.token == *token) {
-            let is_valid = now_ms < verified.ends_ms;
-            return is_valid.then(|| Arc::clone(&verified.rights)).ok_or(Denied::InvalidToken);
+        let is_current = |known: &&VerifiedToken| known.token == *token && now_ms < known.until_ms;
+        if let Some(verified) = tokens.get(&id).filter(is_current) {
+            return Ok(Arc::clone(&verified.rights));
         }
         drop(tokens);
-        let Claims { user, login_revision, ends_ms } =
-            policy.verify(&self.auth, token).ok_or(Denied::InvalidToken)?;
+        let claims = policy.verify(&self.auth, token).ok_or(Denied::InvalidToken)?;
         let rights = self
-            .rights(&user)
-            .filter(|rights| rights.stored.login_revision() == login_revision && now_ms < ends_ms)
+            .rights(&claims.user)
+            .filter(|rights| rights.stored.login_revision() == claims.login_revision)
             .ok_or(Denied::InvalidToken)?;
+        let until_ms = if claims.is_renewable() {
+            let mut renewals = renewals.lock().unwrap_or_else(PoisonError::into_inner);
+            renewals.renew(id, claims.ends_ms, whole_ms(policy.ttl), now_ms)
+        } else {
+            (now_ms < claims.ends_ms).then_some(claims.ends_ms)
+        };
+        let until_ms = until_ms.ok_or(Denied::InvalidToken)?;
         let mut tokens = self.tokens.write().unwrap_or_else(PoisonError::into_inner);
         if tokens.len() >= TOKENS_MAX {
             tokens.clear();
         }
         // A copy, because the header shares the read buffer of the connection.
         let token = Bytes::copy_from_slice(token);
-        tokens.insert(*end, VerifiedToken { token, ends_ms, rights: Arc::clone(&rights) });
+        tokens.insert(id, VerifiedToken { token, until_ms, rights: Arc::clone(&rights) });
         Ok(rights)
     }
 }

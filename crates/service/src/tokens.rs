@@ -4,8 +4,11 @@
 //! that is part of the replicated state. So no node keeps a list of tokens, and each accepts the
 //! tokens of all, also after a change of leader or a restart. A token becomes invalid when the
 //! password changes, when its user is deleted, and when authentication is disabled.
+//!
+//! The simple token of a login is [renewed](renewals) by its use; other tokens are not.
 
 mod jwt;
+mod renewals;
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,6 +19,7 @@ use mainstay_kv::Auth;
 use sha2::Sha256;
 
 pub use jwt::JwtKey;
+pub(crate) use renewals::{Renewals, TokenId};
 
 /// Makes tokens recognisable, for people and for tools that search for secrets.
 const PREFIX: &[u8] = b"mainstay.";
@@ -34,7 +38,7 @@ const TOKEN_LEN_MAX: usize = 1_024;
 /// The tokens that a node issues.
 #[derive(Debug, Clone)]
 pub struct TokenPolicy {
-    /// How long a token is valid.
+    /// How long a token is valid: a JWT after the login, a simple token after its last use.
     pub ttl: Duration,
     /// With a key, the node issues and accepts JSON Web Tokens. Simple tokens are always accepted.
     pub jwt: Option<Arc<dyn JwtKey>>,
@@ -64,6 +68,20 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
+    /// Marks the token as one that its use renews, or as one whose expiry is fixed.
+    ///
+    /// A fixed expiry is a whole second, as in a JWT. A field of its own would make the token
+    /// invalid on nodes of an earlier version.
+    pub(crate) fn renewable(self, is_renewable: bool) -> Self {
+        let whole_second = self.ends_ms.div_ceil(1_000).saturating_mul(1_000);
+        let ends_ms = if is_renewable { self.ends_ms | 1 } else { whole_second };
+        Self { ends_ms, ..self }
+    }
+
+    pub(crate) const fn is_renewable(&self) -> bool {
+        !self.ends_ms.is_multiple_of(1_000)
+    }
+
     fn to_bytes(&self) -> Vec<u8> {
         let mut claims = vec![VERSION];
         claims.extend(self.login_revision.to_le_bytes());
@@ -110,6 +128,16 @@ fn signing(auth: &Auth, claims: &[u8]) -> Hmac<Sha256> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_is_renewable_only_if_it_was_issued_so() {
+        for ends_ms in 5_000..7_000 {
+            for is_renewable in [false, true] {
+                let claims = Claims { user: String::new(), login_revision: 7, ends_ms };
+                assert_eq!(claims.renewable(is_renewable).is_renewable(), is_renewable);
+            }
+        }
+    }
 
     #[test]
     fn a_signed_token_verifies_and_a_modified_one_does_not() {

@@ -1,6 +1,9 @@
 //! The operations on users, roles and permissions.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use mainstay_kv::{AUTH_FORMAT, Auth, AuthCommand, Command, Outcome, auth::Secret};
@@ -8,7 +11,7 @@ use mainstay_world::{Instant, secret_bytes, sleep};
 
 use crate::{
     answer::{Consistency, Written},
-    authorization::Access,
+    authorization::{Access, Denied},
     context::{Identity, RequestContext},
     door::Door,
     error::DoorError,
@@ -35,11 +38,37 @@ impl Door {
         self.writes().permissions.policy.set(policy).expect("the policy is set once, at the start");
     }
 
+    /// Sets whether clients without a user may call etcd's `MemberList`; by default they may not.
+    pub fn publish_member_list(&self, is_public: bool) {
+        self.writes().permissions.is_member_list_public.store(is_public, Ordering::Relaxed);
+    }
+
+    /// Checks that the client may call etcd's `MemberList`.
+    ///
+    /// # Errors
+    /// [`Denied`], which is recorded together with the option that allows the call.
+    pub async fn may_list_members(&self, context: &RequestContext) -> Result<(), Denied> {
+        let permissions = &self.writes().permissions;
+        if permissions.is_member_list_public.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let Err(denied) = permissions.admit(context, Access::Status).await else { return Ok(()) };
+        let advice = match denied {
+            Denied::NoUser => {
+                "; for clients that list the members before they log in, such as Patroni up to \
+                 4.1.0, start the nodes with --member-list-access all"
+            }
+            _ => "",
+        };
+        self.note_refusal("member_list", context, &format_args!("{denied}{advice}"));
+        Err(denied)
+    }
+
     /// Checks that the client may see the status, and returns a short-lived token with which this
     /// node asks other members as the same user; `None` while authentication is disabled.
     ///
     /// # Errors
-    /// [`Denied`](crate::Denied).
+    /// [`Denied`].
     pub async fn delegate(
         &self,
         context: &RequestContext,
@@ -52,7 +81,7 @@ impl Door {
     /// Logs a user in; returns a token for [`Identity::Token`](crate::Identity::Token).
     ///
     /// # Errors
-    /// [`Denied`](crate::Denied), [`DoorError::AuthDisabled`], or as [`Door::range`].
+    /// [`Denied`], [`DoorError::AuthDisabled`], or as [`Door::range`].
     pub async fn log_in(
         &self,
         context: &RequestContext,
@@ -147,7 +176,7 @@ impl Door {
     ) -> Result<Written<u64>, DoorError> {
         self.await_format(context).await;
         let command = Command::Auth(command);
-        let written = self.writes().write("change_auth", context, command).await?;
+        let written = self.write_audited("change_auth", context, command).await?;
         Ok(written.map(|outcome| match outcome {
             Outcome::AuthChanged { auth_revision } => auth_revision,
             other => unreachable!("an outcome of another kind of command: {other:?}"),

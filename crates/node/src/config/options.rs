@@ -98,7 +98,7 @@ pub struct Options {
 impl Options {
     /// The names of all options as written in the file. Flags use dashes, and environment variables
     /// capitals.
-    pub const NAMES: [&'static str; 67] = [
+    pub const NAMES: [&'static str; 68] = [
         "name",
         "data_dir",
         "client_addr",
@@ -137,6 +137,7 @@ impl Options {
         "allowed_hosts",
         "metrics_access",
         "metrics_addr",
+        "member_list_access",
         "console_access",
         "auth_token",
         "tls_mode",

@@ -24,6 +24,8 @@ pub struct SecurityOptions {
     pub metrics_access: Option<MetricsAccess>,
     /// Where probes and metrics are served in plain text: `host:port`, or a port of loopback.
     pub metrics_addr: Option<String>,
+    /// Who may call etcd's `MemberList` once authentication is enabled: `users` or `all`.
+    pub member_list_access: Option<String>,
     /// What the console may do: `read` or `administer`.
     pub console_access: Option<String>,
     /// The tokens for logins: `simple` or `jwt`, with their parameters.
@@ -151,6 +153,7 @@ impl SecurityOptions {
             allowed_hosts: self.allowed_hosts.or(lower.allowed_hosts),
             metrics_access: self.metrics_access.or(lower.metrics_access),
             metrics_addr: self.metrics_addr.or(lower.metrics_addr),
+            member_list_access: self.member_list_access.or(lower.member_list_access),
             console_access: self.console_access.or(lower.console_access),
             auth_token: self.auth_token.or(lower.auth_token),
             client: self.client.over(lower.client),
@@ -176,6 +179,7 @@ impl SecurityOptions {
             "allowed_hosts" => self.allowed_hosts = Some(list(text)),
             "metrics_access" => self.metrics_access = Some(text.parse().map_err(choices)?),
             "metrics_addr" => self.metrics_addr = Some(text.to_owned()),
+            "member_list_access" => self.member_list_access = Some(text.to_owned()),
             "console_access" => self.console_access = Some(text.to_owned()),
             "auth_token" => self.auth_token = Some(text.to_owned()),
             "tls_mode" => options.mode = Some(text.parse().map_err(choices)?),
@@ -216,6 +220,8 @@ pub struct Security {
     pub metrics_access: MetricsAccess,
     /// Where probes and metrics are served in plain text, as `host:port`.
     pub(crate) metrics_addr: Option<String>,
+    /// Whether clients without a user may call etcd's `MemberList`.
+    pub is_member_list_public: bool,
     /// Whether the console carries out administrative commands.
     pub(crate) console_administers: bool,
     pub(crate) auth_token: AuthToken,
@@ -229,6 +235,18 @@ pub struct Security {
 
 impl Security {
     pub(super) fn resolve(options: SecurityOptions) -> Result<Self, ConfigError> {
+        let is_member_list_public = match options.member_list_access.as_deref().map(word).as_deref()
+        {
+            None | Some("users") => false,
+            Some("all") => true,
+            Some(other) => {
+                return Err(ConfigError::invalid(
+                    "member_list_access",
+                    other,
+                    "it is users or all",
+                ));
+            }
+        };
         let console_administers = match options.console_access.as_deref().map(word).as_deref() {
             None | Some("read") => false,
             Some("administer") => true,
@@ -246,6 +264,7 @@ impl Security {
             allowed_hosts: options.allowed_hosts.unwrap_or_default(),
             metrics_access: options.metrics_access.unwrap_or_default(),
             metrics_addr: metrics_addr(options.metrics_addr.as_deref().unwrap_or_default())?,
+            is_member_list_public,
             console_administers,
             auth_token: AuthToken::resolve(&options.auth_token.unwrap_or_default())?,
             client: server(options.client, &CLIENT)?,

@@ -83,6 +83,7 @@ const EVERY_OPTION: &str = r#"
         allowed_hosts = ["console.example.com"]
         metrics_access = "users"
         metrics_addr = "2381"
+        member_list_access = "all"
         console_access = "administer"
         auth_token = "simple,ttl=1h"
         tls_mode = "allow"
@@ -156,6 +157,7 @@ fn every_option_can_be_set_in_the_file_and_in_the_environment() {
         ("ALLOWED_HOSTS", "console.example.com"),
         ("METRICS_ACCESS", "users"),
         ("METRICS_ADDR", "2381"),
+        ("MEMBER_LIST_ACCESS", "all"),
         ("CONSOLE_ACCESS", "administer"),
         ("AUTH_TOKEN", "simple,ttl=1h"),
         ("TLS_MODE", "allow"),

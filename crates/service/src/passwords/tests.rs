@@ -5,10 +5,13 @@ use mainstay_kv::{AuthCommand, Command};
 use super::*;
 use crate::{reads::Replica as _, store_for_tests::TestStore};
 
-const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+fn secret(text: &str) -> Secret {
+    Secret::new(Bytes::copy_from_slice(text.as_bytes()))
+}
 
-fn secret(text: &'static str) -> Secret {
-    Secret::new(Bytes::from_static(text.as_bytes()))
+/// An attempt for ann, from a port of one address.
+fn from<'a>(port: u16, user: &'a User, password: &'a Secret) -> Attempt<'a> {
+    Attempt { connection: ([127, 0, 0, 1], port).into(), name: "ann", user: Some(user), password }
 }
 
 /// A stored user with this hash.
@@ -26,41 +29,77 @@ async fn a_right_password_is_remembered_until_the_user_gets_another_one() {
     let hash = passwords.hash(secret("right"), [1; 16]).await.expect("is hashed");
     assert!(hash.expose().starts_with(b"$2a$10$"), "as etcd's");
     let user = user(hash);
-    assert!(!passwords.is_known("ann", &user, &secret("right")));
-    assert_eq!(passwords.check(CLIENT, "ann", Some(&user), &secret("right")).await, Ok(()));
-    assert!(passwords.is_known("ann", &user, &secret("right")));
-    assert!(!passwords.is_known("ann", &user, &secret("wrong")));
-    assert!(!passwords.is_known("bob", &user, &secret("right")));
+    let (right, wrong) = (secret("right"), secret("wrong"));
+    assert!(!passwords.is_known(from(1, &user, &right)));
+    assert_eq!(passwords.check(from(1, &user, &right), Duration::ZERO).await, Ok(()));
+    assert!(passwords.is_known(from(2, &user, &right)));
+    assert!(!passwords.is_known(from(2, &user, &wrong)));
+    assert!(!passwords.is_known(Attempt { name: "bob", ..from(2, &user, &right) }));
     let long = Secret::new(Bytes::from(vec![b'a'; PASSWORD_LEN_MAX + 1]));
     assert!(passwords.hash(long, [1; 16]).await.is_err());
 }
 
-#[tokio::test]
-async fn after_some_wrong_passwords_the_client_has_to_wait() {
-    let passwords = Passwords::new();
-    for _ in 0..=FREE_FAILURES {
-        let checked = passwords.check(CLIENT, "nobody", None, &secret("wrong")).await;
-        assert_eq!(checked, Err(Denied::WrongPassword));
+async fn check(passwords: &Passwords, attempt: Attempt<'_>) -> Result<(), Denied> {
+    passwords.check(attempt, Duration::ZERO).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn during_the_delay_only_established_connections_learn_that_a_password_is_right() {
+    let (passwords, user) = (Passwords::new(), user_with_cheap_hash("right"));
+    let (right, wrong) = (secret("right"), secret("wrong"));
+    assert_eq!(check(&passwords, from(1, &user, &right)).await, Ok(()));
+    // Asking the cache is a guess, too.
+    for guess in 0..=FREE_GUESSES {
+        assert!(!passwords.is_known(from(2, &user, &secret(&guess.to_string()))));
     }
-    let checked = passwords.check(CLIENT, "nobody", None, &secret("wrong")).await;
-    assert!(matches!(checked, Err(Denied::TooManyFailures { .. })), "{checked:?}");
-    // Others are not affected.
-    let checked = passwords.check(CLIENT, "somebody", None, &secret("wrong")).await;
-    assert_eq!(checked, Err(Denied::WrongPassword));
+    let delayed = Err(Denied::TooManyFailures { retry_after: Duration::from_secs(1) });
+    assert_eq!(check(&passwords, from(2, &user, &wrong)).await, delayed);
+    assert_eq!(check(&passwords, from(2, &user, &right)).await, delayed);
+    assert!(!passwords.is_known(from(2, &user, &right)));
+
+    let elsewhere = Attempt { connection: ([127, 0, 0, 2], 2).into(), ..from(2, &user, &right) };
+    assert!(passwords.is_known(elsewhere));
+    assert!(passwords.is_known(from(1, &user, &right)));
+    assert_eq!(check(&passwords, from(1, &user, &wrong)).await, delayed);
+    assert_eq!(check(&passwords, from(1, &user, &right)).await, delayed, "it has guessed");
+
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(check(&passwords, from(2, &user, &right)).await, Ok(()));
+}
+
+#[tokio::test]
+async fn a_program_that_repeats_an_old_password_is_slowed_down_and_locks_nobody_out() {
+    let (passwords, user) = (Passwords::new(), user_with_cheap_hash("new"));
+    let (old, new) = (secret("old"), secret("new"));
+    for _ in 0..4 * FREE_GUESSES {
+        assert_eq!(check(&passwords, from(1, &user, &old)).await, Err(Denied::WrongPassword));
+    }
+    assert_eq!(check(&passwords, from(2, &user, &new)).await, Ok(()));
+    tokio::time::pause();
+    let began = Instant::now();
+    assert!(passwords.check(from(1, &user, &old), Duration::MAX).await.is_err());
+    assert!(began.elapsed() >= REPEAT_PAUSE);
+}
+
+#[tokio::test]
+async fn a_user_that_does_not_exist_is_refused_like_a_wrong_password() {
+    let (passwords, user, any) = (Passwords::new(), user_with_cheap_hash("any"), secret("any"));
+    let attempt = Attempt { user: None, ..from(1, &user, &any) };
+    assert_eq!(check(&passwords, attempt).await, Err(Denied::WrongPassword));
 }
 
 /// Begins a check, and stops waiting for it at once.
-async fn abandon(passwords: &Passwords, user: &User, password: Secret) -> Option<Denied> {
+async fn abandon(passwords: &Passwords, attempt: Attempt<'_>) -> Option<Denied> {
     tokio::select! {
         biased;
-        checked = passwords.check(CLIENT, "ann", Some(user), &password) => checked.err(),
+        checked = check(passwords, attempt) => checked.err(),
         () = std::future::ready(()) => None,
     }
 }
 
 /// Waits until all checks have ended, and returns their number.
 async fn finish(passwords: &Passwords) -> usize {
-    let running: Vec<Check> = lock(&passwords.results.running).values().cloned().collect();
+    let running: Vec<Check> = lock(&passwords.results).running.values().cloned().collect();
     for mut check in running.clone() {
         check.wait_for(Option::is_some).await.expect("it is computed");
     }
@@ -76,20 +115,24 @@ fn user_with_cheap_hash(password: &str) -> User {
 async fn a_check_whose_callers_gave_up_is_computed_once_and_remembered() {
     let (passwords, user) = (Passwords::new(), user_with_cheap_hash("right"));
     for _ in 0..2 * WAITING_MAX {
-        assert_eq!(abandon(&passwords, &user, secret("right")).await, None);
+        assert_eq!(abandon(&passwords, from(1, &user, &secret("right"))).await, None);
     }
     assert_eq!(finish(&passwords).await, 1);
-    assert!(passwords.is_known("ann", &user, &secret("right")));
+    assert!(passwords.is_known(from(1, &user, &secret("right"))));
 }
 
-#[tokio::test]
-async fn wrong_passwords_whose_callers_gave_up_are_bounded_and_count_as_failures() {
+#[tokio::test(start_paused = true)]
+async fn guesses_count_before_they_are_checked_and_the_waiting_checks_are_bounded() {
     let (passwords, user) = (Passwords::new(), user_with_cheap_hash("right"));
-    for guess in 0..=WAITING_MAX {
-        let denied = abandon(&passwords, &user, Secret::new(guess.to_string().into())).await;
-        assert_eq!(denied, (guess == WAITING_MAX).then_some(Denied::Busy));
+    for guess in 0..=FREE_GUESSES {
+        assert_eq!(abandon(&passwords, from(1, &user, &secret(&guess.to_string()))).await, None);
     }
-    finish(&passwords).await;
-    let denied = abandon(&passwords, &user, secret("another")).await;
+    let denied = abandon(&passwords, from(1, &user, &secret("another"))).await;
     assert!(matches!(denied, Some(Denied::TooManyFailures { .. })), "{denied:?}");
+    let (any, waiting) = (secret("any"), lock(&passwords.results).running.len());
+    for other in waiting..=WAITING_MAX {
+        let name = other.to_string();
+        let denied = abandon(&passwords, Attempt { name: &name, ..from(1, &user, &any) }).await;
+        assert_eq!(denied, (other == WAITING_MAX).then_some(Denied::Busy));
+    }
 }

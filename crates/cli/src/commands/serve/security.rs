@@ -17,6 +17,9 @@ pub(super) struct SecurityArguments {
     /// Also serve probes and metrics here, in plain text; a port alone is one of 127.0.0.1
     #[arg(long, value_name = "[HOST:]PORT")]
     metrics_addr: Option<String>,
+    /// Who may call etcd's MemberList once authentication is enabled: users, or all [default: users]
+    #[arg(long, value_name = "WHO")]
+    member_list_access: Option<String>,
     /// What the web console may do: read, or administer [default: read]
     #[arg(long, value_name = "WHAT")]
     console_access: Option<String>,
@@ -84,6 +87,7 @@ impl SecurityArguments {
             allowed_hosts: self.allowed_hosts,
             metrics_access: self.metrics_access,
             metrics_addr: self.metrics_addr,
+            member_list_access: self.member_list_access,
             console_access: self.console_access,
             auth_token: self.auth_token,
             client: TlsOptions {
