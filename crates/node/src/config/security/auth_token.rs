@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_service::{JwtKey, TokenPolicy};
 use mainstay_tls::{SignMethod, SigningKey};
+use tracing::warn;
 
 use crate::config::{
     ConfigError,
@@ -18,6 +19,8 @@ const TTL_MAX: u64 = 365 * 24 * 3_600;
 pub(crate) struct AuthToken {
     ttl: Option<Duration>,
     key: Option<Arc<Key>>,
+    /// What etcd accepts and has no effect here. The log does not exist yet when options are read.
+    warnings: Vec<String>,
 }
 
 impl AuthToken {
@@ -31,11 +34,12 @@ impl AuthToken {
             _ => return Err(invalid("it begins with simple or jwt")),
         };
         let (mut ttl, mut file, mut method) = (None, None, None);
+        let (mut has_public_key, mut warnings) = (false, Vec::new());
         for pair in pairs {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             match (word(name).as_str(), value.trim()) {
                 ("ttl", value) => {
-                    let why = "ttl is between 1s and a year, written as 90s, 10m or 1h30m";
+                    let why = "ttl is between 1s and a year, written as 90s, 10m, 1.5h or 1h30m";
                     ttl = Some(duration(value).ok_or_else(|| invalid(why))?);
                 }
                 ("sign_method", value) if is_jwt => {
@@ -45,28 +49,39 @@ impl AuthToken {
                 }
                 ("priv_key", value) if is_jwt => file = Some(value),
                 // Ignored: the public key is derived from the private key.
-                ("pub_key", _value) if is_jwt => {}
-                _ => {
-                    return Err(invalid(
-                        "it takes ttl, and for jwt priv-key, pub-key and sign-method",
-                    ));
-                }
+                ("pub_key", _value) if is_jwt => has_public_key = true,
+                _ => warnings.push(format!(
+                    "auth_token ignores {name:?}; it takes ttl, and for jwt priv-key, pub-key and \
+                     sign-method"
+                )),
             }
         }
-        if !is_jwt {
-            return Ok(Self { ttl, key: None });
-        }
-        let file =
-            file.ok_or_else(|| invalid("every node issues tokens, so jwt needs priv-key=FILE"))?;
+        let file = match file {
+            Some(file) => file,
+            None if has_public_key => {
+                warnings.push(
+                    "auth_token has no priv-key, so this node issues simple tokens, and clients \
+                     with a JWT log in again; give it the priv-key of the other nodes"
+                        .to_owned(),
+                );
+                return Ok(Self { ttl, key: None, warnings });
+            }
+            None if is_jwt => return Err(invalid("jwt needs priv-key=FILE")),
+            None => return Ok(Self { ttl, key: None, warnings }),
+        };
         let pem = std::fs::read(file)
             .map_err(|source| ConfigError::Unreadable { path: file.into(), source })?;
         let why = "priv-key is a private key in PEM without a passphrase that fits sign-method: \
             Ed25519, P-256, P-384, or RSA of 2048 to 4096 bits";
         let key = SigningKey::from_pem(&pem, method).ok_or_else(|| invalid(why))?;
-        Ok(Self { ttl, key: Some(Arc::new(Key(key))) })
+        Ok(Self { ttl, key: Some(Arc::new(Key(key))), warnings })
     }
 
+    /// The policy for a node that starts; logs what was ignored.
     pub(crate) fn policy(&self) -> TokenPolicy {
+        for warning in &self.warnings {
+            warn!("{warning}");
+        }
         TokenPolicy {
             ttl: self.ttl.unwrap_or(TokenPolicy::DEFAULT.ttl),
             jwt: self.key.clone().map(|key| key as Arc<dyn JwtKey>),
@@ -74,16 +89,27 @@ impl AuthToken {
     }
 }
 
-/// Whole hours, minutes and seconds, as Go writes them.
+/// A duration as Go reads it: a sum of decimal numbers with units.
 fn duration(text: &str) -> Option<Duration> {
-    let (mut rest, mut seconds) = (text, 0);
-    for (unit, length) in [('h', 3_600), ('m', 60), ('s', 1)] {
-        if let Some((count, after)) = rest.split_once(unit) {
-            seconds += u64::from(count.parse::<u32>().ok()?) * length;
-            rest = after;
-        }
+    let is_of_number = |character: char| character.is_ascii_digit() || character == '.';
+    let (mut rest, mut seconds) = (text.strip_prefix('+').unwrap_or(text), 0.0);
+    while !rest.is_empty() {
+        let (number, after) = rest.split_at(rest.find(|character| !is_of_number(character))?);
+        let (unit, after) = after.split_at(after.find(is_of_number).unwrap_or(after.len()));
+        let number: f64 = number.parse().ok()?;
+        seconds += match unit {
+            "h" => number * 3_600.0,
+            "m" => number * 60.0,
+            "s" => number,
+            "ms" => number / 1e3,
+            "us" | "\u{b5}s" | "\u{3bc}s" => number / 1e6,
+            "ns" => number / 1e9,
+            _ => return None,
+        };
+        rest = after;
     }
-    (rest.is_empty() && (1..=TTL_MAX).contains(&seconds)).then(|| Duration::from_secs(seconds))
+    let allowed = Duration::from_secs(1)..=Duration::from_secs(TTL_MAX);
+    Duration::try_from_secs_f64(seconds).ok().filter(|ttl| allowed.contains(ttl))
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -118,6 +144,25 @@ mod tests {
     }
 
     #[test]
+    fn durations_have_the_syntax_of_go() {
+        for text in ["1.5h", "+90m", ".5h1h", "30m1.h", "5400000ms", "5399s1000000µs"] {
+            assert_eq!(duration(text), Some(Duration::from_secs(5_400)), "{text}");
+        }
+    }
+
+    #[test]
+    fn what_etcd_accepts_and_has_no_effect_here_is_a_warning() {
+        for (text, wanted) in [
+            ("simple,colour=red", "\"colour\""),
+            ("simple,priv-key=a", "for jwt"),
+            ("jwt,pub-key=a,sign-method=RS256", "simple tokens"),
+        ] {
+            let AuthToken { key, warnings, .. } = AuthToken::resolve(text).expect(text);
+            assert!(key.is_none() && warnings.concat().contains(wanted), "{text}: {warnings:?}");
+        }
+    }
+
+    #[test]
     fn an_invalid_value_is_refused_with_a_hint() {
         for (text, wanted) in [
             ("oauth", "simple or jwt"),
@@ -125,8 +170,11 @@ mod tests {
             ("simple,ttl=5ms", "10m"),
             ("simple,ttl=0s", "between 1s"),
             ("simple,ttl=4294967295h", "a year"),
-            ("simple,priv-key=a", "for jwt"),
-            ("jwt,pub-key=a", "priv-key=FILE"),
+            ("simple,ttl=-1h", "10m"),
+            ("simple,ttl=1.2.3h", "10m"),
+            ("simple,ttl=1e3s", "10m"),
+            ("simple,ttl=h", "10m"),
+            ("jwt", "priv-key=FILE"),
             ("jwt,sign-method=none", "one of EdDSA"),
             ("jwt,priv-key=missing.key", "missing.key cannot be read"),
             ("jwt,priv-key=/dev/null", "in PEM"),
