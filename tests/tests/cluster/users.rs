@@ -1,5 +1,8 @@
 //! Users and roles as an operator sets them up, with the command line.
 
+mod audit_log;
+mod credentials;
+
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use mainstay_tests::{Client, Cluster, CommandLine, Finished, base64, until};
 use mainstay_tls::authority::Authority;
