@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
 # Overloads three real nodes, and measures what clients get.
 #
-#   scripts/bench-overload.sh [--only overload|greedy|kills] [--seconds N] [--connections N]
+#   scripts/bench-overload.sh [--only overload|greedy|light|kills] [--seconds N] [--connections N]
 #                             [--binary MAINSTAY] [--keep-logs FOLDER]
 #
 #   overload   puts are due at three times the capacity (that of 256 clients) for --seconds (60), over
 #              --connections (3000), while a lease of 3 s is renewed through each node
 #   greedy     a client sends all it can over 1,000 connections, another one 70 puts a second to
 #              each node; medians of five rounds for each setting
+#   light      an application with 32 connections, alone and beside twelve clients that write once a
+#              second; the median of five rounds
 #   kills      the Rust client writes 1,000 keys a second, first without faults, then with leaders killed
 #
 # The nodes run on loopback with default settings and a memory account of 1 GiB. It needs curl 7.84.
@@ -15,20 +17,20 @@
 
 set -euo pipefail
 
-sections="greedy overload kills"
+sections="light greedy overload kills"
 seconds=60
 connections=3000
 mainstay=""
 keep_logs=""
 
 usage() {
-  sed -n '2,14s/^# \{0,1\}//p' "$0" >&2
+  sed -n '2,16s/^# \{0,1\}//p' "$0" >&2
   exit 2
 }
 
 while (($#)); do
   case "$1" in
-    --only) sections="${2:-}"; [[ "$sections" =~ ^(overload|greedy|kills)$ ]] || usage; shift 2 ;;
+    --only) sections="${2:-}"; [[ "$sections" =~ ^(overload|greedy|light|kills)$ ]] || usage; shift 2 ;;
     --seconds) seconds="${2:?--seconds needs a number}"; shift 2 ;;
     --connections) connections="${2:?--connections needs a number}"; shift 2 ;;
     --binary) mainstay="$(realpath "${2:?--binary needs a file}")"; shift 2 ;;
@@ -109,12 +111,16 @@ overload() {
   row "  peak memory of a node, MiB" $((peak / 1024)) "<= 1024"
 }
 
-modest_p99() { # SECONDS: in ms, of a client with an address of its own; a failed put counts as 5 s
+light_puts() { # SECONDS: the status and the seconds of each put of a client with an address of its own
   local n
   for n in 0 1 2; do
     timeout "$1" stdbuf -oL curl -s --interface 127.0.0.2 --rate 70/s -X PUT -d value -o /dev/null \
-      -w '%{http_code} %{time_total}\n' "$(url "$n" "/v1/kv/modest/[1-$((70 * $1))]")" &
-  done | awk '{ print $1 == 200 ? 1000 * $2 : 5000 }' | sort -g |
+      -w '%{http_code} %{time_total}\n' "$(url "$n" "/v1/kv/light/[1-$((70 * $1))]")" &
+  done | cat
+}
+
+p99_ms() { # of the lines of light_puts; a failed put counts as 5 s
+  awk '{ print $1 == 200 ? 1000 * $2 : 5000 }' | sort -g |
     awk '{ v[NR] = $1 } END { printf "%.2f\n", NR ? v[int(NR * 0.99) + 1] : 5000 }'
 }
 
@@ -122,21 +128,42 @@ greedy() {
   local setting
   for setting in client_concurrency={default,256}; do
     protect "$setting"
-    rm -f "$work"/{alone,beside,greedy}
+    rm -f "$work"/{puts,light,greedy,rate}
     for _ in 1 2 3 4 5; do
-      modest_p99 3 >>"$work/alone"
       start_load --clients 1000 --warm-up 2s --seconds 3
-      modest_p99 2 >/dev/null # its warm-up
-      modest_p99 3 >>"$work/beside"
+      light_puts 2 >>"$work/puts" # its warm-up
+      light_puts 3 | tee -a "$work/puts" | p99_ms >>"$work/light"
       await_load
-      result throughput >>"$work/greedy"
+      result p99 >>"$work/greedy"
+      result throughput >>"$work/rate"
     done
-    row "p99 beside a greedy client / alone, $setting" \
-      "$(calculate "$(median_ratio "$work"/{beside,alone})" 1)" \
-      "<= 2; $(median <"$work/beside") ms; the greedy one got $(calculate "$(median <"$work/greedy")")/s"
+    row "p99 of a light client / a greedy one, $setting" \
+      "$(calculate "$(median_ratio "$work"/{light,greedy})" 2)" \
+      "<= 1; $(median <"$work/light") ms; the greedy one got $(calculate "$(median <"$work/rate")")/s"
+    row "  puts of the light client refused or failed" "$(awk '$1 != 200' "$work/puts" | wc -l)" 0
     protect "${setting%=*}=default"
     compact
   done
+}
+
+light() {
+  local n writers
+  rm -f "$work"/{alone,beside}
+  for _ in 1 2 3 4 5; do
+    measure --clients 32 --warm-up 2s --seconds 3
+    result throughput >>"$work/alone"
+    writers=()
+    for n in {2..13}; do
+      curl -s --interface "127.0.0.$n" --rate 1/s -X PUT -d value "$(url 0 "/v1/kv/light/$n#[1-60]")" >/dev/null &
+      writers+=($!)
+      running[$!]=1
+    done
+    measure --clients 32 --warm-up 2s --seconds 3
+    result throughput >>"$work/beside"
+    for n in "${writers[@]}"; do end_process "$n"; done
+  done
+  row "an application beside twelve light clients, % of its rate" \
+    "$(calculate "100 * $(median_ratio "$work"/{beside,alone})")" ">= 90"
 }
 
 kills() {

@@ -10,6 +10,9 @@
 //! its client down. No request waits for more than half of the time to its deadline, so one that
 //! starts can finish.
 //!
+//! By default no place stays free while a request waits: one client may take all of them, and
+//! places that become free go to the waiting clients in turn.
+//!
 //! Reads and writes have separate queues, so writes that wait for a disk do not hold up reads. All
 //! decisions are made under one lock, which is never held across a wait.
 
@@ -17,7 +20,6 @@ pub(crate) mod load;
 mod memory;
 mod rates;
 mod request;
-mod shares;
 
 use std::{
     num::NonZeroU32,
@@ -34,7 +36,6 @@ use tokio::sync::oneshot;
 use self::{
     memory::MemoryGauge,
     rates::{Rates, Throttled},
-    shares::SharedQueue,
 };
 use crate::{
     admission::{Admission, Permits},
@@ -43,7 +44,7 @@ use crate::{
     error::DoorError,
     limit::Limit,
     permissions::Caller,
-    protection::{CLIENT_CONCURRENCY_DEFAULT, Pattern, Protection},
+    protection::{Pattern, Protection},
     sabotage::Sabotage,
 };
 
@@ -62,13 +63,6 @@ const RETRY_LATER: Duration = Duration::from_secs(1);
 /// Fewer writes are admitted while the queue delay of every proposal exceeds this.
 const QUEUE_DELAY_TARGET: Duration = Duration::from_millis(50);
 
-/// How long a client stays limited to its share after a request from another client.
-const SHARED_FOR: Duration = Duration::from_secs(1);
-
-/// While a client is held back, its places stay idle for this long between two requests. Without
-/// that, a single place would keep the log busy all the time.
-const REST: Duration = Duration::from_millis(3);
-
 type Queue = FairQueue<oneshot::Sender<()>>;
 
 /// See the module comment.
@@ -86,13 +80,9 @@ pub(crate) struct Entrance {
 struct State {
     protection: Protection,
     rates: Option<Rates>,
-    reads: SharedQueue,
-    writes: SharedQueue,
+    reads: Queue,
+    writes: Queue,
     write_places: AdaptiveLimit,
-    last_client: Option<u64>,
-    /// Whether more than one client was active since the last upkeep.
-    has_company: bool,
-    shared_until: Duration,
     memory_bytes_max: Option<u64>,
     memory: MemoryGauge,
     admitted: u64,
@@ -104,11 +94,8 @@ struct State {
 #[must_use = "the request counts as finished when this value is dropped"]
 pub struct Pass<'a> {
     entrance: &'a Entrance,
-    client: u64,
     cost: Cost,
     ticket: Option<Ticket>,
-    /// When it started, if it is timed as the request of a light client.
-    started: Option<Instant>,
     permits: Option<Permits<'a>>,
     /// The authorized caller; `None` for a read that is denied unless newer permissions allow it.
     pub(crate) caller: Option<Caller>,
@@ -133,12 +120,9 @@ impl Entrance {
         let state = State {
             protection,
             rates: None,
-            reads: SharedQueue::new(places),
-            writes: SharedQueue::new(places),
+            reads: Queue::new(places, places),
+            writes: Queue::new(places, places),
             write_places: AdaptiveLimit::new(places, QUEUE_DELAY_TARGET),
-            last_client: None,
-            has_company: false,
-            shared_until: Duration::ZERO,
             memory_bytes_max: None,
             memory: MemoryGauge::default(),
             admitted: 0,
@@ -160,10 +144,8 @@ impl Entrance {
     pub(crate) const fn pass(&self, request: &Request<'_>) -> Pass<'_> {
         Pass {
             entrance: self,
-            client: request.client,
             cost: request.cost,
             ticket: None,
-            started: None,
             permits: None,
             caller: None,
             is_urgent: false,
@@ -206,7 +188,6 @@ impl Entrance {
         pass.may_fall_back = request.context.stale_if_error.is_some() && is_on(Pattern::Fallback);
         pass.permits = Some(self.admission.take(request.cost, pass.is_urgent)?);
         if !request.is_urgent() {
-            state.note_active(request.client);
             self.check_memory(&state, request)?;
             if let Some(throttled) = self.charge(&mut state, request) {
                 return Ok(Some(Wait::Token(throttled)));
@@ -264,14 +245,11 @@ impl Entrance {
         let Request { client, cost, .. } = *request;
         let action = state.action(Pattern::Fairness, request);
         if !pass.is_urgent && cost != Cost::Local && action != Action::Skip {
-            let SharedQueue { queue, neighbours, .. } = state.queue(cost);
+            let queue = state.queue(cost);
             pass.ticket = queue.enter(client, cost.places());
             let limit = if queue.is_full() { Limit::Concurrency } else { Limit::ClientConcurrency };
             match pass.ticket {
-                Some(_) => {
-                    let is_timed = neighbours.wants_sample() && queue.is_light(client);
-                    pass.started = is_timed.then(Instant::now);
-                }
+                Some(_) => {}
                 None if action == Action::Observe => self.admission.tally.observe(limit),
                 // The remaining queue capacity is reserved for clients that have no request
                 // waiting.
@@ -310,9 +288,6 @@ impl Entrance {
         self.admission.tally.delay(limit);
         if world::timeout(patience.saturating_sub(now.elapsed()), turn).await.is_err() {
             return Err(self.admission.tally.refuse_for(limit, None, RETRY_LATER));
-        }
-        if limit == Limit::ClientConcurrency && self.state().queue(request.cost).is_holding_back {
-            world::sleep(REST).await;
         }
         Ok(())
     }
@@ -353,7 +328,7 @@ impl Entrance {
             state.write_places = AdaptiveLimit::new(protection.concurrency, QUEUE_DELAY_TARGET);
         }
         (state.protection, state.memory_bytes_max) = (protection, memory_bytes_max);
-        state.resize(self.opened.elapsed());
+        state.resize();
     }
 
     pub(crate) fn protection(&self) -> Protection {
@@ -365,19 +340,14 @@ impl Entrance {
         let (mut state, now) = (self.state(), self.opened.elapsed());
         let limit = state.memory_bytes_max;
         state.memory.measure(sizes, limit, now);
-        let idle = (state.writes.queue.used() == 0).then_some(Duration::ZERO);
+        let idle = (state.writes.used() == 0).then_some(Duration::ZERO);
         if let Some(delay) = queue_delay.or(idle) {
             state.write_places.record(delay, now);
-        }
-        if std::mem::take(&mut state.has_company) {
-            state.shared_until = now + SHARED_FOR;
         }
         if let Some(rates) = &mut state.rates {
             rates.sweep(now);
         }
-        let State { reads, writes, .. } = &mut *state;
-        shares::adjust(reads, writes, now);
-        state.resize(now);
+        state.resize();
     }
 
     /// The part of the load that the entrance knows.
@@ -391,8 +361,8 @@ impl Entrance {
         };
         Load {
             limits: self.admission.tally.counts(),
-            reads: compartment(&state.reads.queue),
-            writes: compartment(&state.writes.queue),
+            reads: compartment(&state.reads),
+            writes: compartment(&state.writes),
             admitted: state.admitted,
             urgent: state.urgent,
             memory_bytes: self.memory_bytes(&state),
@@ -411,35 +381,22 @@ impl State {
         self.protection.action(pattern, request.context.listener, request.client)
     }
 
-    /// Notes that a request arrives or ends; a client with a backlog is active without new ones.
-    fn note_active(&mut self, client: u64) {
-        self.has_company |= self.last_client.replace(client).is_some_and(|last| last != client);
-    }
-
-    const fn queue(&mut self, cost: Cost) -> &mut SharedQueue {
+    const fn queue(&mut self, cost: Cost) -> &mut Queue {
         match cost {
             Cost::Local | Cost::Read => &mut self.reads,
             Cost::Write { .. } => &mut self.writes,
         }
     }
 
-    fn resize(&mut self, now: Duration) {
-        for (SharedQueue { queue, share, is_holding_back, .. }, places) in [
-            (&mut self.reads, self.protection.concurrency),
-            (&mut self.writes, self.write_places.limit()),
-        ] {
-            let by_default = if now < self.shared_until { share.share() } else { u32::MAX };
-            let in_force = self.protection.share(by_default);
-            *is_holding_back = in_force < self.protection.share(CLIENT_CONCURRENCY_DEFAULT);
-            queue.resize(places, in_force);
-        }
+    fn resize(&mut self) {
+        let share = self.protection.share();
+        self.reads.resize(self.protection.concurrency, share);
+        self.writes.resize(self.write_places.limit(), share);
         self.start_waiting();
     }
 
     fn start_waiting(&mut self) {
-        while let Some(waker) =
-            self.writes.queue.start_next().or_else(|| self.reads.queue.start_next())
-        {
+        while let Some(waker) = self.writes.start_next().or_else(|| self.reads.start_next()) {
             // If the request has just been cancelled, dropping its pass releases its places.
             self.admitted += u64::from(waker.send(()).is_ok());
         }
@@ -450,13 +407,7 @@ impl Drop for Pass<'_> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket.take() {
             let mut state = self.entrance.state();
-            state.note_active(self.client);
-            let SharedQueue { queue, neighbours, ended, .. } = state.queue(self.cost);
-            if let Some(started) = self.started.filter(|_timed| queue.is_light(self.client)) {
-                neighbours.record(started.elapsed());
-            }
-            *ended += 1;
-            queue.leave(ticket);
+            state.queue(self.cost).leave(ticket);
             state.start_waiting();
         }
     }

@@ -13,7 +13,6 @@ use mainstay_resilience::{
 use crate::context::Listener;
 
 const CONCURRENCY_DEFAULT: u32 = 4_096;
-pub(crate) const CLIENT_CONCURRENCY_DEFAULT: u32 = 256;
 
 const CONCURRENCIES: RangeInclusive<u32> = 1..=16_384;
 const RATES: RangeInclusive<u32> = 1..=10_000_000;
@@ -190,7 +189,7 @@ impl Protection {
         let rates = self.rates.parts();
         let rates = rates
             .filter_map(|(key, rate)| Some(((key, rate?.get()), ("node_rate", (*node)?.get()))));
-        let share = ("client_concurrency".to_owned(), self.share(u32::MAX));
+        let share = ("client_concurrency".to_owned(), self.share());
         let mut pairs = rates.chain([(share, ("concurrency", self.concurrency))]);
         match pairs.find(|(part, whole)| part.1 > whole.1) {
             Some((part, whole)) => Err(ProtectionError::Contradiction { part, whole }),
@@ -198,11 +197,11 @@ impl Protection {
         }
     }
 
-    /// The places that one client may hold. An explicit setting applies even while no other client
-    /// is active, because the client also competes with those of other nodes, which this node does
-    /// not see.
-    pub(crate) fn share(&self, by_default: u32) -> u32 {
-        self.client_concurrency.unwrap_or(by_default.min(self.concurrency))
+    /// The places that one client may hold: all, unless a share is set. A share applies even while
+    /// no other client is active, because the client also competes with those of other nodes, which
+    /// this node does not see.
+    pub(crate) fn share(&self) -> u32 {
+        self.client_concurrency.unwrap_or(self.concurrency)
     }
 
     /// What `pattern` does for a request of `client` at `listener`.

@@ -33,7 +33,7 @@ const WRITE: Asked = Asked {
     listener: Listener::Native,
     cost: PUT,
 };
-/// It takes the default share of a client.
+/// It takes more than 256 places.
 const LARGE: Asked = Asked { cost: Cost::Write { bytes: 1 << 20, grows: true }, ..WRITE };
 const OTHER: Asked = Asked { host: 2, ..WRITE };
 const URGENT: Asked = Asked { priority: Priority::Urgent, ..WRITE };
@@ -99,38 +99,15 @@ async fn urgent_writes_and_reads_pass_writes_that_fill_every_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_is_held_to_its_share_only_while_others_are_active() {
+async fn a_client_is_held_to_a_share_only_if_one_is_set() {
     let entrance = entrance("");
     let _running = entrance.ask(LARGE).await.expect("has room");
-    assert_eq!((entrance.refusal(WRITE).await, entrance.refusal(OTHER).await), (None, None));
-    entrance.upkeep(Sizes::default(), None);
     assert_eq!(entrance.refusal(OTHER).await, None);
-    assert_eq!(entrance.refusal(WRITE).await, Some(Limit::ClientConcurrency));
     entrance.upkeep(Sizes::default(), None);
-    let (alone, ()) = tokio::join!(entrance.refusal(WRITE), async {
-        world::sleep(SHARED_FOR).await;
-        entrance.upkeep(Sizes::default(), None);
-    });
-    assert_eq!(alone, None);
+    assert_eq!(entrance.refusal(WRITE).await, None);
     entrance.protect(protection("client_concurrency=256").expect("is valid"));
-    assert_eq!(
-        entrance.refusal(WRITE).await,
-        Some(Limit::ClientConcurrency),
-        "a setting always holds"
-    );
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_client_that_works_off_a_backlog_stays_held_to_its_share() {
-    let entrance = entrance("");
-    let (ending, _running) = (entrance.ask(WRITE).await, entrance.ask(LARGE).await);
-    assert_eq!(entrance.refusal(OTHER).await, None);
-    entrance.upkeep(Sizes::default(), None);
-    world::sleep(SHARED_FOR).await;
-    drop(ending);
-    assert_eq!(entrance.refusal(OTHER).await, None);
-    entrance.upkeep(Sizes::default(), None);
     assert_eq!(entrance.refusal(WRITE).await, Some(Limit::ClientConcurrency));
+    assert_eq!(entrance.refusal(OTHER).await, None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -224,27 +201,52 @@ async fn a_standing_queue_of_proposals_lowers_the_places_for_writes_until_it_is_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_of_writes_is_held_back_once_it_slows_the_reads_of_another_client() {
-    for (settings, read_ms, is_held) in
-        [("", 1, false), ("", 10, true), ("client_concurrency=256", 10, false)]
-    {
-        let entrance = entrance(settings);
-        for (writes, read_ms) in [(0, 1)].into_iter().chain([(200, read_ms); 10]) {
-            for _read in 0..10 {
-                let _running = entrance.ask(Asked { host: 2, ..READ }).await.expect("has room");
-                world::sleep(Duration::from_millis(read_ms)).await;
-            }
-            for _write in 0..writes {
-                assert_eq!(entrance.refusal(LARGE).await, None);
-            }
-            entrance.upkeep(Sizes { resident: 0, stored: 0 }, None);
+async fn a_busy_client_is_not_delayed_however_slow_light_clients_become() {
+    let entrance = entrance("");
+    for (writes, read_ms) in [(0, 1)].into_iter().chain([(200, 10); 10]) {
+        for host in 2..14 {
+            let _running = entrance.ask(Asked { host, ..READ }).await.expect("has room");
+            world::sleep(Duration::from_millis(read_ms)).await;
         }
-        let (first, began) = (entrance.ask(WRITE).await.expect("has room"), Instant::now());
-        let (second, ()) = tokio::join!(entrance.refusal(WRITE), async { drop(first) });
-        assert_eq!(
-            (second, began.elapsed()),
-            (None, REST * u32::from(is_held)),
-            "{settings} {read_ms}"
-        );
+        for _write in 0..writes {
+            let _running = entrance.ask(LARGE).await.expect("has room");
+            assert_eq!(entrance.refusal(WRITE).await, None);
+        }
+        entrance.upkeep(Sizes::default(), None);
     }
+    assert!(entrance.load().limits.iter().all(|counts| counts.delayed == 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_light_client_beside_a_saturating_one_is_never_refused_and_waits_less() {
+    const COMMIT: Duration = Duration::from_millis(10);
+    let entrance = Arc::new(entrance("concurrency=2"));
+    let end = Instant::now() + 200 * COMMIT;
+    // Returns the longest wait of the requests that were admitted, and the number of refusals.
+    let connection = |asked| {
+        let entrance = Arc::clone(&entrance);
+        world::spawn(async move {
+            let (mut longest, mut refused) = (Duration::ZERO, 0);
+            while Instant::now() < end {
+                let began = Instant::now();
+                let running = entrance.ask(asked).await;
+                match running {
+                    Ok(_) => longest = longest.max(began.elapsed()),
+                    Err(_) => refused += 1,
+                }
+                world::sleep(COMMIT).await;
+            }
+            (longest, refused)
+        })
+    };
+    let busy: Vec<_> = (0..20).map(|_connection| connection(WRITE)).collect();
+    let (light_wait, light_refused) = connection(OTHER).await.expect("ends");
+    let (mut busy_wait, mut busy_refused) = (Duration::ZERO, 0);
+    for connection in busy {
+        let (wait, refused) = connection.await.expect("ends");
+        (busy_wait, busy_refused) = (busy_wait.max(wait), busy_refused + refused);
+    }
+    assert!(busy_refused > 0, "the node was saturated");
+    assert_eq!(light_refused, 0);
+    assert!(light_wait <= COMMIT && light_wait < busy_wait, "{light_wait:?}, {busy_wait:?}");
 }
