@@ -4,7 +4,10 @@
 //! starve another. A request over a limit is refused at once with a time to retry. The limits that
 //! an operator sets, and all waiting, are in `entrance`.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
 
 use tokio::sync::Semaphore;
 
@@ -13,8 +16,13 @@ use crate::{cost::Cost, error::DoorError, limit::Limit, tally::Tally};
 /// Urgent requests may exceed a limit by the limit divided by this.
 const URGENT_RESERVE: usize = 8;
 
-/// Answers, and the queues of watches, may each take the node's memory divided by this.
+/// Responses that are built, those that are sent, and the queues of watches may each take
+/// the node's memory divided by this.
 const BUFFER_SHARE: u64 = 4;
+
+/// A response may always hold this many bytes while it is sent, so that clients that do not read
+/// large responses cannot get small ones refused.
+const SMALL_RESPONSE_BYTES: usize = 256 * 1024;
 
 /// The most slices of long reads that run before all other tasks get a turn, however many such
 /// reads there are.
@@ -33,9 +41,10 @@ pub struct Limits {
     pub watches_max: usize,
     /// Concurrent readers of the whole history; each keeps versions in memory that were compacted.
     pub histories_max: usize,
-    /// Bytes of keys and values in one answer.
+    /// Bytes of keys and values in one response that is built in memory.
     pub answer_bytes_max: usize,
-    /// Bytes of keys and values in all answers that are being built.
+    /// Bytes of keys and values in all responses that are being built, and as many in those that
+    /// are being sent.
     pub answers_bytes_max: usize,
     /// Revisions queued for one watcher before it counts as too slow.
     pub watch_queue_revisions_max: usize,
@@ -55,8 +64,8 @@ impl Default for Limits {
             write_bytes_max: 256 * 1024 * 1024,
             watches_max: 16_384,
             histories_max: 2,
-            answer_bytes_max: 64 * 1024 * 1024,
-            answers_bytes_max: 256 * 1024 * 1024,
+            answer_bytes_max: 2 * 1024 * 1024 * 1024,
+            answers_bytes_max: 2 * 1024 * 1024 * 1024,
             watch_queue_revisions_max: 1_024,
             watch_queue_bytes_max: 4 * 1024 * 1024,
             watch_changes_bytes_max: 256 * 1024 * 1024,
@@ -74,6 +83,7 @@ pub(crate) struct Admission {
     watches: AtomicUsize,
     histories: AtomicUsize,
     answers_bytes: AtomicUsize,
+    sending_bytes: AtomicUsize,
     buffer_bytes_max: AtomicUsize,
     pub(crate) slices: Semaphore,
     pub(crate) tally: Tally,
@@ -89,6 +99,7 @@ impl Admission {
             watches: AtomicUsize::new(0),
             histories: AtomicUsize::new(0),
             answers_bytes: AtomicUsize::new(0),
+            sending_bytes: AtomicUsize::new(0),
             buffer_bytes_max: AtomicUsize::new(usize::MAX),
             slices: Semaphore::new(SLICES_MAX),
             tally: Tally::default(),
@@ -131,7 +142,8 @@ impl Admission {
 
     /// The bytes of all writes and answers under way.
     pub(crate) fn bytes_in_use(&self) -> usize {
-        self.write_bytes.load(Ordering::Relaxed) + self.answers_bytes.load(Ordering::Relaxed)
+        let counters = [&self.write_bytes, &self.answers_bytes, &self.sending_bytes];
+        counters.iter().map(|bytes| bytes.load(Ordering::Relaxed)).sum()
     }
 
     /// Makes [`Self::within_memory`] follow the memory limit of the node.
@@ -245,6 +257,48 @@ impl AnswerRoom<'_> {
 impl Drop for AnswerRoom<'_> {
     fn drop(&mut self) {
         self.admission.answers_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+/// The bytes of pairs that a response holds until its client has received them. They have their
+/// own limit, because a client decides how long that takes. Released when dropped.
+#[derive(Debug)]
+pub(crate) struct SendingPermit {
+    admission: Arc<Admission>,
+    bytes: usize,
+}
+
+impl SendingPermit {
+    pub(crate) fn new(admission: &Arc<Admission>) -> Self {
+        Self { admission: Arc::clone(admission), bytes: 0 }
+    }
+
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Adds `bytes` if there is room for them.
+    pub(crate) fn try_grow(&mut self, bytes: usize) -> bool {
+        let admission = &self.admission;
+        let max = admission.within_memory(admission.limits.answers_bytes_max);
+        let together = admission.sending_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        self.bytes += bytes;
+        let fits = together <= max || self.bytes <= SMALL_RESPONSE_BYTES;
+        if !fits {
+            self.release(bytes);
+        }
+        fits
+    }
+
+    pub(crate) fn release(&mut self, bytes: usize) {
+        self.bytes -= bytes;
+        self.admission.sending_bytes.fetch_sub(bytes, Ordering::Relaxed);
+    }
+}
+
+impl Drop for SendingPermit {
+    fn drop(&mut self) {
+        self.release(self.bytes);
     }
 }
 

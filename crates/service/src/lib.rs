@@ -35,6 +35,7 @@ mod load;
 mod passwords;
 mod permissions;
 mod protection;
+mod range_parts;
 mod range_tree;
 mod read_only;
 mod reads;
@@ -46,6 +47,7 @@ mod sorted_read;
 mod store_for_tests;
 mod tally;
 mod tokens;
+mod txn_parts;
 mod upkeep;
 mod users;
 mod validation;
@@ -70,10 +72,12 @@ pub use history::History;
 pub use limit::Limit;
 pub use mainstay_consensus::{Span, StageTimes, WRITE_STAGES};
 pub use protection::{Protection, ProtectionError};
+pub use range_parts::{PairSize, RangeParts};
 pub use read_only::WriteMode;
 pub use reads::PageBounds;
 pub use tally::LimitCounts;
 pub use tokens::{JwtKey, TokenPolicy};
+pub use txn_parts::{TxnParts, TxnPartsError};
 pub use watch::{
     CancelReason, Watch, WatchMessage, WatchPosition, WatchRequest, revision::WatchedRevision,
 };

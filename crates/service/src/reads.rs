@@ -22,7 +22,7 @@ pub(crate) const SLICE_KEYS: u64 = 4_096;
 const COUNT_STEPS: usize = 8_192;
 
 /// How often a read of the present revision starts again after a compaction.
-const RESTARTS_MAX: u32 = 3;
+pub(crate) const RESTARTS_MAX: u32 = 3;
 
 /// Read access to this node's store; tests have an implementation without consensus.
 pub(crate) trait Replica: Sync {
@@ -68,7 +68,7 @@ impl RangeRead<'_> {
             let mut room = self.admission.answer();
             // Scans are boxed to keep the future for a single key small.
             let answered = if self.query.range.end == RangeEnd::Single {
-                at_once(replica, &mut room, self.query)
+                at_once(replica, self.query)
             } else if self.query.count_only {
                 Box::pin(self.count_only(replica)).await
             } else if self.query.is_plain() {
@@ -185,15 +185,11 @@ impl RangeRead<'_> {
     }
 }
 
-fn at_once(
-    replica: &impl Replica,
-    room: &mut AnswerRoom<'_>,
-    query: &RangeQuery,
-) -> Result<(RangeAnswer, u64), DoorError> {
+/// Reads one key. It takes no room: its value is shared with the store, and large reads must not
+/// get it refused.
+fn at_once(replica: &impl Replica, query: &RangeQuery) -> Result<(RangeAnswer, u64), DoorError> {
     let (answer, revision) = replica.read(|store| (store.range(query), store.revision()));
-    let answer = answer?;
-    room.grow(pairs_bytes(&answer.pairs))?;
-    Ok((answer, revision))
+    Ok((answer?, revision))
 }
 
 pub(crate) fn pairs_bytes(pairs: &[KeyValue]) -> usize {

@@ -15,6 +15,9 @@ use crate::{
 /// The most keys that are read under one lock.
 const FEW_KEYS: usize = 8_192;
 
+/// The most pairs that are sorted on the thread that serves other requests.
+const SORTED_IN_PLACE_MAX: usize = 2 * FEW_KEYS;
+
 impl RangeRead<'_> {
     /// Runs the query; also returns the store's revision at that time.
     pub(crate) async fn in_another_order(
@@ -66,15 +69,21 @@ impl RangeRead<'_> {
             }
             answer.count += next.count;
             let last = next.pairs.last().filter(|_last| next.more).map(|last| last.key.clone());
+            let before = answer.pairs.len();
             answer.pairs.extend(next.pairs.into_iter().filter(|pair| query.admits(pair)));
+            let gathered = answer.pairs.len();
             if limit_is_first {
                 answer.pairs.truncate(with_one_more);
             } else if answer.pairs.len() / 2 > limit.max(FEW_KEYS) {
-                query.sort(&mut answer.pairs);
+                self.sort(&mut answer.pairs).await?;
                 answer.pairs.truncate(with_one_more);
             }
             // Long values are shared with the store, not copied.
-            room.hold(answer.pairs.iter().map(key_bytes).sum())?;
+            if answer.pairs.len() == gathered {
+                room.grow(answer.pairs[before..].iter().map(key_bytes).sum())?;
+            } else {
+                room.hold(answer.pairs.iter().map(key_bytes).sum())?;
+            }
             let Some(last) = last else { break };
             slice.range.start_after(&last);
             if limit_is_first && answer.pairs.len() == with_one_more {
@@ -83,13 +92,28 @@ impl RangeRead<'_> {
             }
             self.let_others_run().await?;
         }
-        query.sort(&mut answer.pairs);
+        self.sort(&mut answer.pairs).await?;
         answer.more = answer.pairs.len() > limit;
         answer.pairs.truncate(limit);
         if query.keys_only {
             answer.pairs.iter_mut().for_each(|pair| pair.value.clear());
         }
         Ok((answer, first_revision.unwrap_or_default()))
+    }
+
+    /// Sorts pairs, many of them on another thread.
+    async fn sort(&self, pairs: &mut Vec<KeyValue>) -> Result<(), DoorError> {
+        if pairs.len() <= SORTED_IN_PLACE_MAX {
+            self.query.sort(pairs);
+            return Ok(());
+        }
+        let (query, mut unsorted) = (self.query.clone(), std::mem::take(pairs));
+        *pairs = mainstay_world::offload(move || {
+            query.sort(&mut unsorted);
+            unsorted
+        })
+        .await;
+        self.let_others_run().await
     }
 }
 
