@@ -25,8 +25,8 @@ const PATH: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 /// The characters that are not percent-encoded in a query.
 const QUERY: &AsciiSet = &PATH.add(b'/');
-/// The longest key that is sent; nodes have a much lower limit and report it.
-const KEY_BYTES_MAX: usize = 16 * 1024;
+/// The longest key that is sent: in base64 it fits into the 64 KiB of the head of a request.
+const KEY_BYTES_MAX: usize = 44 * 1024;
 
 /// The required consistency of a read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -310,11 +310,13 @@ impl From<&str> for DeleteRequest {
 /// The URL path of a key.
 pub(crate) fn key_path(key: &[u8]) -> Result<String, CallError> {
     if key.len() > KEY_BYTES_MAX {
-        return Err(unsendable("the key is longer than 16384 bytes, which no node takes"));
+        return Err(unsendable("the key is longer than the 45056 bytes that fit into a URL"));
     }
     let mut path = String::from("/v1/kv/");
-    if key.split(|byte| *byte == b'/').any(|segment| matches!(segment, b"." | b"..")) {
-        // Proxies might normalise such a path segment.
+    // Proxies might normalise a segment of dots, and percent-encoding may triple a long key.
+    if key.split(|byte| *byte == b'/').any(|segment| matches!(segment, b"." | b".."))
+        || key.len() > 16 * 1024
+    {
         Query::new(&mut path).base64("key_base64", key);
     } else {
         path.extend(percent_encode(key, PATH));
@@ -411,7 +413,8 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_every_node_would_refuse_is_not_sent() {
+    fn a_key_is_sent_only_if_it_fits_into_a_url() {
+        assert!(key_path(&vec![0; KEY_BYTES_MAX]).expect("fits").len() < 60 * 1024);
         let error = key_path(&[b'k'; KEY_BYTES_MAX + 1]).expect_err("too long");
         assert_eq!(error.took_effect, mainstay_api::TookEffect::No);
     }

@@ -256,6 +256,25 @@ pub(crate) fn of_login(status: Status) -> Status {
     }
 }
 
+/// Ends a stream of watches that was opened while authentication was disabled, once it is enabled.
+///
+/// etcd's Go client could get no token for such a stream. On `Unavailable` it logs in and resumes
+/// its watches on a new one, whereas a cancelled watch ends for good. The new stream of a client
+/// without credentials is refused.
+pub(crate) fn until_enabled<T>(
+    api: &Shared,
+) -> impl FnMut(Result<T, Status>) -> Result<T, Status> + use<T> {
+    let consensus = api.consensus().clone();
+    let was_disabled = consensus.auth_in_force() == 0;
+    // Enabling wakes every watch, so there is an answer to replace.
+    move |answer| {
+        if was_disabled && consensus.auth_in_force() != 0 {
+            return Err(Status::unavailable("authentication was enabled; log in and watch again"));
+        }
+        answer
+    }
+}
+
 fn secret(password: String) -> Secret {
     Secret::new(Bytes::from(password))
 }

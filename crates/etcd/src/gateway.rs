@@ -10,6 +10,7 @@
 
 mod calls;
 pub(crate) mod from_json;
+mod large_json;
 mod refusal;
 mod requests;
 #[cfg(test)]
@@ -35,6 +36,7 @@ use crate::{
     context::TRACEPARENT,
     deadline::GRPC_TIMEOUT,
     frames::{Frames, streamed},
+    large_response::InChunks,
     services::Services,
 };
 
@@ -113,6 +115,9 @@ impl Gateway {
             && status.code() != tonic::Code::Ok
         {
             return Err(status);
+        }
+        if response.extensions().get::<InChunks>().is_some() {
+            return Ok(json_response(large_json::converted(response.into_body(), call.output)));
         }
         let frames = Frames::new(response.into_body());
         if call.server_streams {

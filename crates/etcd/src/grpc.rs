@@ -3,7 +3,10 @@
 //! Handlers take and return encoded messages. So tonic's generic code is compiled once, not once
 //! for each method as in generated servers, and `hot_calls` uses the same handlers without tonic.
 
-use std::{future::ready, sync::Arc};
+use std::{
+    future::ready,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::{Buf as _, Bytes};
 use futures_util::{
@@ -24,7 +27,14 @@ use tonic::{
 use tower::service_fn;
 
 use crate::{
-    context::requires_leader, error, limits::Limits, reply::Reply, shared::Shared, stop::Answers,
+    context::requires_leader,
+    error,
+    large_response::{InChunks, UnaryResponse},
+    leader_loss::until_leaderless,
+    limits::Limits,
+    reply::Reply,
+    shared::Shared,
+    stop::Answers,
 };
 
 /// The implementation of a method.
@@ -39,8 +49,11 @@ pub(crate) enum Handler {
 }
 
 type ServerStream = fn(&Arc<Shared>, RequestContext, Bytes) -> Result<Answers<Reply>, Status>;
-type Unary =
-    for<'a> fn(&'a Arc<Shared>, RequestContext, Bytes) -> BoxFuture<'a, Result<Bytes, Status>>;
+type Unary = for<'a> fn(
+    &'a Arc<Shared>,
+    RequestContext,
+    Bytes,
+) -> BoxFuture<'a, Result<UnaryResponse, Status>>;
 
 /// The stream of a client.
 pub(crate) struct Requests {
@@ -82,18 +95,33 @@ impl Handler {
             .max_decoding_message_size(limits.message_bytes);
         match self {
             Self::Unary(handler) => {
+                // tonic would buffer a large message, so that one replaces its body, uncompressed.
+                let large = OnceLock::new();
                 let service = service_fn(|request: tonic::Request<Bytes>| async {
                     limits.check(request.get_ref())?;
-                    let answer = handler(api, context.clone(), request.into_inner()).await?;
-                    Ok(tonic::Response::new(stream::iter([Ok(Reply::Frame(answer))]).boxed()))
+                    let whole = match handler(api, context.clone(), request.into_inner()).await? {
+                        UnaryResponse::Whole(frame) => Some(Ok(Reply::Frame(frame))),
+                        UnaryResponse::Large(message) => {
+                            large.get_or_init(|| message);
+                            None
+                        }
+                    };
+                    Ok(tonic::Response::new(stream::iter(whole).boxed()))
                 });
-                grpc.server_streaming(service, request).await
+                let mut response = grpc.server_streaming(service, request).await;
+                if let Some(message) = large.into_inner() {
+                    *response.body_mut() = message.into_body();
+                    response.extensions_mut().insert(InChunks);
+                }
+                response
             }
             Self::ServerStream(handler) => {
+                let requires_leader = requires_leader(request.headers());
                 let service = service_fn(|request: tonic::Request<Bytes>| {
                     let answers = limits
                         .check(request.get_ref())
-                        .and_then(|()| handler(api, context.clone(), request.into_inner()));
+                        .and_then(|()| handler(api, context.clone(), request.into_inner()))
+                        .map(|all| until_leaderless(all, api, requires_leader));
                     ready(answers.map(tonic::Response::new))
                 });
                 grpc.server_streaming(service, request).await

@@ -17,7 +17,7 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use tonic::{Status, body::Body};
 
-use crate::{error, frames::only_message};
+use crate::{error, frames::only_message, large_response::UnaryResponse};
 
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
@@ -33,10 +33,13 @@ pub(crate) fn is_hot<B>(request: &Request<B>) -> bool {
 }
 
 /// The response with a frame or an error.
-pub(crate) fn response(answered: Result<Bytes, Status>) -> Response<AnswerBody> {
+pub(crate) fn response(answered: Result<UnaryResponse, Status>) -> Response<AnswerBody> {
     match answered {
         Ok(frame) => {
-            let mut response = Response::new(AnswerBody::message(frame));
+            let mut response = Response::new(match frame {
+                UnaryResponse::Whole(frame) => AnswerBody::message(frame),
+                UnaryResponse::Large(message) => AnswerBody::general(message.into_body()),
+            });
             let grpc = const { HeaderValue::from_static("application/grpc") };
             response.headers_mut().insert(CONTENT_TYPE, grpc);
             response

@@ -39,6 +39,7 @@ mod hot_calls;
 mod key_hash;
 mod key_range;
 mod kv;
+mod large_response;
 mod leader_loss;
 mod lease;
 mod limits;

@@ -4,14 +4,27 @@ use crate::{
     auth, cluster, election,
     frames::framed,
     grpc::{Handler, decode, encoded},
-    health, kv, lease, lock, maintenance, range_stream, watch_stream,
+    health, kv,
+    large_response::UnaryResponse,
+    lease, lock, maintenance, range_stream, watch_stream,
 };
 
 /// Adapts an `async fn(api, &context, Request) -> Result<Answer, Status>`.
 macro_rules! unary {
     ($function:path) => {
         Handler::Unary(|api, context, message| {
-            Box::pin(async move { framed(&$function(api, &context, decode(message)?).await?) })
+            Box::pin(async move {
+                framed(&$function(api, &context, decode(message)?).await?).map(UnaryResponse::Whole)
+            })
+        })
+    };
+}
+
+/// Adapts an `async fn(api, &context, Request) -> Result<UnaryResponse, Status>`.
+macro_rules! unary_of_any_size {
+    ($function:path) => {
+        Handler::Unary(|api, context, message| {
+            Box::pin(async move { $function(api, &context, decode(message)?).await })
         })
     };
 }
@@ -28,10 +41,10 @@ macro_rules! server_stream {
 /// The handler of the method at `path`.
 pub(crate) fn handler(path: &str) -> Option<Handler> {
     Some(match path {
-        "/etcdserverpb.KV/Range" => unary!(kv::range),
+        "/etcdserverpb.KV/Range" => unary_of_any_size!(kv::range),
         "/etcdserverpb.KV/Put" => unary!(kv::put),
-        "/etcdserverpb.KV/DeleteRange" => unary!(kv::delete_range),
-        "/etcdserverpb.KV/Txn" => unary!(kv::txn),
+        "/etcdserverpb.KV/DeleteRange" => unary_of_any_size!(kv::delete_range),
+        "/etcdserverpb.KV/Txn" => unary_of_any_size!(kv::txn),
         "/etcdserverpb.KV/RangeStream" => server_stream!(range_stream::pieces),
         "/etcdserverpb.KV/Compact" => unary!(kv::compact),
         "/etcdserverpb.Watch/Watch" => Handler::BothStreams(watch_stream::watch),

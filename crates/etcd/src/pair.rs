@@ -2,6 +2,7 @@
 
 use mainstay_etcd_protocol::mvccpb;
 use mainstay_kv::{Event, EventKind, KeyValue};
+use prost::encoding::encoded_len_varint;
 
 use crate::shared::signed;
 
@@ -15,6 +16,16 @@ pub(crate) fn pair(pair: KeyValue) -> mvccpb::KeyValue {
         value: pair.value,
         lease: signed(pair.lease),
     }
+}
+
+/// The length of the message that [`pair`] makes, without making it.
+pub(crate) fn encoded_len(pair: &KeyValue) -> usize {
+    // Each field has a key of one byte, and is left out if it is zero or empty.
+    let number = |number: u64| if number == 0 { 0 } else { 1 + encoded_len_varint(number) };
+    let numbers = [pair.create_revision, pair.mod_revision, pair.version, pair.lease];
+    let numbers = numbers.map(|value| number(signed(value).cast_unsigned()));
+    let bytes = [&pair.key, &pair.value].map(|bytes| number(bytes.len() as u64) + bytes.len());
+    numbers.iter().chain(&bytes).sum()
 }
 
 /// Converts pairs.
@@ -37,4 +48,27 @@ pub(crate) fn event(event: &Event, previous: bool) -> mvccpb::Event {
     };
     let prev_kv = event.previous.clone().filter(|_| previous).map(pair);
     mvccpb::Event { r#type: kind.into(), kv: Some(kv), prev_kv }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{prelude::*, test_runner::RngSeed};
+    use prost::Message as _;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
+        #[test]
+        fn a_pair_is_as_long_as_it_was_measured(
+            lengths in prop::array::uniform2(prop_oneof![Just(0), 0..300_usize]),
+            numbers in prop::array::uniform4(prop_oneof![Just(0), 0..300_u64, any::<u64>()]),
+        ) {
+            let [key, value] = lengths.map(|length| vec![7; length].into());
+            let [create_revision, mod_revision, version, lease] = numbers;
+            let stored = KeyValue { key, value, create_revision, mod_revision, version, lease };
+            prop_assert_eq!(encoded_len(&stored), pair(stored).encoded_len());
+        }
+    }
 }

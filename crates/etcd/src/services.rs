@@ -27,6 +27,7 @@ use crate::{
     deadline::{timeout, within},
     error,
     grpc::Handler,
+    large_response::UnaryResponse,
     methods::handler,
     services::stream_end::StreamEnd,
     shared::Shared,
@@ -132,7 +133,7 @@ impl Services {
         client: SocketAddr,
         head: &request::Parts,
         message: Bytes,
-    ) -> impl Future<Output = Result<Bytes, Status>> + use<'a> {
+    ) -> impl Future<Output = Result<UnaryResponse, Status>> + use<'a> {
         let (path, started) = (head.uri.path(), Instant::now());
         let method = self.method(path);
         let context = self.api.context(client, path, &head.headers, &head.extensions);

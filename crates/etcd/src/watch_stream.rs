@@ -69,6 +69,7 @@ pub(crate) fn watch(
 ) -> Answers<Reply> {
     let requires_leader = requests.requires_leader;
     let stream = WatchStream::new(Arc::clone(api), context, requests.decoded());
+    let stream = stream.map(crate::auth::until_enabled(api));
     let answers = until_stopped(stream.map(|answer| answer.map(Reply::Watch)), api.stopping());
     until_leaderless(answers, api, requires_leader)
 }

@@ -275,6 +275,7 @@ async fn start_and_serve(
         .map(|archiver| sites::start(&config, &world, &consensus, archiver, witness_user));
     let door = Door::open(consensus.clone(), &world, Limits::default());
     door.issue_tokens(config.security.auth_token.policy());
+    door.publish_member_list(config.security.is_member_list_public);
     door.protect(config.protection.clone())?;
     let connections = Arc::new(Connections::new(world.net.connections_max()));
     let etcd = EtcdApi::new(door.clone(), config.watch_progress_interval, tls.peer_scheme());

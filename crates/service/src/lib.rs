@@ -55,6 +55,7 @@ mod watch;
 mod watchers;
 mod writes;
 
+pub use administration::AuditEntry;
 pub use admission::Limits;
 pub use answer::{Consistency, Freshness, ImportState, Read, TxnAnswer, Written};
 pub use audit::{REFUSED_KIND, RefusedRequest};

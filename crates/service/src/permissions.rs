@@ -153,13 +153,6 @@ impl Permissions {
         self.check_user(context, access)
     }
 
-    /// As [`Self::check_request`] without a request; all such passwords count for one address.
-    pub(crate) fn check(&self, identity: &Identity, access: Access<'_>) -> Result<Caller, Denied> {
-        let (client, priority) = (([0, 0, 0, 0], 0).into(), crate::context::Priority::Read);
-        let context = RequestContext::new(identity.clone(), client, Instant::now(), priority);
-        self.check_request(&context, access)
-    }
-
     /// As [`Self::check_request`]; a denied request is checked again once this node has caught up.
     pub(crate) async fn admit(
         &self,

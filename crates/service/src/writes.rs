@@ -56,7 +56,7 @@ impl Writes {
     ) -> Result<Pass<'_>, DoorError> {
         let caller = match cost {
             Cost::Write { .. } => Some(self.permissions.admit(context, access).await?),
-            Cost::Local | Cost::Read => self.permissions.check(&context.identity, access).ok(),
+            Cost::Local | Cost::Read => self.permissions.check_request(context, access).ok(),
         };
         let request = Request::new(context, caller.as_ref(), access, cost);
         let mut pass = self.entrance.pass(&request);

@@ -292,3 +292,35 @@ async fn a_watch_counts_as_handled_when_it_ends() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn enabling_authentication_makes_watchers_log_in_and_an_option_opens_the_member_list() {
+    let mut cluster = Cluster::planned(PROGRAM, 2).await;
+    cluster[1].plan.extra.push("--member-list-access=all".to_owned());
+    cluster.start_all();
+    cluster.serves().await;
+    let mut api = Api::of(&cluster, 0);
+    let mut watch = api.watch_from("quiet", 0).await;
+    assert!(watch.message().await.expect("is open").expect("is answered").created);
+    crate::users::enable_for_root_and_ann(cluster[0].client()).await;
+    // On this code, and on no cancellation, etcd's Go client logs in and resumes.
+    assert_eq!(watch.message().await.expect_err("ends").code(), Code::Unavailable);
+    let mut watch = api.watch_from("quiet", 0).await;
+    let refused = watch.message().await.expect("is open").expect("is answered");
+    assert!(refused.canceled && refused.cancel_reason.contains("user name is empty"));
+
+    let (nothing, key) = (serde_json::json!({}), serde_json::json!({"key": "YQ=="}));
+    for (at, path, body, is_served) in [
+        (1, "/v3/kv/range", &key, false),
+        (1, "/v3/cluster/member/list", &nothing, true),
+        (0, "/v3/cluster/member/list", &nothing, false),
+    ] {
+        let answer = cluster[at].client().post(path, body).answer().await;
+        assert_eq!(answer.status == 200, is_served, "{path}: {}", answer.text());
+    }
+    until("the advice", async || {
+        let log = cluster[0].log();
+        log.contains("--member-list-access all").then_some(()).ok_or(log)
+    })
+    .await;
+}

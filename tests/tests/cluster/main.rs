@@ -21,6 +21,7 @@ mod half_done;
 mod holding;
 mod joining;
 mod kills;
+mod large_responses;
 mod leader_changes;
 mod leases;
 mod members;

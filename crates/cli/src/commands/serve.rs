@@ -272,6 +272,7 @@ fn reload_at_hangup() -> anyhow::Result<()> {
             tracing::info!("SIGHUP: the audit log is reopened, and certificates are read again");
             // Writing a line reopens a file that was moved.
             tracing::info!(target: AUDIT_TARGET, "SIGHUP");
+            mainstay_tls::reload_now();
         }
     });
     Ok(())

@@ -31,7 +31,7 @@ pub(super) fn append(message: &Message, mut wire: &[u8], json: &mut String) -> O
     Some(())
 }
 
-fn append_value(kind: Kind, wire: &mut &[u8], json: &mut String) -> Option<()> {
+pub(super) fn append_value(kind: Kind, wire: &mut &[u8], json: &mut String) -> Option<()> {
     // The value itself, or the length of its bytes.
     let number = decode_varint(wire).ok()?;
     let signed = number.cast_signed();

@@ -30,6 +30,28 @@ fn a_request_over_the_limit_is_refused_and_the_node_goes_on() {
 }
 
 #[test]
+fn raised_limits_on_keys_and_values_apply_to_the_etcd_api() {
+    with_node(async |node| {
+        let settings = r#"{"key_bytes_max":"20000","value_bytes_max":"2097152"}"#;
+        let changed = node.send("PUT", "/v1/cluster/settings", &[], Bytes::from(settings)).await;
+        assert_eq!(changed.status.as_u16(), 200);
+        let mut api = Api::of(&node);
+        let of = |key: &str, len: usize| PutRequest {
+            key: Bytes::from(key.repeat(20_000)),
+            value: Bytes::from(vec![b'v'; len]),
+            ..PutRequest::default()
+        };
+        let largest =
+            |key| RequestOp { request: Some(request_op::Request::RequestPut(of(key, 2_097_152))) };
+        let success = ["a", "b", "c"].map(largest).into();
+        api.kv.txn(TxnRequest { success, ..TxnRequest::default() }).await.expect("is written");
+        let large = says(Code::InvalidArgument, "request is too large");
+        assert_eq!(refused(api.kv.put(of("a", 2_097_153)).await), large);
+        node
+    });
+}
+
+#[test]
 fn compressed_requests_are_served_and_answered_in_kind() {
     with_node(async |node| {
         let mut api = Api::of(&node);
