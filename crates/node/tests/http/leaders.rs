@@ -97,7 +97,7 @@ fn metrics_include_the_detector_and_every_election_cause_from_the_start() {
             "mainstay_campaigns_total ",
             "mainstay_local_pauses_total ",
             "# TYPE mainstay_peer_phi gauge",
-            "# TYPE mainstay_peer_heartbeats_ignored counter",
+            "# TYPE mainstay_peer_heartbeats_ignored_total counter",
         ] {
             assert!(
                 text.lines().any(|line| line.starts_with(name)),
