@@ -50,7 +50,11 @@ impl<'a> Stage<'a> {
     /// Empties the store, and prepares requests through node `node`.
     pub(crate) async fn set(side: &'a Side, node: usize) -> Self {
         let base = clean(side).await;
-        Self { side, node: node % side.nodes.len(), base, running: BTreeMap::new(), marks: 0 }
+        let node = node % side.nodes.len();
+        // A watch is answered from the node's own state. After a linearizable read, a follower has
+        // applied the clean-up.
+        let _read = side.nodes[node].call("KV/Range", r#"key: "a""#, base).await;
+        Self { side, node, base, running: BTreeMap::new(), marks: 0 }
     }
 
     /// Executes a case and returns the lines of each step.
