@@ -1,6 +1,6 @@
 //! The simulated object store of the archive. Its faults are slow and hanging calls, lost answers,
 //! puts that take effect late, false conflicts, unreliable listings, and outages. Hosts may also find
-//! another [store](stores) than the others.
+//! another store than the others.
 //!
 //! It is not a host of the simulated network: a node that is cut off from all others may still
 //! reach it, which is the hard case.
