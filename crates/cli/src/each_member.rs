@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use futures_util::future::join_all;
-use mainstay_client::{CallError, Client, ClientOptions};
-use mainstay_node::doctor::examine;
+use mainstay_client::{CallError, Client, ClientOptions, doctor::examine};
 use serde::Serialize;
 use serde_json::{Value, json};
 

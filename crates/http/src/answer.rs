@@ -1,9 +1,8 @@
 //! Successful answers; `problem` has the others.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header::CONTENT_TYPE};
+pub use mainstay_monitoring::milliseconds;
 use serde::Serialize;
 
 use crate::{body::Body, json_writer};
@@ -29,9 +28,4 @@ pub fn repeated(mut response: Response<Body>, repeated: bool) -> Response<Body> 
         response.headers_mut().insert(REPEATED, HeaderValue::from_static("true"));
     }
     response
-}
-
-/// A duration in an answer.
-pub fn milliseconds(duration: Duration) -> f64 {
-    duration.as_secs_f64() * 1_000.0
 }

@@ -49,7 +49,7 @@ impl Front {
         };
         answering.map(move |answered| {
             let response = answered.unwrap_or_else(|problem| problem.respond(self.stamp.now()));
-            self.requests.count(route, &method, response.status(), started.elapsed());
+            self.requests.count(route.index(), &method, response.status(), started.elapsed());
             drop(running);
             self.complete(response, route, &method, version)
         })

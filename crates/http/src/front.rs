@@ -14,6 +14,7 @@ use http::StatusCode;
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use mainstay_etcd::EtcdApi;
+use mainstay_monitoring::Requests;
 use mainstay_service::{
     Access, Door, DoorError, RequestContext,
     request_limits::{Excess, JsonScan, ListLimits, arriving_bytes_max},
@@ -21,8 +22,7 @@ use mainstay_service::{
 use tokio::sync::Notify;
 
 use crate::{
-    problem::Problem, request_body::RequestBody, requests::Requests, site_drain::SiteDrain,
-    stamp::Stamp,
+    problem::Problem, request_body::RequestBody, route::Route, site_drain::SiteDrain, stamp::Stamp,
 };
 
 /// The longest time to receive the body of a request.
@@ -54,7 +54,7 @@ impl Front {
         Self {
             stamp: Stamp::new(door.consensus().clone()),
             door,
-            requests: Arc::new(Requests::new()),
+            requests: Arc::new(Requests::new(Route::all().map(Route::label))),
             etcd,
             site_drain: SiteDrain::default(),
             all_done: Notify::new(),

@@ -4,7 +4,7 @@
 //! server --> dispatch --+--> store::keys             single keys
 //!                       +--> mainstay_etcd           gRPC and its JSON gateway
 //!                       +--> router --+--> store     listings, transactions, leases, watches
-//!                                     +--> the node  administration, health, console
+//!                                     +--> admin     administration, health, console
 //! ```
 //!
 //! [`context`], [`Query`] and [`json`] parse requests strictly; [`answer`] and [`Problem`] format
@@ -16,8 +16,10 @@
 //!
 //! Start reading at `dispatch.rs`.
 
+mod admin;
 pub mod answer;
 mod body;
+mod console;
 pub mod context;
 mod dispatch;
 mod front;
@@ -27,27 +29,27 @@ mod probes;
 mod problem;
 mod query;
 mod request_body;
-mod requests;
 mod route;
 mod router;
+mod running_node;
 mod server;
 mod site_drain;
 mod stamp;
 mod store;
-mod traffic;
 
+pub use admin::router::router;
 pub use body::Body;
+pub use console::Console;
 pub use front::{Front, SMALL_BODY_BYTES_MAX};
 pub use probes::Probes;
 pub use problem::Problem;
 pub use query::Query;
 pub use request_body::RequestBody;
-pub use requests::{RequestTotals, Requests};
 pub use route::Route;
 pub use router::{Answered, Asked, Router, Routes};
+pub use running_node::{ArchiveAccess, RunningNode};
 pub use server::{
     Server, connection::Connections, starting::answer_meanwhile, web_pages::WebPages,
 };
 pub use stamp::{Stamp, date};
 pub use store::keys::consistency;
-pub use traffic::ClientTraffic;

@@ -17,7 +17,6 @@ mod error;
 mod file;
 mod log_filter;
 mod options;
-mod percent;
 mod protection;
 mod reliability;
 mod security;
@@ -30,7 +29,8 @@ use std::{
 
 use mainstay_consensus::{Birth, Versions};
 use mainstay_kv::Settings;
-use mainstay_service::Protection;
+pub use mainstay_monitoring::{Percent, ReliabilityConfig};
+use mainstay_service::{Protection, QUOTA_BYTES_MIN};
 
 use addresses::{client_url, host_and_port, is_everywhere, peer};
 use log_filter::log_filter;
@@ -38,8 +38,7 @@ use log_filter::log_filter;
 pub use archive::ArchiveConfig;
 pub use error::ConfigError;
 pub use options::{AuditDetail, LogFormat, Options, Profile, RuntimeKind, UnknownChoice};
-pub use percent::Percent;
-pub use reliability::{ReliabilityConfig, ReliabilityOptions};
+pub use reliability::ReliabilityOptions;
 pub use security::{CertAuth, MetricsAccess, Security, SecurityOptions, TlsMode, TlsOptions};
 pub use sites::SitesConfig;
 
@@ -48,9 +47,6 @@ pub const CLIENT_ADDR_DEFAULT: &str = "127.0.0.1:2379";
 
 /// The default address for peers.
 pub const PEER_ADDR_DEFAULT: &str = "127.0.0.1:2380";
-
-/// The smallest quota, from whatever source: it has room for one transaction of the largest size.
-pub(crate) const QUOTA_BYTES_MIN: u64 = 16 * 1024 * 1024;
 
 /// The default and the minimum interval of progress notifications to watchers; the default is
 /// etcd's.
@@ -225,7 +221,7 @@ impl Config {
             runtime: options.runtime.unwrap_or_default(),
             security,
             protection: protection::resolve(&options.protection.unwrap_or_default())?,
-            reliability: ReliabilityConfig::resolve(
+            reliability: reliability::resolve(
                 options.reliability,
                 options.profile.unwrap_or_default(),
             )?,

@@ -8,7 +8,6 @@
 //! Of the nodes of a cluster, one that does not lead does the drill. Which one is decided by each
 //! node on its own; if they disagree for a moment, two drills or none take place.
 
-mod log;
 mod promotion;
 mod trial;
 
@@ -19,15 +18,12 @@ use croner::Cron;
 use mainstay_api::Drill;
 use mainstay_consensus::{Consensus, Status};
 use mainstay_disaster_recovery::{Point, Sites};
+use mainstay_monitoring::{DrillLog, process::resident_bytes, site_status};
 use mainstay_world::{free_bytes, memory_bytes_max, random_u64, wall_clock_ms};
 use tracing::{info, warn};
 use trial::Trial;
 
-use crate::{
-    config::Config, drills::promotion::record_promotion, process::resident_bytes, sites::status,
-};
-
-pub(crate) use log::DrillLog;
+use crate::{config::Config, drills::promotion::record_promotion};
 
 /// The schedule is checked at least this often, since the wall clock may be adjusted.
 const LOOK_INTERVAL: Duration = Duration::from_secs(60);
@@ -99,7 +95,7 @@ impl Drills {
             if point == "random" && revision.is_none() {
                 continue;
             }
-            let lag_ms = status::of(&self.sites).lag_ms;
+            let lag_ms = site_status::of(&self.sites).lag_ms;
             let started_ms = wall_clock_ms();
             let drill = Drill { started_ms, point: point.to_owned(), ..Drill::default() };
             let drill = match self.obstacle() {

@@ -3,7 +3,9 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use crate::{console::Console, read_only::Announcer, running_node::RunningNode};
+use mainstay_http::{Console, RunningNode};
+
+use crate::read_only::Announcer;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,47 +1,36 @@
-//! The Mainstay process: configuration, administration, health, metrics, and the wiring of the
-//! crates.
+//! The Mainstay process: configuration, life cycle, and the wiring of the crates.
 //!
 //! [`run`] runs a node from start to end: it locks the data folder, binds two sockets, starts
 //! consensus, opens the service (`mainstay_service`) and serves it over HTTP until the node is told
 //! to stop. Everything runs inside one scope of `world`, and all I/O goes through a
 //! [`World`](mainstay_world::World), so [`run_in`] runs the same node in a simulation.
 //!
-//! This crate makes no decision about the store or the cluster. Requests to the store do not pass
-//! through it, and so a release build does not optimise it. It does not parse command lines, set up
-//! logging or exit the process; the binary does.
+//! This crate makes no decision about the store or the cluster. Requests do not pass through it.
+//! It does not set up logging or exit the process; the binary does.
 //!
 //! Start reading at [`run`] and [`Config`].
 
 mod archive;
 mod config;
-mod console;
-pub mod doctor;
 mod drills;
 mod each_second;
 mod examination;
-mod http;
 mod joining;
 pub mod key_file;
 mod life;
 mod listeners;
-mod member_names;
-mod metrics;
 mod new_folder;
 mod offline;
-mod outbound;
-mod process;
+mod quota;
 mod read_only;
 pub mod recovery;
-mod reliability;
 mod removed_folder;
 pub mod restoring;
 mod run_error;
-mod running_node;
 mod sites;
 mod supervisor;
 mod switchover_drills;
 mod tls;
-mod version;
 
 pub use config::{
     ArchiveConfig, AuditDetail, AuditLog, CLIENT_ADDR_DEFAULT, CertAuth, Config, ConfigError,
@@ -53,7 +42,8 @@ pub use examination::{Examination, ExaminationError};
 pub use joining::JoinError;
 pub use life::{ExitReason, Life, run, run_in, run_observed, runtime};
 pub use listeners::Listeners;
+pub use mainstay_client::doctor;
+pub use mainstay_monitoring::ReceiverError;
 pub use mainstay_service::{AUDIT_TARGET, Protection};
 pub use mainstay_storage::{LogPosition, StorageOptions};
-pub use outbound::ReceiverError;
 pub use run_error::RunError;

@@ -19,7 +19,10 @@ use std::{
 use mainstay_consensus::{Birth, Consensus};
 use mainstay_disaster_recovery::Archiver;
 use mainstay_etcd::EtcdApi;
-use mainstay_http::{Connections, Front, Server, WebPages, answer_meanwhile};
+use mainstay_http::{
+    Connections, Console, Front, RunningNode, Server, WebPages, answer_meanwhile, router,
+};
+use mainstay_monitoring::{Metrics, Observed, Reliability, VERSION, monitor};
 use mainstay_service::{Door, Limits};
 use mainstay_storage::StorageOptions;
 use mainstay_world::{
@@ -31,21 +34,15 @@ use tracing::{error, info, warn};
 
 use crate::{
     archive,
-    config::{Config, RuntimeKind},
-    console::Console,
+    config::{ArchiveConfig, Config, MetricsAccess, RuntimeKind},
     drills, each_second,
-    http::router::router,
     joining::{join, scaling_down},
     listeners::{Listeners, bind_probes},
-    metrics::Metrics,
-    process::default_quota_bytes,
-    reliability::{Reliability, monitor},
+    quota::default_quota_bytes,
     removed_folder::begin_anew_if_removed,
     run_error::RunError,
-    running_node::RunningNode,
     sites, supervisor, switchover_drills,
     tls::{NodeTls, client_net},
-    version::VERSION,
 };
 
 /// The time limit for running requests to finish after the node was told to stop.
@@ -251,7 +248,8 @@ async fn start_and_serve(
     mut shutdown: Shutdown<'_>,
 ) -> Result<ExitReason, RunError> {
     let started = Instant::now();
-    let reliability = Reliability::open(&config, &mut world)?;
+    let reliability =
+        Reliability::open(config.name.clone(), config.reliability.clone(), &mut world)?;
     let witness_user = sites::witness_user(&config)?;
     let probes = bind_probes(world.net.as_ref(), &config).await?;
     let mut probing = probes.serve();
@@ -282,16 +280,27 @@ async fn start_and_serve(
     drills::start(&config, sites.as_ref(), &reliability.drills);
     let front = Arc::new(Front::new(door.clone(), etcd));
     let urls = consensus.own_record().client_urls;
+    let (requests, etcd) = (&front.requests, &front.etcd);
+    let observed =
+        Observed { reliability: &reliability, door: &door, requests, etcd, sites: sites.as_ref() };
+    let counted = Arc::clone(&connections);
+    let metrics = Metrics::new(observed, started, move || counted.counts(), move || tls.reports());
     let node = Arc::new(RunningNode {
         door,
         front: Arc::clone(&front),
-        metrics: Metrics::new(&front, sites.clone(), &connections, &reliability, started, tls),
-        metrics_access: config.security.metrics_access,
+        metrics,
+        are_metrics_public: config.security.metrics_access == MetricsAccess::All,
+        archive: config.archive.as_ref().map(ArchiveConfig::access),
         reliability,
         sites,
         changing_protection: Mutex::new(()),
     });
-    let console = Console::new(Arc::clone(&node), Arc::clone(&world.net), &urls, &config.security);
+    let console = Console::new(
+        Arc::clone(&node),
+        Arc::clone(&world.net),
+        &urls,
+        config.security.console_administers,
+    );
     let allowed = &config.security.allowed_hosts;
     let web_pages = WebPages::new(&config.client_addr, &config.advertise_client_urls, allowed);
     let server = Server::start(client, front, router(&node, &console), connections, web_pages);

@@ -3,11 +3,12 @@
 use std::{io, path::PathBuf};
 
 use mainstay_consensus::StartError;
+use mainstay_monitoring::ReceiverError;
 use mainstay_service::ProtectionError;
 use mainstay_tls::TlsError;
 use mainstay_world::{FolderError, TaskFailure};
 
-use crate::{joining::JoinError, outbound::ReceiverError};
+use crate::joining::JoinError;
 
 /// The node could not start, or a task that it cannot do without has failed.
 #[derive(Debug, thiserror::Error)]

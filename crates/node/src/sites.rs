@@ -1,6 +1,5 @@
 //! Wires a node into its pair of sites: the client of the witness, drills, and the status for people.
 
-pub(crate) mod status;
 mod witness;
 
 use std::sync::Arc;

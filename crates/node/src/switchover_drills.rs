@@ -7,11 +7,12 @@ use std::convert::Infallible;
 
 use mainstay_consensus::Role;
 use mainstay_disaster_recovery::{Order, Sites};
+use mainstay_http::RunningNode;
 use mainstay_kv::SiteEventKind;
 use mainstay_world::wall_clock_ms;
 use tracing::warn;
 
-use crate::{config::Config, drills::next_time, running_node::RunningNode};
+use crate::{config::Config, drills::next_time};
 
 /// The share of the error budget that must be left for a switchover drill, in per cent.
 const BUDGET_LEFT_MIN: f64 = 25.0;

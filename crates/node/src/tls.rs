@@ -75,15 +75,6 @@ impl NodeTls {
         if self.peer_net.is_some() { "https" } else { "http" }
     }
 
-    /// For each listener, the certificate that expires first: its own, one of its chain, or a
-    /// trusted authority.
-    pub(crate) fn certificates(&self) -> Vec<(&'static str, Certificate)> {
-        let first = |(listener, all): (_, Vec<Certificate>)| {
-            Some((listener, all.into_iter().min_by_key(|one| one.not_after)?))
-        };
-        self.expiring().into_iter().filter_map(first).collect()
-    }
-
     /// By listener, the certificates that are presented, and those that expire before them.
     fn expiring(&self) -> [(&'static str, Vec<Certificate>); 2] {
         let of =

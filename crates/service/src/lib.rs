@@ -83,3 +83,6 @@ pub use watch::{
     CancelReason, Watch, WatchMessage, WatchPosition, WatchRequest, revision::WatchedRevision,
 };
 pub use watchers::Watcher;
+
+/// The smallest quota, from whatever source: it has room for one transaction of the largest size.
+pub const QUOTA_BYTES_MIN: u64 = 16 * 1024 * 1024;

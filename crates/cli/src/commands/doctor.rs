@@ -1,7 +1,7 @@
 //! `mainstay doctor`: diagnoses a cluster, or the data folder of a stopped node, and says what to
 //! do about each problem.
 //!
-//! The checks are in `mainstay_node::doctor`. With `--data-dir` it verifies a whole folder: every
+//! The checks are in `mainstay_client::doctor`. With `--data-dir` it verifies a whole folder: every
 //! frame, every chunk of the snapshot, every entry. In both cases it changes nothing. Exit code 1
 //! means that a check failed.
 
@@ -12,8 +12,10 @@ mod report;
 use std::path::PathBuf;
 
 use clap::Args;
-use mainstay_client::{Client, ClientOptions};
-use mainstay_node::doctor::{Finding, Verdict, examine};
+use mainstay_client::{
+    Client, ClientOptions,
+    doctor::{Finding, Verdict, examine},
+};
 
 use crate::{
     each_member::MEMBER_TIMEOUT, encoding::legible, exit::Exit, output::Output, screen::Screen,

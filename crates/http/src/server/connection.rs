@@ -26,6 +26,7 @@ use std::{
 
 use http::StatusCode;
 use http_body::{Body, Frame, SizeHint};
+use mainstay_monitoring::ConnectionCounts;
 use tokio::sync::Notify;
 use tracing::warn;
 
@@ -115,19 +116,10 @@ impl Connections {
         Some(OpenConnection { connections: Arc::clone(self), id, state })
     }
 
-    /// The number of open connections.
-    pub fn count(&self) -> usize {
-        self.lock().len()
-    }
-
-    /// The limit.
-    pub const fn max(&self) -> usize {
-        self.max
-    }
-
-    /// The number of connections refused since the start.
-    pub fn refused(&self) -> u64 {
-        self.refused.load(Ordering::Relaxed)
+    /// The open and the refused connections, and the limit.
+    pub fn counts(&self) -> ConnectionCounts {
+        let refused = self.refused.load(Ordering::Relaxed);
+        ConnectionCounts { open: self.lock().len(), max: self.max, refused }
     }
 
     /// The error for a refused client.
@@ -152,7 +144,7 @@ impl Connections {
     pub(crate) async fn closed(&self) {
         loop {
             let closed = self.all_closed.notified();
-            if self.count() == 0 {
+            if self.lock().is_empty() {
                 return;
             }
             closed.await;
@@ -165,7 +157,7 @@ impl Connections {
         loop {
             mainstay_world::sleep(TICK).await;
             let now = self.tick();
-            let refused = self.refused();
+            let refused = self.counts().refused;
             // At most one message per interval, because many clients are refused at once.
             if refused > told && now >= tell_at {
                 let (more, max) = (refused - told, self.max);
@@ -427,10 +419,10 @@ mod tests {
         let connections = Arc::new(Connections::new(1));
         let open = connections.open().expect("there is room");
         assert!(connections.open().is_none());
-        assert_eq!((connections.count(), connections.refused()), (1, 1));
+        assert_eq!((connections.counts().open, connections.counts().refused), (1, 1));
         drop(open);
         assert!(connections.open().is_some());
-        assert_eq!(Connections::new(usize::MAX).max(), CONNECTIONS_MAX);
+        assert_eq!(Connections::new(usize::MAX).max, CONNECTIONS_MAX);
     }
 
     #[test]

@@ -114,7 +114,12 @@ impl Handlers {
     fn refuse<B>(&self, request: &Request<B>, problem: Problem) -> Response<Body> {
         let response = problem.respond(self.front.stamp.now());
         let route = Route::of(request.uri().path());
-        self.front.requests.count(route, request.method(), response.status(), Duration::ZERO);
+        self.front.requests.count(
+            route.index(),
+            request.method(),
+            response.status(),
+            Duration::ZERO,
+        );
         response
     }
 }

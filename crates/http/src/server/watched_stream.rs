@@ -9,10 +9,11 @@ use std::{
 };
 
 use bytes::{Buf as _, Bytes};
+use mainstay_monitoring::ClientTraffic;
 use mainstay_world::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
-use crate::{server::connection::ConnectionState, traffic::ClientTraffic};
+use crate::server::connection::ConnectionState;
 
 /// The connection preface of HTTP/2 (RFC 9113, section 3.4).
 pub(super) const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

@@ -4,6 +4,7 @@ use std::{ops::RangeInclusive, str::FromStr as _, time::Duration};
 
 use croner::Cron;
 use mainstay_disaster_recovery::{ARCHIVE_INTERVAL_DEFAULT, RetentionRule};
+use mainstay_http::ArchiveAccess;
 use mainstay_object_store::Location;
 
 use super::{ConfigError, Options};
@@ -83,6 +84,12 @@ impl ArchiveConfig {
 
     pub(crate) fn keys(&self) -> Keys {
         self.key_file.as_ref().map(|file| file.keys.clone()).unwrap_or_default()
+    }
+
+    /// What another process needs to know to read the archive.
+    pub(crate) fn access(&self) -> ArchiveAccess {
+        let url = self.whole_url(|name| std::env::var(name).ok());
+        ArchiveAccess { url, key_names: self.keys().names() }
     }
 
     /// The URL by which another process reaches the same archive: a folder by its absolute path,

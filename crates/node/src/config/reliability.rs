@@ -2,13 +2,13 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use mainstay_monitoring::{HttpUrl, ReliabilityConfig};
 use mainstay_resilience::{breaker::BreakerSettings, error_budget::Objective};
 
 use super::{
     ConfigError, Options, Percent, Profile,
     options::{list, milliseconds},
 };
-use crate::outbound::HttpUrl;
 
 /// The most webhooks of a node.
 const WEBHOOKS_MAX: usize = 8;
@@ -77,87 +77,54 @@ impl ReliabilityOptions {
     }
 }
 
-/// The validated [`ReliabilityOptions`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ReliabilityConfig {
-    pub(crate) check_interval: Duration,
-    pub(crate) availability_objective: Percent,
-    pub(crate) latency_budget: Duration,
-    pub(crate) latency_objective: Percent,
-    pub(crate) breaker: BreakerSettings,
-    pub(crate) webhook_urls: Vec<HttpUrl>,
-    /// Present exactly if there are webhooks.
-    pub(crate) webhook_secret_file: Option<PathBuf>,
-    pub(crate) trace_url: Option<HttpUrl>,
-    pub(crate) trace_sample: Percent,
-}
-
-impl Default for ReliabilityConfig {
-    fn default() -> Self {
-        Self {
-            check_interval: Duration::from_secs(30),
-            availability_objective: Percent::of_millionths(999_000),
-            latency_budget: Duration::from_millis(100),
-            latency_objective: Percent::of_millionths(990_000),
-            breaker: BreakerSettings::default(),
-            webhook_urls: Vec::new(),
-            webhook_secret_file: None,
-            trace_url: None,
-            trace_sample: Percent::of_millionths(10_000),
-        }
+/// Validates the options.
+pub(super) fn resolve(
+    options: ReliabilityOptions,
+    profile: Profile,
+) -> Result<ReliabilityConfig, ConfigError> {
+    let default = match profile {
+        Profile::Lan => ReliabilityConfig::default(),
+        Profile::Wan => ReliabilityConfig {
+            latency_budget: Duration::from_millis(500),
+            ..ReliabilityConfig::default()
+        },
+    };
+    let interval = period("health_check_interval_ms", options.health_check_interval_ms)?;
+    let availability = objective("availability_objective", options.availability_objective)?;
+    let latency = objective("latency_objective", options.latency_objective)?;
+    if let Some(ms) = options.latency_budget_ms.filter(|ms| !(1..=60_000).contains(ms)) {
+        return Err(ConfigError::invalid("latency_budget_ms", &ms.to_string(), "it is 1 to 60000"));
     }
-}
-
-impl ReliabilityConfig {
-    pub(super) fn resolve(
-        options: ReliabilityOptions,
-        profile: Profile,
-    ) -> Result<Self, ConfigError> {
-        let default = match profile {
-            Profile::Lan => Self::default(),
-            Profile::Wan => Self { latency_budget: Duration::from_millis(500), ..Self::default() },
-        };
-        let interval = period("health_check_interval_ms", options.health_check_interval_ms)?;
-        let availability = objective("availability_objective", options.availability_objective)?;
-        let latency = objective("latency_objective", options.latency_objective)?;
-        if let Some(ms) = options.latency_budget_ms.filter(|ms| !(1..=60_000).contains(ms)) {
-            return Err(ConfigError::invalid(
-                "latency_budget_ms",
-                &ms.to_string(),
-                "it is 1 to 60000",
-            ));
-        }
-        if options.breaker_failures == Some(0) {
-            return Err(ConfigError::invalid("breaker_failures", "0", "it is at least 1"));
-        }
-        let open_for = period("breaker_open_ms", options.breaker_open_ms)?;
-        let webhook_urls = webhook_urls(&options.webhook_urls.unwrap_or_default())?;
-        let secret = (!webhook_urls.is_empty()).then(|| secret_file(options.webhook_secret_file));
-        // An empty URL switches traces off, whatever a lower source says about their share.
-        if options.trace_percent.is_some() && options.trace_url.is_none() {
-            let why = "it needs trace_url, where the traces go";
-            return Err(ConfigError::Unusable { option: "trace_percent", why });
-        }
-        let trace_url = options.trace_url.filter(|text| !text.trim().is_empty());
-        let trace_url = trace_url.map(|text| url("trace_url", &text)).transpose()?;
-        Ok(Self {
-            check_interval: interval.unwrap_or(default.check_interval),
-            availability_objective: availability.unwrap_or(default.availability_objective),
-            latency_budget: options
-                .latency_budget_ms
-                .map_or(default.latency_budget, Duration::from_millis),
-            latency_objective: latency.unwrap_or(default.latency_objective),
-            breaker: BreakerSettings {
-                failures: options.breaker_failures.unwrap_or(default.breaker.failures),
-                open_for: open_for.unwrap_or(default.breaker.open_for),
-                ..default.breaker
-            },
-            webhook_urls,
-            webhook_secret_file: secret.transpose()?,
-            trace_url: trace_url.map(|url| url.or_path("/v1/traces")),
-            trace_sample: options.trace_percent.unwrap_or(default.trace_sample),
-        })
+    if options.breaker_failures == Some(0) {
+        return Err(ConfigError::invalid("breaker_failures", "0", "it is at least 1"));
     }
+    let open_for = period("breaker_open_ms", options.breaker_open_ms)?;
+    let webhook_urls = webhook_urls(&options.webhook_urls.unwrap_or_default())?;
+    let secret = (!webhook_urls.is_empty()).then(|| secret_file(options.webhook_secret_file));
+    // An empty URL switches traces off, whatever a lower source says about their share.
+    if options.trace_percent.is_some() && options.trace_url.is_none() {
+        let why = "it needs trace_url, where the traces go";
+        return Err(ConfigError::Unusable { option: "trace_percent", why });
+    }
+    let trace_url = options.trace_url.filter(|text| !text.trim().is_empty());
+    let trace_url = trace_url.map(|text| url("trace_url", &text)).transpose()?;
+    Ok(ReliabilityConfig {
+        check_interval: interval.unwrap_or(default.check_interval),
+        availability_objective: availability.unwrap_or(default.availability_objective),
+        latency_budget: options
+            .latency_budget_ms
+            .map_or(default.latency_budget, Duration::from_millis),
+        latency_objective: latency.unwrap_or(default.latency_objective),
+        breaker: BreakerSettings {
+            failures: options.breaker_failures.unwrap_or(default.breaker.failures),
+            open_for: open_for.unwrap_or(default.breaker.open_for),
+            ..default.breaker
+        },
+        webhook_urls,
+        webhook_secret_file: secret.transpose()?,
+        trace_url: trace_url.map(|url| url.or_path("/v1/traces")),
+        trace_sample: options.trace_percent.unwrap_or(default.trace_sample),
+    })
 }
 
 /// At most four minutes: with rarer checks, the shortest window of a burn rate could be empty.
@@ -205,10 +172,7 @@ mod tests {
     use super::*;
 
     fn resolve(file: &str) -> Result<ReliabilityConfig, ConfigError> {
-        ReliabilityConfig::resolve(
-            Options::from_toml(file, "node.toml".as_ref())?.reliability,
-            Profile::Lan,
-        )
+        super::resolve(Options::from_toml(file, "node.toml".as_ref())?.reliability, Profile::Lan)
     }
 
     #[test]

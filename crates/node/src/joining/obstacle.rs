@@ -10,10 +10,9 @@ use std::{io, sync::Arc, time::Duration};
 
 use mainstay_client::{CallError, Endpoint, Failure};
 use mainstay_consensus::{PeerAnswer, ask_peer};
+use mainstay_monitoring::VERSION;
 use mainstay_world::{self as world, Net, with_causes};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-use crate::version::VERSION;
 
 /// The timeouts for connecting to an unidentified server and for its answer, each.
 const FIRST_WORDS: Duration = Duration::from_millis(500);

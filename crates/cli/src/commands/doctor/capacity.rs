@@ -5,8 +5,7 @@
 
 use std::time::Duration;
 
-use mainstay_client::{Capacity, Client};
-use mainstay_node::doctor::Finding;
+use mainstay_client::{Capacity, Client, doctor::Finding};
 
 use crate::each_member::EachMember;
 

@@ -2,7 +2,8 @@
 
 use std::{path::Path, sync::Arc};
 
-use mainstay_node::{Examination, doctor::Finding, recovery::Progress};
+use mainstay_client::doctor::Finding;
+use mainstay_node::{Examination, recovery::Progress};
 
 use crate::commands::recover::Bar;
 

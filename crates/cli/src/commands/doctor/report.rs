@@ -1,6 +1,6 @@
 //! Formats findings: a table for people, lines for scripts, JSON for programs.
 
-use mainstay_node::doctor::{Finding, Verdict};
+use mainstay_client::doctor::{Finding, Verdict};
 use serde_json::{Value, json};
 
 use crate::table::Table;

@@ -1,0 +1,229 @@
+//! Diagnoses a cluster: queries the state of every member, judges the answers by documented
+//! thresholds, and says what to do about each problem.
+//!
+//! Every member is asked directly, because only a node knows the state of its own disk, clock and
+//! links. `mainstay doctor` and the console show the findings. Nothing is changed.
+
+mod checks;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use mainstay_world::{BoxFuture, Instant, spawn, wall_clock_ms, whole_ms};
+
+use crate::{
+    Backup, CallError, Client, Cluster, Endpoint, Failure, FailureDetector, Member, NodeReport,
+};
+
+/// How often the clock of a node is read. The answer with the shortest round trip is the most
+/// accurate.
+const CLOCK_QUESTIONS: usize = 3;
+
+/// The number of elections that are requested from each node.
+const ELECTIONS_MAX: u32 = 100;
+
+/// The severity of a finding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Verdict {
+    /// No problem.
+    Ok,
+    /// A problem that does not yet cause any refusals.
+    Warn,
+    /// Something does not work, or data is in danger.
+    Fail,
+}
+
+impl Verdict {
+    /// The verdict in one word.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Warn => "warn",
+            Self::Fail => "fail",
+        }
+    }
+}
+
+/// The result of one check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// How bad it is.
+    pub verdict: Verdict,
+    /// The name of the check, in one word.
+    pub check: &'static str,
+    /// The node or file that was checked; `-` for the whole cluster.
+    pub subject: String,
+    /// The observed state.
+    pub found: String,
+    /// What to do about it; empty if there is no problem.
+    pub remedy: String,
+}
+
+impl Finding {
+    /// A finding without a problem.
+    #[must_use]
+    pub fn ok(check: &'static str, subject: &str, found: String) -> Self {
+        let subject = subject.to_owned();
+        Self { verdict: Verdict::Ok, check, subject, found, remedy: String::new() }
+    }
+
+    /// A problem that does not yet cause any refusals.
+    #[must_use]
+    pub fn warn(check: &'static str, subject: &str, found: String, remedy: &str) -> Self {
+        let (subject, remedy) = (subject.to_owned(), remedy.to_owned());
+        Self { verdict: Verdict::Warn, check, subject, found, remedy }
+    }
+
+    /// Something does not work, or data is in danger.
+    #[must_use]
+    pub fn fail(check: &'static str, subject: &str, found: String, remedy: &str) -> Self {
+        let (subject, remedy) = (subject.to_owned(), remedy.to_owned());
+        Self { verdict: Verdict::Fail, check, subject, found, remedy }
+    }
+}
+
+/// The answers of all nodes.
+#[derive(Debug)]
+pub struct Examined {
+    /// Each endpoint that was asked.
+    pub asked: Vec<Asked>,
+    /// This machine's wall clock, in milliseconds since 1970.
+    pub now_ms: u64,
+}
+
+/// The answer of one endpoint.
+#[derive(Debug)]
+pub struct Asked {
+    /// The endpoint.
+    pub endpoint: String,
+    /// The answer, or why there is none.
+    pub told: Result<Told, String>,
+}
+
+/// The answer of one node.
+#[derive(Debug)]
+pub struct Told {
+    /// The cluster as it sees it.
+    pub cluster: Cluster,
+    /// Its measurements.
+    pub node: NodeReport,
+    /// Its wall clock.
+    pub clock: Clock,
+    /// Its failure detector; `None` if it is in no cluster.
+    pub detector: Option<FailureDetector>,
+    /// Its archive; `None` if its version has none.
+    pub backup: Option<Backup>,
+}
+
+/// The difference between a node's wall clock and this machine's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Clock {
+    /// How far the node's clock is ahead, in milliseconds.
+    pub offset_ms: i64,
+    /// The maximum error of the offset: half of the round trip.
+    pub uncertainty_ms: u64,
+}
+
+impl Clock {
+    /// Computed from an answer that arrived `took` after the request, which was sent at
+    /// `before_ms`.
+    fn of(report: &NodeReport, before_ms: u64, took: Duration) -> Self {
+        let half_ms = whole_ms(took) / 2;
+        let middle_ms = before_ms.saturating_add(half_ms);
+        let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
+        let offset_ms = signed(report.wall_clock_ms) - signed(middle_ms);
+        Self { offset_ms, uncertainty_ms: half_ms + 1 }
+    }
+}
+
+impl Asked {
+    /// The cluster as the node sees it.
+    #[must_use]
+    pub fn cluster(&self) -> Option<&Cluster> {
+        self.told.as_ref().ok().map(|told| &told.cluster)
+    }
+
+    fn id(&self) -> Option<u64> {
+        self.told.as_ref().ok().map(|told| told.node.id)
+    }
+}
+
+impl Examined {
+    /// Judges the answers.
+    #[must_use]
+    pub fn findings(&self) -> Vec<Finding> {
+        checks::judge(self)
+    }
+}
+
+/// Asks these endpoints, and every member that any of them knows. Each has the timeout of `client` to
+/// answer.
+pub fn examine(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, Examined> {
+    Box::pin(async move {
+        let mut asked = ask_all(client, endpoints).await;
+        // Members whose address is not among the endpoints.
+        let known: Vec<Member> = asked
+            .iter()
+            .flat_map(|asked| asked.cluster().map(|told| told.members.clone()))
+            .flatten()
+            .collect();
+        let mut more: BTreeMap<String, Endpoint> = BTreeMap::new();
+        for member in known {
+            let answered = asked.iter().any(|asked| asked.id() == Some(member.id));
+            let endpoint = member.client_urls.first().and_then(|url| client.endpoint_of(url));
+            let Some(endpoint) = endpoint else { continue };
+            if !answered && asked.iter().all(|asked| asked.endpoint != endpoint.to_string()) {
+                more.insert(endpoint.to_string(), endpoint);
+            }
+        }
+        asked.extend(ask_all(client, more.into_values().collect()).await);
+        Examined { asked, now_ms: wall_clock_ms() }
+    })
+}
+
+async fn ask_all(client: &Client, endpoints: Vec<Endpoint>) -> Vec<Asked> {
+    let asked: Vec<_> = endpoints
+        .into_iter()
+        .map(|endpoint| {
+            let (name, client) = (endpoint.to_string(), client.only(endpoint));
+            (name, spawn(async move { ask(&client).await }))
+        })
+        .collect();
+    let mut answers = Vec::new();
+    for (endpoint, question) in asked {
+        let told = question.await.map_err(|error| error.to_string());
+        answers.push(Asked { endpoint, told: told.and_then(|told| told) });
+    }
+    answers
+}
+
+/// Queries everything about one node.
+async fn ask(client: &Client) -> Result<Told, String> {
+    let cluster = client.cluster().await.map_err(|error| reason(&error))?.value;
+    let mut clock: Option<Clock> = None;
+    let mut node: Option<NodeReport> = None;
+    for _ in 0..CLOCK_QUESTIONS {
+        let (before, started) = (wall_clock_ms(), Instant::now());
+        let report = client.node().await.map_err(|error| reason(&error))?.value;
+        let took = started.elapsed();
+        let found = Clock::of(&report, before, took);
+        if clock.is_none_or(|clock| found.uncertainty_ms < clock.uncertainty_ms) {
+            clock = Some(found);
+        }
+        node = Some(report);
+    }
+    // A node without a cluster has no failure detector.
+    let detector = client.failure_detector(ELECTIONS_MAX).await.ok().map(|answer| answer.value);
+    let backup = client.backup().await.ok().map(|answer| answer.value);
+    let (Some(node), Some(clock)) = (node, clock) else {
+        return Err("it does not say how it is".to_owned());
+    };
+    Ok(Told { cluster, node, clock, detector, backup })
+}
+
+fn reason(error: &CallError) -> String {
+    match &error.failure {
+        Failure::Unreachable { source, .. } => source.to_string(),
+        failure => failure.to_string(),
+    }
+}

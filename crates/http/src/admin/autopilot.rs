@@ -1,0 +1,103 @@
+//! `GET /v1/cluster/autopilot`: the automatic changes of the membership, with their reasons.
+//!
+//! Any node accepts the request and asks the leader. While the setting `autopilot` is off, the
+//! answer lists the changes that the leader would make.
+
+use std::sync::Arc;
+
+use mainstay_api::{Autopilot, AutopilotAdvice};
+use mainstay_consensus::{Advice, AutopilotDecision, AutopilotState};
+use mainstay_monitoring::MemberNames;
+use mainstay_service::Access;
+
+use crate::{
+    admin::members::membership_problem,
+    answer, context,
+    query::Query,
+    router::{Answered, Asked},
+    running_node::RunningNode,
+};
+
+/// The default of `limit`.
+const DECISIONS_DEFAULT: usize = 20;
+
+/// The largest `limit`, which is the number of decisions that a node keeps.
+const DECISIONS_MAX: u64 = 1_000;
+
+/// `GET /v1/cluster/autopilot`.
+pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
+    let context = context::take(&mut request);
+    let query = Query::parse(request.uri().query(), &["limit"])?;
+    let limit = query.limit("decisions", DECISIONS_DEFAULT, DECISIONS_MAX)?;
+    node.door.require(&context, "autopilot", Access::Status).await?;
+    let consensus = node.door.consensus();
+    let state = consensus.autopilot(limit, context.deadline).await;
+    let state = state.map_err(|error| membership_problem(&error))?;
+    let names = MemberNames::of(&consensus.status());
+    Ok(answer::json(node.front.stamp.now(), &report(state, &names)))
+}
+
+fn report(state: AutopilotState, names: &MemberNames) -> Autopilot {
+    Autopilot {
+        enabled: state.enabled,
+        leader: state.leader,
+        leader_name: names.owned(state.leader),
+        advice: state.advice.into_iter().map(advice).collect(),
+        decisions: state.decisions.into_iter().map(decision).collect(),
+    }
+}
+
+fn decision(decision: AutopilotDecision) -> mainstay_api::AutopilotDecision {
+    mainstay_api::AutopilotDecision {
+        at_ms: decision.wall_ms,
+        term: decision.term,
+        advice: advice(decision.advice),
+        error: decision.outcome.err(),
+    }
+}
+
+fn advice(advice: Advice) -> AutopilotAdvice {
+    AutopilotAdvice {
+        action: advice.action.as_str().to_owned(),
+        id: advice.id,
+        name: advice.name,
+        replaces: advice.replaces,
+        why: advice.why,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_consensus::AutopilotAction;
+
+    use super::*;
+    use crate::json_writer;
+
+    #[test]
+    fn planned_actions_and_past_decisions_are_reported_with_their_reasons() {
+        let names = MemberNames::from_iter([(11, "n1"), (13, "n3"), (14, "n3")]);
+        let advice = Advice {
+            action: AutopilotAction::Replace,
+            id: 14,
+            name: "n3".to_owned(),
+            replaces: Some(13),
+            why: "it keeps up".to_owned(),
+        };
+        let decision = AutopilotDecision {
+            wall_ms: 5,
+            term: 2,
+            advice: advice.clone(),
+            outcome: Err("busy".to_owned()),
+        };
+        let state = AutopilotState {
+            enabled: true,
+            leader: 11,
+            advice: vec![advice],
+            decisions: vec![decision],
+        };
+        assert_eq!(
+            json_writer::to_bytes(&report(state, &names)),
+            r#"{"enabled":true,"leader":"11","leader_name":"n1","advice":[{"action":"replace","id":"14","name":"n3","replaces":"13","why":"it keeps up"}],"decisions":[{"at_ms":5,"term":"2","action":"replace","id":"14","name":"n3","replaces":"13","why":"it keeps up","error":"busy"}]}"#
+        );
+    }
+}

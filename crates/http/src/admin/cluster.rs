@@ -1,0 +1,131 @@
+//! `/v1/cluster...`: the cluster as known to this node, and the replicated settings.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use mainstay_api::{AllSettings, Cluster, Member, NodeState, SettingsChange, SnapshotTaken};
+use mainstay_consensus::{MemberStatus, Role, Status};
+use mainstay_service::{Access, QUOTA_BYTES_MIN, SnapshotError};
+
+use crate::{
+    answer, context,
+    front::SMALL_BODY_BYTES_MAX,
+    json,
+    problem::Problem,
+    query::Query,
+    router::{Answered, Asked},
+    running_node::RunningNode,
+};
+
+/// `GET /v1/cluster`.
+pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
+    let context = context::take(&mut request);
+    Query::parse(request.uri().query(), &[])?;
+    node.door.require(&context, "cluster", Access::Status).await?;
+    Ok(answer::json(node.front.stamp.now(), &cluster(&node)))
+}
+
+fn cluster(node: &RunningNode) -> Cluster<AllSettings> {
+    let status = node.door.consensus().status();
+    let (settings, revision) =
+        node.door.store(|store| (store.settings().clone(), store.revision()));
+    let certificates = node.metrics.certificates();
+    Cluster {
+        cluster_id: status.cluster_id,
+        epoch: node.door.consensus().site_epoch(),
+        term: status.term,
+        leader: status.leader,
+        revision,
+        failures_tolerated: status.failures_tolerated,
+        settings: AllSettings(settings),
+        members: status.members.values().map(|known| member(known, &status)).collect(),
+        node: NodeState {
+            id: status.node_id,
+            revision,
+            last_log_index: status.last_log_index,
+            committed_index: status.committed_index,
+            applied_index: status.applied_index,
+            snapshot_index: status.snapshot_index,
+            read_only: node.door.write_mode().reason().map(|reason| reason.as_str().to_owned()),
+            trouble: status.trouble.as_deref().map(str::to_owned),
+            certificate_expires_at_ms: certificates.iter().map(|one| one.expires_at_ms).min(),
+        },
+    }
+}
+
+fn member(member: &MemberStatus, status: &Status) -> Member {
+    let record = member.record.clone();
+    Member {
+        id: member.id,
+        name: record.name,
+        role: role(member, status).to_owned(),
+        voter: member.voter,
+        peer_address: record.peer_address,
+        client_urls: record.client_urls,
+        zone: record.zone,
+        site: record.site,
+        version: record.version,
+        healthy: member.healthy,
+    }
+}
+
+/// The role of a member; of other members, a node only knows who leads and who votes.
+fn role(member: &MemberStatus, status: &Status) -> &'static str {
+    if status.leader == Some(member.id) {
+        return "leader";
+    }
+    match status.role {
+        Role::Candidate if member.id == status.node_id => "candidate",
+        _ if member.voter => "follower",
+        _ => "learner",
+    }
+}
+
+/// `PUT /v1/cluster/settings`.
+pub(crate) async fn put_settings(node: Arc<RunningNode>, mut request: Asked) -> Answered {
+    let context = context::take(&mut request);
+    let (head, body) = request.into_parts();
+    Query::parse(head.uri.query(), &[])?;
+    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
+    let change: SettingsChange = json::parse(&body)?;
+    // Only a new quota is checked: older versions accepted smaller ones, and the other settings
+    // must remain changeable.
+    if let Some(quota_bytes) = change.quota_bytes
+        && quota_bytes < QUOTA_BYTES_MIN
+    {
+        let detail = format!(
+            "the setting quota_bytes cannot be {quota_bytes}: it is at least {QUOTA_BYTES_MIN}, what \
+             one full transaction takes; nothing was changed"
+        );
+        return Err(Problem::bad_request("bad_setting", detail));
+    }
+    let mut settings = node.door.store(|store| store.settings().clone());
+    change.apply(&mut settings);
+    let written = node.door.configure(&context, settings.clone()).await?;
+    let response = answer::json(node.front.stamp.at(written.revision), &AllSettings(settings));
+    Ok(answer::repeated(response, written.repeated))
+}
+
+/// `POST /v1/cluster/snapshot`.
+pub(crate) async fn take_snapshot(node: Arc<RunningNode>, mut request: Asked) -> Answered {
+    let context = context::take(&mut request);
+    let (head, body) = request.into_parts();
+    Query::parse(head.uri.query(), &[])?;
+    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
+    json::parse_nothing(&body)?;
+    let index = node.door.snapshot(&context).await.map_err(snapshot_problem)?;
+    Ok(answer::json(node.front.stamp.now(), &SnapshotTaken { index }))
+}
+
+/// The error of a snapshot that was not taken.
+pub(crate) fn snapshot_problem(error: SnapshotError) -> Problem {
+    match error {
+        SnapshotError::Denied(denied) => Problem::from(denied),
+        SnapshotError::Disk(source) => Problem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "snapshot_failed",
+            "No snapshot was taken",
+            format!("no snapshot was taken, and nothing is lost: {source}"),
+        ),
+    }
+}

@@ -1,0 +1,147 @@
+//! `POST /v1/cluster/leader`: transfers the leadership.
+//!
+//! Any node accepts the request and forwards it to the leader. The answer is sent once the new
+//! leader is known.
+
+use std::{sync::Arc, time::Duration};
+
+use http::StatusCode;
+use mainstay_api::{LeaderChange, LeaderRequest};
+use mainstay_consensus::{HandOver, HandOverError};
+use mainstay_kv::Origin;
+use mainstay_monitoring::MemberNames;
+use mainstay_service::TransferError;
+use mainstay_world::whole_ms;
+
+use crate::{
+    answer, context,
+    front::SMALL_BODY_BYTES_MAX,
+    json,
+    problem::Problem,
+    query::Query,
+    router::{Answered, Asked},
+    running_node::RunningNode,
+};
+
+/// `POST /v1/cluster/leader`.
+pub(crate) async fn transfer(node: Arc<RunningNode>, mut request: Asked) -> Answered {
+    let context = context::take(&mut request);
+    let (head, body) = request.into_parts();
+    Query::parse(head.uri.query(), &[])?;
+    if context.origin != Origin::Unnumbered {
+        let detail = "a change of leader is not stored and cannot be recognised when it is \
+            repeated; leave Idempotency-Key and the session headers out";
+        return Err(Problem::bad_request("bad_header", detail));
+    }
+    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
+    let request: LeaderRequest = json::parse(&body)?;
+    let names = member_names(&node);
+    if names.is_empty() {
+        return Err(transfer_problem(&HandOverError::NotReady, &names));
+    }
+    let to = match &request.to {
+        Some(word) => Some(names.find(word).ok_or_else(|| unknown_member(word, &names))?),
+        None => None,
+    };
+    let done = node.door.transfer_leadership(&context, to).await;
+    // A node that has just started may have learned the members only now.
+    let names = member_names(&node);
+    let change = match done {
+        Ok(done) => answer(&done, true, &names),
+        Err(TransferError::HandOver(HandOverError::AlreadyLeads { id })) => {
+            let term = node.door.consensus().term();
+            let took = Duration::ZERO;
+            let leads = HandOver { from: id, leader: id, term, took, wanted: id };
+            answer(&leads, false, &names)
+        }
+        Err(TransferError::HandOver(error)) => return Err(transfer_problem(&error, &names)),
+        Err(TransferError::Denied(denied)) => return Err(denied.into()),
+    };
+    Ok(answer::json(node.front.stamp.now(), &change))
+}
+
+fn member_names(node: &RunningNode) -> MemberNames {
+    MemberNames::of(&node.door.consensus().status())
+}
+
+fn answer(done: &HandOver, changed: bool, names: &MemberNames) -> LeaderChange {
+    LeaderChange {
+        changed,
+        from: done.from,
+        from_name: names.owned(done.from),
+        leader: done.leader,
+        leader_name: names.owned(done.leader),
+        term: done.term,
+        took_ms: whole_ms(done.took),
+        wanted: done.wanted,
+        wanted_name: names.owned(done.wanted),
+    }
+}
+
+fn unknown_member(word: &str, names: &MemberNames) -> Problem {
+    let detail =
+        format!("there is no member {word:?}; the members are {}; the leader stays", names.all());
+    Problem::new(StatusCode::NOT_FOUND, "unknown_member", "No such member", detail)
+}
+
+/// The error of a transfer of the leadership.
+fn transfer_problem(error: &HandOverError, names: &MemberNames) -> Problem {
+    let stays = |code, why: String| {
+        let detail = format!("{why}; the leader stays");
+        Problem::new(StatusCode::CONFLICT, code, "The leader stays", detail)
+    };
+    let soon = Duration::from_secs(1);
+    match error {
+        HandOverError::NoLeader => {
+            let detail = "there is no leader that could hand over; nothing was done";
+            Problem::unavailable("no_leader", detail).retry_after(Duration::from_millis(200))
+        }
+        HandOverError::NotReady => {
+            Problem::unavailable("not_ready", "this node is not in a cluster yet; ask another one")
+        }
+        HandOverError::ShuttingDown => Problem::shutting_down(),
+        HandOverError::UnknownMember { id } => unknown_member(&id.to_string(), names),
+        HandOverError::NotAVoter { id } => {
+            stays("not_a_voter", format!("{} has no vote and cannot lead", names.spoken(*id)))
+        }
+        HandOverError::AlreadyLeads { id } => {
+            stays("already_leads", format!("{} leads already", names.spoken(*id)))
+        }
+        HandOverError::NotHealthy { id, why } => {
+            let why = format!("{} cannot take over now: {why}", names.spoken(*id));
+            stays("not_healthy", why).retry_after(soon)
+        }
+        HandOverError::Lagging { id, behind } => {
+            let why = format!("{} is {behind} log entries behind", names.spoken(*id));
+            stays("lagging", why).retry_after(soon)
+        }
+        HandOverError::NoCandidate => {
+            let why = "no other voter is healthy and caught up";
+            stays("no_candidate", why.to_owned()).retry_after(soon)
+        }
+        HandOverError::Busy => {
+            stays("busy", "another hand-over is under way".to_owned()).retry_after(soon)
+        }
+        HandOverError::OutcomeUnknown => Problem::outcome_unknown(
+            "the hand-over was begun, and no new leader was seen in time; GET /v1/cluster \
+             tells who leads",
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::json_writer;
+
+    #[test]
+    fn the_answer_names_the_actual_and_the_requested_leader() {
+        let names = MemberNames::from_iter([(11, "n1"), (12, "n2"), (13, "n3")]);
+        let took = Duration::from_micros(12_700);
+        let done = HandOver { from: 11, leader: 13, term: 5, took, wanted: 12 };
+        assert_eq!(
+            json_writer::to_bytes(&answer(&done, true, &names)),
+            r#"{"changed":true,"from":"11","from_name":"n1","leader":"13","leader_name":"n3","term":"5","took_ms":12,"wanted":"12","wanted_name":"n2"}"#
+        );
+    }
+}

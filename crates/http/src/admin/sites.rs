@@ -1,0 +1,87 @@
+//! `/v1/dr...`: the state of the site, and changes of its role.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use mainstay_api::{SitePlan, SiteRequest};
+use mainstay_disaster_recovery::{Order, OrderError, Plan};
+use mainstay_monitoring::site_status;
+use mainstay_service::Access;
+use mainstay_world::{Instant, whole_ms};
+
+use crate::{
+    admin::backup::no_archive,
+    answer, context,
+    front::SMALL_BODY_BYTES_MAX,
+    json,
+    problem::Problem,
+    query::Query,
+    router::{Answered, Asked},
+    running_node::RunningNode,
+};
+
+/// `GET /v1/dr`.
+pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
+    let context = context::take(&mut request);
+    node.door.require(&context, "site_status", Access::Status).await?;
+    Query::parse(request.uri().query(), &[])?;
+    let sites = node.sites.as_ref().ok_or_else(no_archive)?;
+    Ok(answer::json(node.front.stamp.now(), &site_status::of(sites)))
+}
+
+/// `POST /v1/dr/switchover`, `failover`, `failback` and `drill`.
+pub(crate) async fn order(node: Arc<RunningNode>, mut request: Asked, order: Order) -> Answered {
+    let context = context::take(&mut request);
+    let (head, body) = request.into_parts();
+    Query::parse(head.uri.query(), &[])?;
+    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
+    let SiteRequest { dry_run, force } = json::parse(&body)?;
+    let (order, operation) = match order {
+        Order::Failover if !force => (order, "failover"),
+        Order::Failover | Order::ForcedFailover => (Order::ForcedFailover, "forced_failover"),
+        _ if force => {
+            return Err(Problem::bad_request("bad_request", "only a failover can be forced"));
+        }
+        Order::Switchover | Order::Failback | Order::Drill => (order, "switchover"),
+    };
+    let operation = if dry_run { "site_dry_run" } else { operation };
+    let entry = node.door.administer(&context, operation, format!("{order:?}")).await?;
+    let Some(sites) = &node.sites else {
+        entry.refused(&"this node has no archive");
+        return Err(no_archive());
+    };
+    let outcome = async {
+        let mut plan = sites.plan(order).await?;
+        if !dry_run {
+            let started = Instant::now();
+            sites.carry_out(&plan).await?;
+            plan.duration = started.elapsed();
+        }
+        Ok::<_, OrderError>(plan)
+    }
+    .await;
+    match &outcome {
+        Ok(_plan) if dry_run => entry.dry_run(),
+        Ok(_plan) => entry.done(),
+        Err(OrderError::Unfinished) => {}
+        Err(error) => entry.refused(error),
+    }
+    let plan = outcome.map_err(problem)?;
+    let Plan { steps, kept_revision, loss_ms_max, overrides, duration, epoch, .. } = plan;
+    let duration_ms = whole_ms(duration);
+    let plan =
+        SitePlan { dry_run, steps, kept_revision, loss_ms_max, overrides, duration_ms, epoch };
+    Ok(answer::json(node.front.stamp.now(), &plan))
+}
+
+fn problem(error: OrderError) -> Problem {
+    match error {
+        OrderError::Unfinished => Problem::outcome_unknown(error.to_string()),
+        _ => Problem::new(
+            StatusCode::CONFLICT,
+            "site_order_refused",
+            "The roles stay as they are",
+            error.to_string(),
+        ),
+    }
+}

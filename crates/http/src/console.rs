@@ -1,0 +1,234 @@
+//! The web console: the state of the cluster as a page at `/` of every node.
+//!
+//! The page is rendered here, so a browser without scripts shows it, too; a small script replaces its
+//! content every second. It asks every member, as `mainstay doctor` does, at most twice a second
+//! however many browsers are open. The page for keys is a script that uses the native API, with the
+//! rights of its user.
+//!
+//! Only the commands of [`admin`] write. Text from the cluster reaches the page only through
+//! [`html::Html::text`], which escapes it, and the content security policy allows only the scripts
+//! and styles of this module.
+
+mod admin;
+mod archive;
+mod chart;
+mod command;
+mod html;
+mod overview;
+mod reliability;
+mod runbook;
+mod samples;
+mod site;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use http::{
+    HeaderName, HeaderValue, Response, StatusCode,
+    header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_FRAME_OPTIONS},
+};
+use mainstay_client::{
+    Client, ClientOptions, Credentials,
+    doctor::{Examined, examine},
+};
+use mainstay_consensus::MemberStatus;
+use mainstay_monitoring::{archive_status, site_status};
+use mainstay_world::{Instant, Net};
+use tokio::sync::Mutex;
+
+use self::{html::Html, samples::Samples};
+use crate::{
+    answer,
+    body::Body,
+    context,
+    problem::Problem,
+    router::{Answered, Asked},
+    running_node::RunningNode,
+};
+
+/// The timeout for the answer of one member.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long the answers of the members are shown before they are asked again.
+const FRESH: Duration = Duration::from_millis(500);
+
+/// Nothing but the files of the console, no inline scripts or styles, and no other site as a frame.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+    connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
+
+const HTML: &str = "text/html; charset=utf-8";
+
+/// The files of the console: name, type and content.
+static FILES: [(&str, &str, &str); 4] = [
+    ("console.css", "text/css; charset=utf-8", include_str!("console/console.css")),
+    ("overview.js", "text/javascript; charset=utf-8", include_str!("console/overview.js")),
+    ("keys.js", "text/javascript; charset=utf-8", include_str!("console/keys.js")),
+    ("icon.svg", "image/svg+xml", include_str!("console/icon.svg")),
+];
+
+/// The state of the console of one node.
+pub struct Console {
+    node: Arc<RunningNode>,
+    /// For questions to all members, beginning with this node.
+    client: Client,
+    examined: Mutex<Option<(Instant, Arc<Examined>)>>,
+    samples: Samples,
+    /// Whether commands are carried out, or only their dry runs.
+    administers: bool,
+}
+
+impl Console {
+    /// The console of a node that clients reach at `urls`. Unless it `administers`, it offers only
+    /// dry runs.
+    pub fn new(
+        node: Arc<RunningNode>,
+        net: Arc<dyn Net>,
+        urls: &[String],
+        administers: bool,
+    ) -> Arc<Self> {
+        let url = urls.first().map_or("", String::as_str);
+        // Falls back to the default port on this machine if the URL is missing or invalid.
+        let own = url.parse().or_else(|_invalid| "127.0.0.1".parse()).expect("is an address");
+        let options = ClientOptions {
+            timeout: MEMBER_TIMEOUT,
+            attempt_timeout: MEMBER_TIMEOUT,
+            unreachable_patience: Duration::ZERO,
+            ..ClientOptions::new(vec![own])
+        };
+        Arc::new(Self {
+            node,
+            client: Client::new(net, options),
+            examined: Mutex::new(None),
+            samples: Samples::default(),
+            administers,
+        })
+    }
+
+    /// Takes a sample for the charts.
+    pub fn sample(&self) {
+        self.samples.look(self.node.door.consensus(), &self.node.metrics);
+    }
+
+    /// The answers of this node and all `members`, at most [`FRESH`] old.
+    async fn examined(
+        &self,
+        members: &BTreeMap<u64, MemberStatus>,
+        credentials: Option<Credentials>,
+    ) -> Arc<Examined> {
+        // Browsers that ask at the same time wait for the same answers.
+        let mut examined = self.examined.lock().await;
+        if let Some((at, examined)) = &*examined
+            && at.elapsed() < FRESH
+        {
+            return Arc::clone(examined);
+        }
+        let urls = members.values().filter_map(|member| member.record.client_urls.first());
+        let members = urls.filter_map(|url| self.client.endpoint_of(url));
+        let mut endpoints = self.client.options().endpoints.clone();
+        endpoints.extend(members);
+        endpoints.sort_by_key(ToString::to_string);
+        endpoints.dedup();
+        let client = self.client.with_credentials(credentials);
+        let new = Arc::new(examine(&client, endpoints).await);
+        *examined = Some((Instant::now(), Arc::clone(&new)));
+        new
+    }
+}
+
+/// `GET /`.
+pub(crate) async fn page(console: Arc<Console>, request: Asked) -> Answered {
+    let state = state_of(&console, request).await?;
+    let mut html = Html::new();
+    html.raw(overview::BEGIN).append(state).raw(overview::END);
+    Ok(respond(&console.node, HTML, html.finish()))
+}
+
+/// `GET /console/{file}`: the content of the page alone, the other pages, and the files.
+pub(crate) async fn file(console: Arc<Console>, request: Asked) -> Answered {
+    let path = request.uri().path().to_owned();
+    let name = path.trim_start_matches("/console/");
+    match name {
+        "state" => {
+            let state = state_of(&console, request).await?;
+            return Ok(respond(&console.node, HTML, state.finish()));
+        }
+        "admin" => return admin::page(&console, request).await,
+        "keys" => {
+            return Ok(respond(&console.node, HTML, include_str!("console/keys.html").into()));
+        }
+        _ => {}
+    }
+    if let Some((_name, content_type, content)) = FILES.iter().find(|(file, ..)| *file == name) {
+        return Ok(respond(&console.node, content_type, Bytes::from_static(content.as_bytes())));
+    }
+    match runbook::page(name) {
+        Some(page) => Ok(respond(&console.node, HTML, page.finish())),
+        None => Err(Problem::unknown_route(&path)),
+    }
+}
+
+/// `POST /console/{file}`: carries out a command.
+pub(crate) async fn post(console: Arc<Console>, request: Asked) -> Answered {
+    if request.uri().path() != "/console/admin" {
+        return Err(Problem::method_not_allowed("POST", Some("GET, HEAD, OPTIONS")));
+    }
+    admin::page(&console, request).await
+}
+
+/// The state of the cluster, for every user. The other members are asked as the same user.
+async fn state_of(console: &Console, mut request: Asked) -> Result<Html, Problem> {
+    let node = &console.node;
+    let context = context::take(&mut request);
+    let token = node.door.delegate(&context, "console").await?;
+    let bearer = |token: Bytes| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok();
+    let credentials = token.and_then(bearer).map(Credentials::of_header);
+    let status = node.door.consensus().status();
+    let examined = console.examined(&status.members, credentials).await;
+    let backup = archive_status::report(node.archiver(), node.door.consensus());
+    let drills = node.reliability.drills.newest(1);
+    let samples = console.samples.all();
+    let report = node.reliability.report();
+    let site = node.sites.as_ref().map(site_status::of);
+    Ok(overview::state(
+        &examined,
+        status.node_id,
+        &backup,
+        site.as_ref(),
+        drills.first(),
+        &report,
+        &samples,
+    ))
+}
+
+fn respond(node: &RunningNode, content_type: &'static str, content: Bytes) -> Response<Body> {
+    let mut response = answer::bytes(node.front.stamp.now(), content_type, content);
+    *response.status_mut() = StatusCode::OK;
+    let headers: [(HeaderName, &'static str); 4] = [
+        (CONTENT_SECURITY_POLICY, POLICY),
+        (X_FRAME_OPTIONS, "DENY"),
+        // With `no-referrer`, browsers would send forms with the origin `null`, which is refused.
+        (REFERRER_POLICY, "same-origin"),
+        (CACHE_CONTROL, "no-store"),
+    ];
+    for (name, value) in headers {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_files_need_no_exception_from_the_policy_and_are_small() {
+        let mut bytes = include_str!("console/keys.html").len();
+        for (name, _type, content) in FILES {
+            bytes += content.len();
+            for inline in ["style=", "onclick", "javascript:", "innerHTML", "eval("] {
+                assert!(!content.contains(inline), "{name} has {inline}");
+            }
+        }
+        assert!(bytes < 60 * 1024, "{bytes} bytes");
+    }
+}

@@ -1,0 +1,134 @@
+//! The administrative commands of the console: what each would do, and doing it.
+//!
+//! They pass the door with the context of the browser's request, so permissions and the audit log
+//! apply as in the API. None is forced, and none has a further effect when a form is sent twice.
+
+use std::error::Error;
+
+use mainstay_consensus::{MemberChange, MemberRequest, MemberWish};
+use mainstay_kv::Settings;
+use mainstay_monitoring::MemberNames;
+use mainstay_service::{Door, RequestContext};
+
+use crate::{problem::Problem, query::Query};
+
+/// A sentence about the effect, or the reason for a refusal.
+type Effect = Result<String, Box<dyn Error + Send + Sync>>;
+
+/// A command; members are given by id, because a replacement has the name of its predecessor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Command {
+    Leader(u64),
+    Promote(u64),
+    Remove(u64),
+    Compact(u64),
+    ReadOnly(bool),
+}
+
+impl Command {
+    /// The command in a query, if there is one.
+    pub(super) fn parse(query: Option<&str>) -> Result<Option<Self>, Problem> {
+        let query = Query::parse(query, &["leader", "promote", "remove", "compact", "read_only"])?;
+        let named = [
+            query.number("leader")?.map(Self::Leader),
+            query.number("promote")?.map(Self::Promote),
+            query.number("remove")?.map(Self::Remove),
+            query.number("compact")?.map(Self::Compact),
+            query.has("read_only").then_some(Self::ReadOnly(query.flag("read_only")?)),
+        ];
+        let mut named = named.into_iter().flatten();
+        match (named.next(), named.next()) {
+            (command, None) => Ok(command),
+            _ => Err(Problem::bad_request("bad_parameter", "name one command; nothing was done")),
+        }
+    }
+
+    /// The arguments of `mainstay` that do the same.
+    pub(super) fn words(self) -> String {
+        match self {
+            Self::Leader(id) => format!("leader transfer {id}"),
+            Self::Promote(id) => format!("member promote {id}"),
+            Self::Remove(id) => format!("member remove {id}"),
+            Self::Compact(revision) => format!("compact {revision}"),
+            Self::ReadOnly(on) => format!("read-only {}", if on { "on" } else { "off" }),
+        }
+    }
+
+    /// Says what the command would do, and changes nothing.
+    pub(super) async fn dry_run(self, door: &Door, context: &RequestContext) -> Effect {
+        match self {
+            Self::Leader(id) => {
+                let status = door.consensus().status();
+                let member = status.members.get(&id).ok_or("there is no such member")?;
+                let name = &member.record.name;
+                let obstacle = match status.leader {
+                    None => "cannot take over while there is no leader",
+                    Some(leader) if leader == id => "leads already",
+                    Some(_) if !member.voter => "has no vote",
+                    Some(_) if !member.healthy => "does not answer",
+                    Some(_) => {
+                        return Ok(format!("{name} would lead; writes wait for the hand-over"));
+                    }
+                };
+                Err(format!("{name} {obstacle}").into())
+            }
+            Self::Promote(id) => change(door, context, MemberWish::Promote { id }, true).await,
+            Self::Remove(id) => change(door, context, MemberWish::Remove { id }, true).await,
+            Self::Compact(revision) => {
+                let (oldest, newest) =
+                    door.store(|store| (store.compact_revision(), store.revision()));
+                if revision <= oldest || revision > newest {
+                    return Err(format!(
+                        "the revision must be above {oldest} and at most {newest}"
+                    )
+                    .into());
+                }
+                Ok(format!(
+                    "Revisions {oldest} to {} could no longer be read or watched; every key keeps \
+                     its present value",
+                    revision - 1
+                ))
+            }
+            Self::ReadOnly(true) => {
+                Ok("Writes would be refused; reads, watches and renewals of leases go on".into())
+            }
+            Self::ReadOnly(false) => Ok("Writes would be accepted again".into()),
+        }
+    }
+
+    /// Carries the command out.
+    pub(super) async fn run(self, door: &Door, context: &RequestContext) -> Effect {
+        match self {
+            Self::Leader(id) => {
+                let done = door.transfer_leadership(context, Some(id)).await?;
+                let name = MemberNames::of(&door.consensus().status()).spoken(done.leader);
+                Ok(format!("{name} leads, in term {}", done.term))
+            }
+            Self::Promote(id) => change(door, context, MemberWish::Promote { id }, false).await,
+            Self::Remove(id) => change(door, context, MemberWish::Remove { id }, false).await,
+            Self::Compact(revision) => {
+                door.compact(context, revision).await?;
+                Ok(format!("The history begins at revision {revision}"))
+            }
+            Self::ReadOnly(read_only) => {
+                // All settings are replaced, so the others must be current.
+                door.consensus().read_index(context.deadline).await?;
+                let settings = Settings { read_only, ..Settings::clone(&door.settings()) };
+                door.configure(context, settings).await?;
+                Ok(format!("Read-only mode is {}", if read_only { "on" } else { "off" }))
+            }
+        }
+    }
+}
+
+async fn change(door: &Door, context: &RequestContext, wish: MemberWish, dry_run: bool) -> Effect {
+    let request = MemberRequest { wish, force: false, dry_run };
+    let MemberChange { kind, name, failures_tolerated_before, failures_tolerated_after, .. } =
+        door.change_members(context, &request).await?;
+    Ok(format!(
+        "{name} {} {}; failures tolerated: {failures_tolerated_before} before, \
+         {failures_tolerated_after} after",
+        if dry_run { "would be" } else { "was" },
+        kind.as_str()
+    ))
+}

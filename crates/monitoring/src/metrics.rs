@@ -1,0 +1,88 @@
+//! The metrics of a node, in a registry of its own.
+//!
+//! Requests are counted when they are answered. All other values are read from the crates that own
+//! them at each scrape. Metrics with the same meaning as in etcd have etcd's names, so that
+//! existing dashboards work; all others start with `mainstay_`.
+
+mod admission;
+mod archive;
+mod certificates;
+mod descriptors;
+mod detector;
+mod drills;
+mod grpc;
+mod network;
+mod page;
+mod reliability;
+mod sites;
+mod sources;
+mod tasks;
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use mainstay_api::CertificateReport;
+use mainstay_world::Instant;
+use prometheus_client::{encoding::text::encode, registry::Registry};
+
+pub use self::sources::ConnectionCounts;
+use self::sources::Sources;
+use crate::{reliability::Observed, requests::RequestTotals};
+
+/// The metrics of a node.
+pub struct Metrics {
+    sources: Arc<Sources>,
+    registry: Registry,
+}
+
+impl Metrics {
+    /// The metrics of a node that has been running since `started`. The functions are called at
+    /// each scrape.
+    pub fn new(
+        node: Observed<'_>,
+        started: Instant,
+        connections: impl Fn() -> ConnectionCounts + Send + Sync + 'static,
+        certificates: impl Fn() -> Vec<CertificateReport> + Send + Sync + 'static,
+    ) -> Self {
+        let sources = Arc::new(Sources {
+            door: node.door.clone(),
+            etcd: node.etcd.clone(),
+            sites: node.sites.cloned(),
+            connections: Box::new(connections),
+            reliability: Arc::clone(node.reliability),
+            started,
+            started_wall_ms: mainstay_world::wall_clock_ms(),
+            requests: Arc::clone(node.requests),
+            certificates: Box::new(certificates),
+        });
+        let mut registry = Registry::default();
+        registry.register_collector(Box::new(Arc::clone(&sources)));
+        Self { sources, registry }
+    }
+
+    /// The time since the node started.
+    pub fn uptime(&self) -> Duration {
+        self.sources.started.elapsed()
+    }
+
+    /// The connections of clients.
+    pub fn connections(&self) -> ConnectionCounts {
+        (self.sources.connections)()
+    }
+
+    /// The certificates that the node presents, and the authorities that expire before them.
+    pub fn certificates(&self) -> Vec<CertificateReport> {
+        (self.sources.certificates)()
+    }
+
+    /// The answered requests by duration.
+    pub fn request_totals(&self) -> RequestTotals {
+        self.sources.requests.totals()
+    }
+
+    /// All metrics as OpenMetrics text.
+    pub fn render(&self) -> Result<String, fmt::Error> {
+        let mut text = String::with_capacity(16 * 1024);
+        encode(&mut text, &self.registry)?;
+        Ok(text)
+    }
+}

@@ -1,0 +1,159 @@
+//! A node observes itself: health checks, error and latency budgets, the circuit breakers of its
+//! dependencies, alerts and their webhooks, and traces.
+//!
+//! Nothing here is on the path of a request, needs a quorum or changes what the node does. Once a
+//! second it collects what requests have left in counters and buffers.
+//!
+//! Start reading at [`monitor::run`].
+
+mod alerts;
+mod conditions;
+mod latency;
+mod ledger;
+pub mod monitor;
+mod otlp;
+mod outcomes;
+mod traces;
+mod webhooks;
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor};
+use mainstay_disaster_recovery::Sites;
+use mainstay_etcd::EtcdApi;
+use mainstay_service::Door;
+use mainstay_world::{TaskSupervisor, World, task_supervisor, wall_clock_ms};
+
+use self::{
+    alerts::Alerts,
+    latency::WriteLatency,
+    ledger::Ledger,
+    outcomes::Intervals,
+    traces::Exporter,
+    webhooks::{SigningKey, Webhook},
+};
+use crate::{
+    config::ReliabilityConfig,
+    drill_log::DrillLog,
+    outbound::{Dependency, Receiver, ReceiverError, guard},
+    requests::Requests,
+};
+
+/// The budgets, alerts and dependencies of a node.
+pub struct Reliability {
+    node: String,
+    config: ReliabilityConfig,
+    /// The restore drills.
+    pub drills: Arc<DrillLog>,
+    /// The background tasks.
+    pub tasks: TaskSupervisor,
+    archive: Option<Arc<Dependency>>,
+    webhooks: Vec<Webhook>,
+    exporter: Option<Exporter>,
+    state: Mutex<State>,
+}
+
+/// The parts of a node that the monitor reads.
+#[derive(Clone, Copy)]
+pub struct Observed<'a> {
+    /// The budgets, alerts and dependencies.
+    pub reliability: &'a Arc<Reliability>,
+    /// The store.
+    pub door: &'a Door,
+    /// The counters of the native API.
+    pub requests: &'a Arc<Requests>,
+    /// The etcd API, which counts its own calls.
+    pub etcd: &'a EtcdApi,
+    /// The site and its archive, if the node has one.
+    pub sites: Option<&'a Sites>,
+}
+
+struct State {
+    ledger: Ledger,
+    alerts: Alerts,
+    latency: WriteLatency,
+    intervals: Intervals,
+}
+
+impl Reliability {
+    /// Reads what earlier runs have recorded, and puts the object store of `world` behind its
+    /// breaker. Makes no call, so a receiver that is down does not prevent the node from starting.
+    pub fn open(
+        node: String,
+        config: ReliabilityConfig,
+        world: &mut World,
+    ) -> Result<Arc<Self>, ReceiverError> {
+        let archive = world.archive.as_mut().map(|store| guard(store, config.breaker.failures));
+        let receiver = |name, url| {
+            Receiver::new(name, url, &world.net, config.breaker)
+                .map_err(|source| ReceiverError::Tls { url: url.to_string(), source })
+        };
+        let mut webhooks = Vec::new();
+        if let Some(path) = &config.webhook_secret_file {
+            let key = SigningKey::read(path)
+                .map_err(|source| ReceiverError::Secret { path: path.clone(), source })?;
+            for (number, url) in (1..).zip(&config.webhook_urls) {
+                webhooks
+                    .push(Webhook::new(receiver(format!("webhook-{number}"), url)?, key.clone()));
+            }
+        }
+        let collector = config.trace_url.as_ref().map(|url| receiver("traces".to_owned(), url));
+        let exporter = collector.transpose()?.map(Exporter::new);
+        let state = Mutex::new(State {
+            ledger: Ledger::load(Arc::clone(&world.history)),
+            alerts: Alerts::load(Arc::clone(&world.history)),
+            latency: WriteLatency::new(config.latency_budget),
+            intervals: Intervals::default(),
+        });
+        let drills = Arc::new(DrillLog::new(Arc::clone(&world.history)));
+        let tasks = task_supervisor();
+        Ok(Arc::new(Self { node, config, drills, tasks, archive, webhooks, exporter, state }))
+    }
+
+    /// Everything that the node knows about its reliability.
+    pub fn report(&self) -> mainstay_api::Reliability {
+        let (error_budgets, breakers) = (self.error_budgets(), self.breakers());
+        let state = self.state();
+        mainstay_api::Reliability {
+            node: self.node.clone(),
+            alerts: state.alerts.firing(),
+            monitor: HealthMonitor {
+                interval_ms: self.config.check_interval.as_millis().try_into().unwrap_or(u64::MAX),
+                uptime: state.ledger.uptime(wall_clock()),
+                checks: state.ledger.checks(),
+            },
+            error_budgets,
+            latency_budgets: vec![state.latency.report()],
+            breakers,
+        }
+    }
+
+    /// The systems that this node calls.
+    pub fn dependencies(&self) -> impl Iterator<Item = &Dependency> {
+        let webhooks = self.webhooks.iter().map(|webhook| &webhook.receiver.dependency);
+        let collector = self.exporter.iter().map(|exporter| &exporter.receiver.dependency);
+        self.archive.as_deref().into_iter().chain(webhooks).chain(collector)
+    }
+
+    fn breakers(&self) -> Vec<CircuitBreaker> {
+        self.dependencies().map(Dependency::report).collect()
+    }
+
+    /// The error budgets of the last 30 days.
+    pub fn error_budgets(&self) -> Vec<ErrorBudget> {
+        let ReliabilityConfig { availability_objective, latency_objective, .. } = self.config;
+        self.state().ledger.error_budgets(availability_objective, latency_objective, wall_clock())
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The time since 1970.
+fn wall_clock() -> Duration {
+    Duration::from_millis(wall_clock_ms())
+}

@@ -1,0 +1,115 @@
+//! The latency budget of writes, over a sliding period.
+//!
+//! Every timed write is recorded in two overlapping periods, and the older one is reported, so the
+//! percentiles never start from nothing.
+
+use std::{mem, time::Duration};
+
+use mainstay_api::LatencyStage;
+use mainstay_resilience::{Counts, LatencyBudget, latency_budget::Stage};
+use mainstay_service::WRITE_STAGES;
+use mainstay_world::Instant;
+
+use crate::milliseconds;
+
+const STAGES: usize = WRITE_STAGES.len();
+
+/// The time between the beginnings of two periods; each lasts twice as long.
+const STEP: Duration = Duration::from_mins(5);
+
+/// See the module comment.
+pub(super) struct WriteLatency {
+    budget: Duration,
+    older: Period,
+    newer: Period,
+    /// The writes within and over the budget that were not taken yet.
+    counts: Counts,
+}
+
+struct Period {
+    began: Instant,
+    samples: u64,
+    times: LatencyBudget<STAGES>,
+}
+
+impl Period {
+    fn new(budget: Duration) -> Self {
+        Self { began: Instant::now(), samples: 0, times: LatencyBudget::new(budget, WRITE_STAGES) }
+    }
+
+    /// Returns whether the write exceeded the budget.
+    fn record(&mut self, write: [Duration; STAGES]) -> bool {
+        self.samples += 1;
+        self.times.record(write).is_some()
+    }
+}
+
+impl WriteLatency {
+    pub(super) fn new(budget: Duration) -> Self {
+        let (older, newer) = (Period::new(budget), Period::new(budget));
+        Self { budget, older, newer, counts: Counts::default() }
+    }
+
+    /// Adds the times that writes spent in each stage. To be called regularly, also without writes.
+    pub(super) fn record(&mut self, writes: &[[Duration; STAGES]]) {
+        if self.newer.began.elapsed() >= STEP {
+            self.older = mem::replace(&mut self.newer, Period::new(self.budget));
+        }
+        for write in writes {
+            self.newer.record(*write);
+            if self.older.record(*write) {
+                self.counts.bad += 1;
+            } else {
+                self.counts.good += 1;
+            }
+        }
+    }
+
+    /// The writes within and over the budget since the last call.
+    pub(super) fn take_counts(&mut self) -> Counts {
+        mem::take(&mut self.counts)
+    }
+
+    pub(super) fn report(&self) -> mainstay_api::LatencyBudget {
+        let Period { samples, times, .. } = &self.older;
+        let stage = |stage: &Stage| LatencyStage {
+            name: stage.name().to_owned(),
+            p50_ms: milliseconds(stage.percentile(0.5)),
+            p99_ms: milliseconds(stage.percentile(0.99)),
+            over_budget: stage.over_budget(),
+        };
+        let slow = times.stages().iter().filter(|stage| stage.over_budget() > 0);
+        mainstay_api::LatencyBudget {
+            name: "write".to_owned(),
+            budget_ms: self.budget.as_millis().try_into().unwrap_or(u64::MAX),
+            samples: *samples,
+            p50_ms: milliseconds(times.percentile(0.5)),
+            p99_ms: milliseconds(times.percentile(0.99)),
+            slowest_stage: slow.max_by_key(|it| it.over_budget()).map(|it| it.name().to_owned()),
+            stages: times.stages().iter().map(stage).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn slow_in(slow: &str) -> [Duration; STAGES] {
+        WRITE_STAGES.map(|stage| Duration::from_millis(if stage == slow { 200 } else { 1 }))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_slowest_stage_is_reported_until_its_period_ends() {
+        let mut latency = WriteLatency::new(Duration::from_millis(100));
+        latency.record(&["sync", "none", "queue", "sync"].map(slow_in));
+        assert_eq!(latency.take_counts(), Counts { good: 1, bad: 3 });
+        for expected in [(4, Some("sync")), (0, None)] {
+            tokio::time::advance(STEP).await;
+            latency.record(&[]);
+            let report = latency.report();
+            assert_eq!((report.samples, report.slowest_stage.as_deref()), expected);
+        }
+        assert_eq!(latency.take_counts(), Counts::default());
+    }
+}

@@ -1,0 +1,116 @@
+//! The loops by which a node observes itself. They share one future, and end when it is dropped;
+//! each is restarted by itself.
+
+use std::{convert::Infallible, time::Duration};
+
+use futures_util::future::{OptionFuture, join_all};
+use mainstay_api::Alert;
+use mainstay_consensus::ReadOnlyReason;
+use mainstay_world::{Instant, restarted, sleep, sleep_until, wall_clock_ms};
+use tracing::{info, warn};
+
+use crate::reliability::{
+    Observed, conditions,
+    ledger::{Event, Requests},
+    outcomes::Outcomes,
+    wall_clock,
+};
+
+const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time limit of a health check: that of a request.
+const CHECK_MAX: Duration = Duration::from_secs(5);
+
+/// Checks, collects, alerts and exports until the node stops.
+pub async fn run(node: Observed<'_>) {
+    let reliability = node.reliability;
+    node.door.time_writes(true);
+    let export = reliability.exporter.as_ref().map(|exporter| {
+        node.door.trace_writes(Some(reliability.config.trace_sample.millionths()));
+        restarted("traces", move || exporter.send(&reliability.node, node.door.consensus()))
+    });
+    let notify =
+        reliability.webhooks.iter().map(|webhook| restarted("webhooks", || webhook.send()));
+    reliability.state().ledger.note_start(reliability.config.check_interval, wall_clock());
+    tokio::join!(
+        restarted("health-checks", || check(node)),
+        restarted("alerts", || collect(node)),
+        join_all(notify),
+        OptionFuture::from(export),
+    );
+}
+
+/// Records the requests since the last check, at the end of the node.
+pub fn finish(node: Observed<'_>) {
+    record(node, Event::Stopped);
+}
+
+async fn check(node: Observed<'_>) -> Infallible {
+    let interval = node.reliability.config.check_interval;
+    let mut started = Instant::now();
+    loop {
+        // The interval runs from start to start, or slow checks would be rarer than fast ones.
+        sleep_until(started + interval).await;
+        started = Instant::now();
+        let failure = failure(node, started + CHECK_MAX.min(interval)).await;
+        record(node, Event::Checked { took: started.elapsed(), failure });
+    }
+}
+
+/// Why a client would not be served now. The read index proves a leader, its quorum, and that this
+/// node applies what is committed.
+async fn failure(node: Observed<'_>, deadline: Instant) -> Option<String> {
+    use ReadOnlyReason::{DisasterRecovery, Import, Operator};
+    if let Err(error) = node.door.consensus().read_index(deadline).await {
+        return Some(format!("a linearizable read failed: {error}"));
+    }
+    let reason = node.door.write_mode().reason()?;
+    let is_intended = matches!(reason, Operator | Import | DisasterRecovery);
+    (!is_intended).then(|| format!("writes are refused: {}", reason.why()))
+}
+
+fn record(node: Observed<'_>, event: Event) {
+    let outcomes = Outcomes::of(node);
+    let mut state = node.reliability.state();
+    let mut availability = state.intervals.end(outcomes);
+    let consensus = node.door.consensus();
+    let began = wall_clock().saturating_sub(node.reliability.config.check_interval + CHECK_MAX);
+    let has_opened = consensus.site().opened_at.is_some_and(|at| {
+        Duration::from_millis(at.wall_ms) > began && at.wall_ms <= wall_clock_ms()
+    });
+    if has_opened || consensus.primary_epoch().is_err() {
+        // The site was a standby in this interval, and so was meant to refuse requests.
+        availability.bad = 0;
+    }
+    let requests = Requests { availability, latency: state.latency.take_counts() };
+    state.ledger.record(event, requests, wall_clock());
+}
+
+async fn collect(node: Observed<'_>) -> Infallible {
+    loop {
+        sleep(COLLECT_INTERVAL).await;
+        node.reliability.state().latency.record(&node.door.take_timings());
+        if let Some(exporter) = &node.reliability.exporter {
+            exporter.queue(node.door.take_spans());
+        }
+        announce(node);
+    }
+}
+
+/// Logs the alerts that begin or end, and queues them for the webhooks.
+fn announce(node: Observed<'_>) {
+    let (reliability, conditions) = (node.reliability, conditions::present(node));
+    let changes = reliability.state().alerts.update(conditions, wall_clock_ms());
+    for change in changes {
+        let Alert { name, subject, summary, .. } = &change.alert;
+        if change.fires {
+            warn!(alert = name, subject, "an alert fires: {summary}");
+        } else {
+            info!(alert = name, subject, "an alert is resolved");
+        }
+        let cluster_id = node.door.consensus().status().cluster_id;
+        for webhook in &reliability.webhooks {
+            webhook.notify(&change, cluster_id, &reliability.node);
+        }
+    }
+}

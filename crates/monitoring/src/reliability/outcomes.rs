@@ -1,0 +1,100 @@
+//! Which requests count against the availability, read from the counters of both APIs.
+//!
+//! Only requests for keys, leases and sessions count: probes fail by design, and streams and locks end
+//! whenever their client likes. A request that is shed counts as failed, or shedding would hide its
+//! cost. One that exceeds a configured rate does not count, so one client cannot spend the budget.
+
+use mainstay_resilience::Counts;
+
+use crate::reliability::Observed;
+
+/// The beginnings of the routes that count.
+const ROUTES: [&str; 4] = ["/v1/kv", "/v1/txn", "/v1/leases", "/v1/sessions"];
+
+/// The gRPC services whose unary calls count.
+const SERVICES: [&str; 2] = ["etcdserverpb.KV", "etcdserverpb.Lease"];
+
+/// The requests since the start of the node.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Outcomes {
+    /// Includes requests that failed with a client error.
+    served: u64,
+    failed: u64,
+    /// Refused by any limit.
+    limited: u64,
+    /// Refused by a configured rate.
+    throttled: u64,
+}
+
+impl Outcomes {
+    pub(super) fn of(node: Observed<'_>) -> Self {
+        let mut outcomes = Self::default();
+        let counts = |route: &str| ROUTES.iter().any(|prefix| route.starts_with(prefix));
+        for (status, count) in node.requests.statuses(counts) {
+            match status {
+                429 => outcomes.limited += count,
+                500.. => outcomes.failed += count,
+                _ => outcomes.served += count,
+            }
+        }
+        let calls = node.etcd.call_counts().into_iter();
+        let calls =
+            calls.filter(|it| it.kind == "unary" && SERVICES.contains(&it.service.as_str()));
+        for (code, count) in calls.flat_map(|call| call.handled) {
+            match code {
+                "ResourceExhausted" => outcomes.limited += count,
+                "Unavailable" | "DeadlineExceeded" | "Internal" | "DataLoss" => {
+                    outcomes.failed += count;
+                }
+                // The client left, for a reason that the node does not know.
+                "Canceled" => {}
+                _ => outcomes.served += count,
+            }
+        }
+        let rates = node.door.load().limits.into_iter().filter(|it| it.limit.ends_with("_rate"));
+        Self { throttled: rates.map(|rate| rate.refused).sum(), ..outcomes }
+    }
+}
+
+/// Turns the totals into the good and bad requests of each interval.
+#[derive(Debug, Default)]
+pub(super) struct Intervals {
+    last: Outcomes,
+    /// Throttled requests whose answers are not counted yet. A rate limit counts a refusal before
+    /// it is answered, so the answer may fall into the next interval. Carried over for one interval
+    /// only, because some answers, such as those of watches, are never counted.
+    unanswered: u64,
+}
+
+impl Intervals {
+    /// Ends an interval at these totals.
+    pub(super) fn end(&mut self, now: Outcomes) -> Counts {
+        let last = std::mem::replace(&mut self.last, now);
+        let limited = now.limited.saturating_sub(last.limited + self.unanswered);
+        let throttled = now.throttled.saturating_sub(last.throttled);
+        self.unanswered = throttled.saturating_sub(limited);
+        Counts {
+            good: now.served.saturating_sub(last.served),
+            bad: now.failed.saturating_sub(last.failed) + limited.saturating_sub(throttled),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shed_requests_are_bad_and_throttled_ones_are_not() {
+        let mut intervals = Intervals::default();
+        for (failed, limited, throttled, bad, case) in [
+            (2, 30, 20, 12, "ten were shed"),
+            (3, 30, 90, 1, "throttling hides no failure"),
+            (3, 80, 90, 0, "the answers came an interval later"),
+            (3, 85, 90, 5, "those that never came hide nothing"),
+        ] {
+            let counts = intervals.end(Outcomes { served: 0, failed, limited, throttled });
+            assert_eq!(counts.bad, bad, "{case}");
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Request counters. They are plain atomics, because every request updates them.
+
+use std::{
+    array,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use http::{Method, StatusCode};
+
+use crate::traffic::ClientTraffic;
+
+/// Upper bounds of the duration buckets in milliseconds. One more bucket has no upper bound.
+const BOUNDS_MS: [f64; 13] =
+    [0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1_000.0, 5_000.0];
+
+/// Methods with a counter of their own; the last element stands for all others.
+const METHODS: [&str; 6] = ["GET", "PUT", "POST", "DELETE", "HEAD", "other"];
+
+/// Status codes with a counter of their own; the last element stands for all others.
+const STATUSES: [u16; 18] =
+    [200, 204, 304, 400, 403, 404, 405, 408, 409, 410, 412, 413, 422, 429, 500, 503, 504, 0];
+
+/// How many requests were answered, by duration.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RequestTotals([u64; BOUNDS_MS.len() + 1]);
+
+impl RequestTotals {
+    /// The requests since an earlier time.
+    pub fn since(&self, earlier: &Self) -> Self {
+        Self(array::from_fn(|at| self.0[at].saturating_sub(earlier.0[at])))
+    }
+
+    /// The number of requests.
+    pub fn count(&self) -> u64 {
+        self.0.iter().sum()
+    }
+
+    /// The bound within which this share of the requests was answered, in milliseconds. `None`
+    /// without requests; infinite if it is above all bounds.
+    #[expect(clippy::cast_precision_loss, reason = "a share of a count needs no more precision")]
+    pub fn within_ms(&self, share: f64) -> Option<f64> {
+        let wanted = self.count() as f64 * share;
+        let mut within = 0;
+        let at = self.0.iter().position(|count| {
+            within += count;
+            within as f64 >= wanted
+        });
+        let bound = BOUNDS_MS.get(at?).copied().unwrap_or(f64::INFINITY);
+        (self.count() > 0).then_some(bound)
+    }
+}
+
+/// The number of requests by route, method and status, and their durations by route.
+pub struct Requests {
+    /// The number of requests in progress.
+    pub running: AtomicUsize,
+    /// The bytes on client connections.
+    pub traffic: Arc<ClientTraffic>,
+    routes: Vec<Counts>,
+}
+
+struct Counts {
+    label: &'static str,
+    answered: [[AtomicU64; STATUSES.len()]; METHODS.len()],
+    buckets: [AtomicU64; BOUNDS_MS.len() + 1],
+    sum_us: AtomicU64,
+}
+
+impl Requests {
+    /// Counters for the routes with these labels.
+    pub fn new(routes: impl IntoIterator<Item = &'static str>) -> Self {
+        let zero = |_at| AtomicU64::new(0);
+        let counts = |label| Counts {
+            label,
+            answered: array::from_fn(|_method| array::from_fn(zero)),
+            buckets: array::from_fn(zero),
+            sum_us: AtomicU64::new(0),
+        };
+        Self {
+            running: AtomicUsize::new(0),
+            traffic: Arc::default(),
+            routes: routes.into_iter().map(counts).collect(),
+        }
+    }
+
+    /// Counts an answered request; `route` is an index in the labels.
+    pub fn count(&self, route: usize, method: &Method, status: StatusCode, took: Duration) {
+        let counts = &self.routes[route];
+        let method = METHODS.iter().position(|name| *name == method.as_str());
+        let status = STATUSES.iter().position(|number| *number == status.as_u16());
+        let method = method.unwrap_or(METHODS.len() - 1);
+        let status = status.unwrap_or(STATUSES.len() - 1);
+        counts.answered[method][status].fetch_add(1, Ordering::Relaxed);
+        let took_ms = took.as_secs_f64() * 1_000.0;
+        let bucket = BOUNDS_MS.iter().position(|bound| took_ms <= *bound);
+        let bucket = bucket.unwrap_or(BOUNDS_MS.len());
+        counts.buckets[bucket].fetch_add(1, Ordering::Relaxed);
+        let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        counts.sum_us.fetch_add(took_us, Ordering::Relaxed);
+    }
+
+    /// The number of answered requests by route, method and status, without zeros.
+    pub(crate) fn answered(&self) -> impl Iterator<Item = ([(&'static str, String); 3], u64)> {
+        self.routes.iter().flat_map(move |route| {
+            METHODS.iter().enumerate().flat_map(move |(method_at, method)| {
+                STATUSES.iter().enumerate().filter_map(move |(status_at, status)| {
+                    let answered = &route.answered[method_at][status_at];
+                    let count = answered.load(Ordering::Relaxed);
+                    let labels = [
+                        ("route", route.label.to_owned()),
+                        ("method", (*method).to_owned()),
+                        ("status", status.to_string()),
+                    ];
+                    (count > 0).then_some((labels, count))
+                })
+            })
+        })
+    }
+
+    /// The status codes of the answers on some routes with their numbers, once for each method.
+    pub(crate) fn statuses(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> impl Iterator<Item = (u16, u64)> {
+        let routes = self.routes.iter().filter(move |route| is_wanted(route.label));
+        let methods = routes.flat_map(|route| &route.answered);
+        let counts = methods.flat_map(|counts| STATUSES.into_iter().zip(counts));
+        counts.map(|(status, count)| (status, count.load(Ordering::Relaxed)))
+    }
+
+    /// All requests by duration.
+    pub fn totals(&self) -> RequestTotals {
+        let of = |at: usize| {
+            let counts = self.routes.iter().map(|counts| &counts.buckets[at]);
+            counts.map(|count| count.load(Ordering::Relaxed)).sum()
+        };
+        RequestTotals(array::from_fn(of))
+    }
+
+    /// The durations on each route that was used: their sum, and the upper bounds of buckets with
+    /// their counts, which are not cumulative. Times are in seconds.
+    pub(crate) fn durations(&self) -> impl Iterator<Item = (&'static str, f64, Vec<(f64, u64)>)> {
+        self.routes.iter().filter_map(|counts| {
+            let loaded = counts.buckets.iter().map(|count| count.load(Ordering::Relaxed));
+            let bounds = BOUNDS_MS.iter().map(|bound| bound / 1_000.0).chain([f64::INFINITY]);
+            let sum = Duration::from_micros(counts.sum_us.load(Ordering::Relaxed)).as_secs_f64();
+            let buckets: Vec<_> = bounds.zip(loaded).collect();
+            let occurred = buckets.iter().any(|(_bound, count)| *count > 0);
+            occurred.then_some((counts.label, sum, buckets))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_counted_by_label_and_unknown_ones_separately() {
+        let requests = Requests::new(["/v1/kv/{key}"]);
+        let count = |method: &[u8], status: u16, took_ms| {
+            let method = Method::from_bytes(method).expect("is a method");
+            let status = StatusCode::from_u16(status).expect("is a status");
+            requests.count(0, &method, status, Duration::from_millis(took_ms));
+        };
+        count(b"PUT", 200, 1);
+        count(b"PUT", 200, 2);
+        count(b"BREW", 418, 60_000);
+        let answered: Vec<_> = requests
+            .answered()
+            .map(|([_route, (_, method), (_, status)], count)| (method, status, count))
+            .collect();
+        let wanted = [("PUT", "200", 2), ("other", "0", 1)];
+        let wanted = wanted.map(|(method, status, n)| (method.to_owned(), status.to_owned(), n));
+        assert_eq!(answered, wanted);
+        let totals = requests.totals();
+        assert_eq!(totals.within_ms(0.6), Some(2.5));
+        assert_eq!(totals.within_ms(0.99), Some(f64::INFINITY));
+        assert_eq!(totals.since(&totals).within_ms(0.99), None);
+        let (route, sum, buckets) = requests.durations().next().expect("something occurred");
+        assert_eq!(route, "/v1/kv/{key}");
+        assert_eq!((buckets[2].1, buckets[3].1), (1, 1));
+        assert_eq!(buckets[BOUNDS_MS.len()], (f64::INFINITY, 1));
+        assert!((sum - 60.003).abs() < 1e-9);
+    }
+}
