@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use maud::{Markup, html};
+
 use super::{
     Run,
-    html::{Section, Table, grouped},
+    html::{grouped, table},
 };
 use crate::checkers::Coverage;
 
-pub(super) fn section(runs: &[Run]) -> String {
+pub(super) fn section(runs: &[Run]) -> Markup {
     if runs.is_empty() {
-        return String::new();
+        return Markup::default();
     }
     let mut total = Coverage::default();
     let mut runs_with: BTreeMap<&str, u64> = BTreeMap::new();
@@ -20,25 +22,19 @@ pub(super) fn section(runs: &[Run]) -> String {
             *runs_with.entry(name).or_default() += u64::from(count > 0);
         }
     }
-    let mut section = Section::new("What the runs had");
     let never: Vec<_> =
         total.iter().filter(|(_name, count)| *count == 0).map(|(name, _count)| name).collect();
-    if !never.is_empty() {
-        section.text(&format!("Never, in any run: {}.", never.join(", ")));
-    }
-    let mut table = Table::new(&["what", "in all", "a run, on average", "runs with it"]);
-    for (name, count) in total.iter().filter(|(_name, count)| *count > 0) {
+    let rows = total.iter().filter(|(_name, count)| *count > 0).map(|(name, count)| {
         let tenths = count * 10 / runs.len() as u64;
-        table.row(
-            "",
-            &[
-                name.to_owned(),
-                grouped(count),
-                format!("{}.{}", grouped(tenths / 10), tenths % 10),
-                format!("{} %", runs_with[name] * 100 / runs.len() as u64),
-            ],
-        );
+        let average = format!("{}.{}", grouped(tenths / 10), tenths % 10);
+        let share = format!("{} %", runs_with[name] * 100 / runs.len() as u64);
+        (false, [name.to_owned(), grouped(count), average, share])
+    });
+    html! {
+        section {
+            h2 { "What the runs had" }
+            @if !never.is_empty() { p { "Never, in any run: " (never.join(", ")) "." } }
+            (table(["what", "in all", "a run, on average", "runs with it"], rows))
+        }
     }
-    section.raw(&table.end());
-    section.end()
 }

@@ -8,7 +8,8 @@ use std::{
     time::Duration,
 };
 
-use super::html::Escaped;
+use maud::Render as _;
+
 use crate::run::RunJson;
 
 /// A run, with its duration in real time.
@@ -37,25 +38,27 @@ pub fn write(mut out: impl Write, cases: &[Case]) -> io::Result<()> {
         write!(
             out,
             "<testcase classname=\"{}\" name=\"seed {seed}\" time=\"{:.3}\"",
-            Escaped(scenario),
+            escaped(scenario),
             case.took.as_secs_f64()
         )?;
         let Some(first) = violations.first() else {
             writeln!(out, "/>")?;
             continue;
         };
-        writeln!(out, ">\n<failure message=\"{}\">", Escaped(&allowed(first)))?;
+        writeln!(out, ">\n<failure message=\"{}\">", escaped(first))?;
         for violation in violations {
-            writeln!(out, "{}", Escaped(&allowed(violation)))?;
+            writeln!(out, "{}", escaped(violation))?;
         }
-        writeln!(out, "{}\n</failure>\n</testcase>", Escaped(&case.replay))?;
+        writeln!(out, "{}\n</failure>\n</testcase>", escaped(&case.replay))?;
     }
     writeln!(out, "</testsuite>\n</testsuites>")
 }
 
-/// Replaces control characters, which are not allowed in XML.
-fn allowed(text: &str) -> String {
+/// Escapes markup, and replaces control characters, which are not allowed in XML.
+fn escaped(text: &str) -> String {
     text.replace(|character: char| character.is_control() && character != '\n', "\u{fffd}")
+        .render()
+        .into_string()
 }
 
 #[cfg(test)]

@@ -19,6 +19,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use maud::{Markup, html};
+
 use crate::{
     checkers::{Coverage, Violation, durability::Loss, recovery_time::Recovery},
     run::{RunReport, replay_command},
@@ -117,13 +119,15 @@ impl Report {
     /// The complete page.
     #[must_use]
     pub fn page(&self) -> String {
-        let mut body = overview::head(&self.provenance, &self.runs);
-        body.push_str(&violations::section(&self.runs));
-        body.push_str(&recovery::section(&self.runs));
-        body.push_str(&self.pictures());
-        body.push_str(&coverage::section(&self.runs));
-        body.push_str(&runs::section(&self.runs));
-        html::page("Mainstay: report of the simulated world", &body)
+        let body = html! {
+            (overview::head(&self.provenance, &self.runs))
+            (violations::section(&self.runs))
+            (recovery::section(&self.runs))
+            (self.pictures())
+            (coverage::section(&self.runs))
+            (runs::section(&self.runs))
+        };
+        html::page("Mainstay: report of the simulated world", body).into_string()
     }
 
     /// Writes the page into the folder `dir`, which is created if necessary. Returns the path of
@@ -165,25 +169,27 @@ impl Report {
         }
     }
 
-    fn pictures(&self) -> String {
+    fn pictures(&self) -> Markup {
         let mut drawn: Vec<_> =
             self.runs.iter().filter_map(|run| Some((run, run.timeline.as_ref()?))).collect();
         drawn.sort_by_key(|(run, _)| {
             (run.violations.is_empty(), std::cmp::Reverse(eventfulness(run)))
         });
-        let mut section = html::Section::new("Runs in pictures");
-        if !drawn.is_empty() {
-            section.text(
-                "Each lane is a node: its role over time above, the writes it acknowledged below. \
-                 Failing runs are shown first, then one clean run of each scenario.",
-            );
-            section.raw(timeline_picture::LEGEND);
+        html! {
+            @if !drawn.is_empty() {
+                section {
+                    h2 { "Runs in pictures" }
+                    p {
+                        "Each lane is a node: its role over time above, the writes it acknowledged \
+                        below. Failing runs are shown first, then one clean run of each scenario."
+                    }
+                    (timeline_picture::legend())
+                    @for (number, (run, timeline)) in drawn.into_iter().enumerate() {
+                        (html::details(&picture_title(run), number < 4, timeline_picture::draw(timeline)))
+                    }
+                }
+            }
         }
-        for (number, (run, timeline)) in drawn.into_iter().enumerate() {
-            let picture = timeline_picture::draw(timeline);
-            section.raw(&html::details(&picture_title(run), number < 4, &picture));
-        }
-        section.end_unless_empty()
     }
 }
 

@@ -1,14 +1,14 @@
 //! The head of the page: the overall result and the key figures.
 
-use std::fmt::Write as _;
+use maud::{Markup, html};
 
 use super::{
     Provenance, Run,
-    html::{Escaped, duration, grouped},
+    html::{duration, grouped},
 };
 use crate::checkers::recovery_time::Distribution;
 
-pub(super) fn head(provenance: &Provenance, runs: &[Run]) -> String {
+pub(super) fn head(provenance: &Provenance, runs: &[Run]) -> Markup {
     let failing = runs.iter().filter(|run| !run.violations.is_empty()).count();
     let violations: usize = runs.iter().map(|run| run.violations.len()).sum();
     let (class, verdict) = match (runs.len(), failing) {
@@ -24,29 +24,23 @@ pub(super) fn head(provenance: &Provenance, runs: &[Run]) -> String {
             ),
         ),
     };
-    let mut out = format!(
-        "<header>\n<p class=\"kicker\">Mainstay · the simulated world</p>\n\
-         <h1 class=\"{class}\">{}</h1>\n<p class=\"provenance\">",
-        Escaped(&verdict)
-    );
-    for (name, value) in [("commit", &provenance.commit), ("toolchain", &provenance.toolchain)] {
-        if !value.is_empty() {
-            let _ = write!(out, "{name} <code>{}</code> ", Escaped(value));
+    let versions = [("commit", &provenance.commit), ("toolchain", &provenance.toolchain)];
+    html! {
+        header {
+            p.kicker { "Mainstay · the simulated world" }
+            h1 class=(class) { (verdict) }
+            p.provenance {
+                @for (name, value) in versions {
+                    @if !value.is_empty() { (name) " " code { (value) } " " }
+                }
+            }
+        }
+        div.tiles {
+            @for (name, value, note) in tiles(runs) {
+                div.tile { div.value { (value) } div.name { (name) } div.note { (note) } }
+            }
         }
     }
-    out.push_str("</p>\n</header>\n<div class=\"tiles\">\n");
-    for (name, value, note) in tiles(runs) {
-        let _ = writeln!(
-            out,
-            "<div class=\"tile\"><div class=\"value\">{}</div><div class=\"name\">{}</div>\
-             <div class=\"note\">{}</div></div>",
-            Escaped(&value),
-            Escaped(name),
-            Escaped(&note)
-        );
-    }
-    out.push_str("</div>\n");
-    out
 }
 
 /// The key figures: name, value and explanation.

@@ -107,7 +107,7 @@ fn recovery_times_and_losses_are_shown() {
 
 #[test]
 fn the_picture_has_roles_terms_faults_and_writes() {
-    let picture = timeline_picture::draw(&timeline());
+    let picture = timeline_picture::draw(&timeline()).into_string();
     for part in ["term 1", "partition 0", "node 0 acknowledged 100 writes", "role-leader", "healed"]
     {
         assert!(picture.contains(part), "{part} in {picture}");
@@ -153,7 +153,7 @@ fn a_report_is_written_into_a_new_folder() {
     let dir = folder.path().join("a/b");
     let path = write(&dir, Provenance::default(), [run(1, Vec::new())]).expect("it is written");
     let page = fs::read_to_string(path).expect("it is there");
-    assert!(page.starts_with("<!doctype html>"));
+    assert!(page.starts_with("<!DOCTYPE html>"));
 }
 
 #[test]

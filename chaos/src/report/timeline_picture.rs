@@ -4,9 +4,9 @@
 //! Every element has a tooltip. Writes are aggregated into columns of equal duration, so the size
 //! of the picture does not depend on the length of the run.
 
-use std::fmt::Write as _;
+use maud::{Markup, html};
 
-use super::html::Escaped;
+use super::html::{grid_line, px};
 use crate::timeline::{EventKind, FaultWindow, Role, Seconds, Span, Standing, Timeline};
 
 const WIDTH: f64 = 1_120.0;
@@ -27,20 +27,24 @@ const LABEL_ROWS_MAX: usize = 7;
 const LETTER: f64 = 6.2;
 
 /// The legend of the colours.
-pub(super) const LEGEND: &str = "<p class=\"legend\">\
-    <span class=\"key role-leader\"></span>leader \
-    <span class=\"key role-candidate\"></span>candidate \
-    <span class=\"key role-follower\"></span>follower \
-    <span class=\"key role-learner\"></span>learner \
-    <span class=\"key role-outsider\"></span>no member \
-    <span class=\"key down\"></span>down \
-    <span class=\"key fault\"></span>fault and the nodes it strikes \
-    <span class=\"key writes\"></span>acknowledged writes \
-    <span class=\"key over\"></span>all faults over \
-    <span class=\"key wrong\"></span>violation</p>\n";
+pub(super) fn legend() -> Markup {
+    const KEYS: [(&str, &str); 10] = [
+        ("role-leader", "leader"),
+        ("role-candidate", "candidate"),
+        ("role-follower", "follower"),
+        ("role-learner", "learner"),
+        ("role-outsider", "no member"),
+        ("down", "down"),
+        ("fault", "fault and the nodes it strikes"),
+        ("writes", "acknowledged writes"),
+        ("over", "all faults over"),
+        ("wrong", "violation"),
+    ];
+    html! { p.legend { @for (class, meaning) in KEYS { span.key.(class) {} (meaning) " " } } }
+}
 
 /// Draws the timeline.
-pub(super) fn draw(timeline: &Timeline) -> String {
+pub(super) fn draw(timeline: &Timeline) -> Markup {
     let labels = place_labels(timeline);
     let rows = labels.iter().filter_map(|label| label.row).max().map_or(0, |row| row + 1);
     let picture = Picture {
@@ -49,20 +53,23 @@ pub(super) fn draw(timeline: &Timeline) -> String {
         lanes_top: 10.0 + LABEL_ROW * rows as f64,
     };
     let height = picture.lanes_bottom() + 30.0;
-    let mut out = format!(
-        "<svg class=\"timeline\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" \
-         aria-label=\"roles, terms, faults and acknowledged writes of each node over time\">\n\
-         <defs><pattern id=\"hatch\" width=\"6\" height=\"6\" patternUnits=\"userSpaceOnUse\" \
-         patternTransform=\"rotate(45)\"><rect width=\"6\" height=\"6\" fill=\"#eceae6\"/>\
-         <line x1=\"0\" y1=\"0\" x2=\"0\" y2=\"6\" stroke=\"#b9b4aa\" stroke-width=\"2\"/></pattern></defs>\n"
-    );
-    picture.axis(&mut out);
-    picture.lanes(&mut out);
-    picture.writes(&mut out);
-    picture.faults(&mut out, &labels);
-    picture.marks(&mut out);
-    out.push_str("</svg>\n");
-    out
+    html! {
+        svg.timeline viewBox={ "0 0 " (WIDTH) " " (height) } role="img"
+            aria-label="roles, terms, faults and acknowledged writes of each node over time" {
+            defs {
+                pattern id="hatch" width="6" height="6" patternUnits="userSpaceOnUse"
+                    patternTransform="rotate(45)" {
+                    rect width="6" height="6" fill="#eceae6" {}
+                    line x1="0" y1="0" x2="0" y2="6" stroke="#b9b4aa" stroke-width="2" {}
+                }
+            }
+            (picture.axis())
+            (picture.lanes())
+            (picture.writes())
+            @for label in &labels { (picture.fault(label)) }
+            (picture.marks())
+        }
+    }
 }
 
 struct Picture<'a> {
@@ -91,40 +98,29 @@ impl Picture<'_> {
         self.lane_top(self.timeline.node_count() as usize)
     }
 
-    fn axis(&self, out: &mut String) {
-        let step_us = tick_us(self.end_us);
+    fn axis(&self) -> Markup {
+        let step_us = usize::try_from(tick_us(self.end_us)).unwrap_or(usize::MAX);
         let bottom = self.lanes_bottom();
-        for us in (0..=self.end_us).step_by(usize::try_from(step_us).unwrap_or(usize::MAX)) {
-            let x = self.x(us);
-            let _ = writeln!(
-                out,
-                "<line class=\"grid\" x1=\"{x:.1}\" y1=\"{:.1}\" x2=\"{x:.1}\" y2=\"{bottom:.1}\"/>\
-                 <text class=\"axis\" x=\"{x:.1}\" y=\"{:.1}\" text-anchor=\"middle\">{}</text>",
-                self.lanes_top,
-                bottom + 18.0,
-                tick_label(us)
-            );
-        }
-    }
-
-    fn lanes(&self, out: &mut String) {
-        for (node, spans) in self.timeline.spans().iter().enumerate() {
-            let top = self.lane_top(node) + 6.0;
-            let _ = writeln!(
-                out,
-                "<text class=\"label\" x=\"{:.1}\" y=\"{:.1}\" text-anchor=\"end\">node {node}</text>",
-                LEFT - 10.0,
-                top + 14.0
-            );
-            for span in spans {
-                self.span(out, span, top);
+        html! {
+            @for us in (0..=self.end_us).step_by(step_us) {
+                (grid_line(self.x(us), (self.lanes_top, bottom), &tick_label(us), bottom + 18.0))
             }
         }
     }
 
-    fn span(&self, out: &mut String, span: &Span, top: f64) {
+    fn lanes(&self) -> Markup {
+        html! {
+            @for (node, spans) in self.timeline.spans().iter().enumerate() {
+                @let top = self.lane_top(node) + 6.0;
+                text.label x=(LEFT - 10.0) y=(top + 14.0) text-anchor="end" { "node " (node) }
+                @for span in spans { (self.span(span, top)) }
+            }
+        }
+    }
+
+    fn span(&self, span: &Span, top: f64) -> Markup {
         let (class, what, label) = match span.standing {
-            Standing::Absent => return,
+            Standing::Absent => return Markup::default(),
             Standing::Down => ("down", "down".to_owned(), String::new()),
             Standing::Up { role, term } => {
                 let label = match role {
@@ -136,26 +132,18 @@ impl Picture<'_> {
         };
         let from = self.x(span.from_us);
         let width = (self.x(span.until_us) - from).max(0.6);
-        let _ = write!(
-            out,
-            "<rect class=\"{class}\" x=\"{from:.1}\" y=\"{top:.1}\" width=\"{width:.1}\" \
-             height=\"{ROLE_BAR}\"><title>{what}, {} to {}</title></rect>",
-            Seconds(span.from_us),
-            Seconds(span.until_us)
-        );
-        if !label.is_empty() && width > LETTER * label.len() as f64 + 6.0 {
-            let _ = write!(
-                out,
-                "<text class=\"term\" x=\"{:.1}\" y=\"{:.1}\">{label}</text>",
-                from + 5.0,
-                top + 14.0
-            );
+        html! {
+            rect class=(class) x=(px(from)) y=(top) width=(px(width)) height=(ROLE_BAR) {
+                title { (what) ", " (Seconds(span.from_us)) " to " (Seconds(span.until_us)) }
+            }
+            @if !label.is_empty() && width > LETTER * label.len() as f64 + 6.0 {
+                text.term x=(px(from + 5.0)) y=(top + 14.0) { (label) }
+            }
         }
-        out.push('\n');
     }
 
     /// Draws the acknowledged writes of each node as columns with a common scale.
-    fn writes(&self, out: &mut String) {
+    fn writes(&self) -> Markup {
         let nodes = self.timeline.node_count() as usize;
         let mut counts = vec![[0_u32; COLUMNS]; nodes];
         for event in self.timeline.events() {
@@ -167,88 +155,61 @@ impl Picture<'_> {
         }
         let highest = counts.iter().flatten().copied().max().unwrap_or(0).max(1);
         let width = (WIDTH - LEFT - RIGHT) / COLUMNS as f64;
-        for (node, counts) in counts.iter().enumerate() {
-            let bottom = self.lane_top(node) + 6.0 + ROLE_BAR + 4.0 + WRITES_BAR;
-            let mut path = String::new();
-            for (column, count) in counts.iter().enumerate().filter(|(_, count)| **count > 0) {
-                let height = (WRITES_BAR * f64::from(*count) / f64::from(highest)).max(1.5);
-                let _ = write!(
-                    path,
-                    "M{:.1} {bottom:.1}v-{height:.1}h{:.1}v{height:.1}z",
-                    LEFT + width * column as f64,
-                    width - 0.6
-                );
+        let column = |column: usize, count: u32, bottom: f64| {
+            let height = (WRITES_BAR * f64::from(count) / f64::from(highest)).max(1.5);
+            let left = LEFT + width * column as f64;
+            format!("M{left:.1} {bottom:.1}v-{height:.1}h{:.1}v{height:.1}z", width - 0.6)
+        };
+        html! {
+            @for (node, counts) in counts.iter().enumerate() {
+                @let bottom = self.lane_top(node) + 6.0 + ROLE_BAR + 4.0 + WRITES_BAR;
+                @let used = counts.iter().enumerate().filter(|(_, count)| **count > 0);
+                path.writes d={ @for (at, count) in used { (column(at, *count, bottom)) } } {
+                    title { "node " (node) " acknowledged " (counts.iter().sum::<u32>()) " writes" }
+                }
+                line.base x1=(LEFT) y1=(bottom) x2=(WIDTH - RIGHT) y2=(bottom) {}
             }
-            let total: u32 = counts.iter().sum();
-            let _ = writeln!(
-                out,
-                "<path class=\"writes\" d=\"{path}\"><title>node {node} acknowledged {total} \
-                 writes</title></path>\
-                 <line class=\"base\" x1=\"{LEFT}\" y1=\"{bottom:.1}\" x2=\"{:.1}\" y2=\"{bottom:.1}\"/>",
-                WIDTH - RIGHT
-            );
         }
     }
 
-    fn faults(&self, out: &mut String, labels: &[Label]) {
-        for label in labels {
-            let window = &label.window;
-            let from = self.x(window.began_us);
-            let until = self.x(window.ended_us.unwrap_or(self.end_us));
-            let width = (until - from).max(1.5);
-            let title = format!(
-                "{}, {} to {}",
-                label.text,
-                Seconds(window.began_us),
-                window.ended_us.map_or_else(|| "the end".to_owned(), |us| Seconds(us).to_string())
-            );
-            out.push_str("<g class=\"fault\">");
-            let _ = write!(out, "<title>{}</title>", Escaped(&title));
-            for node in &window.fault.nodes {
-                let _ = write!(
-                    out,
-                    "<rect class=\"across\" x=\"{from:.1}\" y=\"{:.1}\" width=\"{width:.1}\" \
-                     height=\"{:.1}\"/>",
-                    self.lane_top(*node as usize) + 2.0,
-                    LANE - 4.0
-                );
+    fn fault(&self, Label { window, text, row }: &Label) -> Markup {
+        let from = px(self.x(window.began_us));
+        let width = px(self.x(window.ended_us.unwrap_or(self.end_us)) - from).max(1.5);
+        let (anchor, text_x) =
+            if leans_left(from, text) { ("end", px(from - 4.0)) } else { ("start", from) };
+        html! {
+            g.fault {
+                title {
+                    (text) ", " (Seconds(window.began_us)) " to "
+                    @if let Some(us) = window.ended_us { (Seconds(us)) } @else { "the end" }
+                }
+                @for node in &window.fault.nodes {
+                    @let y = self.lane_top(*node as usize) + 2.0;
+                    rect.across x=(from) y=(y) width=(width) height=(LANE - 4.0) {}
+                }
+                @if let Some(row) = row {
+                    @let y = 6.0 + LABEL_ROW * *row as f64;
+                    rect.extent x=(from) y=(y + 12.0) width=(width) height="2.5" {}
+                    text.fault-label x=(text_x) y=(y + 9.0) text-anchor=(anchor) { (text) }
+                }
             }
-            if let Some(row) = label.row {
-                let y = 6.0 + LABEL_ROW * row as f64;
-                let anchor = if leans_left(from, &label.text) { "end" } else { "start" };
-                let text_x = if anchor == "end" { from - 4.0 } else { from };
-                let _ = write!(
-                    out,
-                    "<rect class=\"extent\" x=\"{from:.1}\" y=\"{:.1}\" width=\"{width:.1}\" \
-                     height=\"2.5\"/><text class=\"fault-label\" x=\"{text_x:.1}\" y=\"{:.1}\" \
-                     text-anchor=\"{anchor}\">{}</text>",
-                    y + 12.0,
-                    y + 9.0,
-                    Escaped(&label.text)
-                );
-            }
-            out.push_str("</g>\n");
         }
     }
 
     /// Draws the events that concern all nodes: the end of the last fault, and the violations.
-    fn marks(&self, out: &mut String) {
-        let bottom = self.lanes_bottom();
-        for event in self.timeline.events() {
-            let (class, what) = match &event.kind {
-                EventKind::Healed => ("healed", "all faults are over"),
-                EventKind::Violation { what } => ("wrong", what.as_str()),
-                _ => continue,
-            };
-            let x = self.x(event.at_us);
-            let _ = writeln!(
-                out,
-                "<line class=\"{class}\" x1=\"{x:.1}\" y1=\"{:.1}\" x2=\"{x:.1}\" y2=\"{bottom:.1}\">\
-                 <title>{}, {}</title></line>",
-                self.lanes_top,
-                Escaped(what),
-                Seconds(event.at_us)
-            );
+    fn marks(&self) -> Markup {
+        let marks = self.timeline.events().iter().filter_map(|event| match &event.kind {
+            EventKind::Healed => Some(("healed", "all faults are over", event.at_us)),
+            EventKind::Violation { what } => Some(("wrong", what.as_str(), event.at_us)),
+            _ => None,
+        });
+        html! {
+            @for (class, what, at_us) in marks {
+                @let x = px(self.x(at_us));
+                line class=(class) x1=(x) y1=(self.lanes_top) x2=(x) y2=(self.lanes_bottom()) {
+                    title { (what) ", " (Seconds(at_us)) }
+                }
+            }
         }
     }
 }

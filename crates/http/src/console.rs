@@ -5,15 +5,15 @@
 //! however many browsers are open. The page for keys is a script that uses the native API, with the
 //! rights of its user.
 //!
-//! Only the commands of [`admin`] write. Text from the cluster reaches the page only through
-//! [`html::Html::text`], which escapes it, and the content security policy allows only the scripts
-//! and styles of this module.
+//! Only the commands of [`admin`] write. The templates escape text from the cluster, and the content
+//! security policy allows only the scripts and styles of this module.
 
 mod admin;
 mod archive;
 mod chart;
 mod command;
-mod html;
+mod keys;
+mod layout;
 mod overview;
 mod reliability;
 mod runbook;
@@ -34,9 +34,10 @@ use mainstay_client::{
 use mainstay_consensus::MemberStatus;
 use mainstay_monitoring::{archive_status, site_status};
 use mainstay_world::{Instant, Net};
+use maud::Markup;
 use tokio::sync::Mutex;
 
-use self::{html::Html, samples::Samples};
+use self::samples::Samples;
 use crate::{
     answer,
     body::Body,
@@ -138,9 +139,7 @@ impl Console {
 /// `GET /`.
 pub(crate) async fn page(console: Arc<Console>, request: Asked) -> Answered {
     let state = state_of(&console, request).await?;
-    let mut html = Html::new();
-    html.raw(overview::BEGIN).append(state).raw(overview::END);
-    Ok(respond(&console.node, HTML, html.finish()))
+    Ok(respond(&console.node, HTML, overview::page(state).into_string()))
 }
 
 /// `GET /console/{file}`: the content of the page alone, the other pages, and the files.
@@ -150,19 +149,19 @@ pub(crate) async fn file(console: Arc<Console>, request: Asked) -> Answered {
     match name {
         "state" => {
             let state = state_of(&console, request).await?;
-            return Ok(respond(&console.node, HTML, state.finish()));
+            return Ok(respond(&console.node, HTML, state.into_string()));
         }
         "admin" => return admin::page(&console, request).await,
         "keys" => {
-            return Ok(respond(&console.node, HTML, include_str!("console/keys.html").into()));
+            return Ok(respond(&console.node, HTML, keys::page().into_string()));
         }
         _ => {}
     }
     if let Some((_name, content_type, content)) = FILES.iter().find(|(file, ..)| *file == name) {
-        return Ok(respond(&console.node, content_type, Bytes::from_static(content.as_bytes())));
+        return Ok(respond(&console.node, content_type, *content));
     }
     match runbook::page(name) {
-        Some(page) => Ok(respond(&console.node, HTML, page.finish())),
+        Some(page) => Ok(respond(&console.node, HTML, page.into_string())),
         None => Err(Problem::unknown_route(&path)),
     }
 }
@@ -176,7 +175,7 @@ pub(crate) async fn post(console: Arc<Console>, request: Asked) -> Answered {
 }
 
 /// The state of the cluster, for every user. The other members are asked as the same user.
-async fn state_of(console: &Console, mut request: Asked) -> Result<Html, Problem> {
+async fn state_of(console: &Console, mut request: Asked) -> Result<Markup, Problem> {
     let node = &console.node;
     let context = context::take(&mut request);
     let token = node.door.delegate(&context, "console").await?;
@@ -200,8 +199,12 @@ async fn state_of(console: &Console, mut request: Asked) -> Result<Html, Problem
     ))
 }
 
-fn respond(node: &RunningNode, content_type: &'static str, content: Bytes) -> Response<Body> {
-    let mut response = answer::bytes(node.front.stamp.now(), content_type, content);
+fn respond(
+    node: &RunningNode,
+    content_type: &'static str,
+    content: impl Into<Bytes>,
+) -> Response<Body> {
+    let mut response = answer::bytes(node.front.stamp.now(), content_type, content.into());
     *response.status_mut() = StatusCode::OK;
     let headers: [(HeaderName, &'static str); 4] = [
         (CONTENT_SECURITY_POLICY, POLICY),
@@ -222,7 +225,7 @@ mod tests {
 
     #[test]
     fn the_files_need_no_exception_from_the_policy_and_are_small() {
-        let mut bytes = include_str!("console/keys.html").len();
+        let mut bytes = keys::page().into_string().len();
         for (name, _type, content) in FILES {
             bytes += content.len();
             for inline in ["style=", "onclick", "javascript:", "innerHTML", "eval("] {

@@ -7,29 +7,20 @@
 use http::{Method, StatusCode};
 use mainstay_consensus::MemberStatus;
 use mainstay_service::{Access, Door, RequestContext};
+use maud::{Markup, html};
 
-use super::{HTML, command::Command, html::Html, respond};
+use super::{
+    HTML,
+    command::Command,
+    layout::{document, header},
+    respond,
+};
 use crate::{
     console::Console,
     context,
     problem::Problem,
     router::{Answered, Asked},
 };
-
-const BEGIN: &str = r#"<!doctype html>
-<html lang="en">
-<meta charset="utf-8">
-<meta name="viewport" content="width=device-width">
-<link rel="icon" href="/console/icon.svg">
-<link rel="stylesheet" href="/console/console.css">
-<title>Administration – Mainstay</title>
-<body>
-<header><a href="/">Mainstay</a>
-<nav><a href="/console/keys">Keys</a><a href="/console/admin" aria-current="page">Administration</a><a href="/console/README.md">Runbook</a><a href="/metrics">Metrics</a></nav></header>
-<main>
-"#;
-
-const END_OF_FORM: &str = "<button>Dry run</button></form>\n";
 
 /// `GET` and `POST /console/admin`.
 pub(super) async fn page(console: &Console, mut request: Asked) -> Answered {
@@ -42,85 +33,82 @@ pub(super) async fn page(console: &Console, mut request: Asked) -> Answered {
             the node with --console-access administer";
         return Err(Problem::new(StatusCode::FORBIDDEN, "not_permitted", "Not permitted", detail));
     }
-    let mut html = Html::new();
-    html.raw(BEGIN);
-    let command = Command::parse(request.uri().query())?;
-    match command {
+    let outcome = match Command::parse(request.uri().query())? {
         Some(command) if is_confirmed => match command.run(&node.door, &context).await {
-            Ok(effect) => verdict(&mut html, "ok", "Done", effect),
-            Err(why) => verdict(&mut html, "fail", "The command failed", why),
+            Ok(effect) => verdict("ok", "Done", effect),
+            Err(why) => verdict("fail", "The command failed", why),
         },
-        Some(command) => dry_run(&mut html, console, command, &context).await,
-        None => {}
+        Some(command) => dry_run(console, command, &context).await,
+        None => Markup::default(),
+    };
+    let body = html! { (header("/console/admin")) main { (outcome) (forms(&node.door)) } };
+    Ok(respond(node, HTML, document("Administration – Mainstay", None, body).into_string()))
+}
+
+async fn dry_run(console: &Console, command: Command, context: &RequestContext) -> Markup {
+    let effect = match command.dry_run(&console.node.door, context).await {
+        Ok(effect) => effect,
+        Err(why) => return verdict("fail", "This would be refused", why),
+    };
+    html! {
+        (verdict("warn", "Dry run: nothing was changed", effect))
+        @if console.administers {
+            form method="post" { button id="confirm" { "Carry it out" } }
+            p { "The same in a shell:" }
+        } @else {
+            h2 { "This console only reads" }
+            p { "The option " code { "console_access" } " changes that. In a shell:" }
+        }
+        pre { "mainstay " (command.words()) }
     }
-    forms(&mut html, &node.door);
-    html.raw("</main>\n</body>\n");
-    Ok(respond(node, HTML, html.finish()))
 }
 
-async fn dry_run(html: &mut Html, console: &Console, command: Command, context: &RequestContext) {
-    match command.dry_run(&console.node.door, context).await {
-        Ok(effect) => verdict(html, "warn", "Dry run: nothing was changed", effect),
-        Err(why) => return verdict(html, "fail", "This would be refused", why),
-    }
-    html.raw(if console.administers {
-        "<form method=\"post\"><button id=\"confirm\">Carry it out</button></form><p>The same in a shell:</p>"
-    } else {
-        "<h2>This console only reads</h2><p>The option <code>console_access</code> changes that. \
-         In a shell:</p>"
-    });
-    html.raw("<pre>mainstay ").text(command.words()).raw("</pre>\n");
+fn verdict(class: &str, title: &str, sentence: impl std::fmt::Display) -> Markup {
+    html! { section id="verdict" class=(class) { h1 { (title) } p { (sentence) "." } } }
 }
 
-fn verdict(html: &mut Html, class: &str, title: &str, sentence: impl std::fmt::Display) {
-    html.raw("<section id=\"verdict\" class=\"").text(class).raw("\"><h1>").text(title);
-    html.raw("</h1><p>").text(sentence).raw(".</p></section>\n");
-}
-
-fn forms(html: &mut Html, door: &Door) {
+fn forms(door: &Door) -> Markup {
     let status = door.consensus().status();
     let mut members: Vec<&MemberStatus> = status.members.values().collect();
     members.sort_by_key(|member| &member.record.name);
-    let (mut followers, learners): (Vec<&MemberStatus>, _) =
+    let (mut followers, learners): (Vec<&MemberStatus>, Vec<_>) =
         members.iter().partition(|member| member.voter);
     followers.retain(|member| Some(member.id) != status.leader);
-    html.raw("<h2>Members</h2>\n");
-    member_form(html, "leader", "Hand leadership to", &followers);
-    member_form(html, "promote", "Give a vote to", &learners);
-    member_form(html, "remove", "Remove for good", &members);
-    html.raw("<h2>Store</h2>\n");
-    begin_form(html, "compact", "Drop history below revision", "input");
-    let revision = door.store(mainstay_kv::Store::revision);
-    html.raw(" inputmode=\"numeric\" pattern=\"[0-9]+\" required value=\"").text(revision);
-    html.raw("\">").raw(END_OF_FORM);
-    begin_form(html, "read_only", "Switch read-only mode", "select");
-    let is_on = door.settings().read_only;
-    html.raw("><option value=\"").text(!is_on).raw("\">").raw(if is_on { "off" } else { "on" });
-    html.raw("</option></select>").raw(END_OF_FORM);
+    let (revision, is_on) = (door.store(mainstay_kv::Store::revision), door.settings().read_only);
+    html! {
+        h2 { "Members" }
+        (member_form("leader", "Hand leadership to", &followers))
+        (member_form("promote", "Give a vote to", &learners))
+        (member_form("remove", "Remove for good", &members))
+        h2 { "Store" }
+        (form("compact", "Drop history below revision", html! {
+            input id="compact" name="compact" inputmode="numeric" pattern="[0-9]+" required
+                value=(revision);
+        }))
+        (form("read_only", "Switch read-only mode", html! {
+            select id="read_only" name="read_only" {
+                option value=(!is_on) { @if is_on { "off" } @else { "on" } }
+            }
+        }))
+    }
 }
 
 /// A form that chooses one of `members`; nothing if there are none.
-fn member_form(html: &mut Html, name: &str, label: &str, members: &[&MemberStatus]) {
+fn member_form(name: &str, label: &str, members: &[&MemberStatus]) -> Markup {
     if members.is_empty() {
-        return;
+        return Markup::default();
     }
-    begin_form(html, name, label, "select");
-    html.raw(">");
-    for member in members {
-        html.raw("<option value=\"").text(member.id).raw("\">").text(&member.record.name);
-        html.raw(if member.healthy { "</option>" } else { " (silent)</option>" });
-    }
-    html.raw("</select>").raw(END_OF_FORM);
+    let field = html! {
+        select id=(name) name=(name) {
+            @for member in members {
+                option value=(member.id) { (member.record.name) @if !member.healthy { " (silent)" } }
+            }
+        }
+    };
+    form(name, label, field)
 }
 
-/// Begins a form with one field, whose tag stays open for further attributes.
-fn begin_form(html: &mut Html, name: &str, label: &str, element: &'static str) {
-    html.raw("<form class=\"command\"><label for=\"").text(name).raw("\">").text(label);
-    html.raw("</label><")
-        .raw(element)
-        .raw(" id=\"")
-        .text(name)
-        .raw("\" name=\"")
-        .text(name)
-        .raw("\"");
+/// A form with one field, whose id is `name`.
+fn form(name: &str, label: &str, field: Markup) -> Markup {
+    html! { form.command { label for=(name) { (label) } (field) button { "Dry run" } } }
 }

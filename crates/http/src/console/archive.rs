@@ -1,42 +1,44 @@
 //! What can be restored, and how long the last restore drill took.
 
 use mainstay_api::{Backup, Drill};
+use maud::{Markup, html};
 
-use super::{html::Html, overview::ago};
+use super::layout::ago;
 
 /// Renders the archive as this node sees it, at `now_ms`.
-pub(super) fn archive(html: &mut Html, backup: &Backup, drill: Option<&Drill>, now_ms: u64) {
-    html.raw("<section id=\"archive\"><h2>");
-    if backup.archive.is_none() {
-        html.raw("There is no archive</h2><p>Deleted keys and a lost majority cannot be restored.");
-        html.raw("</p></section>\n");
-        return;
+pub(super) fn archive(backup: &Backup, drill: Option<&Drill>, now_ms: u64) -> Markup {
+    let age = |time_ms| ago(now_ms, time_ms);
+    let window = backup.oldest.as_ref().zip(backup.newest.as_ref());
+    html! {
+        section id="archive" {
+            @if backup.archive.is_none() {
+                h2 { "There is no archive" }
+                p { "Deleted keys and a lost majority cannot be restored." }
+            } @else {
+                @if let Some((oldest, _newest)) = window {
+                    h2 { "Any point of the last " (age(oldest.time_ms)) " can be restored" }
+                } @else {
+                    h2 { "Nothing can be restored yet" }
+                }
+                p {
+                    @if let Some((_oldest, newest)) = window {
+                        "The newest is " (age(newest.time_ms)) " old. "
+                    }
+                    @if let Some(trouble) = &backup.trouble { strong { (trouble) } " " }
+                    @match drill {
+                        None => "No restore was tried on this node.",
+                        Some(Drill { error: Some(error), started_ms, .. }) => {
+                            strong { "The last drill failed " (age(*started_ms)) " ago: " (error) }
+                        }
+                        Some(Drill { restore_ms, started_ms, .. }) => {
+                            "The last drill took " (restore_ms.div_ceil(1_000)) " s, "
+                            (age(*started_ms)) " ago."
+                        }
+                    }
+                }
+            }
+        }
     }
-    match (&backup.oldest, &backup.newest) {
-        (Some(oldest), Some(newest)) => {
-            html.raw("Any point of the last ").text(ago(now_ms, oldest.time_ms));
-            html.raw(" can be restored</h2><p>The newest is ").text(ago(now_ms, newest.time_ms));
-            html.raw(" old.");
-        }
-        _nothing => {
-            html.raw("Nothing can be restored yet</h2><p>");
-        }
-    }
-    if let Some(trouble) = &backup.trouble {
-        html.raw(" <strong>").text(trouble).raw("</strong>");
-    }
-    match drill {
-        None => html.raw(" No restore was tried on this node."),
-        Some(Drill { error: Some(error), started_ms, .. }) => {
-            html.raw(" <strong>The last drill failed ").text(ago(now_ms, *started_ms));
-            html.raw(" ago: ").text(error).raw("</strong>")
-        }
-        Some(drill) => {
-            html.raw(" The last drill took ").text(drill.restore_ms.div_ceil(1_000));
-            html.raw(" s, ").text(ago(now_ms, drill.started_ms)).raw(" ago.")
-        }
-    };
-    html.raw("</p></section>\n");
 }
 
 #[cfg(test)]
@@ -46,9 +48,7 @@ mod tests {
     use super::*;
 
     fn shown(backup: &Backup, drill: Option<&Drill>) -> String {
-        let mut html = Html::default();
-        archive(&mut html, backup, drill, 1_000_000);
-        String::from_utf8(html.finish().to_vec()).expect("is text")
+        archive(backup, drill, 1_000_000).into_string()
     }
 
     #[test]

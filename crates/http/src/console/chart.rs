@@ -2,10 +2,9 @@
 
 use std::fmt::Write as _;
 
-use super::{
-    html::Html,
-    samples::{SAMPLES, STEP},
-};
+use maud::{Markup, Render, html};
+
+use super::samples::{SAMPLES, STEP};
 
 /// The size of a chart in its own units: two for each sample, and the height.
 const WIDTH: usize = SAMPLES * 2;
@@ -33,41 +32,43 @@ pub(super) struct Line {
     pub(super) values: Vec<Option<f64>>,
 }
 
-impl Chart {
-    pub(super) fn draw(&self, html: &mut Html) {
+impl Render for Chart {
+    fn render(&self) -> Markup {
         let values = self.lines.iter().flat_map(|line| line.values.iter().flatten());
         let highest = values.copied().filter(|value| value.is_finite()).fold(0.0, f64::max);
         let top = highest.max(self.limit.map_or(0.0, |(limit, _meaning)| limit)).max(1e-3) * 1.05;
         let place = |value: f64| HEIGHT - (HEIGHT - HEAD) * value.min(top) / top;
-        html.raw("<figure><figcaption>").text(self.title);
-        html.raw("</figcaption><svg viewBox=\"0 0 ").text(WIDTH).raw(" 115\" role=\"img\" ");
-        html.raw("aria-label=\"").text(self.title).raw(" over the last 15 minutes\">");
-        if let Some((limit, meaning)) = self.limit {
-            let y = format!("{:.1}", place(limit));
-            html.raw("<line class=\"limit\" x1=\"0\" x2=\"").text(WIDTH);
-            html.raw("\" y1=\"").text(&y).raw("\" y2=\"").text(&y).raw("\"/>");
-            html.raw("<text x=\"0\" y=\"").text(format!("{:.1}", place(limit) - 2.0)).raw("\">");
-            html.text(meaning).raw("</text>");
-        }
-        for (line, class) in self.lines.iter().zip(CLASSES.iter().cycle()) {
-            for points in pieces(&line.values, place) {
-                html.raw("<polyline class=\"").text(class).raw("\" points=\"").text(points);
-                html.raw("\"/>");
+        let lines = || self.lines.iter().zip(CLASSES.iter().cycle());
+        html! {
+            figure {
+                figcaption { (self.title) }
+                svg viewBox={ "0 0 " (WIDTH) " 115" } role="img"
+                    aria-label={ (self.title) " over the last 15 minutes" } {
+                    @if let Some((limit, meaning)) = self.limit {
+                        @let y = format!("{:.1}", place(limit));
+                        line.limit x1="0" x2=(WIDTH) y1=(y) y2=(y) {}
+                        text x="0" y=(format!("{:.1}", place(limit) - 2.0)) { (meaning) }
+                    }
+                    @for (line, class) in lines() {
+                        @for points in pieces(&line.values, place) {
+                            polyline class=(class) points=(points) {}
+                        }
+                    }
+                    text x="0" y="111" { (STEP.as_secs() * SAMPLES as u64 / 60) " min ago" }
+                    text.end y="111" x=(WIDTH) { "now" }
+                    text.end y="9" x=(WIDTH) { "up to " (short(highest)) (self.unit) }
+                }
+                ul.legend {
+                    @for (line, class) in lines() {
+                        @let newest = line.values.last().copied().flatten();
+                        li class=(class) {
+                            (line.name) " "
+                            b { @if let Some(value) = newest { (short(value)) (self.unit) } @else { "–" } }
+                        }
+                    }
+                }
             }
         }
-        html.raw("<text x=\"0\" y=\"111\">").text(STEP.as_secs() * SAMPLES as u64 / 60);
-        html.raw(" min ago</text><text class=\"end\" y=\"111\" x=\"").text(WIDTH);
-        html.raw("\">now</text><text class=\"end\" y=\"9\" x=\"").text(WIDTH).raw("\">up to ");
-        html.text(short(highest)).text(self.unit).raw("</text></svg><ul class=\"legend\">");
-        for (line, class) in self.lines.iter().zip(CLASSES.iter().cycle()) {
-            html.raw("<li class=\"").text(class).raw("\">").text(&line.name).raw(" <b>");
-            match line.values.last().copied().flatten() {
-                Some(value) => html.text(short(value)).text(self.unit),
-                None => html.raw("–"),
-            };
-            html.raw("</b></li>");
-        }
-        html.raw("</ul></figure>\n");
     }
 }
 
@@ -119,9 +120,7 @@ mod tests {
             limit: Some((8.0, "suspected")),
             lines: vec![line("<n1>", vec![Some(0.25)]), line("n2", vec![Some(3.0), None])],
         };
-        let mut html = Html::default();
-        chart.draw(&mut html);
-        let text = String::from_utf8(html.finish().to_vec()).expect("is text");
+        let text = chart.render().into_string();
         assert!(text.contains("<li class=\"l0\">&lt;n1&gt; <b>0.25 ms</b></li>"), "{text}");
         assert!(text.contains("<li class=\"l1\">n2 <b>–</b></li>"), "{text}");
         assert!(text.contains("up to 3.0 ms"), "{text}");

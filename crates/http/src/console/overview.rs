@@ -8,34 +8,27 @@ use mainstay_client::{
     Cluster, Election, Member,
     doctor::{Asked, Examined, Finding, Told, Verdict},
 };
+use maud::{Markup, html};
 
 use super::{
     archive::archive,
     chart::{Chart, Line, short},
-    html::Html,
+    layout::{ago, document, header, table},
     reliability::reliability,
     runbook,
     samples::Sample,
 };
 use crate::stamp::date;
 
-/// The markup before and after the state.
-pub(super) const BEGIN: &str = r#"<!doctype html>
-<html lang="en">
-<meta charset="utf-8">
-<meta name="viewport" content="width=device-width">
-<link rel="icon" href="/console/icon.svg">
-<link rel="stylesheet" href="/console/console.css">
-<script type="module" src="/console/overview.js"></script>
-<title>Mainstay</title>
-<body>
-<header><a href="/" aria-current="page">Mainstay</a>
-<nav><a href="/console/keys">Keys</a><a href="/console/admin">Administration</a><a href="/console/README.md">Runbook</a><a href="/metrics">Metrics</a></nav>
-<p id="connection" role="status"></p></header>
-<noscript><p>This is how it was when the page was loaded. Load it again for news.</p></noscript>
-<main id="state">
-"#;
-pub(super) const END: &str = "</main>\n</body>\n";
+/// The page around `state`.
+pub(super) fn page(state: Markup) -> Markup {
+    let body = html! {
+        (header("/"))
+        noscript { p { "This is how it was when the page was loaded. Load it again for news." } }
+        main id="state" { (state) }
+    };
+    document("Mainstay", Some("overview.js"), body)
+}
 
 /// The number of changes of leader that are shown.
 const ELECTIONS: usize = 8;
@@ -49,36 +42,35 @@ pub(super) fn state(
     drill: Option<&Drill>,
     report: &Reliability,
     samples: &[Sample],
-) -> Html {
-    let mut html = Html::new();
+) -> Markup {
     let told = examined.asked.iter().filter_map(|asked| asked.told.as_ref().ok());
     let told: Vec<&Told> = told.collect();
     let best = told.iter().max_by_key(|told| (told.cluster.leader.is_some(), told.cluster.term));
     let Some(best) = best else {
-        html.raw("<section class=\"fail\"><h1>No node answers</h1>");
-        for asked in &examined.asked {
-            html.raw("<p>").text(&asked.endpoint).raw(": ");
-            html.text(asked.told.as_ref().err().map_or("", String::as_str)).raw("</p>");
-        }
-        html.raw("</section>\n");
-        return html;
+        return html! {
+            section.fail {
+                h1 { "No node answers" }
+                @for asked in &examined.asked {
+                    p { (asked.endpoint) ": " @if let Err(why) = &asked.told { (why) } }
+                }
+            }
+        };
     };
-    let cluster = &best.cluster;
-    verdict(&mut html, cluster, &told);
-    leader(&mut html, cluster, &told, examined.now_ms);
-    members(&mut html, cluster, examined, own);
-    findings(&mut html, &examined.findings());
-    archive(&mut html, backup, drill, examined.now_ms);
-    if let Some(status) = site {
-        super::site::site(&mut html, status, examined.now_ms);
+    let (cluster, now_ms) = (&best.cluster, examined.now_ms);
+    html! {
+        (verdict(cluster, &told))
+        (leader(cluster, &told, now_ms))
+        (members(cluster, examined, own))
+        (findings(&examined.findings()))
+        (archive(backup, drill, now_ms))
+        @if let Some(status) = site { (super::site::site(status, now_ms)) }
+        (reliability(report, now_ms))
+        (charts(cluster, own, samples))
     }
-    reliability(&mut html, report, examined.now_ms);
-    charts(&mut html, cluster, own, samples);
-    html
 }
 
 /// How many failures are tolerated, and whether writes are accepted.
-fn verdict(html: &mut Html, cluster: &Cluster, told: &[&Told]) {
+fn verdict(cluster: &Cluster, told: &[&Told]) -> Markup {
     let voters = cluster.members.iter().filter(|member| member.voter);
     let (all, heard) =
         voters.fold((0, 0), |(all, heard), voter| (all + 1, heard + i32::from(voter.healthy)));
@@ -93,80 +85,81 @@ fn verdict(html: &mut Html, cluster: &Cluster, told: &[&Told]) {
         (Some(_), 1) => ("ok", "One more node may fail".to_owned()),
         (Some(_), more) => ("ok", format!("{more} more nodes may fail")),
     };
-    html.raw("<section id=\"verdict\" class=\"").text(class).raw("\"><h1>").text(title);
-    html.raw("</h1><p>").text(heard).raw(" of ").text(all).raw(" voters answer each other.");
-    for told in others {
-        html.raw(" <strong>").text(name(cluster, told.node.id)).raw(" refuses writes: ");
-        html.text(reason(told)).raw(".</strong>");
+    html! {
+        section id="verdict" class=(class) {
+            h1 { (title) }
+            p {
+                (heard) " of " (all) " voters answer each other."
+                @for told in others {
+                    " " strong { (name(cluster, told.node.id)) " refuses writes: " (reason(told)) "." }
+                }
+            }
+        }
     }
-    html.raw("</p></section>\n");
 }
 
 /// Who leads, since when and why, and the changes before.
-fn leader(html: &mut Html, cluster: &Cluster, told: &[&Told], now_ms: u64) {
+fn leader(cluster: &Cluster, told: &[&Told], now_ms: u64) -> Markup {
     let detectors = told.iter().filter_map(|told| told.detector.as_ref());
     let newest = |elections: &&Vec<Election>| elections.first().map_or(0, |newest| newest.term);
     let elections = detectors.map(|detector| &detector.elections).max_by_key(newest);
     let elections = elections.map_or(&[][..], Vec::as_slice);
-    html.raw("<section id=\"leader\"><h2>");
-    match cluster.leader {
-        Some(id) => html.text(name(cluster, id)).raw(" leads</h2>"),
-        None => html.raw("Nobody leads</h2>"),
-    };
-    if let Some(newest) = elections.first().filter(|newest| Some(newest.leader) == cluster.leader) {
-        html.raw("<p>For ").text(ago(now_ms, newest.at_ms)).raw(", in term ").text(newest.term);
-        html.raw(". Why: ").text(&newest.why).raw(".</p>");
+    let current = elections.first().filter(|newest| Some(newest.leader) == cluster.leader);
+    html! {
+        section id="leader" {
+            h2 { (cluster.leader.map_or("Nobody".to_owned(), |id| name(cluster, id))) " leads" }
+            @if let Some(Election { at_ms, term, why, .. }) = current {
+                p { "For " (ago(now_ms, *at_ms)) ", in term " (term) ". Why: " (why) "." }
+            }
+            details id="elections" {
+                summary { "Changes of leader" }
+                ol {
+                    @for election in elections.iter().take(ELECTIONS) {
+                        li {
+                            time { (date(election.at_ms).to_str().unwrap_or_default()) } " "
+                            @if let Some(name) = &election.leader_name { (name) }
+                            @else { (election.leader) }
+                            ", term " (election.term) ": " (election.why)
+                        }
+                    }
+                }
+            }
+        }
     }
-    html.raw("<details id=\"elections\"><summary>Changes of leader</summary><ol>");
-    for election in elections.iter().take(ELECTIONS) {
-        let leader = election.leader_name.clone().unwrap_or_else(|| election.leader.to_string());
-        html.raw("<li><time>").text(date(election.at_ms).to_str().unwrap_or_default());
-        html.raw("</time> ").text(leader).raw(", term ").text(election.term).raw(": ");
-        html.text(&election.why).raw("</li>");
-    }
-    html.raw("</ol></details></section>\n");
 }
 
-fn members(html: &mut Html, cluster: &Cluster, examined: &Examined, own: u64) {
-    html.raw(
-        "<section><h2>Members</h2><div class=\"wide\" tabindex=\"0\"><table id=\"members\"><thead><tr>\
-         <th>Node</th><th>Role</th><th>Behind</th><th>Slowest syncs</th><th>Free disk</th>\
-         <th>Store</th><th>Version</th></tr></thead><tbody>\n",
-    );
+fn members(cluster: &Cluster, examined: &Examined, own: u64) -> Markup {
     let answers = examined.asked.iter().filter_map(Asked::cluster);
     let committed = answers.map(|cluster| cluster.node.committed_index).max().unwrap_or(0);
     let mut members: Vec<&Member> = cluster.members.iter().collect();
     members.sort_by_key(|member| &member.name);
-    for member in members {
-        let asked = examined.asked.iter().find(|asked| is_of(asked, member));
-        match asked.map(|asked| &asked.told) {
-            Some(Ok(told)) => {
-                html.raw("<tr><th>");
-                link(html, member, own);
-                html.raw("</th><td>").text(role(cluster, member)).raw("</td><td>");
-                let behind = committed.saturating_sub(told.cluster.node.applied_index);
-                html.text(behind).raw(" entries</td><td>");
-                match told.node.disk.sync_p99_ms {
-                    Some(ms) => html.text(short(ms)).raw(" ms"),
-                    None => html.raw("–"),
-                };
-                html.raw("</td><td>").text(told.node.disk.free_bytes.map_or("–".into(), bytes));
-                html.raw("</td><td>").text(bytes(told.node.store.bytes)).raw(" of ");
-                html.text(bytes(told.node.store.quota_bytes)).raw("</td><td>");
-                html.text(&told.node.version).raw("</td></tr>\n");
-            }
-            silent => {
-                let why = match silent {
-                    Some(Err(why)) => why.as_str(),
-                    _ => "it gives no address that can be asked",
-                };
-                html.raw("<tr class=\"fail\"><th>").text(&member.name).raw("</th><td>");
-                html.text(role(cluster, member)).raw("</td><td colspan=\"5\">does not answer: ");
-                html.text(why).raw("</td></tr>\n");
+    let told = |member| match examined.asked.iter().find(|asked| is_of(asked, member)) {
+        Some(asked) => asked.told.as_ref().map_err(String::as_str),
+        None => Err("it gives no address that can be asked"),
+    };
+    let rows = html! {
+        @for member in members {
+            @match told(member) {
+                Ok(told) => tr {
+                    @let (disk, store) = (&told.node.disk, &told.node.store);
+                    th { (link(member, own)) }
+                    td { (role(cluster, member)) }
+                    td { (committed.saturating_sub(told.cluster.node.applied_index)) " entries" }
+                    td { @if let Some(ms) = disk.sync_p99_ms { (short(ms)) " ms" } @else { "–" } }
+                    td { (disk.free_bytes.map_or("–".into(), bytes)) }
+                    td { (bytes(store.bytes)) " of " (bytes(store.quota_bytes)) }
+                    td { (told.node.version) }
+                },
+                Err(why) => tr.fail {
+                    th { (member.name) }
+                    td { (role(cluster, member)) }
+                    td colspan="5" { "does not answer: " (why) }
+                },
             }
         }
-    }
-    html.raw("</tbody></table></div></section>\n");
+    };
+    let columns = ["Node", "Role", "Behind", "Slowest syncs", "Free disk", "Store", "Version"];
+    html! { section { h2 { "Members" } (table(Some("members"), &columns, rows)) } }
 }
 
 fn is_of(asked: &Asked, member: &Member) -> bool {
@@ -177,13 +170,13 @@ fn is_of(asked: &Asked, member: &Member) -> bool {
 }
 
 /// The name of a member, as a link to its own console.
-fn link(html: &mut Html, member: &Member, own: u64) {
+fn link(member: &Member, own: u64) -> Markup {
     // Addresses come from the members, and only these schemes open a page.
     let is_page = |url: &&String| url.starts_with("http://") || url.starts_with("https://");
     match member.client_urls.iter().find(is_page).filter(|_url| member.id != own) {
-        Some(url) => html.raw("<a href=\"").text(url).raw("/\">").text(&member.name).raw("</a>"),
-        None => html.text(&member.name).raw(" <small>this node</small>"),
-    };
+        Some(url) => html! { a href={ (url) "/" } { (member.name) } },
+        None => html! { (member.name) " " small { "this node" } },
+    }
 }
 
 fn role(cluster: &Cluster, member: &Member) -> &'static str {
@@ -195,30 +188,38 @@ fn role(cluster: &Cluster, member: &Member) -> &'static str {
 }
 
 /// Problems with what to do about them; the checks that passed are folded away.
-fn findings(html: &mut Html, findings: &[Finding]) {
+fn findings(findings: &[Finding]) -> Markup {
     let (passed, mut problems): (Vec<_>, Vec<_>) =
         findings.iter().partition(|finding| finding.verdict == Verdict::Ok);
     problems.sort_by_key(|finding| Reverse(finding.verdict));
-    html.raw("<section id=\"findings\"><h2>");
-    match problems.len() {
-        0 => html.raw("All checks pass"),
-        1 => html.raw("One finding"),
-        more => html.text(more).raw(" findings"),
-    };
-    html.raw("</h2><ul>");
-    for finding in problems {
-        html.raw("<li class=\"").text(finding.verdict.as_str()).raw("\"><strong>");
-        html.text(subject(finding)).raw(finding.check).raw(":</strong> ");
-        html.text(&finding.found).raw("<br>");
-        runbook::remedy(html, &finding.remedy);
-        html.raw("</li>");
+    html! {
+        section id="findings" {
+            h2 {
+                @match problems.len() {
+                    0 => "All checks pass",
+                    1 => "One finding",
+                    more => { (more) " findings" }
+                }
+            }
+            ul {
+                @for finding in problems {
+                    li class=(finding.verdict.as_str()) {
+                        strong { (subject(finding)) (finding.check) ":" } " " (finding.found)
+                        br;
+                        (runbook::remedy(&finding.remedy))
+                    }
+                }
+            }
+            details id="passed" {
+                summary { "Checks that pass" }
+                ul {
+                    @for finding in passed {
+                        li { (subject(finding)) (finding.check) ": " (finding.found) }
+                    }
+                }
+            }
+        }
     }
-    html.raw("</ul><details id=\"passed\"><summary>Checks that pass</summary><ul>");
-    for finding in passed {
-        html.raw("<li>").text(subject(finding)).raw(finding.check).raw(": ");
-        html.text(&finding.found).raw("</li>");
-    }
-    html.raw("</ul></details></section>\n");
 }
 
 /// The node that a finding is about, if it is not the whole cluster.
@@ -226,7 +227,7 @@ fn subject(finding: &Finding) -> String {
     if finding.subject == "-" { String::new() } else { format!("{}: ", finding.subject) }
 }
 
-fn charts(html: &mut Html, cluster: &Cluster, own: u64, samples: &[Sample]) {
+fn charts(cluster: &Cluster, own: u64, samples: &[Sample]) -> Markup {
     let of = |value: fn(&Sample) -> Option<f64>| samples.iter().map(value).collect::<Vec<_>>();
     let line = |name: &str, values| Line { name: name.to_owned(), values };
     let others = cluster.members.iter().filter(|member| member.id != own);
@@ -263,28 +264,18 @@ fn charts(html: &mut Html, cluster: &Cluster, own: u64, samples: &[Sample]) {
             lines: vec![line("syncs", of(|sample| sample.sync_ms))],
         },
     ];
-    html.raw("<section><h2>The last 15 minutes, as ").text(name(cluster, own));
-    html.raw(" saw them</h2><div class=\"charts\">\n");
-    for chart in charts {
-        chart.draw(html);
+    html! {
+        section {
+            h2 { "The last 15 minutes, as " (name(cluster, own)) " saw them" }
+            div.charts { @for chart in charts { (chart) } }
+        }
     }
-    html.raw("</div></section>\n");
 }
 
 fn name(cluster: &Cluster, id: u64) -> String {
     let names: BTreeMap<u64, &str> =
         cluster.members.iter().map(|member| (member.id, member.name.as_str())).collect();
     names.get(&id).map_or_else(|| format!("node {id}"), |name| (*name).to_owned())
-}
-
-/// The time since `at_ms`, in the unit that people would use.
-pub(super) fn ago(now_ms: u64, at_ms: u64) -> String {
-    match now_ms.saturating_sub(at_ms) / 1_000 {
-        seconds @ 0..120 => format!("{seconds} s"),
-        seconds @ 120..7_200 => format!("{} min", seconds / 60),
-        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
-        seconds => format!("{} days", seconds / 86_400),
-    }
 }
 
 fn bytes(bytes: u64) -> String {
@@ -311,8 +302,8 @@ mod tests {
         let told = Err("connection <refused>".to_owned());
         let asked = vec![Asked { endpoint: "http://a:1".to_owned(), told }];
         let (examined, backup) = (Examined { asked, now_ms: 0 }, Backup::default());
-        let html = state(&examined, 1, &backup, None, None, &Reliability::default(), &[]).finish();
-        let text = String::from_utf8(html.to_vec()).expect("is text");
+        let text =
+            state(&examined, 1, &backup, None, None, &Reliability::default(), &[]).into_string();
         assert!(text.contains("http://a:1: connection &lt;refused&gt;"), "{text}");
     }
 }

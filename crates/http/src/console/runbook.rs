@@ -1,6 +1,8 @@
 //! The pages of the runbook, embedded so that they are available when other systems are down.
 
-use super::html::Html;
+use maud::{Markup, html};
+
+use super::layout::document;
 
 /// The pages by name, as Markdown.
 const PAGES: [(&str, &str); 24] = [
@@ -34,44 +36,34 @@ const PAGES: [(&str, &str); 24] = [
 const FOLDER: &str = "docs/runbook/";
 
 /// The page called `name` as it is written, with links to the others.
-pub(super) fn page(name: &str) -> Option<Html> {
+pub(super) fn page(name: &str) -> Option<Markup> {
     let (name, text) = PAGES.iter().find(|(page, _text)| *page == name)?;
-    let mut html = Html::new();
-    html.raw(BEGIN).text(name).raw("</title>\n<body><header><a href=\"/\">Mainstay</a><nav>");
-    for (other, _text) in PAGES {
-        html.raw("<a href=\"/console/").text(other).raw("\">");
-        html.text(other.trim_end_matches(".md")).raw("</a>");
-    }
-    html.raw("</nav></header>\n<main><pre class=\"page\">")
-        .text(text)
-        .raw("</pre></main></body>\n");
-    Some(html)
+    let body = html! {
+        header {
+            a href="/" { "Mainstay" }
+            nav { @for (other, _text) in PAGES { (link("", other)) } }
+        }
+        main { pre.page { (text) } }
+    };
+    Some(document(name, None, body))
 }
 
-const BEGIN: &str = r#"<!doctype html>
-<html lang="en">
-<meta charset="utf-8">
-<meta name="viewport" content="width=device-width">
-<link rel="icon" href="/console/icon.svg">
-<link rel="stylesheet" href="/console/console.css">
-<title>"#;
-
-/// Appends a remedy of the doctor, with links to the pages that it names.
-pub(super) fn remedy(html: &mut Html, remedy: &str) {
-    let mut rest = remedy;
-    while let Some((before, after)) = rest.split_once(FOLDER) {
-        let page = PAGES.iter().find(|(page, _text)| after.starts_with(page));
-        html.text(before);
-        let Some((page, _text)) = page else {
-            html.raw("docs/runbook/");
-            rest = after;
-            continue;
-        };
-        html.raw("<a href=\"/console/").text(page).raw("\">runbook: ");
-        html.text(page.trim_end_matches(".md")).raw("</a>");
-        rest = &after[page.len()..];
+/// A remedy of the doctor, with links to the pages that it names.
+pub(super) fn remedy(remedy: &str) -> Markup {
+    let mut parts = remedy.split(FOLDER);
+    html! {
+        (parts.next().unwrap_or_default())
+        @for part in parts {
+            @match PAGES.iter().find(|(page, _text)| part.starts_with(page)) {
+                Some((page, _text)) => { (link("runbook: ", page)) (&part[page.len()..]) }
+                None => { (FOLDER) (part) }
+            }
+        }
     }
-    html.text(rest);
+}
+
+fn link(prefix: &str, page: &str) -> Markup {
+    html! { a href={ "/console/" (page) } { (prefix) (page.trim_end_matches(".md")) } }
 }
 
 #[cfg(test)]
@@ -80,10 +72,9 @@ mod tests {
 
     #[test]
     fn a_remedy_links_to_its_page_and_a_page_is_text() {
-        let mut html = Html::default();
-        remedy(&mut html, "make <room>; docs/runbook/full-disk.md, or docs/runbook/none.md");
+        let html = remedy("make <room>; docs/runbook/full-disk.md, or docs/runbook/none.md");
         assert_eq!(
-            html.finish(),
+            html.into_string(),
             "make &lt;room&gt;; <a href=\"/console/full-disk.md\">runbook: full-disk</a>, or \
              docs/runbook/none.md"
         );
