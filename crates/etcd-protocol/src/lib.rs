@@ -19,11 +19,6 @@
 
 pub mod schema;
 
-#[allow(dead_code, reason = "some messages are only stored, and no method uses them")]
-#[path = "generated/tables.rs"]
-#[rustfmt::skip]
-mod tables;
-
 /// Keys, values and events.
 #[path = "generated/mvccpb.rs"]
 #[rustfmt::skip]

@@ -1,15 +1,29 @@
-//! The methods of the protocol and the fields of their messages, as static tables.
+//! The methods of the protocol, read from its descriptors.
 
-pub use crate::tables::METHODS;
+use std::sync::LazyLock;
+
+use prost_reflect::{DescriptorPool, Kind, MessageDescriptor, MethodDescriptor};
+
+/// The methods of all services.
+pub static METHODS: LazyLock<Vec<Method>> = LazyLock::new(|| {
+    let pool = DescriptorPool::decode(crate::FILE_DESCRIPTOR_SET).expect("is generated");
+    let mut methods = Vec::new();
+    for service in pool.services() {
+        methods.extend(service.methods().map(Method::new));
+    }
+    methods
+});
 
 /// A gRPC method.
 pub struct Method {
     /// Its path: `/package.Service/Method`.
     pub path: &'static str,
     /// The message of a request.
-    pub input: &'static Message,
-    /// The message of an answer.
-    pub output: &'static Message,
+    pub input: MessageDescriptor,
+    /// The message of a response.
+    pub output: MessageDescriptor,
+    /// Whether a request can hold a list, also in a nested message.
+    pub may_have_lists: bool,
     /// Whether the client sends a stream.
     pub client_streams: bool,
     /// Whether the server sends a stream.
@@ -17,6 +31,20 @@ pub struct Method {
 }
 
 impl Method {
+    fn new(method: MethodDescriptor) -> Self {
+        let input = method.input();
+        let may_have_lists =
+            input.fields().any(|field| field.is_list() || matches!(field.kind(), Kind::Message(_)));
+        Self {
+            path: format!("/{}/{}", method.parent_service().full_name(), method.name()).leak(),
+            input,
+            output: method.output(),
+            may_have_lists,
+            client_streams: method.is_client_streaming(),
+            server_streams: method.is_server_streaming(),
+        }
+    }
+
     /// The full name of its service.
     #[must_use]
     pub fn service(&self) -> &'static str {
@@ -28,37 +56,4 @@ impl Method {
     pub fn name(&self) -> &'static str {
         self.path.split('/').nth(2).unwrap_or_default()
     }
-}
-
-/// The fields of a message.
-pub struct Message(pub &'static [Field]);
-
-/// A field of a message.
-pub struct Field {
-    /// Its number on the wire.
-    pub number: u32,
-    /// Its name in the protocol files.
-    pub name: &'static str,
-    /// The same in lower camel case.
-    pub json_name: &'static str,
-    /// The type of its values.
-    pub kind: Kind,
-    /// Whether it is a list. A map is a list of entries, as on the wire.
-    pub repeated: bool,
-    /// The `oneof` that it belongs to.
-    pub oneof: Option<&'static str>,
-}
-
-/// The protobuf types that occur in the protocol.
-#[derive(Clone, Copy)]
-pub enum Kind {
-    Bool,
-    Uint32,
-    Int64,
-    Uint64,
-    String,
-    Bytes,
-    /// With the names and numbers of its values.
-    Enum(&'static [(&'static str, i32)]),
-    Message(&'static Message),
 }

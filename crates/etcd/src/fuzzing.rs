@@ -4,7 +4,7 @@ use mainstay_etcd_protocol::{etcdserverpb::TxnRequest, schema::METHODS};
 use mainstay_kv::{Settings, Txn};
 use prost::Message as _;
 
-use crate::{gateway::from_json, limits::Limits, txn};
+use crate::{gateway::json, limits::Limits, txn};
 
 fn limits(settings: &Settings) -> Limits {
     let method = METHODS.iter().find(|method| method.name() == "Txn");
@@ -24,8 +24,8 @@ pub fn txn_of_protobuf(message: &[u8], settings: &Settings) -> Option<Txn> {
 /// If the gateway makes a message that is not a `TxnRequest`.
 #[must_use]
 pub fn txn_of_json(document: &[u8], settings: &Settings) -> Option<Txn> {
-    let (limits, mut json) = (limits(settings), serde_json::Deserializer::from_slice(document));
-    let message = from_json::encode(limits.input, &mut json).ok()?;
+    let limits = limits(settings);
+    let message = json::read(limits.input, document).ok()?.encode_to_vec();
     assert!(limits.check(&message).is_err() || TxnRequest::decode(&message[..]).is_ok());
     txn_of_protobuf(&message, settings)
 }

@@ -9,13 +9,12 @@
 //! bytes are base64, and enums are names.
 
 mod calls;
-pub(crate) mod from_json;
+pub(crate) mod json;
 mod large_json;
 mod refusal;
 mod requests;
 #[cfg(test)]
 mod tests;
-mod to_json;
 
 use std::net::SocketAddr;
 
@@ -26,8 +25,9 @@ use http::{
     header::{AUTHORIZATION, CONTENT_TYPE, TE},
 };
 use http_body_util::Full;
-use mainstay_etcd_protocol::schema::{self, Message};
+use mainstay_etcd_protocol::schema;
 use mainstay_service::CertificateUser;
+use prost_reflect::MessageDescriptor;
 use tonic::{Status, body::Body};
 
 use self::{refusal::last_line, requests::Requests};
@@ -85,7 +85,7 @@ impl Gateway {
 
     async fn call(
         &self,
-        call: &schema::Method,
+        call: &'static schema::Method,
         client: SocketAddr,
         request: Request<Body>,
     ) -> Result<Response<Body>, Status> {
@@ -117,31 +117,31 @@ impl Gateway {
             return Err(status);
         }
         if response.extensions().get::<InChunks>().is_some() {
-            return Ok(json_response(large_json::converted(response.into_body(), call.output)));
+            return Ok(json_response(large_json::converted(response.into_body(), &call.output)));
         }
         let frames = Frames::new(response.into_body());
         if call.server_streams {
-            Ok(lines(frames, call.output))
+            Ok(lines(frames, &call.output))
         } else {
-            one(frames, call.output).await
+            one(frames, &call.output).await
         }
     }
 }
 
 /// Converts an answer of a single message.
-async fn one(mut frames: Frames, output: &Message) -> Result<Response<Body>, Status> {
+async fn one(mut frames: Frames, output: &MessageDescriptor) -> Result<Response<Body>, Status> {
     let message = frames.next().await?.ok_or_else(internal)?;
     // The status follows the message.
     frames.next().await?;
-    Ok(json_response(Body::new(Full::new(json_between("", output, &message, "")?))))
+    Ok(json_response(Body::new(Full::new(json_between("", output, message, "")?))))
 }
 
 /// Converts a stream to one line per message; an error is the last line.
-fn lines(frames: Frames, output: &'static Message) -> Response<Body> {
+fn lines(frames: Frames, output: &'static MessageDescriptor) -> Response<Body> {
     let lines = stream::unfold(Some(frames), move |frames| async move {
         let mut frames = frames?;
         let message = frames.next().await.transpose()?;
-        match message.and_then(|message| json_between("{\"result\":", output, &message, "}\n")) {
+        match message.and_then(|message| json_between("{\"result\":", output, message, "}\n")) {
             Ok(line) => Some((Ok(line), Some(frames))),
             Err(status) => Some((Ok(last_line(&status)), None)),
         }
@@ -149,12 +149,17 @@ fn lines(frames: Frames, output: &'static Message) -> Response<Body> {
     json_response(streamed(lines.boxed()))
 }
 
-fn json_between(start: &str, kind: &Message, message: &[u8], end: &str) -> Result<Bytes, Status> {
-    let mut json = String::with_capacity(message.len() * 2 + 128);
-    json.push_str(start);
-    to_json::append(kind, message, &mut json).ok_or_else(internal)?;
-    json.push_str(end);
-    Ok(json.into())
+fn json_between(
+    start: &str,
+    kind: &MessageDescriptor,
+    message: Bytes,
+    end: &str,
+) -> Result<Bytes, Status> {
+    let mut text = Vec::with_capacity(message.len() * 2 + 128);
+    text.extend(start.as_bytes());
+    json::write(kind, message, &mut text).ok_or_else(internal)?;
+    text.extend(end.as_bytes());
+    Ok(text.into())
 }
 
 fn json_response(body: Body) -> Response<Body> {

@@ -81,7 +81,7 @@ impl Handler {
     pub(crate) async fn call(
         self,
         api: &Arc<Shared>,
-        method: &Method,
+        method: &'static Method,
         context: RequestContext,
         request: Request<Body>,
     ) -> Response<Body> {

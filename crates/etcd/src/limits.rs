@@ -4,7 +4,7 @@
 //! messages, and their handlers authenticate them. The lists of every message are counted on the
 //! wire, because prost would allocate all of their items first.
 
-use mainstay_etcd_protocol::schema::{Field, Kind, Message, Method};
+use mainstay_etcd_protocol::schema::Method;
 use mainstay_kv::{ENVELOPE_BYTES_MAX, Settings, TXN_DEPTH_MAX, auth::NAME_LEN_MAX};
 use mainstay_service::{
     Access, RequestContext,
@@ -14,6 +14,7 @@ use prost::{
     DecodeError,
     encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field},
 };
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use tonic::Status;
 
 use crate::{
@@ -69,21 +70,24 @@ impl Shared {
     }
 
     /// The limits of a call of `method` that begins now.
-    pub(crate) fn limits(&self, method: &Method) -> Limits {
+    pub(crate) fn limits(&self, method: &'static Method) -> Limits {
         Limits::new(method, &self.door.settings())
     }
 
     /// As [`Limits::check`], at no cost for a method whose messages cannot have lists.
-    pub(crate) fn check_lists(&self, method: &Method, message: &[u8]) -> Result<(), Status> {
-        let is_flat = |field: &Field| !field.repeated && !matches!(field.kind, Kind::Message(_));
-        if method.input.0.iter().all(is_flat) { Ok(()) } else { self.limits(method).check(message) }
+    pub(crate) fn check_lists(
+        &self,
+        method: &'static Method,
+        message: &[u8],
+    ) -> Result<(), Status> {
+        if method.may_have_lists { self.limits(method).check(message) } else { Ok(()) }
     }
 }
 
 /// The limits on each message of a call.
 #[derive(Clone, Copy)]
 pub(crate) struct Limits {
-    pub(crate) input: &'static Message,
+    pub(crate) input: &'static MessageDescriptor,
     /// Also applies after decompression.
     pub(crate) message_bytes: usize,
     pub(crate) lists: ListLimits,
@@ -98,7 +102,7 @@ enum Subject {
 }
 
 impl Limits {
-    pub(crate) fn new(method: &Method, settings: &Settings) -> Self {
+    pub(crate) fn new(method: &'static Method, settings: &Settings) -> Self {
         let message_bytes = match large_operation(method) {
             Some(_operation) => request_bytes_max(settings) + OVERHEAD_BYTES,
             None => SMALL_MESSAGE_BYTES_MAX,
@@ -108,7 +112,7 @@ impl Limits {
             "/etcdserverpb.Auth/Authenticate" => (Subject::Login, SHORT_LISTS),
             _ => (Subject::Other, SHORT_LISTS),
         };
-        Self { input: method.input, message_bytes, lists, subject }
+        Self { input: &method.input, message_bytes, lists, subject }
     }
 
     /// Checks an encoded message.
@@ -138,7 +142,12 @@ struct Scan<'a> {
 
 impl Scan<'_> {
     /// Counts the items of a message as [`ListLimits::items`] defines it.
-    fn message(&mut self, kind: &Message, mut wire: &[u8], depth: u64) -> Result<u64, Status> {
+    fn message(
+        &mut self,
+        kind: &MessageDescriptor,
+        mut wire: &[u8],
+        depth: u64,
+    ) -> Result<u64, Status> {
         let Limits { lists, subject, .. } = *self.limits;
         // A level of transactions is two messages: the transaction and its operation.
         if depth > 2 * TXN_DEPTH_MAX {
@@ -148,23 +157,23 @@ impl Scan<'_> {
         let (mut longest, mut nested) = (0_u64, 0_u64);
         while !wire.is_empty() {
             let (number, content) = next_field(&mut wire)?;
-            let Some(at) = kind.0.iter().position(|field| field.number == number) else { continue };
-            let field = &kind.0[at];
-            if field.repeated {
-                let items = items(field, content);
-                let length = &mut lengths[kind.0[..at].iter().filter(|of| of.repeated).count()];
+            let Some(field) = kind.get_field(number) else { continue };
+            if field.is_list() {
+                let items = items(&field, content);
+                let earlier = kind.fields().filter(|of| of.is_list() && of.number() < number);
+                let length = &mut lengths[earlier.count()];
                 *length += items;
                 longest = longest.max(*length);
                 self.total += items;
             }
-            match (field.kind, content) {
+            match (field.kind(), content) {
                 (Kind::Message(inner), Some(content)) => {
-                    nested = nested.max(self.message(inner, content, depth + 1)?);
+                    nested = nested.max(self.message(&inner, content, depth + 1)?);
                 }
                 // No user has such a name, so it is not copied into any record.
                 (Kind::String, Some(name))
                     if subject == Subject::Login
-                        && field.name == "name"
+                        && field.name() == "name"
                         && name.len() > NAME_LEN_MAX =>
                 {
                     return Err(error::authentication_failed());
@@ -196,8 +205,8 @@ fn next_field<'a>(wire: &mut &'a [u8]) -> Result<(u32, Option<&'a [u8]>), Status
 }
 
 /// The items that one occurrence of a field adds to its list: numbers may be packed.
-fn items(field: &Field, content: Option<&[u8]>) -> u64 {
-    match (field.kind, content) {
+fn items(field: &FieldDescriptor, content: Option<&[u8]>) -> u64 {
+    match (field.kind(), content) {
         (Kind::Message(_) | Kind::String | Kind::Bytes, _) | (_, None) => 1,
         (_, Some(packed)) => packed.iter().filter(|byte| **byte < 0x80).count() as u64,
     }
@@ -291,13 +300,13 @@ mod tests {
 
     #[test]
     fn no_request_has_more_lists_than_the_scan_counts() {
-        fn lists(kind: &Message, depth: u32) -> usize {
-            let inner = kind.0.iter().filter_map(|field| match field.kind {
-                Kind::Message(inner) if depth > 0 => Some(lists(inner, depth - 1)),
+        fn lists(kind: &MessageDescriptor, depth: u32) -> usize {
+            let inner = kind.fields().filter_map(|field| match field.kind() {
+                Kind::Message(inner) if depth > 0 => Some(lists(&inner, depth - 1)),
                 _ => None,
             });
-            inner.fold(kind.0.iter().filter(|field| field.repeated).count(), usize::max)
+            inner.fold(kind.fields().filter(FieldDescriptor::is_list).count(), usize::max)
         }
-        assert_eq!(METHODS.iter().map(|method| lists(method.input, 4)).max(), Some(LISTS_MAX));
+        assert_eq!(METHODS.iter().map(|method| lists(&method.input, 4)).max(), Some(LISTS_MAX));
     }
 }

@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn every_method_of_the_protocol_has_a_handler_of_its_kind() {
-        for method in METHODS {
+        for method in METHODS.iter() {
             let streams = handler(method.path).map(|handler| match handler {
                 Handler::Unary(_) => (false, false),
                 Handler::ServerStream(_) => (false, true),

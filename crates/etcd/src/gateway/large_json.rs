@@ -1,25 +1,25 @@
 //! Converts a large message to JSON while its bytes arrive.
 //!
-//! The text is that of `to_json`. Only a field that is not a message, such as a value, is buffered
-//! whole.
+//! The text is that of [`json::write`], which gets one field at a time. Only a field that is not a
+//! message, such as a value, is buffered whole.
 
 use std::ops::ControlFlow;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::{StreamExt as _, stream};
 use http_body_util::BodyExt as _;
-use mainstay_etcd_protocol::schema::{Field, Kind, Message};
 use prost::encoding::{WireType, decode_key, decode_varint};
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use tonic::{Code, Status, body::Body};
 
-use super::to_json::append_value;
+use super::json;
 use crate::frames::{HEAD_BYTES, streamed};
 
 /// The most bytes of a field's key and length.
 const FIELD_HEAD_BYTES_MAX: usize = 15;
 
 /// Converts the body of a unary call. After an error the JSON is incomplete and the body fails.
-pub(super) fn converted(body: Body, output: &'static Message) -> Body {
+pub(super) fn converted(body: Body, output: &MessageDescriptor) -> Body {
     let start = (body, Converter::new(output));
     let parts = stream::try_unfold(start, |(mut body, mut converter)| async move {
         let frame = body.frame().await.ok_or_else(unreadable)??;
@@ -45,22 +45,22 @@ fn unreadable() -> Status {
 /// Converts one gRPC frame.
 struct Converter {
     /// The kind of the outermost message, until the head of the frame has arrived.
-    output: Option<&'static Message>,
+    output: Option<MessageDescriptor>,
     /// The messages that have begun, the outermost first.
     open: Vec<OpenMessage>,
     unread: BytesMut,
 }
 
 struct OpenMessage {
-    kind: &'static Message,
+    kind: MessageDescriptor,
     /// Its bytes after the field that is being converted.
     left: usize,
-    last: Option<&'static Field>,
+    last: Option<FieldDescriptor>,
 }
 
 impl Converter {
-    fn new(output: &'static Message) -> Self {
-        Self { output: Some(output), open: Vec::new(), unread: BytesMut::new() }
+    fn new(output: &MessageDescriptor) -> Self {
+        Self { output: Some(output.clone()), open: Vec::new(), unread: BytesMut::new() }
     }
 
     fn is_complete(&self) -> bool {
@@ -68,58 +68,60 @@ impl Converter {
     }
 
     /// The JSON that `chunk` completes; `None` if the message does not match its schema.
-    fn push(&mut self, chunk: &[u8]) -> Option<String> {
+    fn push(&mut self, chunk: &[u8]) -> Option<Vec<u8>> {
         self.unread.extend_from_slice(chunk);
-        let mut json = String::with_capacity(self.unread.len() * 3 / 2);
+        let mut json = Vec::with_capacity(self.unread.len() * 3 / 2);
         if self.unread.len() >= HEAD_BYTES
             && let Some(kind) = self.output.take()
         {
             self.unread.advance(1);
             let left = usize::try_from(self.unread.get_u32()).ok()?;
             self.open.push(OpenMessage { kind, left, last: None });
-            json.push('{');
+            json.push(b'{');
         }
         while self.step(&mut json)?.is_continue() {}
         Some(json)
     }
 
     /// Converts a field, or begins or ends a message; breaks if that needs more bytes.
-    fn step(&mut self, json: &mut String) -> Option<ControlFlow<()>> {
-        let end = |field: &Field| if field.repeated { "]" } else { "" };
+    fn step(&mut self, json: &mut Vec<u8>) -> Option<ControlFlow<()>> {
+        let end = |field: FieldDescriptor| field.is_list().then_some(b']');
         let Some(message) = self.open.last_mut() else { return Some(ControlFlow::Break(())) };
         if message.left == 0 {
-            json.extend([message.last.map_or("", end), "}"]);
+            json.extend(message.last.take().and_then(end));
+            json.push(b'}');
             self.open.pop();
             return Some(ControlFlow::Continue(()));
         }
         if self.unread.len() < message.left.min(FIELD_HEAD_BYTES_MAX) {
             return Some(ControlFlow::Break(()));
         }
-        let mut value = &self.unread[..];
-        let (number, wire_type) = decode_key(&mut value).ok()?;
-        let field = message.kind.0.iter().find(|field| field.number == number)?;
-        let mut content = value;
+        let mut content = &self.unread[..];
+        let (number, wire_type) = decode_key(&mut content).ok()?;
+        let field = message.kind.get_field(number)?;
         let announced = decode_varint(&mut content).ok()?;
         let length = if wire_type == WireType::LengthDelimited { announced } else { 0 };
         let (head, length) = (self.unread.len() - content.len(), usize::try_from(length).ok()?);
-        if !matches!(field.kind, Kind::Message(_)) && content.len() < length {
+        if !matches!(field.kind(), Kind::Message(_)) && content.len() < length {
             return Some(ControlFlow::Break(()));
         }
         message.left = message.left.checked_sub(head)?.checked_sub(length)?;
-        match message.last.replace(field) {
-            Some(last) if last.number == number => json.push(','),
-            other => {
-                json.extend(other.into_iter().flat_map(|last| [end(last), ","]));
-                json.extend(["\"", field.name, if field.repeated { "\":[" } else { "\":" }]);
-            }
+        let name = format!("\"{}\":{}", field.name(), if field.is_list() { "[" } else { "" });
+        match message.last.replace(field.clone()) {
+            Some(last) if last == field => json.push(b','),
+            Some(last) => json.extend(end(last).into_iter().chain([b',']).chain(name.bytes())),
+            None => json.extend(name.bytes()),
         }
-        if let Kind::Message(kind) = field.kind {
-            json.push('{');
+        if let Kind::Message(kind) = field.kind() {
+            json.push(b'{');
             self.open.push(OpenMessage { kind, left: length, last: None });
             self.unread.advance(head);
         } else {
-            append_value(field.kind, &mut value, json)?;
-            self.unread.advance(head + length);
+            // Written as a message with only this field, of which the value is kept.
+            let mut alone = Vec::with_capacity(length * 3 / 2 + 64);
+            json::write(&message.kind, self.unread.split_to(head + length).freeze(), &mut alone)?;
+            let closing = 1 + usize::from(field.is_list());
+            json.extend(alone.get(1 + name.len()..alone.len() - closing)?);
         }
         Some(ControlFlow::Continue(()))
     }
@@ -134,13 +136,10 @@ mod tests {
     use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
 
     use super::*;
-    use crate::{
-        frames::framed,
-        gateway::{calls, to_json},
-    };
+    use crate::{frames::framed, gateway::calls};
 
-    fn txn_response() -> &'static Message {
-        calls::method("/v3/kv/txn").expect("exists").output
+    fn txn_response() -> &'static MessageDescriptor {
+        &calls::method("/v3/kv/txn").expect("exists").output
     }
 
     proptest! {
@@ -161,12 +160,12 @@ mod tests {
                 ResponseOp { response: Some(response_op::Response::ResponseRange(range)) }
             });
             let response = TxnResponse { header, succeeded: true, responses: responses.collect() };
-            let (frame, mut whole) = (framed(&response).expect("is small"), String::new());
-            to_json::append(txn_response(), &frame[HEAD_BYTES..], &mut whole).expect("matches");
+            let (frame, mut whole) = (framed(&response).expect("is small"), Vec::new());
+            json::write(txn_response(), &frame[HEAD_BYTES..], &mut whole).expect("matches");
             let mut converter = Converter::new(txn_response());
-            let json: Option<String> =
+            let json: Option<Vec<_>> =
                 frame.chunks(chunk_bytes).map(|chunk| converter.push(chunk)).collect();
-            prop_assert_eq!(json, Some(whole));
+            prop_assert_eq!(json.map(|parts| parts.concat()), Some(whole));
             prop_assert!(converter.is_complete());
         }
 

@@ -10,11 +10,11 @@ use mainstay_service::request_limits::JsonScan;
 use mainstay_world::{Instant, timeout};
 use tonic::{Status, body::Body};
 
-use super::from_json;
+use super::json;
 use crate::{
     arriving::{MESSAGE_MAX, Share},
     error,
-    frames::frame_for,
+    frames::framed,
     limits::Limits,
 };
 
@@ -35,7 +35,7 @@ impl Requests {
     /// Reads the message of a call that takes one; an empty body is a message without fields. As in
     /// etcd, what follows the document is ignored.
     pub(crate) async fn only(mut self) -> Result<Bytes, Status> {
-        let Some(message) = self.next().await? else { return frame(&[]) };
+        let Some(message) = self.next().await? else { return framed(&()) };
         let mut left = self.document_bytes_max();
         while self.fill().await? {
             left = left.checked_sub(self.unread.len()).ok_or_else(error::request_too_large)?;
@@ -111,15 +111,8 @@ impl Requests {
     }
 
     fn convert(&self, document: Vec<u8>) -> Result<Bytes, Status> {
-        let mut json = serde_json::Deserializer::from_slice(&document);
-        let message = from_json::encode(self.limits.input, &mut json);
+        let message = json::read(self.limits.input, &document);
         drop(document);
-        frame(&message.map_err(Status::invalid_argument)?)
+        framed(&message.map_err(Status::invalid_argument)?)
     }
-}
-
-fn frame(message: &[u8]) -> Result<Bytes, Status> {
-    let mut frame = frame_for(message.len())?;
-    frame.extend_from_slice(message);
-    Ok(frame.into())
 }

@@ -1,49 +1,27 @@
-//! Tests of the conversion between JSON and messages, by examples and against prost-reflect.
+//! Tests of the conversion between JSON and messages.
 
 use bytes::Bytes;
-use mainstay_etcd_protocol::{
-    FILE_DESCRIPTOR_SET, etcdserverpb as proto,
-    schema::{Kind, METHODS, Message},
-};
-use proptest::{
-    prelude::*,
-    sample::select,
-    test_runner::{Config, RngSeed, TestRunner},
-};
-use prost::Message as _;
-use prost_reflect::{
-    DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions,
-};
-use serde_json::{Value, json};
+use mainstay_etcd_protocol::{etcdserverpb as proto, schema::METHODS};
+use proptest::{prelude::*, test_runner::RngSeed};
+use prost_reflect::{Kind, MessageDescriptor};
+use serde_json::json;
 
-use super::{from_json, to_json};
+use super::json;
 
-/// The messages of all methods but those of the health service, in both descriptions.
-fn messages() -> Vec<(&'static Message, MessageDescriptor)> {
-    let pool = DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("is generated");
-    let described = pool.services().flat_map(|service| service.methods().collect::<Vec<_>>());
-    METHODS
-        .iter()
-        .zip(described)
-        .filter(|(ours, _theirs)| !ours.service().ends_with("Health"))
-        .flat_map(|(ours, theirs)| [(ours.input, theirs.input()), (ours.output, theirs.output())])
-        .collect()
-}
-
-fn kind(name: &str) -> &'static Message {
-    messages().into_iter().find(|(_ours, theirs)| theirs.name() == name).expect("is there").0
+fn kind(name: &str) -> &'static MessageDescriptor {
+    let mut kinds = METHODS.iter().flat_map(|method| [&method.input, &method.output]);
+    kinds.find(|kind| kind.name() == name).expect("is there")
 }
 
 fn write(name: &str, message: &impl prost::Message) -> String {
-    let mut json = String::new();
-    to_json::append(kind(name), &message.encode_to_vec(), &mut json).expect("is written");
-    json
+    let mut text = Vec::new();
+    json::write(kind(name), &message.encode_to_vec()[..], &mut text).expect("is written");
+    String::from_utf8(text).expect("is text")
 }
 
-fn read<M: prost::Message + Default>(name: &str, json: &str) -> M {
-    let json: Value = serde_json::from_str(json).expect("is JSON");
-    let message = from_json::encode(kind(name), &json).expect("is read");
-    M::decode(&message[..]).expect("is such a message")
+fn read<M: prost::Message + Default>(name: &str, text: &str) -> M {
+    let message = json::read(kind(name), text.as_bytes()).expect("is read");
+    message.transcode_to().expect("is such a message")
 }
 
 #[test]
@@ -92,6 +70,9 @@ fn base64_may_have_line_ends_and_text_keeps_them() {
     assert_eq!((&put.key[..], &put.value[..]), (&b"k"[..], &b"hello"[..]));
     let user: proto::AuthUserAddRequest = read("AuthUserAddRequest", r#"{"name":"a\nb"}"#);
     assert_eq!(user.name, "a\nb");
+    let json = r#"{"perm":{"key":"aw==\n"},"name":"a\n\":\\n"}"#;
+    let grant: proto::AuthRoleGrantPermissionRequest = read("AuthRoleGrantPermissionRequest", json);
+    assert_eq!((&grant.name[..], &grant.perm.expect("is given").key[..]), ("a\n\":\\n", &b"k"[..]));
 }
 
 #[test]
@@ -116,78 +97,45 @@ fn both_spellings_of_field_names_are_read_and_unknown_ones_are_ignored() {
 
 #[test]
 fn an_error_names_the_field_and_not_its_value() {
-    let json = json!({ "success": [{ "request_put": { "value": "a secret!" } }] });
-    let refused = from_json::encode(kind("TxnRequest"), &json);
-    assert_eq!(refused, Err("success: request_put: value: invalid base64".to_owned()));
-}
-
-/// Documents for a message, most of them valid.
-fn documents(message: &'static Message, depth: u32) -> BoxedStrategy<Value> {
-    let fields = message.0.iter().filter(|_field| depth > 0).map(|field| {
-        let mut value = values(field.kind, depth - 1);
-        if field.repeated {
-            value = prop::collection::vec(value, 0..3).prop_map(Value::Array).boxed();
-        }
-        let odd = vec![
-            json!(null),
-            json!(-1),
-            json!(1.5),
-            json!(1e30),
-            json!("x"),
-            json!([null]),
-            json!({}),
-        ];
-        let value = prop_oneof![20 => value, 1 => select(odd)];
-        let name = select(vec![field.name.to_owned(), field.json_name.to_owned()]);
-        prop::option::weighted(if field.oneof.is_some() { 0.2 } else { 0.6 }, (name, value))
-    });
-    let object = |fields: Vec<_>| Value::Object(fields.into_iter().flatten().collect());
-    fields.collect::<Vec<_>>().prop_map(object).boxed()
-}
-
-fn values(kind: Kind, depth: u32) -> BoxedStrategy<Value> {
-    let spellings = |number: Value| vec![json!(number.to_string()), number, json!(0), json!(3.0)];
-    let choices = match kind {
-        Kind::Message(message) => return documents(message, depth),
-        Kind::String => return "(?s).{0,8}".prop_map(Value::String).boxed(),
-        Kind::Bytes => {
-            let base64 = "([a-z+/]{4}|[A-Z_-]{4})?(YR|YQ==|YWI=?)?";
-            return base64.prop_map(Value::String).boxed();
-        }
-        Kind::Bool => vec![json!(true), json!(false)],
-        Kind::Uint32 => spellings(json!(u32::MAX)),
-        Kind::Uint64 => spellings(json!(u64::MAX)),
-        Kind::Int64 => spellings(json!(i64::MIN)),
-        Kind::Enum(all) => all.iter().flat_map(|(name, of)| [json!(name), json!(of)]).collect(),
+    let refusal = |name, document: serde_json::Value| {
+        json::read(kind(name), document.to_string().as_bytes()).expect_err("is refused")
     };
-    select(choices).boxed()
+    let put = json!({ "success": [{ "request_put": { "value": "a secret!" } }] });
+    assert_eq!(refusal("TxnRequest", put), "success[0].request_put.value: invalid base64");
+    let login = json!({ "password": 1234 });
+    assert_eq!(refusal("AuthenticateRequest", login), "password: expected a string");
 }
 
 #[test]
-fn every_message_is_read_refused_and_written_as_by_prost_reflect() {
-    let reading = DeserializeOptions::new().deny_unknown_fields(false);
-    let writing = SerializeOptions::new().use_proto_field_name(true);
-    for (ours, theirs) in messages() {
-        let config =
-            Config { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() };
-        let compared = TestRunner::new(config).run(&documents(ours, 4), |json| {
-            let wanted = DynamicMessage::deserialize_with_options(theirs.clone(), &json, &reading);
-            let read = from_json::encode(ours, &json).map(|wire| {
-                DynamicMessage::decode(theirs.clone(), &wire[..]).expect("is such a message")
-            });
-            let wire = read.ok().map(|read| read.encode_to_vec());
-            prop_assert_eq!(&wire, &wanted.as_ref().ok().map(DynamicMessage::encode_to_vec));
-            if let (Ok(wanted), Some(wire)) = (wanted, wire)
-                && theirs.name().ends_with("Response")
-            {
-                let (mut written, mut text) =
-                    (String::new(), serde_json::Serializer::new(Vec::new()));
-                wanted.serialize_with_options(&mut text, &writing)?;
-                prop_assert!(to_json::append(ours, &wire, &mut written).is_some());
-                prop_assert_eq!(written, String::from_utf8(text.into_inner())?);
-            }
-            Ok(())
-        });
-        assert_eq!(compared, Ok(()), "{}", theirs.name());
+fn no_nested_message_of_a_request_has_a_text_field() {
+    fn has_text(kind: &MessageDescriptor, depth: u32) -> bool {
+        kind.fields().any(|field| match field.kind() {
+            Kind::Message(inner) => depth < 4 && has_text(&inner, depth + 1),
+            other => depth > 0 && other == Kind::String,
+        })
+    }
+    assert!(!METHODS.iter().any(|method| has_text(&method.input, 0)));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn a_name_is_read_unchanged_beside_wrapped_base64(name in r#"[n\n\r\\":u0a]{0,12}"#) {
+        let document = json!({ "name": name, "perm": { "key": "a\r\nw==\n" } }).to_string();
+        let grant: proto::AuthRoleGrantPermissionRequest =
+            read("AuthRoleGrantPermissionRequest", &document);
+        prop_assert_eq!(grant.name, name);
+        prop_assert_eq!(grant.perm.map(|perm| perm.key), Some(Bytes::from_static(b"k")));
+    }
+
+    #[test]
+    fn a_malformed_document_is_refused_without_a_panic(rest in r#"[n\\":{\[u0a]{0,16}"#) {
+        let document = format!("{{{rest}");
+        prop_assert!(json::read(kind("PutRequest"), document.as_bytes()).is_err());
     }
 }

@@ -3,8 +3,6 @@
 //! The generated code is committed, so that a build of Mainstay needs neither a protobuf compiler
 //! nor code generators. The test below fails if the files and the code differ.
 
-mod schema;
-
 use std::{error::Error, fs, path::Path, process::ExitCode};
 
 /// The files to compile. All others are imported by these.
@@ -39,13 +37,12 @@ fn protocol() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../crates/etcd-protocol"))
 }
 
-/// Writes the descriptors, the tables of the schema, and a module for each package, into `folder`.
+/// Writes the descriptors and a module for each package into `folder`.
 fn generate(folder: &Path) -> Result<(), Box<dyn Error>> {
     fs::create_dir_all(folder)?;
     let mut compiler = protox::Compiler::new([protocol().join("proto")])?;
     compiler.include_imports(true).open_files(FILES)?;
     fs::write(folder.join("descriptors.bin"), compiler.encode_file_descriptor_set())?;
-    fs::write(folder.join("tables.rs"), schema::tables(&compiler.descriptor_pool()))?;
     // Only the Rust code needs the comments, not the descriptors.
     compiler.include_source_info(true);
     tonic_prost_build::configure()
