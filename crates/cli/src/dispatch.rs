@@ -24,7 +24,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Dev(dev) => on_one_thread(dev::run(dev, cluster.credentials()?)),
         Command::Serve(serve) => serve::run(*serve),
         Command::Completion(completion) => completion::run(&completion, command_line()),
-        Command::Config(config) => config::run(&config, &command_line()),
+        Command::Config(config) => config::run(&config),
         Command::Man(man) => man::run(&man, command_line()),
         Command::Recover(recover) => on_one_thread(recover::run(recover, &cluster)),
         Command::Restore(restore) => on_all_cores(restore::run(restore, cluster.output)),

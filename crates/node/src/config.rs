@@ -13,14 +13,17 @@
 
 mod addresses;
 mod archive;
+mod choices;
 mod error;
 mod file;
+mod group;
 mod log_filter;
 mod options;
 mod protection;
 mod reliability;
 mod security;
 mod sites;
+mod sources;
 
 use std::{
     path::{Path, PathBuf},
@@ -36,11 +39,15 @@ use addresses::{client_url, host_and_port, is_everywhere, peer};
 use log_filter::log_filter;
 
 pub use archive::ArchiveConfig;
+pub use choices::{
+    AuditDetail, CertAuth, LogFormat, MetricsAccess, Profile, RuntimeKind, TlsMode, UnknownChoice,
+};
 pub use error::ConfigError;
-pub use options::{AuditDetail, LogFormat, Options, Profile, RuntimeKind, UnknownChoice};
+pub use options::Options;
 pub use reliability::ReliabilityOptions;
-pub use security::{CertAuth, MetricsAccess, Security, SecurityOptions, TlsMode, TlsOptions};
+pub use security::{Security, SecurityOptions, TlsOptions};
 pub use sites::SitesConfig;
+pub use sources::OptionFlags;
 
 /// The default address for clients.
 pub const CLIENT_ADDR_DEFAULT: &str = "127.0.0.1:2379";
@@ -372,5 +379,7 @@ pub(crate) fn check_name(option: &'static str, name: &str) -> Result<(), ConfigE
     Ok(())
 }
 
+#[cfg(test)]
+mod docs_tests;
 #[cfg(test)]
 mod tests;

@@ -34,9 +34,10 @@ mod tls;
 
 pub use config::{
     ArchiveConfig, AuditDetail, AuditLog, CLIENT_ADDR_DEFAULT, CertAuth, Config, ConfigError,
-    JOIN_TIMEOUT_DEFAULT, LogFormat, MetricsAccess, Options, PEER_ADDR_DEFAULT, Percent, Profile,
-    ReliabilityConfig, ReliabilityOptions, RuntimeKind, Security, SecurityOptions, SitesConfig,
-    TlsMode, TlsOptions, UnknownChoice, WATCH_PROGRESS_INTERVAL_DEFAULT,
+    JOIN_TIMEOUT_DEFAULT, LogFormat, MetricsAccess, OptionFlags, Options, PEER_ADDR_DEFAULT,
+    Percent, Profile, ReliabilityConfig, ReliabilityOptions, RuntimeKind, Security,
+    SecurityOptions, SitesConfig, TlsMode, TlsOptions, UnknownChoice,
+    WATCH_PROGRESS_INTERVAL_DEFAULT,
 };
 pub use examination::{Examination, ExaminationError};
 pub use joining::JoinError;

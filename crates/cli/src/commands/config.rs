@@ -28,11 +28,11 @@ enum ConfigCommand {
     },
 }
 
-pub(crate) fn run(arguments: &ConfigArguments, all: &clap::Command) -> anyhow::Result<Exit> {
+pub(crate) fn run(arguments: &ConfigArguments) -> anyhow::Result<Exit> {
     match &arguments.command {
         ConfigCommand::Init => {
             let mut screen = Screen::new();
-            screen.write_all(template(all).as_bytes())?;
+            screen.write_all(template().as_bytes())?;
             screen.finish()?;
         }
         ConfigCommand::Check { file } => {
@@ -65,16 +65,13 @@ const EXAMPLES: [(&str, &str); 6] = [
 ];
 
 /// All options with the help of their flags. Those without an example are commented out.
-fn template(all: &clap::Command) -> String {
-    let serve = all.find_subcommand("serve").expect("the command exists");
+fn template() -> String {
     let mut text = String::from(
         "# A node of Mainstay: mainstay serve --config FILE\n# The other nodes have another name, \
          data_dir and addresses, and the same bootstrap.\n",
     );
-    for name in Options::NAMES {
-        let flag = name.replace('_', "-");
-        let argument = serve.get_arguments().find(|argument| argument.get_long() == Some(&flag));
-        let help = argument.and_then(clap::Arg::get_help).map(ToString::to_string);
+    for flag in Options::declared() {
+        let (name, help) = (flag.get_id().as_str(), flag.get_help().map(ToString::to_string));
         text.push_str(&format!("\n# {}\n", help.unwrap_or_default()));
         match EXAMPLES.iter().find(|(example, _value)| *example == name) {
             Some((_name, value)) => text.push_str(&format!("{name} = {value}\n")),
@@ -90,8 +87,8 @@ mod tests {
 
     #[test]
     fn the_template_is_a_valid_file_with_every_option() {
-        let text = template(&crate::arguments::command_line());
-        for name in Options::NAMES {
+        let text = template();
+        for name in Options::declared().map(clap::Arg::get_id) {
             assert!(
                 text.contains(&format!("\n{name} =")) || text.contains(&format!("\n#{name} ="))
             );

@@ -19,7 +19,7 @@ pub enum ConfigError {
         #[source]
         source: std::io::Error,
     },
-    /// The file is not valid TOML.
+    /// The file is not valid TOML, or has a value that its option does not accept.
     #[error("{}, line {line}, column {column}: {message}", path.display())]
     Syntax {
         /// The file.

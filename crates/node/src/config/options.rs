@@ -1,174 +1,194 @@
-//! The options of a node from one source: flags, environment or file.
+//! The options of a node, each declared once.
 //!
-//! A new option is added here, in `file.rs` (its key) and in `Config`. Flags are defined by the
-//! program that parses the command line, and must have the same names.
+//! A field declares a flag, an environment variable and a key of the file, all with its name. Its
+//! doc comment is the help and the row in `docs/configuration.md`: a summary that ends with the
+//! default, then details in a second paragraph. To add an option, add the field, use it in
+//! `Config::resolve`, and run the tests of this crate with `UPDATE_DOCS=1`.
 
-use std::{
-    path::{Path, PathBuf},
-    str::FromStr,
+use std::path::{Path, PathBuf};
+
+use super::{
+    AuditDetail, LogFormat, Profile, ReliabilityOptions, RuntimeKind, SecurityOptions,
+    group::{Merge as _, option_group},
 };
 
-use super::{ConfigError, ReliabilityOptions, SecurityOptions};
-
-/// The prefix of all environment variables.
-pub(super) const ENVIRONMENT_PREFIX: &str = "MAINSTAY_";
-
-/// The options from one source. `None` means that the source does not set the option.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Options {
-    /// The name of this node.
-    pub name: Option<String>,
-    /// The data folder.
-    pub data_dir: Option<PathBuf>,
-    /// The address to listen on for clients, `host:port`.
-    pub client_addr: Option<String>,
-    /// The address to listen on for peers, `host:port`.
-    pub peer_addr: Option<String>,
-    /// The URLs at which clients reach this node, `http://host:port`.
-    pub advertise_client_urls: Option<Vec<String>>,
-    /// The address at which peers reach this node, `host:port`.
-    pub advertise_peer_addr: Option<String>,
-    /// `NAME=PEER` for every node of a new cluster; the list is the same on each node.
-    pub bootstrap: Option<Vec<String>>,
-    /// The client URL of a member of the cluster to join.
-    pub join: Option<String>,
-    /// How long to retry joining a cluster, in milliseconds.
-    pub join_timeout_ms: Option<u64>,
-    /// A file with the user that may add this node, `NAME:PASSWORD`.
-    pub join_user_file: Option<PathBuf>,
-    /// The failure zone.
-    pub zone: Option<String>,
-    /// The site.
-    pub site: Option<String>,
-    /// The profile that determines the initial timings of a new cluster.
-    pub profile: Option<Profile>,
-    /// The initial quota of a new cluster in bytes.
-    pub quota_bytes: Option<u64>,
-    /// The interval of progress notifications to watchers of the etcd API that request them, in
-    /// milliseconds.
-    pub watch_progress_interval_ms: Option<u64>,
-    /// Where the cluster's archive is: a folder or the URL of an object store.
-    pub archive: Option<String>,
-    /// For how many days every point can be restored from the archive.
-    pub archive_days: Option<u64>,
-    /// For how many days the archive keeps one base a day.
-    pub archive_daily_days: Option<u64>,
-    /// The bytes of log that are kept while they cannot be archived.
-    pub archive_log_bytes: Option<u64>,
-    /// The time between two segments of the archive, in milliseconds.
-    pub archive_interval_ms: Option<u64>,
-    /// When to test restores from the archive, in cron's syntax, or `off`.
-    pub archive_drills: Option<String>,
-    /// The file with the keys that encrypt the archive.
-    pub archive_key_file: Option<PathBuf>,
-    /// When a write is acknowledged: before, bounded or after it is archived.
-    pub archive_ack: Option<String>,
-    /// The archive of the primary whose standby a new cluster becomes.
-    pub standby_of: Option<String>,
-    /// The id of the primary's cluster, if several clusters use that archive.
-    pub standby_cluster: Option<String>,
-    /// The URLs of the witness, which decides which site may write.
-    pub witness: Option<Vec<String>>,
-    /// A file with NAME:PASSWORD of a user of the witness.
-    pub witness_user_file: Option<PathBuf>,
-    /// Whether a standby takes over by itself: off, observe or on.
-    pub failover: Option<String>,
-    /// The time to live of the primary's permit, in milliseconds.
-    pub permit_ttl_ms: Option<u64>,
-    /// When to switch over and back, in cron's syntax and UTC.
-    pub switchover_drills: Option<String>,
-    /// The log filter.
-    pub log: Option<String>,
-    /// The format of log lines.
-    pub log_format: Option<LogFormat>,
-    /// Where to write the audit log: `stdout` or a file.
-    pub audit_log: Option<String>,
-    /// What the audit log contains.
-    pub audit_detail: Option<AuditDetail>,
-    /// The tokio scheduler.
-    pub runtime: Option<RuntimeKind>,
-    /// TLS and browsers.
-    pub security: SecurityOptions,
-    /// Limits against overload, `KEY=VALUE` each.
-    pub protection: Option<Vec<String>>,
-    /// Health checks, objectives, circuit breakers, webhooks and traces.
-    pub reliability: ReliabilityOptions,
+option_group! {
+    /// The options from one source. `None` means that the source does not set the option.
+    pub struct Options {
+        /// The name of this node, unique among the members [default: node]
+        ///
+        /// It has 1 to 64 letters, digits, dashes, dots and underscores.
+        #[arg(long)]
+        pub name: Option<String>,
+        /// The data directory [default: NAME.mainstay]
+        ///
+        /// It is created if missing, and used by one process at a time. `~` is refused, because
+        /// only a shell expands it.
+        #[arg(long, value_name = "DIR")]
+        pub data_dir: Option<PathBuf>,
+        /// Where to listen for clients; port 0 picks a free one [default: 127.0.0.1:2379]
+        #[arg(long, value_name = "HOST:PORT")]
+        pub client_addr: Option<String>,
+        /// Where to listen for peers [default: 127.0.0.1:2380]
+        #[arg(long, value_name = "HOST:PORT")]
+        pub peer_addr: Option<String>,
+        /// The URLs at which clients reach this node [default: the client address]
+        ///
+        /// Each is `http://host:port` or `https://host:port`; the default has `https` where TLS is
+        /// required. Required if the node listens on every address (`0.0.0.0`).
+        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+        pub advertise_client_urls: Option<Vec<String>>,
+        /// Where peers dial this node [default: its entry in bootstrap, else the peer address]
+        ///
+        /// Required if the node listens on every address and is not in `bootstrap`.
+        #[arg(long, value_name = "HOST:PORT")]
+        pub advertise_peer_addr: Option<String>,
+        /// Create a cluster of these nodes; every node gets the same list, in any order
+        ///
+        /// Ignored if the data directory already belongs to a cluster; with `join`, also if those
+        /// of the founders do. See docs/membership.md#nodes-that-all-have-the-same-options.
+        #[arg(long, value_name = "NAME=PEER,...", value_delimiter = ',')]
+        pub bootstrap: Option<Vec<String>>,
+        /// Join the cluster of the node that serves clients here
+        ///
+        /// Ignored if the data directory already belongs to a cluster; with `bootstrap`, also if
+        /// the cluster does not exist yet. See docs/membership.md#adding-a-node.
+        #[arg(long, value_name = "URL")]
+        pub join: Option<String>,
+        /// How long to retry joining, at most a day [default: 60000]
+        ///
+        /// See docs/membership.md#when-it-cannot-join.
+        #[arg(long, value_name = "MS")]
+        pub join_timeout_ms: Option<u64>,
+        /// A file with `NAME:PASSWORD` of a user with role `root`, to join with authentication
+        #[arg(long, value_name = "FILE")]
+        pub join_user_file: Option<PathBuf>,
+        /// The failure zone of this node, shown in `GET /v1/cluster`
+        #[arg(long)]
+        pub zone: Option<String>,
+        /// The site of this node, shown in `GET /v1/cluster`
+        #[arg(long)]
+        pub site: Option<String>,
+        /// The initial timings of a cluster that this node creates: `lan` or `wan` [default: lan]
+        ///
+        /// `lan` has heartbeats every 50 ms and a leader lease of 300 ms, `wan` 250 and 1,500 ms.
+        #[arg(long)]
+        pub profile: Option<Profile>,
+        /// The initial quota of a cluster that this node creates [default: a quarter of memory or
+        /// disk, at most 8 GiB]
+        ///
+        /// It counts logical bytes, and is at least 16777216. See
+        /// docs/configuration.md#the-default-quota.
+        #[arg(long, value_name = "BYTES")]
+        pub quota_bytes: Option<u64>,
+        /// The interval of progress notifications to watches of the etcd API [default: 600000]
+        ///
+        /// At least 100; for watches with `progress_notify`. It is etcd's
+        /// `--watch-progress-notify-interval`.
+        #[arg(long, value_name = "MS")]
+        pub watch_progress_interval_ms: Option<u64>,
+        /// Where to archive every change: a directory, `s3://BUCKET/PATH`, `gs://...` or `az://...`
+        ///
+        /// The same on every node. See docs/backup.md.
+        #[arg(long, value_name = "URL")]
+        pub archive: Option<String>,
+        /// For how many days every point can be restored from the archive [default: 7]
+        #[arg(long, value_name = "DAYS")]
+        pub archive_days: Option<u64>,
+        /// For how many days the archive keeps one base a day [default: 30]
+        #[arg(long, value_name = "DAYS")]
+        pub archive_daily_days: Option<u64>,
+        /// How much log to keep while it cannot be archived, at least 67108864
+        /// [default: 4294967296]
+        #[arg(long, value_name = "BYTES")]
+        pub archive_log_bytes: Option<u64>,
+        /// When to test restores from the archive, in cron's syntax and UTC [default: 0 3 * * *]
+        ///
+        /// With `off`, only on request. See docs/backup.md#drills.
+        #[arg(long, value_name = "CRON")]
+        pub archive_drills: Option<String>,
+        /// Encrypt the archive with the keys in this file, which `mainstay backup key new` makes
+        ///
+        /// The same on every node of every site. See docs/security.md#encrypted-backups.
+        #[arg(long, value_name = "FILE")]
+        pub archive_key_file: Option<PathBuf>,
+        /// The time between two segments of the archive, each of which is a request [default: 1000]
+        ///
+        /// 100 to 300000, and at most 2000 with `witness` or `archive_ack = bounded`. See
+        /// docs/backup.md#costs.
+        #[arg(long, value_name = "MS")]
+        pub archive_interval_ms: Option<u64>,
+        /// When a write is acknowledged: `before`, `bounded` or `after` it is archived
+        /// [default: before]
+        ///
+        /// See docs/sites.md#how-much-can-be-lost.
+        #[arg(long, value_name = "WHEN")]
+        pub archive_ack: Option<String>,
+        /// The archive of the primary whose standby a new cluster becomes
+        ///
+        /// See docs/sites.md#a-standby.
+        #[arg(long, value_name = "URL")]
+        pub standby_of: Option<String>,
+        /// The id of the primary's cluster, if several use that archive [default: the only one]
+        #[arg(long, value_name = "ID")]
+        pub standby_cluster: Option<String>,
+        /// The client URLs of the witness, which decides which site may write
+        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+        pub witness: Option<Vec<String>>,
+        /// A file with `NAME:PASSWORD` of a user of the witness
+        #[arg(long, value_name = "FILE")]
+        pub witness_user_file: Option<PathBuf>,
+        /// Whether a standby takes over by itself: `off`, `observe` or `on` [default: observe]
+        #[arg(long, value_name = "MODE")]
+        pub failover: Option<String>,
+        /// How long the standby waits for a silent primary, 3000 to 20000 [default: 10000]
+        ///
+        /// See docs/sites.md#a-shorter-failover.
+        #[arg(long, value_name = "MS")]
+        pub permit_ttl_ms: Option<u64>,
+        /// When to switch over and back, in cron's syntax and UTC [default: off]
+        #[arg(long, value_name = "CRON")]
+        pub switchover_drills: Option<String>,
+        /// The log level: `off`, `error`, `warn`, `info` or `debug` [default: info]
+        ///
+        /// `trace` means `debug`. A crate can have its own level, as in `info,mainstay_node=debug`.
+        #[arg(long, value_name = "FILTER")]
+        pub log: Option<String>,
+        /// The format of the log: `text`, or `json` with one object per line [default: text]
+        #[arg(long, value_name = "FORM")]
+        pub log_format: Option<LogFormat>,
+        /// Where to write who did what: `stdout` or a file
+        ///
+        /// See docs/security.md#audit-log.
+        #[arg(long, value_name = "FILE")]
+        pub audit_log: Option<String>,
+        /// What the audit log contains: `administration`, or all `writes`, too
+        /// [default: administration]
+        #[arg(long, value_name = "DETAIL")]
+        pub audit_detail: Option<AuditDetail>,
+        /// The scheduler: `current_thread` or `multi_thread` [default: current_thread]
+        ///
+        /// The first runs everything but disk I/O on one thread, which is best on small machines;
+        /// the second has one worker thread per core. See
+        /// docs/configuration.md#builds-with-tokio_unstable.
+        #[arg(long, value_name = "KIND")]
+        pub runtime: Option<RuntimeKind>,
+        /// Limits against overload, as in `client_rate=1000` [default: each key has its own]
+        ///
+        /// In the file also a table `[protection]` at its end. Sources are merged key by key. See
+        /// docs/protection.md.
+        #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',')]
+        pub protection: Option<Vec<String>>,
+        /// Health checks, objectives, circuit breakers, webhooks and traces.
+        #[command(flatten)]
+        pub reliability: ReliabilityOptions,
+        /// TLS and browsers.
+        #[command(flatten)]
+        pub security: SecurityOptions,
+    }
 }
 
 impl Options {
-    /// The names of all options as written in the file. Flags use dashes, and environment variables
-    /// capitals.
-    pub const NAMES: [&'static str; 68] = [
-        "name",
-        "data_dir",
-        "client_addr",
-        "peer_addr",
-        "advertise_client_urls",
-        "advertise_peer_addr",
-        "bootstrap",
-        "join",
-        "join_timeout_ms",
-        "join_user_file",
-        "zone",
-        "site",
-        "profile",
-        "quota_bytes",
-        "watch_progress_interval_ms",
-        "archive",
-        "archive_days",
-        "archive_daily_days",
-        "archive_log_bytes",
-        "archive_drills",
-        "archive_key_file",
-        "archive_interval_ms",
-        "archive_ack",
-        "standby_of",
-        "standby_cluster",
-        "witness",
-        "witness_user_file",
-        "failover",
-        "permit_ttl_ms",
-        "switchover_drills",
-        "log",
-        "log_format",
-        "audit_log",
-        "audit_detail",
-        "runtime",
-        "allowed_hosts",
-        "metrics_access",
-        "metrics_addr",
-        "member_list_access",
-        "console_access",
-        "auth_token",
-        "tls_mode",
-        "cert_file",
-        "key_file",
-        "trusted_ca_file",
-        "client_cert_auth",
-        "client_crl_file",
-        "peer_tls_mode",
-        "peer_cert_file",
-        "peer_key_file",
-        "peer_trusted_ca_file",
-        "peer_client_cert_auth",
-        "peer_crl_file",
-        "peer_client_cert_file",
-        "peer_client_key_file",
-        "peer_cert_allowed_cn",
-        "peer_cert_allowed_hostname",
-        "health_check_interval_ms",
-        "availability_objective",
-        "latency_budget_ms",
-        "latency_objective",
-        "breaker_failures",
-        "breaker_open_ms",
-        "webhook_urls",
-        "webhook_secret_file",
-        "trace_url",
-        "trace_percent",
-        "protection",
-    ];
-
     /// Merges two sources: options that `self` does not set are taken from `lower`.
     #[must_use]
     pub fn over(self, mut lower: Self) -> Self {
@@ -179,83 +199,29 @@ impl Options {
         if joins || founds {
             (lower.join, lower.bootstrap) = (None, None);
         }
-        Self {
-            name: self.name.or(lower.name),
-            data_dir: self.data_dir.or(lower.data_dir),
-            client_addr: self.client_addr.or(lower.client_addr),
-            peer_addr: self.peer_addr.or(lower.peer_addr),
-            advertise_client_urls: self.advertise_client_urls.or(lower.advertise_client_urls),
-            advertise_peer_addr: self.advertise_peer_addr.or(lower.advertise_peer_addr),
-            bootstrap: self.bootstrap.or(lower.bootstrap),
-            join: self.join.or(lower.join),
-            join_timeout_ms: self.join_timeout_ms.or(lower.join_timeout_ms),
-            join_user_file: self.join_user_file.or(lower.join_user_file),
-            zone: self.zone.or(lower.zone),
-            site: self.site.or(lower.site),
-            profile: self.profile.or(lower.profile),
-            quota_bytes: self.quota_bytes.or(lower.quota_bytes),
-            watch_progress_interval_ms: self
-                .watch_progress_interval_ms
-                .or(lower.watch_progress_interval_ms),
-            archive: self.archive.or(lower.archive),
-            archive_days: self.archive_days.or(lower.archive_days),
-            archive_daily_days: self.archive_daily_days.or(lower.archive_daily_days),
-            archive_log_bytes: self.archive_log_bytes.or(lower.archive_log_bytes),
-            archive_drills: self.archive_drills.or(lower.archive_drills),
-            archive_key_file: self.archive_key_file.or(lower.archive_key_file),
-            archive_ack: self.archive_ack.or(lower.archive_ack),
-            standby_of: self.standby_of.or(lower.standby_of),
-            standby_cluster: self.standby_cluster.or(lower.standby_cluster),
-            witness: self.witness.or(lower.witness),
-            witness_user_file: self.witness_user_file.or(lower.witness_user_file),
-            failover: self.failover.or(lower.failover),
-            permit_ttl_ms: self.permit_ttl_ms.or(lower.permit_ttl_ms),
-            archive_interval_ms: self.archive_interval_ms.or(lower.archive_interval_ms),
-            switchover_drills: self.switchover_drills.or(lower.switchover_drills),
-            log: self.log.or(lower.log),
-            log_format: self.log_format.or(lower.log_format),
-            audit_log: self.audit_log.or(lower.audit_log),
-            audit_detail: self.audit_detail.or(lower.audit_detail),
-            runtime: self.runtime.or(lower.runtime),
-            security: self.security.over(lower.security),
-            // Merged by key: the last value of a key counts.
-            protection: lower
-                .protection
-                .into_iter()
-                .chain(self.protection)
-                .reduce(|lower, own| [lower, own].concat()),
-            reliability: self.reliability.over(lower.reliability),
-        }
+        // Merged by key: the last value of a key counts.
+        let protection = lower.protection.iter().chain(&self.protection).cloned();
+        let protection = protection.reduce(|lower, own| [lower, own].concat());
+        Self { protection, ..self.merge(lower) }
     }
 
-    /// Removes surrounding white space and empty list elements, which templates, shells and files
-    /// with Windows line endings leave behind.
-    pub(super) fn trimmed(self) -> Self {
-        let text = |text: Option<String>| text.map(|text| text.trim().to_owned());
-        let said = |value| text(value).filter(|text| !text.is_empty());
-        let texts = |texts: Option<Vec<String>>| texts.map(|texts| list(&texts.join(",")));
-        Self {
-            name: text(self.name),
-            client_addr: text(self.client_addr),
-            peer_addr: text(self.peer_addr),
-            advertise_client_urls: texts(self.advertise_client_urls),
-            advertise_peer_addr: text(self.advertise_peer_addr),
-            bootstrap: texts(self.bootstrap),
-            join: text(self.join),
-            zone: text(self.zone),
-            site: text(self.site),
-            archive: said(self.archive),
-            archive_drills: said(self.archive_drills),
-            archive_ack: said(self.archive_ack),
-            standby_of: said(self.standby_of),
-            standby_cluster: said(self.standby_cluster),
-            failover: said(self.failover),
-            switchover_drills: said(self.switchover_drills),
-            witness: texts(self.witness),
-            log: text(self.log),
-            audit_log: text(self.audit_log),
-            ..self
+    /// Trims all values, and unsets the options that an empty value switches off.
+    pub(super) fn trimmed(mut self) -> Self {
+        // Its keys may contain commas.
+        let protection = self.protection.take();
+        self.trim();
+        for text in [
+            &mut self.archive,
+            &mut self.archive_drills,
+            &mut self.archive_ack,
+            &mut self.standby_of,
+            &mut self.standby_cluster,
+            &mut self.failover,
+            &mut self.switchover_drills,
+        ] {
+            text.take_if(|text| text.is_empty());
         }
+        Self { protection, ..self }
     }
 
     /// Refuses paths that only a shell can expand, and the empty path.
@@ -273,223 +239,5 @@ impl Options {
             );
         }
         Ok(())
-    }
-
-    /// Reads the options from environment variables: `MAINSTAY_` followed by the name in capitals;
-    /// lists are separated by commas. An empty variable does not set its option. Other variables,
-    /// also those for the flags of the client, are ignored.
-    ///
-    /// # Errors
-    /// [`ConfigError::Environment`] for an invalid value.
-    pub fn from_environment(
-        variables: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<Self, ConfigError> {
-        let mut options = Self::default();
-        for (variable, value) in variables {
-            let Some(name) = variable.strip_prefix(ENVIRONMENT_PREFIX) else { continue };
-            let name = name.to_ascii_lowercase();
-            if value.trim().is_empty() || !Self::NAMES.contains(&name.as_str()) {
-                continue;
-            }
-            let refuse = |why| ConfigError::Environment { variable, value: value.clone(), why };
-            options.set_text(&name, &value).map_err(refuse)?;
-        }
-        Ok(options)
-    }
-
-    /// Parses `text` as the value of the option `name`. An unknown name is ignored.
-    pub(super) fn set_text(&mut self, name: &str, text: &str) -> Result<(), String> {
-        fn choice<T: FromStr<Err = UnknownChoice>>(text: &str) -> Result<Option<T>, String> {
-            text.parse().map(Some).map_err(|error: UnknownChoice| error.to_string())
-        }
-        let text = text.trim();
-        let owned = || Some(text.to_owned());
-        match name {
-            "name" => self.name = owned(),
-            "data_dir" => self.data_dir = Some(PathBuf::from(text)),
-            "client_addr" => self.client_addr = owned(),
-            "peer_addr" => self.peer_addr = owned(),
-            "advertise_client_urls" => self.advertise_client_urls = Some(list(text)),
-            "advertise_peer_addr" => self.advertise_peer_addr = owned(),
-            "bootstrap" => self.bootstrap = Some(list(text)),
-            "join" => self.join = owned(),
-            "join_timeout_ms" => self.join_timeout_ms = Some(milliseconds(text)?),
-            "join_user_file" => self.join_user_file = Some(PathBuf::from(text)),
-            "zone" => self.zone = owned(),
-            "site" => self.site = owned(),
-            "profile" => self.profile = choice(text)?,
-            "quota_bytes" => {
-                let number = text.parse().map_err(|_error| "it is a whole number of bytes")?;
-                self.quota_bytes = Some(number);
-            }
-            "watch_progress_interval_ms" => {
-                self.watch_progress_interval_ms = Some(milliseconds(text)?);
-            }
-            "archive" => self.archive = owned(),
-            "archive_interval_ms" => self.archive_interval_ms = Some(milliseconds(text)?),
-            "permit_ttl_ms" => self.permit_ttl_ms = Some(milliseconds(text)?),
-            "archive_drills" => self.archive_drills = owned(),
-            "archive_key_file" => self.archive_key_file = Some(PathBuf::from(text)),
-            "archive_ack" => self.archive_ack = owned(),
-            "standby_of" => self.standby_of = owned(),
-            "standby_cluster" => self.standby_cluster = owned(),
-            "witness" => self.witness = Some(list(text)),
-            "witness_user_file" => self.witness_user_file = Some(PathBuf::from(text)),
-            "failover" => self.failover = owned(),
-            "switchover_drills" => self.switchover_drills = owned(),
-            "archive_days" => self.archive_days = Some(days(text)?),
-            "archive_daily_days" => self.archive_daily_days = Some(days(text)?),
-            "archive_log_bytes" => {
-                let number = text.parse().map_err(|_error| "it is a whole number of bytes")?;
-                self.archive_log_bytes = Some(number);
-            }
-            "log" => self.log = owned(),
-            "log_format" => self.log_format = choice(text)?,
-            "audit_log" => self.audit_log = owned(),
-            "audit_detail" => self.audit_detail = choice(text)?,
-            "runtime" => self.runtime = choice(text)?,
-            "protection" => self.protection = Some(list(text)),
-            _ => {
-                self.security.set_text(name, text)?;
-                self.reliability.set_text(name, text)?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Normalizes the spelling of a choice: `LAN` becomes `lan`, and `multi-thread` `multi_thread`.
-pub(super) fn word(text: &str) -> String {
-    text.trim().to_ascii_lowercase().replace('-', "_")
-}
-
-pub(super) fn milliseconds(text: &str) -> Result<u64, &'static str> {
-    text.parse().map_err(|_error| "it is a whole number of milliseconds")
-}
-
-fn days(text: &str) -> Result<u64, &'static str> {
-    text.parse().map_err(|_error| "it is a whole number of days")
-}
-
-/// Splits a comma-separated list.
-pub(super) fn list(text: &str) -> Vec<String> {
-    text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect()
-}
-
-/// A value that is not among the choices of its option.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("it is one of {}", choices.join(", "))]
-pub struct UnknownChoice {
-    /// The choices of the option.
-    pub choices: &'static [&'static str],
-}
-
-/// The network distance between the nodes; it determines the initial timings of a new cluster.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Profile {
-    /// One site: heartbeats every 50 ms, a leader lease of 300 ms.
-    #[default]
-    Lan,
-    /// Several sites: heartbeats every 250 ms, a leader lease of 1,500 ms.
-    Wan,
-}
-
-impl Profile {
-    /// The valid values.
-    pub const CHOICES: [&'static str; 2] = ["lan", "wan"];
-}
-
-impl FromStr for Profile {
-    type Err = UnknownChoice;
-
-    fn from_str(text: &str) -> Result<Self, UnknownChoice> {
-        match word(text).as_str() {
-            "lan" => Ok(Self::Lan),
-            "wan" => Ok(Self::Wan),
-            _ => Err(UnknownChoice { choices: &Self::CHOICES }),
-        }
-    }
-}
-
-/// The format of log lines.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum LogFormat {
-    /// For human readers.
-    #[default]
-    Text,
-    /// One JSON object for each line, for log collectors.
-    Json,
-}
-
-impl LogFormat {
-    /// The valid values.
-    pub const CHOICES: [&'static str; 2] = ["text", "json"];
-}
-
-impl FromStr for LogFormat {
-    type Err = UnknownChoice;
-
-    fn from_str(text: &str) -> Result<Self, UnknownChoice> {
-        match word(text).as_str() {
-            "text" => Ok(Self::Text),
-            "json" => Ok(Self::Json),
-            _ => Err(UnknownChoice { choices: &Self::CHOICES }),
-        }
-    }
-}
-
-/// What the audit log contains.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum AuditDetail {
-    /// Logins, changes of permissions, administration, and everything that was refused.
-    #[default]
-    Administration,
-    /// These, and all writes with their keys.
-    Writes,
-}
-
-impl AuditDetail {
-    /// The valid values.
-    pub const CHOICES: [&'static str; 2] = ["administration", "writes"];
-}
-
-impl FromStr for AuditDetail {
-    type Err = UnknownChoice;
-
-    fn from_str(text: &str) -> Result<Self, UnknownChoice> {
-        match word(text).as_str() {
-            "administration" => Ok(Self::Administration),
-            "writes" => Ok(Self::Writes),
-            _ => Err(UnknownChoice { choices: &Self::CHOICES }),
-        }
-    }
-}
-
-/// The tokio scheduler that runs a node.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum RuntimeKind {
-    /// One thread for everything except disk I/O. Best on small machines, because requests that
-    /// wait at the same time are processed in one batch.
-    #[default]
-    CurrentThread,
-    /// One worker thread for each core, with tokio's LIFO slot disabled: the slot would wake
-    /// consensus for each request separately, which halves throughput.
-    MultiThread,
-}
-
-impl RuntimeKind {
-    /// The valid values.
-    pub const CHOICES: [&'static str; 2] = ["current_thread", "multi_thread"];
-}
-
-impl FromStr for RuntimeKind {
-    type Err = UnknownChoice;
-
-    fn from_str(text: &str) -> Result<Self, UnknownChoice> {
-        match word(text).as_str() {
-            "current_thread" => Ok(Self::CurrentThread),
-            "multi_thread" => Ok(Self::MultiThread),
-            _ => Err(UnknownChoice { choices: &Self::CHOICES }),
-        }
     }
 }

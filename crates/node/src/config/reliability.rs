@@ -7,73 +7,56 @@ use mainstay_resilience::{breaker::BreakerSettings, error_budget::Objective};
 
 use super::{
     ConfigError, Options, Percent, Profile,
-    options::{list, milliseconds},
+    group::{list, option_group},
 };
 
 /// The most webhooks of a node.
 const WEBHOOKS_MAX: usize = 8;
 
-/// The options from one source. `None` means that the source does not set the option.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ReliabilityOptions {
-    /// The time between two health checks.
-    pub health_check_interval_ms: Option<u64>,
-    /// The share of requests that should not fail.
-    pub availability_objective: Option<Percent>,
-    /// The time that a write may take.
-    pub latency_budget_ms: Option<u64>,
-    /// The share of writes that should take no longer.
-    pub latency_objective: Option<Percent>,
-    /// The failures in a row that open a circuit breaker.
-    pub breaker_failures: Option<u32>,
-    /// The time until an open breaker of a webhook or of the collector lets a probe through.
-    pub breaker_open_ms: Option<u64>,
-    /// Where to send alerts.
-    pub webhook_urls: Option<Vec<String>>,
-    /// The file with the secret that signs them.
-    pub webhook_secret_file: Option<PathBuf>,
-    /// The collector of traces.
-    pub trace_url: Option<String>,
-    /// The share of writes that is traced.
-    pub trace_percent: Option<Percent>,
-}
-
-impl ReliabilityOptions {
-    pub(super) fn over(self, lower: Self) -> Self {
-        Self {
-            health_check_interval_ms: self
-                .health_check_interval_ms
-                .or(lower.health_check_interval_ms),
-            availability_objective: self.availability_objective.or(lower.availability_objective),
-            latency_budget_ms: self.latency_budget_ms.or(lower.latency_budget_ms),
-            latency_objective: self.latency_objective.or(lower.latency_objective),
-            breaker_failures: self.breaker_failures.or(lower.breaker_failures),
-            breaker_open_ms: self.breaker_open_ms.or(lower.breaker_open_ms),
-            webhook_urls: self.webhook_urls.or(lower.webhook_urls),
-            webhook_secret_file: self.webhook_secret_file.or(lower.webhook_secret_file),
-            trace_url: self.trace_url.or(lower.trace_url),
-            trace_percent: self.trace_percent.or(lower.trace_percent),
-        }
-    }
-
-    /// Parses `text` as the value of the option `name`. An unknown name is ignored.
-    pub(super) fn set_text(&mut self, name: &str, text: &str) -> Result<(), &'static str> {
-        match name {
-            "health_check_interval_ms" => self.health_check_interval_ms = Some(milliseconds(text)?),
-            "availability_objective" => self.availability_objective = Some(text.parse()?),
-            "latency_budget_ms" => self.latency_budget_ms = Some(milliseconds(text)?),
-            "latency_objective" => self.latency_objective = Some(text.parse()?),
-            "breaker_failures" => {
-                self.breaker_failures = Some(text.parse().or(Err("it is a number of calls"))?);
-            }
-            "breaker_open_ms" => self.breaker_open_ms = Some(milliseconds(text)?),
-            "webhook_urls" => self.webhook_urls = Some(list(text)),
-            "webhook_secret_file" => self.webhook_secret_file = Some(PathBuf::from(text)),
-            "trace_url" => self.trace_url = Some(text.to_owned()),
-            "trace_percent" => self.trace_percent = Some(text.parse()?),
-            _ => {}
-        }
-        Ok(())
+option_group! {
+    /// The options from one source. `None` means that the source does not set the option.
+    #[command(next_help_heading = "Reliability")]
+    pub struct ReliabilityOptions {
+        /// The time between two health checks, 500 to 240000 [default: 30000]
+        ///
+        /// See docs/reliability.md#health-checks-and-uptime.
+        #[arg(long, value_name = "MS")]
+        pub health_check_interval_ms: Option<u64>,
+        /// The share of requests that should not fail, at least 95 and below 100 [default: 99.9]
+        #[arg(long, value_name = "PERCENT")]
+        pub availability_objective: Option<Percent>,
+        /// The time that a write may take, 1 to 60000 [default: 100, or 500 with the profile wan]
+        #[arg(long, value_name = "MS")]
+        pub latency_budget_ms: Option<u64>,
+        /// The share of writes that should keep that budget, at least 95 and below 100
+        /// [default: 99]
+        #[arg(long, value_name = "PERCENT")]
+        pub latency_objective: Option<Percent>,
+        /// The failed calls in a row that open a circuit breaker [default: 5]
+        #[arg(long, value_name = "CALLS")]
+        pub breaker_failures: Option<u32>,
+        /// How long the breaker of a webhook or of the trace collector stays open, 500 to 240000
+        /// [default: 60000]
+        #[arg(long, value_name = "MS")]
+        pub breaker_open_ms: Option<u64>,
+        /// Where to post alerts: up to 8 `http` or `https` URLs
+        ///
+        /// See docs/reliability.md#webhooks.
+        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+        pub webhook_urls: Option<Vec<String>>,
+        /// A file with the secret that signs alerts, 24 to 64 bytes in base64
+        ///
+        /// Required with `webhook_urls`; read at start.
+        #[arg(long, value_name = "FILE")]
+        pub webhook_secret_file: Option<PathBuf>,
+        /// The OpenTelemetry collector for traces (OTLP/HTTP)
+        ///
+        /// See docs/tracing.md.
+        #[arg(long, value_name = "URL")]
+        pub trace_url: Option<String>,
+        /// The share of writes without a `traceparent` that is traced [default: 1]
+        #[arg(long, value_name = "PERCENT")]
+        pub trace_percent: Option<Percent>,
     }
 }
 
@@ -196,7 +179,7 @@ mod tests {
             ("trace_percent = 5", "trace_url"),
             ("health_check_interval_ms = 30", "500 to"),
             ("breaker_failures = 0", "at least 1"),
-            ("breaker_failures = 5000000000", "number"),
+            ("breaker_failures = 5000000000", "4294967295"),
             ("webhook_urls = 'https://localhost/hunter2'", "webhook_secret_file"),
             ("webhook_urls = 'localhost/hunter2'", "https://HOST/PATH"),
             ("trace_url = 'http://ann:hunter2@localhost'", "password"),

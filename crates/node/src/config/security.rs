@@ -1,215 +1,18 @@
-//! The options for TLS, tokens and browsers. Those of TLS exist twice, for clients and for peers,
-//! and have the names of etcd's flags.
+//! Validates the options for TLS, tokens and browsers.
 
 mod auth_token;
+mod options;
 
-use std::{path::PathBuf, str::FromStr};
+use std::path::PathBuf;
 
 use mainstay_tls::{AllowedNames, Certificates, Files, Mode, ServerOptions};
 
 use self::auth_token::AuthToken;
+pub(super) use self::options::PeerTlsFlags;
+pub use self::options::{SecurityOptions, TlsOptions};
 use super::{
-    ConfigError, Options,
-    addresses::host_and_port,
-    options::{UnknownChoice, list, word},
+    CertAuth, ConfigError, MetricsAccess, Options, TlsMode, addresses::host_and_port, choices::word,
 };
-
-/// The options from one source. `None` means that the source does not set the option.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SecurityOptions {
-    /// Hosts, with a port or without one, under which browsers may use the node, and whose pages
-    /// may write to it.
-    pub allowed_hosts: Option<Vec<String>>,
-    /// Who may read the metrics once authentication is enabled.
-    pub metrics_access: Option<MetricsAccess>,
-    /// Where probes and metrics are served in plain text: `host:port`, or a port of loopback.
-    pub metrics_addr: Option<String>,
-    /// Who may call etcd's `MemberList` once authentication is enabled: `users` or `all`.
-    pub member_list_access: Option<String>,
-    /// What the console may do: `read` or `administer`.
-    pub console_access: Option<String>,
-    /// The tokens for logins: `simple` or `jwt`, with their parameters.
-    pub auth_token: Option<String>,
-    /// For clients.
-    pub client: TlsOptions,
-    /// For peers.
-    pub peer: TlsOptions,
-    /// The certificate with which peers are dialled, if it is not the one that they are served with.
-    pub peer_client_cert_file: Option<PathBuf>,
-    /// Its private key.
-    pub peer_client_key_file: Option<PathBuf>,
-    /// The common names that the certificate of a peer may have.
-    pub peer_cert_allowed_cn: Option<Vec<String>>,
-    /// The hosts that the certificate of a peer may be for.
-    pub peer_cert_allowed_hostname: Option<Vec<String>>,
-}
-
-/// The options of one listener, see [`SecurityOptions`].
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TlsOptions {
-    /// Which connections are accepted: plain text only, both, or TLS only.
-    pub mode: Option<TlsMode>,
-    /// The certificate, with the chain to its authority.
-    pub cert_file: Option<PathBuf>,
-    /// Its private key.
-    pub key_file: Option<PathBuf>,
-    /// The authorities whose certificates are accepted from the other end.
-    pub trusted_ca_file: Option<PathBuf>,
-    /// Whether the other end has to present a certificate.
-    pub cert_auth: Option<CertAuth>,
-    /// The certificates that were revoked.
-    pub crl_file: Option<PathBuf>,
-}
-
-/// Who may read the metrics once authentication is enabled.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum MetricsAccess {
-    /// Everybody, as Prometheus usually has no user.
-    #[default]
-    All,
-    /// Every user.
-    Users,
-}
-
-impl MetricsAccess {
-    /// The valid values.
-    pub const CHOICES: [&'static str; 2] = ["all", "users"];
-}
-
-impl FromStr for MetricsAccess {
-    type Err = UnknownChoice;
-
-    fn from_str(text: &str) -> Result<Self, UnknownChoice> {
-        match word(text).as_str() {
-            "all" => Ok(Self::All),
-            "users" => Ok(Self::Users),
-            _ => Err(UnknownChoice { choices: &Self::CHOICES }),
-        }
-    }
-}
-
-/// Which connections a port accepts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TlsMode {
-    /// Plain text only.
-    Off,
-    /// Plain text and TLS, told apart by the first byte: for the time of a migration.
-    Allow,
-    /// TLS only.
-    Require,
-}
-
-impl TlsMode {
-    /// The valid values.
-    pub const CHOICES: [&'static str; 3] = ["off", "allow", "require"];
-}
-
-impl FromStr for TlsMode {
-    type Err = UnknownChoice;
-
-    fn from_str(text: &str) -> Result<Self, UnknownChoice> {
-        match word(text).as_str() {
-            "off" => Ok(Self::Off),
-            "allow" => Ok(Self::Allow),
-            "require" => Ok(Self::Require),
-            _ => Err(UnknownChoice { choices: &Self::CHOICES }),
-        }
-    }
-}
-
-/// Whether the other end has to present a certificate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CertAuth {
-    /// It is not asked for one.
-    False,
-    /// One that it presents must be valid.
-    Optional,
-    /// It must present a valid one.
-    True,
-}
-
-impl CertAuth {
-    /// The valid values.
-    pub const CHOICES: [&'static str; 3] = ["true", "false", "optional"];
-}
-
-impl FromStr for CertAuth {
-    type Err = UnknownChoice;
-
-    fn from_str(text: &str) -> Result<Self, UnknownChoice> {
-        match word(text).as_str() {
-            "true" | "yes" | "on" | "1" => Ok(Self::True),
-            "false" | "no" | "off" | "0" => Ok(Self::False),
-            "optional" => Ok(Self::Optional),
-            _ => Err(UnknownChoice { choices: &Self::CHOICES }),
-        }
-    }
-}
-
-impl SecurityOptions {
-    /// Merges two sources, as [`Options::over`].
-    pub(super) fn over(self, lower: Self) -> Self {
-        Self {
-            allowed_hosts: self.allowed_hosts.or(lower.allowed_hosts),
-            metrics_access: self.metrics_access.or(lower.metrics_access),
-            metrics_addr: self.metrics_addr.or(lower.metrics_addr),
-            member_list_access: self.member_list_access.or(lower.member_list_access),
-            console_access: self.console_access.or(lower.console_access),
-            auth_token: self.auth_token.or(lower.auth_token),
-            client: self.client.over(lower.client),
-            peer: self.peer.over(lower.peer),
-            peer_client_cert_file: self.peer_client_cert_file.or(lower.peer_client_cert_file),
-            peer_client_key_file: self.peer_client_key_file.or(lower.peer_client_key_file),
-            peer_cert_allowed_cn: self.peer_cert_allowed_cn.or(lower.peer_cert_allowed_cn),
-            peer_cert_allowed_hostname: self
-                .peer_cert_allowed_hostname
-                .or(lower.peer_cert_allowed_hostname),
-        }
-    }
-
-    /// Parses `text` as the value of the option `name`. An unknown name is ignored.
-    pub(super) fn set_text(&mut self, name: &str, text: &str) -> Result<(), String> {
-        let choices = |error: UnknownChoice| error.to_string();
-        let (options, name) = match name.strip_prefix("peer_") {
-            Some(name) => (&mut self.peer, name),
-            None => (&mut self.client, name),
-        };
-        let path = || Some(PathBuf::from(text));
-        match name {
-            "allowed_hosts" => self.allowed_hosts = Some(list(text)),
-            "metrics_access" => self.metrics_access = Some(text.parse().map_err(choices)?),
-            "metrics_addr" => self.metrics_addr = Some(text.to_owned()),
-            "member_list_access" => self.member_list_access = Some(text.to_owned()),
-            "console_access" => self.console_access = Some(text.to_owned()),
-            "auth_token" => self.auth_token = Some(text.to_owned()),
-            "tls_mode" => options.mode = Some(text.parse().map_err(choices)?),
-            "cert_file" => options.cert_file = path(),
-            "key_file" => options.key_file = path(),
-            "trusted_ca_file" => options.trusted_ca_file = path(),
-            "client_cert_auth" => options.cert_auth = Some(text.parse().map_err(choices)?),
-            "client_crl_file" | "crl_file" => options.crl_file = path(),
-            "client_cert_file" => self.peer_client_cert_file = path(),
-            "client_key_file" => self.peer_client_key_file = path(),
-            "cert_allowed_cn" => self.peer_cert_allowed_cn = Some(list(text)),
-            "cert_allowed_hostname" => self.peer_cert_allowed_hostname = Some(list(text)),
-            _ => {}
-        }
-        Ok(())
-    }
-}
-
-impl TlsOptions {
-    fn over(self, lower: Self) -> Self {
-        Self {
-            mode: self.mode.or(lower.mode),
-            cert_file: self.cert_file.or(lower.cert_file),
-            key_file: self.key_file.or(lower.key_file),
-            trusted_ca_file: self.trusted_ca_file.or(lower.trusted_ca_file),
-            cert_auth: self.cert_auth.or(lower.cert_auth),
-            crl_file: self.crl_file.or(lower.crl_file),
-        }
-    }
-}
 
 /// The validated options for TLS and browsers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -400,8 +203,8 @@ fn restrict(
     common_names: Option<Vec<String>>,
     hosts: Option<Vec<String>>,
 ) -> Result<(), ConfigError> {
-    let names = |said: Option<Vec<String>>| list(&said.unwrap_or_default().join(","));
-    let allowed = AllowedNames { common_names: names(common_names), hosts: names(hosts) };
+    let (common_names, hosts) = (common_names.unwrap_or_default(), hosts.unwrap_or_default());
+    let allowed = AllowedNames { common_names, hosts };
     if let Some(host) = allowed.malformed_host() {
         let why = "it lists host names and IP addresses, without ports and wildcards";
         return Err(ConfigError::invalid("peer_cert_allowed_hostname", host, why));
@@ -455,10 +258,9 @@ mod tests {
     use super::*;
 
     fn resolved(options: &[(&str, &str)]) -> Result<Security, String> {
-        let mut all = SecurityOptions::default();
-        for (name, text) in options {
-            all.set_text(name, text)?;
-        }
+        let variables =
+            options.iter().map(|(name, text)| (format!("MAINSTAY_{name}"), (*text).to_owned()));
+        let all = Options::from_environment(variables).expect("parses").security;
         Security::resolve(all).map_err(|error| error.to_string())
     }
 

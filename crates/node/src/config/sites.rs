@@ -9,7 +9,7 @@ use mainstay_disaster_recovery::FailoverMode;
 use super::{
     ConfigError, Options,
     archive::{milliseconds, schedule},
-    options::word,
+    choices::word,
 };
 
 /// The times to live of the permit, in milliseconds. A shorter one would not outlast an election.

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use clap::{Args as _, FromArgMatches as _};
 use proptest::prelude::*;
 
 use super::*;
@@ -15,6 +16,14 @@ fn options(pairs: &[(&str, &str)]) -> Options {
     let variables =
         pairs.iter().map(|(name, value)| (format!("MAINSTAY_{name}"), (*value).to_owned()));
     Options::from_environment(variables).expect("the options are usable")
+}
+
+fn flags(pairs: &[(&str, &str)]) -> Options {
+    let flag = |name: &str| format!("--{}", name.to_lowercase().replace('_', "-"));
+    let words = pairs.iter().flat_map(|(name, value)| [flag(name), (*value).to_owned()]);
+    let command = OptionFlags::augment_args(clap::Command::new("serve").no_binary_name(true));
+    let matches = command.try_get_matches_from(words).expect("parses");
+    OptionFlags::from_arg_matches(&matches).expect("parses").into()
 }
 
 fn resolve(pairs: &[(&str, &str)]) -> Result<Config, ConfigError> {
@@ -43,7 +52,7 @@ fn flags_override_the_environment_which_overrides_the_file() {
     assert_eq!(config.site, "of-file");
 }
 
-/// A file that sets every option.
+/// A file that sets every option of version 0.1.0.
 const EVERY_OPTION: &str = r#"
         name = "n1"
         data_dir = "/data"
@@ -116,9 +125,8 @@ const EVERY_OPTION: &str = r#"
     "#;
 
 #[test]
-fn every_option_can_be_set_in_the_file_and_in_the_environment() {
-    let text = EVERY_OPTION;
-    let environment = options(&[
+fn every_released_option_means_the_same_as_flag_variable_and_key() {
+    let pairs = [
         ("NAME", "n1"),
         ("DATA_DIR", "/data"),
         ("CLIENT_ADDR", "10.0.0.1:2379"),
@@ -187,15 +195,27 @@ fn every_option_can_be_set_in_the_file_and_in_the_environment() {
         ("TRACE_URL", "http://e:4318"),
         ("TRACE_PERCENT", "0.5"),
         ("PROTECTION", "client_rate=100"),
-        ("ENDPOINTS", "a flag of the client"),
-    ]);
-    let from_file = file(text).expect("parses");
-    assert_eq!(from_file, environment);
+    ];
+    let from_file = file(EVERY_OPTION).expect("parses");
+    assert_eq!(options(&pairs), from_file);
+    assert_eq!(flags(&pairs).trimmed(), from_file);
+    #[expect(deprecated, reason = "the names that must stay")]
     for name in Options::NAMES {
-        assert!(text.contains(&format!("{name} =")), "{name} is missing in this test");
+        let line = EVERY_OPTION.lines().find(|line| line.contains(&format!(" {name} =")));
+        assert_ne!(file(line.expect(name)).expect(name), Options::default(), "{name} is ignored");
     }
-    let debug = format!("{from_file:?}");
-    assert!(!debug.contains("None"), "an option was not read: {debug}");
+}
+
+#[test]
+fn other_variables_and_empty_ones_are_ignored() {
+    assert_eq!(options(&[("ENDPOINTS", "n1"), ("HELP", "1"), ("NAME", " ")]), Options::default());
+}
+
+#[test]
+fn a_file_may_have_empty_values_and_values_that_look_like_flags() {
+    let text = "archive = ''\nwebhook_secret_file = ''\nbootstrap = []\nzone = '--help'";
+    let config = Config::resolve(Options::default(), Options::default(), file(text).expect(text));
+    assert_eq!(config.expect("resolves"), resolve(&[("ZONE", "--help")]).expect("resolves"));
 }
 
 #[test]
@@ -214,7 +234,10 @@ fn mistakes_in_the_file_are_named_with_file_line_and_key() {
         ("quota_bytes = -1", "\"quota_bytes\" must be a whole number that is not negative, not -1"),
         ("name = 1", "line 1: \"name\" must be a string, not an integer"),
         ("bootstrap = ['a', 7]", "\"bootstrap\" must be a list of strings, not an integer"),
-        ("profile = 'moon'", "\"profile\" must be \"lan\" or \"wan\", not \"moon\""),
+        (
+            "profile = 'moon'",
+            "line 1, column 11: \"profile\" cannot be \"moon\": it is one of lan, wan",
+        ),
         ("name = 'n1'\nlog = ", "node.toml, line 2, column 7: "),
         ("name = 'a'\nname = 'b'", "line 2, column 1: duplicate key"),
     ];
@@ -234,7 +257,7 @@ fn a_file_that_is_not_there_is_named() {
 fn mistakes_in_the_environment_name_the_variable() {
     let variables = [("MAINSTAY_QUOTA_BYTES".to_owned(), "8G".to_owned())];
     let error = Options::from_environment(variables).expect_err("is not a number");
-    let wanted = "MAINSTAY_QUOTA_BYTES cannot be \"8G\": it is a whole number of bytes";
+    let wanted = "MAINSTAY_QUOTA_BYTES cannot be \"8G\": it is a whole number";
     assert!(error.to_string().contains(wanted), "{error}");
 }
 

@@ -6,21 +6,24 @@ use mainstay_service::{JwtKey, TokenPolicy};
 use mainstay_tls::{SignMethod, SigningKey};
 use tracing::warn;
 
-use crate::config::{
-    ConfigError,
-    options::{list, word},
-};
+use crate::config::{ConfigError, choices::word, group::list};
 
 /// The longest time to live, in seconds: a year.
 const TTL_MAX: u64 = 365 * 24 * 3_600;
 
 /// The tokens that a node issues, with the key that was read for them.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AuthToken {
-    ttl: Option<Duration>,
+    ttl: Duration,
     key: Option<Arc<Key>>,
     /// What etcd accepts and has no effect here. The log does not exist yet when options are read.
     warnings: Vec<String>,
+}
+
+impl Default for AuthToken {
+    fn default() -> Self {
+        Self { ttl: TokenPolicy::DEFAULT.ttl, key: None, warnings: Vec::new() }
+    }
 }
 
 impl AuthToken {
@@ -33,14 +36,14 @@ impl AuthToken {
             "jwt" => true,
             _ => return Err(invalid("it begins with simple or jwt")),
         };
-        let (mut ttl, mut file, mut method) = (None, None, None);
+        let (mut ttl, mut file, mut method) = (TokenPolicy::DEFAULT.ttl, None, None);
         let (mut has_public_key, mut warnings) = (false, Vec::new());
         for pair in pairs {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             match (word(name).as_str(), value.trim()) {
                 ("ttl", value) => {
                     let why = "ttl is between 1s and a year, written as 90s, 10m, 1.5h or 1h30m";
-                    ttl = Some(duration(value).ok_or_else(|| invalid(why))?);
+                    ttl = duration(value).ok_or_else(|| invalid(why))?;
                 }
                 ("sign_method", value) if is_jwt => {
                     let why = "sign-method is one of EdDSA, ES256, ES384, RS256, RS384, RS512, \
@@ -82,10 +85,7 @@ impl AuthToken {
         for warning in &self.warnings {
             warn!("{warning}");
         }
-        TokenPolicy {
-            ttl: self.ttl.unwrap_or(TokenPolicy::DEFAULT.ttl),
-            jwt: self.key.clone().map(|key| key as Arc<dyn JwtKey>),
-        }
+        TokenPolicy { ttl: self.ttl, jwt: self.key.clone().map(|key| key as Arc<dyn JwtKey>) }
     }
 }
 
