@@ -145,17 +145,14 @@ fn seeds(text: &str) -> Result<Seeds, String> {
     Ok(Seeds { first, last })
 }
 
-/// The maximum duration of one command, in seconds: a week.
-const DURATION_S_MAX: u64 = 7 * 24 * 3_600;
+/// The maximum duration of one command: a week.
+const DURATION_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
 
-fn duration(text: &str) -> Result<Duration, String> {
-    let seconds = [("s", 1), ("m", 60), ("h", 3_600)].into_iter().find_map(|(unit, seconds)| {
-        text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(seconds)
-    });
-    match seconds {
-        Some(seconds @ 1..=DURATION_S_MAX) => Ok(Duration::from_secs(seconds)),
-        Some(_) => Err("the time must be between 1s and 168h".to_owned()),
-        None => Err("a time is a whole number with a unit, such as 90s, 5m or 2h".to_owned()),
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    match mainstay_node::parse_duration(text) {
+        Some(time) if (Duration::from_secs(1)..=DURATION_MAX).contains(&time) => Ok(time),
+        Some(_) => Err("the time must be between 1s and 168h"),
+        None => Err("a time is a number with a unit, such as 90s, 5m or 1h30m"),
     }
 }
 
@@ -189,12 +186,12 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_a_whole_number_with_a_unit() {
+    fn a_time_is_a_number_with_a_unit() {
         assert_eq!(duration("90s"), Ok(Duration::from_secs(90)));
         assert_eq!(duration("5m"), Ok(Duration::from_secs(300)));
-        assert_eq!(duration("2h"), Ok(Duration::from_secs(7_200)));
-        for text in ["5", "m", "1.5h", "5 m"] {
-            assert!(refusal(&["--for", text]).contains("90s, 5m or 2h"), "{text} was accepted");
+        assert_eq!(duration("1h30m"), Ok(Duration::from_secs(5_400)));
+        for text in ["5", "m"] {
+            assert!(refusal(&["--for", text]).contains("90s, 5m or 1h30m"), "{text} was accepted");
         }
         assert!(refusal(&["--for", "0s"]).contains("between 1s and 168h"));
         assert!(refusal(&["--for", "169h"]).contains("between 1s and 168h"));

@@ -103,7 +103,7 @@ struct ListedEndpoint {
 /// Parses a timeout: between 1 ms and 1 h.
 fn parse_timeout(text: &str) -> Result<Duration, String> {
     let timeout = parse_duration(text)?;
-    if timeout.is_zero() || timeout > Duration::from_secs(3_600) {
+    if !(Duration::from_millis(1)..=Duration::from_secs(3_600)).contains(&timeout) {
         return Err("it is between 1ms and 1h".to_owned());
     }
     Ok(timeout)

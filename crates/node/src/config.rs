@@ -14,6 +14,7 @@
 mod addresses;
 mod archive;
 mod choices;
+mod duration;
 mod error;
 mod file;
 mod group;
@@ -42,6 +43,7 @@ pub use archive::ArchiveConfig;
 pub use choices::{
     AuditDetail, CertAuth, LogFormat, MetricsAccess, Profile, RuntimeKind, TlsMode, UnknownChoice,
 };
+pub use duration::parse_duration;
 pub use error::ConfigError;
 pub use options::Options;
 pub use reliability::ReliabilityOptions;

@@ -37,7 +37,7 @@ pub use config::{
     JOIN_TIMEOUT_DEFAULT, LogFormat, MetricsAccess, OptionFlags, Options, PEER_ADDR_DEFAULT,
     Percent, Profile, ReliabilityConfig, ReliabilityOptions, RuntimeKind, Security,
     SecurityOptions, SitesConfig, TlsMode, TlsOptions, UnknownChoice,
-    WATCH_PROGRESS_INTERVAL_DEFAULT,
+    WATCH_PROGRESS_INTERVAL_DEFAULT, parse_duration,
 };
 pub use examination::{Examination, ExaminationError};
 pub use joining::JoinError;

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, num::NonZeroU32, ops::RangeInclusive};
 
+use bytesize::ByteSize;
 use mainstay_resilience::{
     Rollout,
     rollout::{Action, Step},
@@ -248,12 +249,15 @@ impl Given<'_> {
     }
 
     fn bytes(&self) -> Result<Option<u64>, ProtectionError> {
-        self.parse("a size of at least 1MiB, in bytes, MiB or GiB", |text| {
-            let mut units = [("MiB", 1 << 20), ("GiB", 1 << 30), ("", 1)].into_iter();
-            let (number, unit) =
-                units.find_map(|(name, unit)| Some((text.strip_suffix(name)?, unit)))?;
-            let bytes = number.trim_end().parse::<u64>().ok()?.checked_mul(unit)?;
-            (bytes >= MEMORY_BYTES_MIN).then_some(bytes)
+        self.parse("a size of at least 1MiB, such as 512MiB or 2GB", |text| {
+            // bytesize saturates at the largest size, and takes no plus sign before a unit.
+            let size = || text.strip_prefix('+').unwrap_or(text).parse::<ByteSize>().ok();
+            let with_unit = || size().map(|size| size.as_u64()).filter(|bytes| *bytes < u64::MAX);
+            text.trim_end()
+                .parse()
+                .ok()
+                .or_else(with_unit)
+                .filter(|bytes| *bytes >= MEMORY_BYTES_MIN)
         })
     }
 
@@ -362,6 +366,20 @@ pub(crate) mod tests {
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
+        #[test]
+        fn a_size_is_its_number_times_its_unit_and_never_overflows(
+            number in (any::<u64>(), 0..64).prop_map(|(number, shift)| number >> shift),
+            (unit, factor) in prop::sample::select(&[
+                ("", 1_u64), ("MiB", 1 << 20), ("GiB", 1 << 30), ("Gi", 1 << 30), ("MB", 1_000_000),
+            ][..]),
+            (sign, blank) in ("\\+?", " ?"),
+        ) {
+            let value = format!("{sign}{number}{blank}{unit}");
+            let parsed = Given { key: "memory_bytes", value: &value }.bytes().ok().flatten();
+            let wanted = number.checked_mul(factor).filter(|bytes| *bytes >= MEMORY_BYTES_MIN);
+            prop_assert_eq!(parsed, wanted);
+        }
 
         #[test]
         fn entries_are_read_as_they_were_written(pairs in vec((

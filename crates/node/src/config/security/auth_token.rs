@@ -6,7 +6,7 @@ use mainstay_service::{JwtKey, TokenPolicy};
 use mainstay_tls::{SignMethod, SigningKey};
 use tracing::warn;
 
-use crate::config::{ConfigError, choices::word, group::list};
+use crate::config::{ConfigError, choices::word, group::list, parse_duration};
 
 /// The longest time to live, in seconds: a year.
 const TTL_MAX: u64 = 365 * 24 * 3_600;
@@ -43,7 +43,9 @@ impl AuthToken {
             match (word(name).as_str(), value.trim()) {
                 ("ttl", value) => {
                     let why = "ttl is between 1s and a year, written as 90s, 10m, 1.5h or 1h30m";
-                    ttl = duration(value).ok_or_else(|| invalid(why))?;
+                    let allowed = Duration::from_secs(1)..=Duration::from_secs(TTL_MAX);
+                    let parsed = parse_duration(value).filter(|ttl| allowed.contains(ttl));
+                    ttl = parsed.ok_or_else(|| invalid(why))?;
                 }
                 ("sign_method", value) if is_jwt => {
                     let why = "sign-method is one of EdDSA, ES256, ES384, RS256, RS384, RS512, \
@@ -89,29 +91,6 @@ impl AuthToken {
     }
 }
 
-/// A duration as Go reads it: a sum of decimal numbers with units.
-fn duration(text: &str) -> Option<Duration> {
-    let is_of_number = |character: char| character.is_ascii_digit() || character == '.';
-    let (mut rest, mut seconds) = (text.strip_prefix('+').unwrap_or(text), 0.0);
-    while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(|character| !is_of_number(character))?);
-        let (unit, after) = after.split_at(after.find(is_of_number).unwrap_or(after.len()));
-        let number: f64 = number.parse().ok()?;
-        seconds += match unit {
-            "h" => number * 3_600.0,
-            "m" => number * 60.0,
-            "s" => number,
-            "ms" => number / 1e3,
-            "us" | "\u{b5}s" | "\u{3bc}s" => number / 1e6,
-            "ns" => number / 1e9,
-            _ => return None,
-        };
-        rest = after;
-    }
-    let allowed = Duration::from_secs(1)..=Duration::from_secs(TTL_MAX);
-    Duration::try_from_secs_f64(seconds).ok().filter(|ttl| allowed.contains(ttl))
-}
-
 #[derive(Debug, PartialEq, Eq)]
 struct Key(SigningKey);
 
@@ -140,13 +119,6 @@ mod tests {
         for seconds in (1..=TTL_MAX).step_by(99_991) {
             let (hours, minutes) = (seconds / 3_600, seconds / 60 % 60);
             assert_eq!(ttl(&format!("simple,ttl={hours}h{minutes}m{}s", seconds % 60)), seconds);
-        }
-    }
-
-    #[test]
-    fn durations_have_the_syntax_of_go() {
-        for text in ["1.5h", "+90m", ".5h1h", "30m1.h", "5400000ms", "5399s1000000µs"] {
-            assert_eq!(duration(text), Some(Duration::from_secs(5_400)), "{text}");
         }
     }
 
