@@ -3,6 +3,7 @@
 use std::{fmt::Write as _, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use chrono::DateTime;
 
 /// The encoding for printed keys and values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -155,27 +156,8 @@ pub(crate) fn show_ms(ms: u64) -> String {
 
 /// Formats a time in milliseconds since 1970 as `2026-11-21 12:03:44`, in UTC.
 pub(crate) fn show_time(ms: u64) -> String {
-    let (days, second) = (ms / 86_400_000, ms / 1_000 % 86_400);
-    let (year, month, day) = date(days);
-    let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
-    format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}")
-}
-
-/// Converts the number of days since 1970 to year, month and day of the Gregorian calendar.
-///
-/// Years are counted from March, so that the leap day is the last day of a year. The calendar
-/// repeats after 400 years, which have 146,097 days.
-const fn date(days: u64) -> (u64, u64, u64) {
-    // The number of days from 0000-03-01 to 1970-01-01.
-    let days = days + 719_468;
-    let (cycle, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    // From March on, the lengths of the months repeat in the pattern 31, 30, 31, 30, 31.
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let (month, turn) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    (cycle * 400 + year + turn, month, day)
+    let time = i64::try_from(ms).ok().and_then(DateTime::from_timestamp_millis);
+    time.map_or_else(|| format!("{ms} ms"), |time| time.format("%Y-%m-%d %H:%M:%S").to_string())
 }
 
 /// A number with the singular or the plural of its noun.
@@ -285,22 +267,6 @@ mod tests {
             (1_798_761_599, "2026-12-31 23:59:59"),
         ] {
             assert_eq!(show_time(seconds * 1_000 + 999), shown);
-        }
-    }
-
-    #[test]
-    fn every_day_follows_the_one_before() {
-        let mut last = date(0);
-        for days in 1..200_000 {
-            let (year, month, day) = date(days);
-            let follows = match last {
-                _ if day > 1 => (year, month, day - 1) == last,
-                (last_year, 12, 31) => (year, month) == (last_year + 1, 1),
-                (last_year, last_month, 28..=31) => (year, month) == (last_year, last_month + 1),
-                _ => false,
-            };
-            assert!(follows, "{last:?} before {year}-{month}-{day}");
-            last = (year, month, day);
         }
     }
 }
