@@ -31,7 +31,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("disaster-recovery", &["codec", "world", "kv", "storage", "consensus", "resilience"]),
     ("tls", &["world"]),
     ("client", &["api", "codec", "world", "kv", "resilience"]),
-    ("etcd-protocol", &[]),
+    ("etcd-protocol", &["world"]),
     ("etcd", &["bbolt", "world", "kv", "consensus", "service", "etcd-protocol"]),
     (
         "monitoring",

@@ -2,7 +2,8 @@
 //!
 //! The protocol files in `proto/` are written here, with the published names and numbers.
 //! `scripts/generate-protocol.sh` makes `generated/` of them, which is committed, so that a build
-//! compiles no code generators. What the messages mean is `mainstay-etcd`'s business.
+//! compiles no code generators. The clients call over a [`channel`]. What the messages mean is
+//! `mainstay-etcd`'s business.
 
 #![allow(
     missing_docs,
@@ -17,6 +18,7 @@
     reason = "generated code"
 )]
 
+pub mod channel;
 pub mod schema;
 
 /// Keys, values and events.

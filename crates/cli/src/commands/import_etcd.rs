@@ -7,7 +7,6 @@
 //! compared. The effect of each step on the store, and the state after an interrupted import, are
 //! defined by the store: `mainstay_kv::Import`.
 
-mod channel;
 mod destination;
 mod etcd;
 mod interruption;

@@ -14,6 +14,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use http::HeaderValue;
 use mainstay_client::{Endpoint, KeyValue};
+use mainstay_etcd_protocol::channel::Channel;
 use mainstay_etcd_protocol::etcdserverpb::{
     AuthRoleListRequest, AuthUserListRequest, AuthenticateRequest, LeaseLeasesRequest,
     LeaseTimeToLiveRequest, MemberListRequest, RangeRequest, RangeResponse, ResponseHeader,
@@ -22,8 +23,6 @@ use mainstay_etcd_protocol::etcdserverpb::{
 };
 use mainstay_world::{self as world, Net};
 use tonic::{Code, Response, Status};
-
-use super::channel::Channel;
 
 /// The timeout for a call.
 const CALL_DEADLINE: Duration = Duration::from_secs(30);
@@ -405,7 +404,7 @@ impl Clients {
         endpoint: &Endpoint,
         token: Option<HeaderValue>,
     ) -> std::io::Result<Self> {
-        let channel = Channel::open(net, endpoint, token).await?;
+        let channel = Channel::open(endpoint.connect(net), token).await?;
         let origin: http::Uri = endpoint.to_string().parse().map_err(std::io::Error::other)?;
         Ok(Self {
             kv: KvClient::with_origin(channel.clone(), origin.clone())

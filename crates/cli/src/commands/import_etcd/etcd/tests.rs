@@ -6,10 +6,10 @@ use http::{HeaderMap, Request};
 use http_body_util::{BodyExt, Full};
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::TokioIo;
-use mainstay_etcd_protocol::mvccpb;
+use mainstay_etcd_protocol::{channel::WorldExecutor, mvccpb};
 use mainstay_world::{Net, RealNet};
 
-use super::{super::channel::WorldExecutor, *};
+use super::*;
 
 #[test]
 fn the_page_limit_grows_gradually_towards_the_target_size_and_shrinks_at_once() {

@@ -10,17 +10,16 @@ use std::{
     time::Duration,
 };
 
-use http::{HeaderValue, Request, Response};
 use hyper::{
+    Request, Response,
     body::Incoming,
     client::conn::http2::{Builder, SendRequest},
+    header::HeaderValue,
     rt::Executor,
 };
 use hyper_util::rt::TokioIo;
-use mainstay_client::Endpoint;
-use mainstay_world::{self as world, Net};
-use tonic::body::Body;
-use tower::Service;
+use mainstay_world::{self as world, Stream};
+use tonic::{body::Body, codegen::Service};
 
 /// The timeout for opening a connection.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
@@ -30,20 +29,23 @@ const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
 /// A connection; cheap to clone.
 #[derive(Debug, Clone)]
-pub(super) struct Channel {
+pub struct Channel {
     sender: SendRequest<Body>,
     /// The token of a login, sent with every request.
     token: Option<HeaderValue>,
 }
 
 impl Channel {
-    pub(super) async fn open(
-        net: &dyn Net,
-        endpoint: &Endpoint,
+    /// Starts HTTP/2 on the stream that `connect` opens.
+    ///
+    /// # Errors
+    /// If connecting or the handshake fails, or both take more than three seconds.
+    pub async fn open(
+        connect: impl Future<Output = io::Result<Stream>>,
         token: Option<HeaderValue>,
     ) -> io::Result<Self> {
         let opening = async {
-            let stream = endpoint.connect(net).await?;
+            let stream = connect.await?;
             let (sender, connection) = Builder::new(WorldExecutor)
                 .initial_stream_window_size(WINDOW_BYTES)
                 .initial_connection_window_size(WINDOW_BYTES)
@@ -80,7 +82,7 @@ impl Service<Request<Body>> for Channel {
 
 /// Spawns the background tasks of hyper.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct WorldExecutor;
+pub struct WorldExecutor;
 
 impl<F> Executor<F> for WorldExecutor
 where
