@@ -5,8 +5,8 @@
 #                            [--profiled | --built FOLDER] [--earlier MAINSTAY_BINARY]
 #
 # Both systems run three nodes on loopback with default flags and data in a temporary folder. Each
-# has its own load generator, whose CPU time is printed. They are measured alternately, each alone
-# on the machine, and the table contains medians. SECTIONS are words of "load memory failover start
+# gets load through its own API; the generator's CPU time is printed. They are measured in turns,
+# each alone on the machine, and the table has medians. SECTIONS are words of "load memory failover start
 # api clients watchers" (default: all). The last three use etcd's API and one generator for both
 # systems; that of clients is the public crate etcd-client, as ordinary programs use it. --profiled
 # measures the program as it is shipped, built by scripts/build-dist.sh; --built uses the folder that
@@ -97,31 +97,46 @@ stop() { # SIDE
 
 etcd_endpoints="127.0.0.1:$(etcd_port 0),127.0.0.1:$(etcd_port 1),127.0.0.1:$(etcd_port 2)"
 
-etcd_load() { "$generator" --endpoints "$etcd_endpoints" --mode "$@"; }
-
 through_api="" # the endpoints where Mainstay is asked through etcd's API, as etcd is
+generator=""   # another program than mainstay bench, for etcd's API
 
-mainstay_load() {
-  local mode="$1"
-  shift
-  if [[ -n "$through_api" ]]; then
-    "$generator" --endpoints "$through_api" --mode "$mode" "$@"
-    return
+bench() { "$mainstay" bench --output json --warm-up 0s "$@"; }
+
+etcd_load() {
+  if [[ -n "$generator" ]]; then
+    "$generator" --endpoints "$etcd_endpoints" --mode "$@"
+  else
+    bench --api etcd --timeout 30s --endpoints "$etcd_endpoints" --mode "$@"
   fi
-  "$mainstay" bench --endpoints "$(mainstay_endpoints)" --output json --warm-up 0s --mode "$mode" "$@"
 }
 
-etcd_fill() { etcd_load load --clients 8 --connections 3 "$@" >/dev/null; } # --keys --value-size
-mainstay_fill() { mainstay_load put --seconds 0 --preload "$@"; }
+mainstay_load() {
+  if [[ -n "$through_api" ]]; then
+    etcd_endpoints="$through_api" etcd_load "$@"
+  else
+    bench --endpoints "$(mainstay_endpoints)" --mode "$@"
+  fi
+}
 
-etcd_leader() { etcd_load leader | field leader; }
+fill() { "$1_load" put --seconds 0 --preload --keys "$2" --value-size "$3"; } # SIDE KEYS BYTES
+
+etcd_leader() { # its number, from 0
+  local n
+  for n in 0 1 2; do
+    if [[ "$(curl -s "http://127.0.0.1:$(etcd_port "$n")/metrics")" == *"etcd_server_is_leader 1"* ]]; then
+      echo "$n"
+      return
+    fi
+  done
+  echo "no node of etcd says that it leads" >&2
+  return 1
+}
 
 # An earlier version uses the same ports and generators.
 # shellcheck disable=SC2034
 declare -n earlier_pids=mainstay_pids
 start_earlier_node() { start_mainstay_node "$@" "$earlier"; }
 earlier_load() { mainstay_load "$@"; }
-earlier_fill() { mainstay_fill "$@"; }
 earlier_leader() { mainstay_leader; }
 
 # ---- numbers ------------------------------------------------------------------------------------
@@ -178,7 +193,7 @@ load() {
     echo "round $round of $rounds" >&2
     for side in "${sides[@]}"; do
       start "$side" "$work/load-$side-$round"
-      "${side}_fill" --keys 100000 --value-size 256
+      fill "$side" 100000 256
       measure "$side" put put --clients 256 --keys 100000
       measure "$side" get get --clients 256 --keys 100000
       measure "$side" put1 put --clients 1 --keys 100000
@@ -191,7 +206,7 @@ memory() {
   local side
   for side in "${sides[@]}"; do
     start "$side" "$work/memory-$side"
-    "${side}_fill" --keys 1000000 --value-size 16
+    fill "$side" 1000000 16
     sleep 10 # so that garbage from the preload is collected before the measurement
     resident_mib "$side" >"$work/$side.memory"
     echo "  $side holds 1,000,000 keys in $(<"$work/$side.memory") MiB a node" >&2
@@ -238,11 +253,11 @@ api() {
     echo "round $round of $rounds" >&2
     for side in "${sides[@]}"; do
       start "$side" "$work/api-$side-$round"
-      "${side}_load" load --clients 8 --connections 3 --keys 100000 --value-size 256 >/dev/null
+      fill "$side" 100000 256
       measure "$side" api-put put --clients 256
       measure "$side" api-get get --clients 256
       measure "$side" api-rate put --clients 64 --rate 1000
-      measure "$side" api-watch watch --clients 64 --watchers 100
+      measure "$side" api-watch watch --clients 100 --writers 64
       stop "$side"
     done
   done
@@ -256,7 +271,7 @@ clients() {
     echo "round $round of $rounds" >&2
     for side in "${sides[@]}"; do
       start "$side" "$work/clients-$side-$round"
-      "${side}_load" load --clients 8 --connections 3 --keys 100000 --value-size 256 >/dev/null
+      fill "$side" 100000 256
       generator="$clients_generator" measure "$side" clients-put put --clients 256
       generator="$clients_generator" measure "$side" clients-get get --clients 256
       generator="$clients_generator" measure "$side" clones-put put --clients 256 --connections 3
@@ -279,8 +294,8 @@ watchers() {
       local -n nodes="${side}_pids"
       pid="${nodes[0]}"
       for deaf in 0 1; do
-        measure "$side" "watchers-$deaf" watch --clients 64 --rate 1000 --keys 10000 \
-          --watchers 10000 --streams 100 --one-key-each --deaf "$deaf"
+        measure "$side" "watchers-$deaf" watch --clients 10000 --writers 64 --rate 1000 \
+          --streams 100 --one-key-each --deaf "$deaf"
         awk '/VmHWM/ { printf "%.0f\n", $2 / 1024 }' "/proc/$pid/status" >>"$work/$side.watchers-$deaf.memory"
         echo "  $side at most $(tail -n 1 "$work/$side.watchers-$deaf.memory") MiB" >&2
       done
@@ -363,11 +378,10 @@ elif [[ -n "$profiled" ]]; then
   target="$(scripts/build-dist.sh)"
 else
   echo "building" >&2
-  cargo build --quiet --locked --profile dist -p mainstay-cli --bin mainstay --example etcd-load
+  cargo build --quiet --locked --profile dist -p mainstay-cli --bin mainstay
   target="${CARGO_TARGET_DIR:-target}/dist"
 fi
 mainstay="$(realpath "$target/mainstay")"
-generator="$(realpath "$target/examples/etcd-load")"
 
 if [[ " $sections " == *" clients "* ]]; then
   scripts/etcd-client.sh build --quiet --release --bin mainstay-etcd-client-load

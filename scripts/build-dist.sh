@@ -5,9 +5,9 @@
 #
 # First an instrumented program is built. Three nodes of it run under load for about three minutes (N
 # seconds for each load, default: 12), through the native API and through etcd's. Then the program
-# is compiled again with the collected profile. At the end the folder with the programs is printed,
-# which contains mainstay and examples/etcd-load. With --packages, scripts/package.sh also makes a
-# tarball, a Debian package, a container image, an SBOM and checksums.
+# is compiled again with the collected profile. At the end the directory that contains the
+# program is printed. With --packages, scripts/package.sh also makes a tarball, a Debian package, a
+# container image, an SBOM and checksums.
 #
 # It needs llvm-profdata of the toolchain (rustup component add llvm-tools), and takes three times
 # as long as `cargo build --profile dist`, which builds the same program without PGO. The script
@@ -50,14 +50,13 @@ counts="$target/counts"
 
 build() { # FOLDER FLAGS: with an explicit target, so that the flags do not apply to build scripts
   CARGO_TARGET_DIR="$1" RUSTFLAGS="--cfg tokio_unstable $2" cargo build --quiet --locked \
-    --profile dist --target "$host" -p mainstay-cli --bin mainstay --example etcd-load
+    --profile dist --target "$host" -p mainstay-cli --bin mainstay
 }
 
 echo "building a program that counts" >&2
 rm -rf "$counts"
 build "$target/counting" "-Cprofile-generate=$counts"
 mainstay="$target/counting/$host/dist/mainstay"
-generator="$target/counting/$host/dist/examples/etcd-load"
 
 scripts/etcd-client.sh build --quiet --release --bin mainstay-etcd-client-load
 ordinary_client="$target/etcd-client/release/mainstay-etcd-client-load"
@@ -72,8 +71,10 @@ for load in "put --clients 256 --preload" "get --clients 256" "mixed --clients 2
   "$mainstay" bench --endpoints "$endpoints" --output json --seconds "$seconds" --mode $load \
     >/dev/null
 done
-for load in put get watch; do
-  "$generator" --endpoints "$endpoints" --seconds "$seconds" --mode "$load" >/dev/null
+for load in "put --clients 256" "get --clients 256" "watch --clients 100 --writers 256"; do
+  # shellcheck disable=SC2086
+  "$mainstay" bench --api etcd --endpoints "$endpoints" --output json --seconds "$seconds" \
+    --mode $load >/dev/null
 done
 # A gRPC library sends other frames and headers than our generator, on a connection for each client.
 for load in put get "watch --clients 1"; do

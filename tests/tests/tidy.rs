@@ -84,7 +84,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
         ],
     ),
     ("process", &[]),
-    ("bench", &["world", "client", "process"]),
+    ("bench", &["world", "client", "etcd-protocol", "process"]),
     ("cli", &["world", "kv", "client", "etcd-protocol", "node", "tls", "process", "bench"]),
     ("tests", &["world", "node", "cli"]),
     (

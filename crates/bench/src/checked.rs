@@ -49,7 +49,7 @@ pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> 
 async fn write(shared: Arc<Shared>, client: Client, index: usize, prefix: String) -> Vec<Bytes> {
     let mut acknowledged = Vec::new();
     let value = Bytes::from(value(shared.plan.value_size));
-    let mut pace = Pace::new(&shared.plan, index, shared.start);
+    let mut pace = Pace::new(shared.plan.rate, index, shared.plan.clients, shared.start);
     for number in 0_u64.. {
         let due = pace.next().await;
         if shared.is_over() {

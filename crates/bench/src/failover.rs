@@ -8,17 +8,16 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use mainstay_process::{Signal, send_signal};
-use mainstay_world::{Instant, sleep, timeout};
+use mainstay_world::{Instant, sleep};
 use serde_json::{Value, json};
 
 use crate::{
-    connection::Connection,
     plan::Plan,
-    request::{Random, Request, value},
+    request::Random,
+    sender::{AFTER_FAILURE, Operation, Sender},
 };
 
 const ATTEMPT: Duration = Duration::from_millis(100);
-const AFTER_FAILURE: Duration = Duration::from_millis(10);
 /// For how long writes must succeed without a failure before the kill.
 const STEADY: Duration = Duration::from_secs(1);
 /// How long to wait for the cluster.
@@ -45,15 +44,13 @@ pub async fn first_write(plan: &Plan) -> anyhow::Result<Value> {
 
 /// A client that writes, and changes to the next endpoint when a write fails.
 pub(crate) struct Writer {
-    place: usize,
-    connection: Option<Connection>,
+    sender: Sender,
     random: Random,
-    value: Vec<u8>,
 }
 
 impl Writer {
     pub(crate) fn new(plan: &Plan) -> Self {
-        Self { place: 0, connection: None, random: Random::new(), value: value(plan.value_size) }
+        Self { sender: Sender::new(plan, 0, None), random: Random::new() }
     }
 
     /// Retries until a write is acknowledged. Returns the number of attempts.
@@ -90,21 +87,10 @@ impl Writer {
 
     /// Sends one write. If it is not acknowledged, returns false and changes to the next endpoint.
     async fn attempt(&mut self, plan: &Plan) -> bool {
-        let endpoint = plan.endpoint(self.place);
-        let mut request = Request::put(&plan.headers(self.place), &self.value);
         let key = self.random.below(plan.keys);
-        let written = timeout(ATTEMPT, async {
-            let open = match self.connection.take() {
-                Some(open) => open,
-                None => Connection::open(&plan.net, endpoint).await?,
-            };
-            self.connection.insert(open).exchange(request.about(key)).await
-        });
-        if matches!(written.await, Ok(Ok(answer)) if answer.status == 200) {
+        if self.sender.send(plan, Operation::Put, key, ATTEMPT).await.is_ok() {
             return true;
         }
-        self.connection = None;
-        self.place += 1;
         sleep(AFTER_FAILURE).await;
         false
     }

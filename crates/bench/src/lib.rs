@@ -1,14 +1,17 @@
 //! The load generator of `mainstay bench`.
 //!
-//! Each client has its own connection and either sends its next request after the answer to the
-//! last one (a closed loop) or sends requests at a fixed rate (`--rate`, an open loop, whose
-//! latencies count from the time at which a request was due). The program often runs on the same
-//! machine as the cluster, so it builds and parses requests by hand to use little CPU, and reports
-//! its own CPU time. It uses all cores, since one of its threads would be saturated before the
-//! cluster is.
+//! Each client either sends its next request after the response to the last one (a closed loop) or
+//! sends requests at a fixed rate (`--rate`, an open loop, in which a request that the last one
+//! delays counts from the time at which it was due). With the native API each client has its own
+//! connection; with etcd's they share a few, as in etcd's own benchmark.
+//!
+//! The program often runs on the same machine as the cluster, so it builds and parses native requests
+//! by hand to use little CPU, and reports its own CPU time. It uses all cores, since one of its
+//! threads would be saturated before the cluster is.
 
 mod checked;
 mod connection;
+mod etcd;
 pub mod failover;
 pub mod interruption;
 mod load;
@@ -17,15 +20,23 @@ mod preload;
 mod progress;
 mod report;
 mod request;
+mod sender;
 mod watching;
 
+use anyhow::Context as _;
 use mainstay_client::Client;
 use mainstay_world::BoxFuture;
 
 pub use connection::Network;
-pub use plan::{Mode, Plan};
+pub use plan::{Api, Mode, Plan, Watches};
 pub use report::Report;
 pub use request::PREFIX;
+
+/// Checks that the first endpoint accepts a gRPC connection.
+pub async fn reach_etcd(plan: &Plan) -> anyhow::Result<()> {
+    let connection = etcd::Connection::open(plan, 0).await;
+    connection.map(drop).with_context(|| format!("connect to {}", plan.endpoint(0)))
+}
 
 /// Writes all keys of `plan`.
 pub fn preload<'a>(plan: &'a Plan, client: &'a Client) -> BoxFuture<'a, anyhow::Result<()>> {

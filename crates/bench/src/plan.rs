@@ -22,7 +22,7 @@ pub enum Mode {
     /// Read a key and write it if it has not changed since (compare and swap). There are few keys,
     /// so many attempts fail.
     Cas,
-    /// One client writes and the others watch.
+    /// The clients watch while --writers write.
     Watch,
     /// Write new keys through the Rust client, with sessions and retries, and check at the end that
     /// every acknowledged write exists and was applied once.
@@ -44,11 +44,36 @@ pub enum Mode {
     FirstWrite,
 }
 
+/// The API through which the clients send their requests.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Api {
+    /// Mainstay's own, over HTTP/1.1.
+    #[default]
+    Native,
+    /// etcd's, over gRPC; the endpoints may be those of etcd.
+    Etcd,
+}
+
+/// The parameters of [`Mode::Watch`]. All but `writers` apply to [`Api::Etcd`] only.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Watches {
+    /// The number of clients that write.
+    pub writers: usize,
+    /// The number of streams that carry the watches, between 1 and the number of clients.
+    pub streams: usize,
+    /// Whether each client watches the key with its number instead of all keys.
+    pub one_key_each: bool,
+    /// The number of further watchers of all keys, which never read.
+    pub deaf: usize,
+}
+
 /// The parameters of a measurement, with all defaults filled in.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The workload.
     pub mode: Mode,
+    /// The API.
+    pub api: Api,
     /// The network on which clients connect.
     pub net: Network,
     /// The user that clients log in as.
@@ -57,8 +82,12 @@ pub struct Plan {
     pub endpoints: Vec<Endpoint>,
     /// The number of clients.
     pub clients: usize,
-    /// Between 1 and the number of clients.
+    /// The number of gRPC connections that the clients share; at least 1.
+    pub connections: usize,
+    /// Between 1 and the number of connections.
     pub threads: usize,
+    /// The writers and watches of [`Mode::Watch`].
+    pub watches: Watches,
     /// The size of a value in bytes.
     pub value_size: usize,
     /// The number of different keys.

@@ -1,20 +1,24 @@
 //! Writes all keys before a measurement, in transactions of many keys each.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use bytes::Bytes;
 use mainstay_client::{
-    CallError, Client, TxnRequest,
+    Client, TxnRequest,
     command::{Operation, Put, Txn},
 };
-use mainstay_world::spawn;
+use mainstay_world::{spawn, timeout};
 
 use crate::{
-    plan::Plan,
+    etcd,
+    plan::{Api, Plan},
     progress::progress_bar,
     request::{key, value},
 };
@@ -37,34 +41,50 @@ pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<()> {
     let writers: Vec<_> = (0..WRITERS)
         .map(|index| {
             let client = client.only(plan.endpoint(index).clone());
-            let (next, value, bar, keys) =
-                (Arc::clone(&next), value.clone(), bar.clone(), plan.keys);
+            let (next, value, bar, plan) =
+                (Arc::clone(&next), value.clone(), bar.clone(), plan.clone());
             spawn(async move {
+                let mut kv = match plan.api {
+                    Api::Native => None,
+                    Api::Etcd => Some(etcd::Connection::open(&plan, index).await?.kv()),
+                };
                 loop {
                     let first = next.fetch_add(batch, Ordering::Relaxed);
-                    if first >= keys {
-                        return Ok(());
+                    if first >= plan.keys {
+                        return anyhow::Ok(());
                     }
-                    let end = (first + batch).min(keys);
-                    write(&client, first..end, &value).await?;
+                    let end = (first + batch).min(plan.keys);
+                    for attempt in 1..=ATTEMPTS {
+                        match write(&plan, &client, kv.as_mut(), first..end, &value).await {
+                            Ok(()) => break,
+                            Err(error) if attempt == ATTEMPTS => return Err(error),
+                            Err(_error) => {}
+                        }
+                    }
                     bar.inc(end - first);
                 }
             })
         })
         .collect();
     for writer in writers {
-        let written: Result<(), CallError> = writer.await.context("wait for a writer")?;
-        written?;
+        writer.await.context("wait for a writer")??;
     }
     bar.finish_and_clear();
     Ok(())
 }
 
+/// Writes `keys` in one transaction, through `kv` if there is one.
 async fn write(
+    plan: &Plan,
     client: &Client,
-    keys: std::ops::Range<u64>,
+    kv: Option<&mut etcd::Kv>,
+    keys: Range<u64>,
     value: &Bytes,
-) -> Result<(), CallError> {
+) -> anyhow::Result<()> {
+    if let Some(kv) = kv {
+        let written = timeout(plan.timeout, kv.put_all(keys, value)).await;
+        return written.ok().context("no response within --timeout")?.map_err(|why| anyhow!(why));
+    }
     let put = |number| {
         Operation::Put(Put {
             key: Bytes::from(key(number)),
@@ -74,11 +94,6 @@ async fn write(
         })
     };
     let txn = Txn { compares: Vec::new(), success: keys.map(put).collect(), failure: Vec::new() };
-    let request = TxnRequest::new(txn);
-    for _ in 1..ATTEMPTS {
-        if client.txn(request.clone()).await.is_ok() {
-            return Ok(());
-        }
-    }
-    client.txn(request).await.map(|_written| ())
+    client.txn(TxnRequest::new(txn)).await?;
+    Ok(())
 }

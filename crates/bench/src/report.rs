@@ -71,11 +71,13 @@ pub struct Report {
     elapsed: Duration,
     cpu: Duration,
     pub(crate) checked: Option<Checked>,
+    /// The events of acknowledged writes that no watcher got.
+    pub(crate) missing: Option<u64>,
 }
 
 impl Report {
     pub(crate) const fn new(plan: Plan, tally: Tally, elapsed: Duration, cpu: Duration) -> Self {
-        Self { plan, tally, elapsed, cpu, checked: None }
+        Self { plan, tally, elapsed, cpu, checked: None, missing: None }
     }
 
     /// The number of operations that were answered.
@@ -160,6 +162,9 @@ impl Report {
                 format!("{acknowledged} acknowledged, {lost} lost, {took_effect_twice} done twice");
             push("checked", line);
         }
+        if let Some(missing @ 1..) = self.missing {
+            push("missing", format!("{missing} events"));
+        }
         for (why, count) in errors {
             push("failed", format!("{count} x {why}"));
         }
@@ -192,6 +197,9 @@ impl Report {
             "cpu_seconds": self.cpu.as_secs_f64(),
             "cpu_seconds_per_100000": self.cpu_seconds_per_100_000(),
         });
+        if let Some(missing) = self.missing {
+            json["missing"] = missing.into();
+        }
         if let Some(checked) = self.checked {
             json["acknowledged"] = checked.acknowledged.into();
             json["lost"] = checked.lost.into();
@@ -204,16 +212,19 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Mode, connection::Network};
+    use crate::{Api, Mode, Watches, connection::Network};
 
     fn report() -> Report {
         let plan = Plan {
             mode: Mode::Cas,
+            api: Api::Native,
             net: Network::default(),
             credentials: None,
             endpoints: vec!["a:1".parse().expect("an endpoint")],
             clients: 8,
+            connections: 1,
             threads: 1,
+            watches: Watches::default(),
             value_size: 256,
             keys: 100,
             duration: Duration::from_secs(2),

@@ -1,72 +1,146 @@
-//! One writer and many watchers: measures events per second and the latency of an event.
+//! Writers and many watchers: measures events per second and the latency of an event.
 //!
 //! The value of each write begins with the time at which it was sent, so that every watcher can
-//! compute the latency of an event by itself.
+//! compute the latency of an event by itself. Events that have not arrived ten seconds after the
+//! last write are reported as missing.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use anyhow::Context;
-use mainstay_client::{Client, RevisionChanges, Watch, WatchMessage, WatchRequest};
-use mainstay_world::{Instant, sleep, sleep_until, spawn, timeout};
+use futures_util::{StreamExt as _, stream, stream::BoxStream};
+use mainstay_client::{Client, WatchMessage, WatchRequest};
+use mainstay_world::{Instant, sleep, spawn, timeout};
 
 use crate::{
-    connection::Connection,
-    load::{PROGRESS, Shared},
-    plan::Plan,
+    etcd::{self, Kv},
+    load::{Pace, Shared},
+    plan::{Api, Plan},
     report::Report,
-    request::{PREFIX, Random, Request, value},
+    request::{PREFIX, Random, value},
+    sender::{AFTER_FAILURE, Operation, Sender},
 };
 
 /// The number of digits of the timestamp at the beginning of a value: microseconds since the start.
 const STAMP_DIGITS: usize = 16;
-/// The pause of the writer after a failed write.
-const AFTER_FAILURE: Duration = Duration::from_millis(10);
+/// The timeout for opening all watches.
+const OPEN: Duration = Duration::from_secs(60);
+/// How long to wait for events after the last write, and how often to look.
+const DRAIN: Duration = Duration::from_secs(10);
+const DRAIN_POLL: Duration = Duration::from_millis(5);
+
+/// The messages of a watch, each as the timestamps of its events.
+type Events = BoxStream<'static, Result<Vec<u64>, String>>;
 
 pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> {
-    let mut watches = Vec::new();
-    for index in 0..plan.clients {
-        let only = client.only(plan.endpoint(index).clone());
-        let watch = only.watch(WatchRequest::prefix(PREFIX)).await;
-        watches.push(watch.context("start a watch")?);
-    }
-    let shared = Shared::new(plan);
-    let watchers: Vec<_> =
-        watches.into_iter().map(|watch| spawn(observe(watch, Arc::clone(&shared)))).collect();
-    let writer = spawn(write(Arc::clone(&shared)));
+    let opening = async {
+        match plan.api {
+            Api::Native => Ok((open_native(plan, client).await?, Vec::new())),
+            Api::Etcd => anyhow::Ok((open_etcd(plan).await?, open_deaf(plan).await?)),
+        }
+    };
+    let opened = timeout(OPEN, Box::pin(opening)).await.ok();
+    let opened = opened.context("not every watch was opened within a minute")?;
+    let (watches, _deaf) = opened.context("start a watch")?;
+    // As client libraries do, writers use other connections than watches.
+    let connections = etcd::shared_connections(plan, 0..plan.connections).await;
+
+    let (shared, arrived) = (Shared::new(plan), Arc::new(AtomicU64::new(0)));
+    let observe = |events| spawn(observe(events, Arc::clone(&shared), Arc::clone(&arrived)));
+    let watchers: Vec<_> = watches.into_iter().map(observe).collect();
+    let mut connections = connections.into_iter().cycle();
+    let write = |index| spawn(write(Arc::clone(&shared), index, connections.next()));
+    let writers: Vec<_> = (0..plan.watches.writers).map(write).collect();
     let cpu = shared.attend().await;
-    let report = shared.report(cpu);
-    writer.await.context("wait for the writer")?;
-    for watcher in watchers {
-        watcher.await.context("wait for a watcher")?;
+    let mut report = shared.report(cpu);
+
+    let events_of_write = if plan.watches.one_key_each { 1 } else { plan.clients as u64 };
+    let mut expected = 0;
+    for writer in writers {
+        expected += events_of_write * writer.await.context("wait for a writer")?;
     }
+    let missing = || expected.saturating_sub(arrived.load(Ordering::Relaxed));
+    let written = Instant::now();
+    while missing() > 0 && written.elapsed() < DRAIN && !shared.is_interrupted() {
+        sleep(DRAIN_POLL).await;
+    }
+    report.missing = (!shared.is_interrupted()).then(missing);
+    watchers.iter().for_each(|watcher| watcher.abort());
     Ok(report)
 }
 
-async fn observe(mut watch: Watch, shared: Arc<Shared>) {
-    while !shared.is_over() {
-        // Cancelling `next` by the timeout loses no message.
-        match timeout(PROGRESS.min(shared.left()), watch.next()).await {
-            Ok(Ok(WatchMessage::Change(change))) => count(&change, &shared),
-            Ok(Ok(WatchMessage::Progress { .. })) => {}
-            Ok(Err(error)) => {
-                shared.tally().failed(error.to_string());
-                return;
-            }
-            Err(_elapsed) => {}
-        }
+async fn open_native(plan: &Plan, client: &Client) -> anyhow::Result<Vec<Events>> {
+    let mut watches = Vec::new();
+    for index in 0..plan.clients {
+        let only = client.only(plan.endpoint(index).clone());
+        let watch = only.watch(WatchRequest::prefix(PREFIX)).await?;
+        let events = stream::unfold(watch, async |mut watch| {
+            let stamps = match watch.next().await {
+                Ok(WatchMessage::Change(change)) => {
+                    Ok(change.events.iter().filter_map(|event| stamp(&event.pair.value)).collect())
+                }
+                Ok(WatchMessage::Progress { .. }) => Ok(Vec::new()),
+                Err(error) => Err(error.to_string()),
+            };
+            Some((stamps, watch))
+        });
+        watches.push(events.boxed());
     }
+    Ok(watches)
 }
 
-fn count(change: &RevisionChanges, shared: &Shared) {
-    let now = Instant::now();
-    if !shared.counts(now) {
-        return;
+/// Spreads the watches over the streams, and the streams over the connections.
+async fn open_etcd(plan: &Plan) -> anyhow::Result<Vec<Events>> {
+    let (streams, mut connections, mut watches) = (plan.watches.streams, Vec::new(), Vec::new());
+    for index in 0..streams {
+        if index < plan.connections {
+            connections.push(etcd::Connection::open(plan, index).await?);
+        }
+        let watchers = (index..plan.clients).step_by(streams);
+        let keys = watchers.map(|watcher| plan.watches.one_key_each.then_some(watcher as u64));
+        let responses = connections[index % plan.connections].watch(keys.collect()).await?;
+        let events = responses.map(|response| {
+            let response = response.map_err(|status| etcd::describe(&status))?;
+            Ok(response
+                .events
+                .iter()
+                .filter_map(|event| stamp(&event.kv.as_ref()?.value))
+                .collect())
+        });
+        watches.push(events.boxed());
     }
-    let mut tally = shared.tally();
-    for event in &change.events {
-        if let Some(sent_us) = stamp(&event.pair.value) {
-            let sent = shared.start + Duration::from_micros(sent_us);
-            tally.done(now.since(sent));
+    Ok(watches)
+}
+
+/// Opens the watches that are never read. Each has a connection of its own, because its full
+/// flow-control window would otherwise block the other watchers.
+async fn open_deaf(plan: &Plan) -> anyhow::Result<Vec<impl Sized + use<>>> {
+    let mut deaf = Vec::new();
+    for index in 0..plan.watches.deaf {
+        let connection = etcd::Connection::open(plan, index).await?;
+        deaf.push((connection.watch(vec![None]).await?, connection));
+    }
+    Ok(deaf)
+}
+
+async fn observe(mut events: Events, shared: Arc<Shared>, arrived: Arc<AtomicU64>) {
+    while let Some(stamps) = events.next().await {
+        let stamps = match stamps {
+            Ok(stamps) => stamps,
+            Err(why) => return shared.tally().failed(why),
+        };
+        arrived.fetch_add(stamps.len() as u64, Ordering::Relaxed);
+        let now = Instant::now();
+        if shared.counts(now) {
+            let mut tally = shared.tally();
+            for sent_us in stamps {
+                tally.done(now.since(shared.start + Duration::from_micros(sent_us)));
+            }
         }
     }
 }
@@ -76,41 +150,26 @@ fn stamp(value: &[u8]) -> Option<u64> {
     str::from_utf8(value.get(..STAMP_DIGITS)?).ok()?.parse().ok()
 }
 
-async fn write(shared: Arc<Shared>) {
+/// Writes until the load ends. Returns the number of acknowledged writes.
+async fn write(shared: Arc<Shared>, index: usize, connection: Option<Kv>) -> u64 {
     let plan = &shared.plan;
-    let mut random = Random::new();
+    let (mut sender, mut random) = (Sender::new(plan, index, connection), Random::new());
+    let mut pace = Pace::new(plan.rate, index, plan.watches.writers, shared.start);
     let mut content = value(plan.value_size.max(STAMP_DIGITS));
-    let mut place = 0;
-    let mut connection: Option<Connection> = None;
-    let mut due = Instant::now();
+    let mut written = 0;
     while !shared.is_over() {
-        if let Some(rate) = plan.rate {
-            sleep_until(due).await;
-            due += Duration::from_secs(1) / rate;
-        }
-        let sent_us = shared.start.elapsed().as_micros();
+        let sent_us = pace.next().await.since(shared.start).as_micros();
         content[..STAMP_DIGITS].copy_from_slice(format!("{sent_us:0STAMP_DIGITS$}").as_bytes());
-        let endpoint = plan.endpoint(place);
-        let mut request = Request::put(&plan.headers(place), &content);
-        let written = timeout(plan.timeout, async {
-            let open = match connection.take() {
-                Some(open) => open,
-                None => Connection::open(&plan.net, endpoint).await?,
-            };
-            let open = connection.insert(open);
-            open.exchange(request.about(random.below(plan.keys))).await
-        });
-        let failure = match written.await {
-            Ok(Ok(answer)) if answer.status == 200 => continue,
-            Ok(Ok(answer)) => format!("write: status {}", answer.status),
-            Ok(Err(error)) => format!("write: {error}"),
-            Err(_elapsed) => "write: no answer in time".to_owned(),
-        };
-        shared.tally().failed(failure);
-        connection = None;
-        place += 1;
-        sleep(AFTER_FAILURE).await;
+        sender.set_value(content.clone().into());
+        match sender.send(plan, Operation::Put, random.below(plan.keys), plan.timeout).await {
+            Ok(_done) => written += 1,
+            Err(why) => {
+                shared.tally().failed(format!("write: {why}"));
+                sleep(AFTER_FAILURE).await;
+            }
+        }
     }
+    written
 }
 
 #[cfg(test)]

@@ -274,10 +274,34 @@ async fn bench_measures_in_every_mode() {
     let shell = Shell::new().await;
     for mode in ["put", "get", "stale-get", "mixed", "cas", "watch"] {
         let size = ["--clients", "4", "--keys", "50", "--value-size", "64", "--seconds", "1"];
-        let report = shell.json(&[&["bench", "--mode", mode], &size[..]].concat()).await;
+        let report =
+            shell.json(&[&["bench", "--preload", "--mode", mode], &size[..]].concat()).await;
         let operations = report["operations"].as_u64();
         assert!(operations.is_some_and(|count| count > 0), "{mode}: {report}");
         assert_eq!(report["failed"], 0, "{mode}: {report}");
+    }
+}
+
+#[tokio::test]
+async fn bench_measures_through_the_etcd_api() {
+    let shell = Shell::new().await;
+    let common = ["bench", "--api", "etcd", "--clients", "4", "--seconds", "1", "--warm-up", "0"];
+    for load in [
+        "--mode get --keys 150 --preload",
+        "--mode mixed --keys 150 --connections 2",
+        "--mode watch --keys 150 --writers 2",
+        "--mode watch --streams 2 --one-key-each --deaf 1 --rate 100",
+    ] {
+        let report =
+            shell.json(&[&common[..], &load.split(' ').collect::<Vec<_>>()].concat()).await;
+        assert!(report["operations"].as_u64().is_some_and(|count| count > 0), "{load}: {report}");
+        assert_eq!(report["failed"], 0, "{load}: {report}");
+        assert_eq!(report["missing"].as_u64(), load.contains("watch").then_some(0), "{report}");
+    }
+    let keys = shell.run(&["get", "bench/", "--prefix", "--count-only"]).await;
+    assert_eq!(keys.expect_exit(DONE).stdout.trim(), "150");
+    for refused in [["bench", "--api=etcd", "--mode=cas"], ["bench", "--deaf=1", "--mode=watch"]] {
+        assert!(shell.run(&refused).await.expect_exit(2).stderr.contains("--api"));
     }
 }
 

@@ -5,9 +5,11 @@ use std::{num::NonZero, thread, time::Duration};
 use anyhow::{Context, bail};
 use clap::Args;
 use mainstay_bench::{
-    Mode, Network, PREFIX, Plan, Report, failover, interruption, measure, preload,
+    Api, Mode, Network, PREFIX, Plan, Report, Watches, failover, interruption, measure, preload,
+    reach_etcd,
 };
 use mainstay_client::Client;
+use mainstay_tls::Protocol;
 
 use crate::{
     cluster_arguments::ClusterArguments,
@@ -20,16 +22,40 @@ use crate::{
 /// The default number of keys for `--mode cas`: few, so that the clients conflict.
 const CAS_KEYS: u64 = 100;
 const KEYS: u64 = 100_000;
+/// The default number of gRPC connections.
+const CONNECTIONS: u32 = 12;
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct BenchArguments {
     /// Workload of the clients
     #[arg(long, env = "MAINSTAY_MODE", value_enum, default_value_t, value_name = "MODE")]
     mode: Mode,
-    /// Number of clients; each has its own connection, and they are spread over all endpoints
+    /// The API that the clients use
+    #[arg(long, env = "MAINSTAY_API", value_enum, default_value_t, value_name = "API")]
+    api: Api,
+    /// Number of clients; they are spread over all endpoints
     #[arg(long, env = "MAINSTAY_CLIENTS", default_value_t = 64, value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
     clients: u32,
+    /// With --api etcd, the number of connections that the clients share [default: 12]
+    #[arg(long, env = "MAINSTAY_CONNECTIONS", value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    connections: Option<u32>,
+    /// With --mode watch, the number of clients that write
+    #[arg(long, env = "MAINSTAY_WRITERS", default_value_t = 1, value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    writers: u32,
+    /// With --api etcd, the number of streams that carry the watches [default: one each]
+    #[arg(long, env = "MAINSTAY_STREAMS", value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    streams: Option<u32>,
+    /// With --api etcd, each client watches a key of its own instead of all keys
+    #[arg(long, env = "MAINSTAY_ONE_KEY_EACH", conflicts_with = "keys")]
+    one_key_each: bool,
+    /// With --api etcd, the number of further watchers that never read their events
+    #[arg(long, env = "MAINSTAY_DEAF", default_value_t = 0, value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u32).range(0..=1_000))]
+    deaf: u32,
     /// Number of threads for the modes put, get, stale-get, mixed and cas [default: one per core]
     #[arg(long, env = "MAINSTAY_THREADS", value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_024))]
@@ -65,22 +91,57 @@ pub(crate) struct BenchArguments {
     stop_pid: Option<u32>,
 }
 
+/// Refuses what the chosen API does not support.
+fn check_api(arguments: &BenchArguments, has_user: bool) -> Result<(), UsageError> {
+    let BenchArguments { api, mode, connections, streams, one_key_each, deaf, .. } = arguments;
+    let why = match api {
+        Api::Native if connections.or(*streams).is_some() || *one_key_each || *deaf > 0 => {
+            "--connections, --streams, --one-key-each and --deaf need --api etcd".to_owned()
+        }
+        Api::Etcd if matches!(mode, Mode::Cas | Mode::Checked | Mode::Transfer) => {
+            format!("--mode {} needs --api native", mode.name())
+        }
+        Api::Etcd if has_user => "--user needs --api native".to_owned(),
+        _ => return Ok(()),
+    };
+    Err(UsageError(why))
+}
+
 fn plan(
     arguments: &BenchArguments,
     client: &Client,
     cluster: &ClusterArguments,
 ) -> anyhow::Result<Plan> {
-    let keys = if arguments.mode == Mode::Cas { CAS_KEYS } else { KEYS };
+    check_api(arguments, client.credentials().is_some())?;
+    let keys = match arguments.mode {
+        Mode::Cas => CAS_KEYS,
+        _ if arguments.one_key_each => arguments.clients.into(),
+        _ => KEYS,
+    };
+    let (protocol, connections) = match arguments.api {
+        Api::Native => (Protocol::Http1, arguments.clients),
+        Api::Etcd => (Protocol::Http2, arguments.connections.unwrap_or(CONNECTIONS)),
+    };
+    let busy = if arguments.mode == Mode::Watch { arguments.writers } else { 1 };
+    let connections = connections.min(arguments.clients.max(busy)) as usize;
     let clients = arguments.clients as usize;
     let cores = || thread::available_parallelism().map_or(1, NonZero::get);
     let threads = arguments.threads.map_or_else(cores, |threads| threads as usize);
     Ok(Plan {
         mode: arguments.mode,
-        net: Network(cluster.net()?),
+        api: arguments.api,
+        net: Network(cluster.certificates.net(&cluster.endpoints(), protocol)?),
         credentials: client.credentials().cloned(),
         endpoints: cluster.endpoints(),
         clients,
-        threads: threads.min(clients),
+        connections,
+        threads: threads.min(connections),
+        watches: Watches {
+            writers: arguments.writers as usize,
+            streams: arguments.streams.map_or(clients, |streams| clients.min(streams as usize)),
+            one_key_each: arguments.one_key_each,
+            deaf: arguments.deaf as usize,
+        },
         value_size: arguments.value_size as usize,
         keys: arguments.keys.unwrap_or(keys),
         duration: Duration::from_secs(arguments.seconds),
@@ -124,7 +185,10 @@ async fn load(
     output: Output,
 ) -> anyhow::Result<Exit> {
     // If the cluster cannot be reached, this reports it once, instead of a million failed requests.
-    let members = client.cluster().await?.value.members.len();
+    let (members, delete) = match plan.api {
+        Api::Native => (client.cluster().await?.value.members.len(), "mainstay del"),
+        Api::Etcd => reach_etcd(plan).await.map(|()| (0, "etcdctl del"))?,
+    };
     if members > plan.endpoints.len() {
         let (asked, all) = (plan.endpoints.len(), members);
         let text = format!("only {asked} of {all} members get load; list all in --endpoints");
@@ -134,7 +198,7 @@ async fn load(
         // Printed before the load, because a load that is interrupted or fills the store leaves
         // keys too.
         let text = format!(
-            "the written keys are kept for the next run; `mainstay del {PREFIX} --prefix` deletes \
+            "the written keys are kept for the next run; `{delete} {PREFIX} --prefix` deletes \
              them"
         );
         note(&text, output);

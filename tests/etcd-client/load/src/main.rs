@@ -1,9 +1,9 @@
 //! A load generator that uses the public crate `etcd-client` as ordinary programs do.
 //!
-//! `etcd-load` in `crates/cli/examples` is built to cost little and shares few connections. Here
+//! The clients of `mainstay bench --api etcd` share few connections and our generated code. Here
 //! each client is a program of its own: one connection, one request at a time, and whatever gRPC's
 //! Rust library sends and expects. `scripts/bench-vs-etcd.sh` runs it for its section `clients`.
-//! It prints one JSON object with the field names of `etcd-load`.
+//! It prints one JSON object with the field names of `mainstay bench`.
 
 mod arguments;
 mod requests;
@@ -54,7 +54,7 @@ async fn connect(endpoints: &[String], count: usize) -> Result<Vec<Client>, Erro
     Ok(clients)
 }
 
-/// The key with this number, as `etcd-load` writes it.
+/// The key with this number, as `mainstay bench` writes it.
 fn key(number: u64) -> String {
     format!("bench/{number:08}")
 }

@@ -1,0 +1,164 @@
+//! Sends one operation at a time through either API, and moves to the next endpoint after a failure.
+
+use std::{io, time::Duration};
+
+use bytes::Bytes;
+use mainstay_world::timeout;
+
+use crate::{
+    connection::{Answer, Connection},
+    etcd::{self, Kv},
+    plan::{Api, Mode, Plan},
+    request::{Request, value},
+};
+
+/// The pause of a client after a failure, so that it does not flood a dead node with requests.
+pub(crate) const AFTER_FAILURE: Duration = Duration::from_millis(10);
+
+/// An operation on one key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Operation {
+    Get,
+    Put,
+    /// Reads the key, and writes it on the condition that its revision has not changed.
+    CompareAndSet,
+}
+
+/// The result of a successful operation.
+pub(crate) enum Done {
+    Plain,
+    Conditional { is_committed: bool },
+}
+
+/// The connection of one client, opened on demand.
+pub(crate) struct Sender {
+    /// Its index in the list of endpoints.
+    index: usize,
+    link: Option<Link>,
+    value: Bytes,
+}
+
+enum Link {
+    Native(Native),
+    Etcd(Kv),
+}
+
+/// A connection of the native API, with its prebuilt requests.
+struct Native {
+    connection: Connection,
+    headers: String,
+    get: Request,
+    put: Request,
+}
+
+impl Sender {
+    /// A sender that uses the `shared` gRPC connection, if there is one, until its first failure.
+    pub(crate) fn new(plan: &Plan, index: usize, shared: Option<Kv>) -> Self {
+        Self { index, link: shared.map(Link::Etcd), value: value(plan.value_size).into() }
+    }
+
+    /// Sets the value of the following writes.
+    pub(crate) fn set_value(&mut self, value: Bytes) {
+        if let Some(Link::Native(native)) = &mut self.link {
+            native.put = Request::put(&native.headers, &value);
+        }
+        self.value = value;
+    }
+
+    /// The error is a short text, by which failures are counted.
+    pub(crate) async fn send(
+        &mut self,
+        plan: &Plan,
+        operation: Operation,
+        key: u64,
+        limit: Duration,
+    ) -> Result<Done, String> {
+        let outcome = match timeout(limit, self.exchange(plan, operation, key)).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(error)) => Err(describe(&error)),
+            Err(_elapsed) => Err(format!("no answer within {} ms", limit.as_millis())),
+        };
+        if outcome.is_err() {
+            self.link = None;
+            self.index += 1;
+        }
+        outcome
+    }
+
+    /// The inner error is the refusal of a node.
+    async fn exchange(
+        &mut self,
+        plan: &Plan,
+        operation: Operation,
+        key: u64,
+    ) -> io::Result<Result<Done, String>> {
+        let link = match &mut self.link {
+            Some(link) => link,
+            none => none.insert(Box::pin(Link::open(plan, self.index, &self.value)).await?),
+        };
+        let called = match (link, operation) {
+            (Link::Native(native), _) => return native.exchange(operation, key, &self.value).await,
+            (Link::Etcd(kv), Operation::Get) => kv.get(key, plan.mode == Mode::StaleGet).await,
+            (Link::Etcd(kv), Operation::Put) => kv.put(key, self.value.clone()).await,
+            (Link::Etcd(_), Operation::CompareAndSet) => Err("cas needs --api native".to_owned()),
+        };
+        Ok(called.map(|()| Done::Plain))
+    }
+}
+
+impl Link {
+    async fn open(plan: &Plan, index: usize, value: &[u8]) -> io::Result<Self> {
+        if plan.api == Api::Etcd {
+            return Ok(Self::Etcd(etcd::Connection::open(plan, index).await?.kv()));
+        }
+        let headers = plan.headers(index);
+        Ok(Self::Native(Native {
+            connection: Connection::open(&plan.net, plan.endpoint(index)).await?,
+            get: Request::get(&headers, plan.mode == Mode::StaleGet),
+            put: Request::put(&headers, value),
+            headers,
+        }))
+    }
+}
+
+impl Native {
+    async fn exchange(
+        &mut self,
+        operation: Operation,
+        key: u64,
+        value: &[u8],
+    ) -> io::Result<Result<Done, String>> {
+        let request = if operation == Operation::Put { &mut self.put } else { &mut self.get };
+        let response = self.connection.exchange(request.about(key)).await?;
+        let revision = match (operation, response.status, response.entity_tag) {
+            (Operation::Get | Operation::Put, 200, _) => return Ok(Ok(Done::Plain)),
+            (Operation::CompareAndSet, 200, Some(revision)) => Some(revision),
+            (Operation::CompareAndSet, 404, _) => None,
+            _ => return Ok(Err(self.refusal(&response))),
+        };
+        let mut request = Request::put_over(&self.headers, revision, value);
+        let written = self.connection.exchange(request.about(key)).await?;
+        Ok(match written.status {
+            200 => Ok(Done::Conditional { is_committed: true }),
+            409 | 412 => Ok(Done::Conditional { is_committed: false }),
+            _ => Err(self.refusal(&written)),
+        })
+    }
+
+    /// A short text for a refusal: its status and code.
+    fn refusal(&self, response: &Answer) -> String {
+        let problem = serde_json::from_slice::<serde_json::Value>(self.connection.body(response));
+        let code = problem.ok().and_then(|problem| Some(problem.get("code")?.as_str()?.to_owned()));
+        format!("{} {}", response.status, code.unwrap_or_default())
+    }
+}
+
+fn describe(error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
+        io::ErrorKind::ConnectionReset
+        | io::ErrorKind::BrokenPipe
+        | io::ErrorKind::UnexpectedEof => "connection lost".to_owned(),
+        _ => error.to_string(),
+    }
+}
