@@ -369,7 +369,7 @@ pub(crate) mod tests {
 
         #[test]
         fn a_size_is_its_number_times_its_unit_and_never_overflows(
-            number in (any::<u64>(), 0..64).prop_map(|(number, shift)| number >> shift),
+            number in (any::<u64>(), 0..64_u32).prop_map(|(number, shift)| number >> shift),
             (unit, factor) in prop::sample::select(&[
                 ("", 1_u64), ("MiB", 1 << 20), ("GiB", 1 << 30), ("Gi", 1 << 30), ("MB", 1_000_000),
             ][..]),
