@@ -17,13 +17,12 @@ use mainstay_world::{BoxFuture, Instant};
 
 use crate::{
     body::Body,
-    context,
+    context, fast_path,
     front::{Front, Running},
     problem::Problem,
     request_body::RequestBody,
     route::Route,
     router::{Answered, Asked, Router},
-    store::keys,
 };
 
 impl Front {
@@ -73,7 +72,7 @@ impl Front {
             let context = context::read(client, started, priority, method, headers, extensions)?;
             if route == Route::KEY {
                 let (head, body) = request.into_parts();
-                return keys::answer(self, context, &head, body);
+                return fast_path::answer(self, context, &head, body);
             }
             request.extensions_mut().insert(context);
         }

@@ -22,7 +22,8 @@ use mainstay_service::{
 use tokio::sync::Notify;
 
 use crate::{
-    problem::Problem, request_body::RequestBody, route::Route, site_drain::SiteDrain, stamp::Stamp,
+    problem::Problem, request_body::RequestBody, response_headers::ResponseHeaders, route::Route,
+    site_drain::SiteDrain,
 };
 
 /// The longest time to receive the body of a request.
@@ -33,7 +34,7 @@ pub struct Front {
     /// The store.
     pub door: Door,
     /// The common headers of answers.
-    pub stamp: Stamp,
+    pub stamp: ResponseHeaders,
     /// The counters of requests.
     pub requests: Arc<Requests>,
     /// The etcd API.
@@ -52,7 +53,7 @@ impl Front {
     #[must_use]
     pub fn new(door: Door, etcd: EtcdApi) -> Self {
         Self {
-            stamp: Stamp::new(door.consensus().clone()),
+            stamp: ResponseHeaders::new(door.consensus().clone()),
             door,
             requests: Arc::new(Requests::new(Route::all().map(Route::label))),
             etcd,

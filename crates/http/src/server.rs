@@ -16,7 +16,6 @@ mod paced_stream;
 mod responder;
 pub(crate) mod starting;
 mod watched_stream;
-pub(crate) mod web_pages;
 
 use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -30,9 +29,8 @@ use self::{
     connection::{Connections, OpenConnection},
     responder::{Handlers, Responder, ServedClient},
     watched_stream::{Protocol, WatchedStream},
-    web_pages::WebPages,
 };
-use crate::{front::Front, router::Router, store};
+use crate::{front::Front, router::Router, routes::store, web_pages::WebPages};
 
 /// The pause after an error in accept, for example when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

@@ -18,7 +18,7 @@ use super::{
     runbook,
     samples::Sample,
 };
-use crate::stamp::date;
+use crate::response_headers::date;
 
 /// The page around `state`.
 pub(super) fn page(state: Markup) -> Markup {

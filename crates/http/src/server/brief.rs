@@ -24,7 +24,7 @@ use super::{
     Stage, connection::Connections, handshake, responder::Responder, serve,
     watched_stream::WatchedStream,
 };
-use crate::{answer, body::Body, problem::Problem, request_body::RequestBody, stamp};
+use crate::{answer, body::Body, problem::Problem, request_body::RequestBody, response_headers};
 
 /// The time for a client of HTTP/2 to begin a request while too many others wait for a handshake.
 /// One that does not wait for the handshake sends the request right after its preface.
@@ -105,7 +105,9 @@ impl Refusal {
         } else {
             self.why.clone().respond(HeaderMap::new())
         };
-        response.headers_mut().insert(DATE, stamp::date(mainstay_world::wall_clock_ms()));
+        response
+            .headers_mut()
+            .insert(DATE, response_headers::date(mainstay_world::wall_clock_ms()));
         // Makes clients with persistent connections reconnect; over HTTP/2, the shutdown does.
         if request.version() <= Version::HTTP_11 {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

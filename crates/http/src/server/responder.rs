@@ -12,10 +12,10 @@ use mainstay_tls::CertifiedClient;
 use mainstay_world::BoxFuture;
 use tokio::sync::Notify;
 
-use super::{brief::Refusal, connection::OpenConnection, web_pages::WebPages};
+use super::{brief::Refusal, connection::OpenConnection};
 use crate::{
     body::Body, front::Front, problem::Problem, request_body::RequestBody, route::Route,
-    router::Router, site_drain::Drains,
+    router::Router, site_drain::Drains, web_pages::WebPages,
 };
 
 /// The largest head of a request.

@@ -6,12 +6,13 @@ use http::Method;
 use mainstay_disaster_recovery::Order;
 
 use crate::{
-    admin::{
-        auth, autopilot, backup, capacity, cluster, detector, drills, health, key_use, leader,
-        members, metrics_page, node, openapi, protection, reliability, saved_state, sites,
-    },
     console::{self, Console},
     router::Router,
+    routes::admin::{
+        auth, autopilot, backup, capacity, cluster, detector, drills, key_use, leader, members,
+        node, openapi, protection, reliability, saved_state, sites,
+    },
+    routes::health::{self, metrics_page},
     running_node::RunningNode,
 };
 

@@ -17,15 +17,15 @@ use mainstay_storage::{Identity, SnapshotReader};
 use tracing::warn;
 
 use crate::{
-    admin::cluster::snapshot_problem,
     answer,
     body::Body,
     context,
+    fast_path::consistency,
     problem::Problem,
     query::Query,
     router::{Answered, Asked},
+    routes::admin::cluster::snapshot_problem,
     running_node::RunningNode,
-    store::keys::consistency,
 };
 
 /// A file that is being sent.

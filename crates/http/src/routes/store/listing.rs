@@ -7,11 +7,12 @@ use mainstay_service::PageBounds;
 
 use crate::{
     answer, context,
+    fast_path::consistency,
     front::SharedFront,
     problem::Problem,
     query::Query,
     router::{Answered, Asked},
-    store::{cursor::Cursor, keys::consistency},
+    routes::store::cursor::Cursor,
 };
 
 const LIMIT_DEFAULT: u64 = 1_000;

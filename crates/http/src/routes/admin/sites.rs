@@ -10,13 +10,13 @@ use mainstay_service::Access;
 use mainstay_world::{Instant, whole_ms};
 
 use crate::{
-    admin::backup::no_archive,
     answer, context,
     front::SMALL_BODY_BYTES_MAX,
     json,
     problem::Problem,
     query::Query,
     router::{Answered, Asked},
+    routes::admin::backup::no_archive,
     running_node::RunningNode,
 };
 

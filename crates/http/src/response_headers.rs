@@ -27,7 +27,7 @@ const DEGRADED: HeaderName = HeaderName::from_static("mainstay-degraded");
 const ROOM: usize = 13;
 
 /// Creates the common headers.
-pub struct Stamp {
+pub struct ResponseHeaders {
     consensus: Consensus,
     applied: watch::Receiver<AppliedPosition>,
     formatted: Mutex<Formatted>,
@@ -45,7 +45,7 @@ struct Formatted {
     date: Option<(u64, HeaderValue)>,
 }
 
-impl Stamp {
+impl ResponseHeaders {
     pub(crate) fn new(consensus: Consensus) -> Self {
         let site = consensus.site_changes();
         let formatted =

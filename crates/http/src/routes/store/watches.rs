@@ -18,12 +18,12 @@ use crate::{
     answer,
     body::Body,
     context,
+    fast_path::conditions::only,
     front::SharedFront,
     json_writer,
     problem::Problem,
     query::Query,
     router::{Answered, Asked},
-    store::conditions::only,
 };
 
 /// The last revision that a reconnecting watcher received; browsers send it by themselves.

@@ -1,10 +1,8 @@
 //! The routes of the store: keys, transactions, leases and watches.
 
 mod compaction;
-mod conditions;
 mod cursor;
 mod import;
-pub(crate) mod keys;
 mod leases;
 mod listing;
 mod txn;

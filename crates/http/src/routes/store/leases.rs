@@ -5,12 +5,12 @@ use mainstay_api::{AtRevision, Deleted, GrantRequest, Lease, LeaseGranted, Lease
 
 use crate::{
     answer, context,
+    fast_path::consistency,
     front::{SMALL_BODY_BYTES_MAX, SharedFront},
     json,
     problem::Problem,
     query::Query,
     router::{Answered, Asked},
-    store::keys::consistency,
 };
 
 /// `POST /v1/leases`.

@@ -9,12 +9,12 @@ use mainstay_service::{
 
 use crate::{
     answer, context,
+    fast_path::consistency,
     front::SharedFront,
     json,
     problem::Problem,
     query::Query,
     router::{Answered, Asked},
-    store::keys::consistency,
 };
 
 /// The largest transaction as JSON: the content of a log entry in base64, with room for the rest.

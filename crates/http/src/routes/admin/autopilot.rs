@@ -11,10 +11,10 @@ use mainstay_monitoring::MemberNames;
 use mainstay_service::Access;
 
 use crate::{
-    admin::members::membership_problem,
     answer, context,
     query::Query,
     router::{Answered, Asked},
+    routes::admin::members::membership_problem,
     running_node::RunningNode,
 };
 

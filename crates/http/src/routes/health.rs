@@ -6,6 +6,8 @@
 //!
 //! The paths and names of checks of etcd's probes work, too.
 
+pub(crate) mod metrics_page;
+
 use std::sync::Arc;
 
 use bytes::Bytes;

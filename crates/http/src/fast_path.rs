@@ -3,6 +3,8 @@
 //! An unconditional write is a single command. A conditional one is a transaction that compares and
 //! writes, or reads the key if the condition fails, to report its state.
 
+pub(crate) mod conditions;
+
 use std::{fmt::Write as _, future::ready};
 
 use bytes::{Bytes, BytesMut};
@@ -23,13 +25,13 @@ use mainstay_world::BoxFuture;
 use crate::{
     answer,
     body::Body,
+    fast_path::conditions::{Condition, KnownRevisions},
     front::{Front, SMALL_BODY_BYTES_MAX},
     problem::Problem,
     query::{Query, percent_decode},
     request_body::RequestBody,
     route::{KEY_PREFIX, Route},
     router::Answered,
-    store::conditions::{Condition, KnownRevisions},
 };
 
 const CREATE_REVISION: HeaderName = HeaderName::from_static("mainstay-create-revision");
