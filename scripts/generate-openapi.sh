@@ -3,5 +3,5 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-document="$(cargo run --quiet --locked --package mainstay-api --features schema --example openapi)"
-printf '%s\n' "$document" >crates/api/openapi.json
+OPENAPI_OUTPUT=$PWD/crates/api/openapi.json \
+    cargo test --quiet --locked --package mainstay-http --lib the_committed_document

@@ -5,13 +5,20 @@
 //! Requests refuse unknown fields, because a misspelt condition must not be ignored. Answers may
 //! have more fields than a client knows.
 //!
-//! [`ROUTES`] lists the operations. From it and the types, the feature `schema` generates the
-//! OpenAPI document, which is committed; `scripts/generate-openapi.sh` renews it.
+//! [`OPENAPI`] describes the operations. `scripts/generate-openapi.sh` generates it from the node's
+//! routes and these types, to which the feature `schema` adds their JSON Schema.
 //!
 //! This crate does no I/O.
 
 /// The OpenAPI document.
 pub const OPENAPI: &str = include_str!("../openapi.json");
+
+/// The OpenAPI document, parsed.
+#[cfg(feature = "schema")]
+#[must_use]
+pub fn openapi() -> serde_json::Value {
+    serde_json::from_str(OPENAPI).expect("the document is JSON")
+}
 
 mod auth;
 mod autopilot;
@@ -29,16 +36,12 @@ mod keys;
 mod lease;
 mod member;
 mod node;
-#[cfg(feature = "schema")]
-mod openapi;
 mod outcome;
 mod pair;
-mod parameter;
 mod problem;
 mod protection;
+mod released_routes;
 mod reliability;
-mod route;
-mod routes;
 mod settings;
 mod sites;
 mod txn;
@@ -68,19 +71,16 @@ pub use node::{
     CertificateReport, DiskReport, FormatReport, HeldUpFormat, NodeReport, PeerReport, Span,
     StoreReport,
 };
-#[cfg(feature = "schema")]
-pub use openapi::openapi;
 pub use outcome::{TxnAnswer, TxnResult};
 pub use pair::Pair;
-pub use parameter::Parameter;
 pub use problem::{Problem, ReadOnly, TookEffect};
 pub use protection::{LimitReport, Protection, ProtectionChange};
+#[expect(deprecated, reason = "only its users are to be warned")]
+pub use released_routes::{Content, Kind, Operation, Parameter, ROUTES, Route};
 pub use reliability::{
     Alert, BurnRate, CircuitBreaker, ErrorBudget, HealthMonitor, LatencyBudget, LatencyStage,
     MonitorCheck, Reliability, Uptime,
 };
-pub use route::{Content, Kind, Operation, Route};
-pub use routes::ROUTES;
 pub use settings::{AllSettings, SettingsChange};
 pub use sites::{OtherSite, SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus};
 pub use txn::{MalformedTxn, TxnForm};

@@ -1,4 +1,4 @@
-//! The body of an answer: empty, bytes, or a stream.
+//! The body of a response: bytes, or that of the router or of the etcd API.
 //!
 //! Bodies of bytes, which the frequent routes return, need no allocation.
 
@@ -8,19 +8,18 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::Stream;
 use http_body::{Frame, SizeHint};
 use mainstay_etcd::AnswerBody;
 
-/// The error of a body; only those of the etcd API can fail.
+/// The error of a body.
 pub(crate) type BodyError = <AnswerBody as http_body::Body>::Error;
 
-/// The body of an answer.
-pub struct Body(Kind);
+/// The body of a response.
+pub(crate) struct Body(Kind);
 
 enum Kind {
     Full(Option<Bytes>),
-    Stream(Pin<Box<dyn Stream<Item = Bytes> + Send>>),
+    Routed(axum::body::Body),
     Etcd(AnswerBody),
 }
 
@@ -35,9 +34,9 @@ impl Body {
         Self(Kind::Full((!bytes.is_empty()).then_some(bytes)))
     }
 
-    /// A body that is streamed.
-    pub fn stream(stream: impl Stream<Item = Bytes> + Send + 'static) -> Self {
-        Self(Kind::Stream(Box::pin(stream)))
+    /// A body from the router.
+    pub(crate) const fn routed(body: axum::body::Body) -> Self {
+        Self(Kind::Routed(body))
     }
 
     /// A body from the etcd API.
@@ -56,9 +55,9 @@ impl http_body::Body for Body {
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         match &mut self.0 {
             Kind::Full(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
-            Kind::Stream(stream) => {
-                stream.as_mut().poll_next(context).map(|bytes| bytes.map(|b| Ok(Frame::data(b))))
-            }
+            Kind::Routed(body) => Pin::new(body)
+                .poll_frame(context)
+                .map_err(|error| BodyError::from_error(error.into())),
             Kind::Etcd(body) => Pin::new(body).poll_frame(context),
         }
     }
@@ -66,7 +65,7 @@ impl http_body::Body for Body {
     fn is_end_stream(&self) -> bool {
         match &self.0 {
             Kind::Full(bytes) => bytes.is_none(),
-            Kind::Stream(_) => false,
+            Kind::Routed(body) => body.is_end_stream(),
             Kind::Etcd(body) => body.is_end_stream(),
         }
     }
@@ -76,7 +75,7 @@ impl http_body::Body for Body {
             Kind::Full(bytes) => {
                 SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64))
             }
-            Kind::Stream(_) => SizeHint::default(),
+            Kind::Routed(body) => body.size_hint(),
             Kind::Etcd(body) => body.size_hint(),
         }
     }

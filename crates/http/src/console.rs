@@ -22,10 +22,17 @@ mod site;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use axum::{
+    Extension, Router,
+    response::{IntoResponse, Response},
+    routing::get,
+};
 use bytes::Bytes;
 use http::{
-    HeaderName, HeaderValue, Response, StatusCode,
-    header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_FRAME_OPTIONS},
+    HeaderValue, Uri,
+    header::{
+        CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_FRAME_OPTIONS,
+    },
 };
 use mainstay_client::{
     Client, ClientOptions, Credentials,
@@ -33,18 +40,17 @@ use mainstay_client::{
 };
 use mainstay_consensus::MemberStatus;
 use mainstay_monitoring::{archive_status, site_status};
+use mainstay_service::RequestContext;
 use mainstay_world::{Instant, Net};
 use maud::Markup;
 use tokio::sync::Mutex;
 
 use self::samples::Samples;
 use crate::{
-    answer,
-    body::Body,
-    context,
+    api_router::allowing,
+    extract::{Context, Path},
     problem::Problem,
-    router::{Answered, Asked},
-    running_node::RunningNode,
+    state::{AppState, SharedState},
 };
 
 /// The timeout for the answer of one member.
@@ -69,7 +75,7 @@ static FILES: [(&str, &str, &str); 4] = [
 
 /// The state of the console of one node.
 pub struct Console {
-    node: Arc<RunningNode>,
+    node: Arc<AppState>,
     /// For questions to all members, beginning with this node.
     client: Client,
     examined: Mutex<Option<(Instant, Arc<Examined>)>>,
@@ -82,7 +88,7 @@ impl Console {
     /// The console of a node that clients reach at `urls`. Unless it `administers`, it offers only
     /// dry runs.
     pub fn new(
-        node: Arc<RunningNode>,
+        node: Arc<AppState>,
         net: Arc<dyn Net>,
         urls: &[String],
         administers: bool,
@@ -136,49 +142,50 @@ impl Console {
     }
 }
 
-/// `GET /`.
-pub(crate) async fn page(console: Arc<Console>, request: Asked) -> Answered {
-    let state = state_of(&console, request).await?;
-    Ok(respond(&console.node, HTML, overview::page(state).into_string()))
+/// The routes of the console; they expect the [`Console`] as an extension.
+pub(crate) fn routes() -> Router<SharedState> {
+    let read = |handler| allowing(handler, "GET, HEAD, OPTIONS");
+    let admin = allowing(get(admin::page).post(admin::page), "GET, HEAD, POST, OPTIONS");
+    Router::new()
+        .route("/", read(get(page)))
+        .route("/console/state", read(get(state)))
+        .route("/console/admin", admin)
+        .route("/console/{file}", read(get(file)))
 }
 
-/// `GET /console/{file}`: the content of the page alone, the other pages, and the files.
-pub(crate) async fn file(console: Arc<Console>, request: Asked) -> Answered {
-    let path = request.uri().path().to_owned();
-    let name = path.trim_start_matches("/console/");
-    match name {
-        "state" => {
-            let state = state_of(&console, request).await?;
-            return Ok(respond(&console.node, HTML, state.into_string()));
-        }
-        "admin" => return admin::page(&console, request).await,
-        "keys" => {
-            return Ok(respond(&console.node, HTML, keys::page().into_string()));
-        }
-        _ => {}
+/// `GET /`.
+async fn page(
+    Extension(console): Extension<Arc<Console>>,
+    Context(context): Context,
+) -> Result<Response, Problem> {
+    let state = state_of(&console, &context).await?;
+    Ok(respond(HTML, overview::page(state).into_string()))
+}
+
+/// `GET /console/state`: the content of that page alone.
+async fn state(
+    Extension(console): Extension<Arc<Console>>,
+    Context(context): Context,
+) -> Result<Response, Problem> {
+    Ok(respond(HTML, state_of(&console, &context).await?.into_string()))
+}
+
+/// `GET /console/{file}`: the other pages, and the files.
+async fn file(Path(name): Path<String>, uri: Uri) -> Result<Response, Problem> {
+    if name == "keys" {
+        return Ok(respond(HTML, keys::page().into_string()));
     }
     if let Some((_name, content_type, content)) = FILES.iter().find(|(file, ..)| *file == name) {
-        return Ok(respond(&console.node, content_type, *content));
+        return Ok(respond(content_type, *content));
     }
-    match runbook::page(name) {
-        Some(page) => Ok(respond(&console.node, HTML, page.into_string())),
-        None => Err(Problem::unknown_route(&path)),
-    }
-}
-
-/// `POST /console/{file}`: carries out a command.
-pub(crate) async fn post(console: Arc<Console>, request: Asked) -> Answered {
-    if request.uri().path() != "/console/admin" {
-        return Err(Problem::method_not_allowed("POST", Some("GET, HEAD, OPTIONS")));
-    }
-    admin::page(&console, request).await
+    let page = runbook::page(&name).ok_or_else(|| Problem::unknown_route(uri.path()))?;
+    Ok(respond(HTML, page.into_string()))
 }
 
 /// The state of the cluster, for every user. The other members are asked as the same user.
-async fn state_of(console: &Console, mut request: Asked) -> Result<Markup, Problem> {
+async fn state_of(console: &Console, context: &RequestContext) -> Result<Markup, Problem> {
     let node = &console.node;
-    let context = context::take(&mut request);
-    let token = node.door.delegate(&context, "console").await?;
+    let token = node.door.delegate(context, "console").await?;
     let bearer = |token: Bytes| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok();
     let credentials = token.and_then(bearer).map(Credentials::of_header);
     let status = node.door.consensus().status();
@@ -199,24 +206,16 @@ async fn state_of(console: &Console, mut request: Asked) -> Result<Markup, Probl
     ))
 }
 
-fn respond(
-    node: &RunningNode,
-    content_type: &'static str,
-    content: impl Into<Bytes>,
-) -> Response<Body> {
-    let mut response = answer::bytes(node.front.stamp.now(), content_type, content.into());
-    *response.status_mut() = StatusCode::OK;
-    let headers: [(HeaderName, &'static str); 4] = [
+fn respond(content_type: &'static str, content: impl IntoResponse) -> Response {
+    let headers = [
+        (CONTENT_TYPE, content_type),
         (CONTENT_SECURITY_POLICY, POLICY),
         (X_FRAME_OPTIONS, "DENY"),
         // With `no-referrer`, browsers would send forms with the origin `null`, which is refused.
         (REFERRER_POLICY, "same-origin"),
         (CACHE_CONTROL, "no-store"),
     ];
-    for (name, value) in headers {
-        response.headers_mut().insert(name, HeaderValue::from_static(value));
-    }
-    response
+    (headers, content).into_response()
 }
 
 #[cfg(test)]

@@ -1,128 +1,182 @@
-//! Takes a request to its handler, and completes the answer.
+//! Takes a request to one of the two fast paths or to the router, and completes the response.
 //!
-//! Requests for single keys are nearly all of the traffic, so they go directly to their handlers,
-//! without a lookup. The etcd API dispatches its own requests; all others go through the router.
-//! Requests get their context before they are dispatched.
+//! Calls of the etcd API and requests for single keys are nearly all of the traffic, so they bypass
+//! axum's routing, layers and allocations.
 
-use std::{future::ready, net::SocketAddr};
+use std::{future::ready, net::SocketAddr, sync::Arc};
 
+use axum::{
+    Extension, Router,
+    extract::MatchedPath,
+    middleware::{Next, from_fn},
+    response::IntoResponse as _,
+};
 use futures_util::FutureExt as _;
 use http::{
-    HeaderValue, Method, Request, Response, StatusCode, Version,
-    header::{ALLOW, CONNECTION, CONTENT_LENGTH, DATE},
+    HeaderValue, Method, Request, Response, StatusCode, Uri, Version,
+    header::{CONNECTION, CONTENT_LENGTH, DATE},
 };
 use http_body::Body as _;
 use mainstay_etcd::EtcdApi;
+use mainstay_monitoring::RouteCounts;
 use mainstay_world::{BoxFuture, Instant};
+use tower::ServiceExt as _;
 
 use crate::{
     body::Body,
-    context, fast_path,
-    front::{Front, Running},
+    console::{self, Console},
+    extract::Arrival,
+    fast_path,
     problem::Problem,
     request_body::RequestBody,
-    route::Route,
-    router::{Answered, Asked, Router},
+    response::{self, Revision},
+    routes,
+    state::{AppState, Running},
+    web_pages::WebPages,
 };
 
-impl Front {
-    /// Answers one request of `client`.
+/// The routes whose spelling with a trailing slash has a label of its own in the metrics.
+const LABELLED_WITH_SLASH: [&str; 6] =
+    ["/health", "/health/live", "/health/ready", "/livez", "/readyz", "/version"];
+
+/// Responds to the requests of a running node.
+pub struct Dispatcher {
+    pub(crate) state: Arc<AppState>,
+    router: Router,
+    web_pages: WebPages,
+    etcd_counts: Arc<RouteCounts>,
+    key_counts: Arc<RouteCounts>,
+}
+
+impl Dispatcher {
+    /// The dispatcher to all routes.
+    #[must_use]
+    pub fn new(state: Arc<AppState>, console: Arc<Console>, web_pages: WebPages) -> Arc<Self> {
+        let router = routes::routes(console::routes().layer(Extension(console)))
+            .router
+            .fallback(async |uri: Uri| Problem::unknown_route(uri.path()))
+            .layer(from_fn(report_matched_path))
+            .with_state(Arc::clone(&state));
+        let etcd_counts = state.requests.route("etcd".to_owned());
+        let key_counts = state.requests.route(fast_path::PATH.to_owned());
+        Arc::new(Self { state, router, web_pages, etcd_counts, key_counts })
+    }
+
+    /// Responds to one request of `client`.
     ///
-    /// This and [`Self::dispatch`] are not `async`: each future would keep room for the request,
-    /// and the outermost one for the largest handler, all of which is copied for every request.
-    pub(crate) fn answer<'a>(
-        &'a self,
-        router: &'a Router,
+    /// It is not `async`: each future would keep room for the request, and the outermost one for
+    /// the largest handler, all of which is copied for every request.
+    pub(crate) fn respond(
+        &self,
         client: SocketAddr,
         request: Request<RequestBody>,
     ) -> impl Future<Output = Response<Body>> {
-        let (started, running) = (Instant::now(), Running::enter(self));
-        let is_etcd = EtcdApi::is_meant(&request);
-        let route = if is_etcd { Route::ETCD } else { Route::of(request.uri().path()) };
+        let state = &*self.state;
+        let (started, running) = (Instant::now(), Running::enter(state));
         let (method, version) = (request.method().clone(), request.version());
-        let answering = if is_etcd {
-            self.etcd.answer(client, request).map(|answer| Ok(answer.map(Body::etcd))).left_future()
-        } else {
-            let dispatched = self.dispatch(router, client, started, route, request);
-            dispatched.unwrap_or_else(|problem| Box::pin(ready(Err(problem)))).right_future()
+        let arrival = Arrival { client, started, is_stopping: state.is_stopping() };
+        let is_etcd = EtcdApi::is_meant(&request);
+        let is_key = request.uri().path().starts_with(fast_path::PREFIX);
+        let refuse = |problem| Box::pin(ready(Err(problem))) as BoxFuture<'_, _>;
+        let responding = match self.web_pages.check(&request) {
+            allowed if !is_etcd && !is_key => self.route(arrival, allowed, request).right_future(),
+            Err(problem) => refuse(problem).right_future(),
+            Ok(()) if is_etcd => {
+                state.etcd.answer(client, request).map(|it| Ok(it.map(Body::etcd))).left_future()
+            }
+            Ok(()) => {
+                fast_path::respond(state, &arrival, request).unwrap_or_else(refuse).right_future()
+            }
         };
-        answering.map(move |answered| {
-            let response = answered.unwrap_or_else(|problem| problem.respond(self.stamp.now()));
-            self.requests.count(route.index(), &method, response.status(), started.elapsed());
+        responding.map(move |result| {
+            let mut response =
+                result.unwrap_or_else(|problem| problem.respond(state.port.headers.now()));
+            if is_etcd || is_key {
+                let counts = if is_etcd { &self.etcd_counts } else { &self.key_counts };
+                counts.count(&method, response.status(), started.elapsed());
+            }
             drop(running);
-            self.complete(response, route, &method, version)
-        })
-    }
-
-    /// Selects the handler for a request to the native API.
-    fn dispatch<'a>(
-        &'a self,
-        router: &'a Router,
-        client: SocketAddr,
-        started: Instant,
-        route: Route,
-        mut request: Request<RequestBody>,
-    ) -> Result<BoxFuture<'a, Answered>, Problem> {
-        if self.is_stopping() && !route.is_about_the_node() {
-            return Err(Problem::shutting_down());
-        }
-        if route.has_context() {
-            let (method, headers) = (request.method(), request.headers());
-            let (priority, extensions) = (route.priority(method), request.extensions());
-            let context = context::read(client, started, priority, method, headers, extensions)?;
-            if route == Route::KEY {
-                let (head, body) = request.into_parts();
-                return fast_path::answer(self, context, &head, body);
+            if method == Method::HEAD {
+                response = without_body(response);
             }
-            request.extensions_mut().insert(context);
-        }
-        Ok(match router.handler(route, request.method()) {
-            Some(handler) => handler(request),
-            None => Box::pin(ready(self.without_handler(route, &request))),
+            if version <= Version::HTTP_11 {
+                // As in etcd, gRPC responses have no date. The native API has set its own.
+                if is_etcd {
+                    response.headers_mut().insert(DATE, state.port.headers.date());
+                }
+                // HTTP/2 has a frame for this.
+                if state.is_stopping() {
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                }
+            }
+            response
         })
     }
 
-    /// Answers `OPTIONS`, which every route has, and refuses other requests.
-    fn without_handler(&self, route: Route, request: &Asked) -> Answered {
-        let methods =
-            route.methods().ok_or_else(|| Problem::unknown_route(request.uri().path()))?;
-        if request.method() != Method::OPTIONS {
-            return Err(Problem::method_not_allowed(request.method().as_str(), Some(methods)));
-        }
-        let mut response = Response::new(Body::empty());
-        *response.status_mut() = StatusCode::NO_CONTENT;
-        *response.headers_mut() = self.stamp.now();
-        response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
-        Ok(response)
-    }
-
-    /// Adapts an answer to the method and the protocol of its request.
-    fn complete(
+    /// Passes a request to the router, counts it, and adds the common headers. One that is not
+    /// `allowed` only gets its label there.
+    fn route(
         &self,
-        mut response: Response<Body>,
-        route: Route,
-        method: &Method,
-        version: Version,
-    ) -> Response<Body> {
-        if method == Method::HEAD {
-            response = without_body(response);
+        arrival: Arrival,
+        allowed: Result<(), Problem>,
+        mut request: Request<RequestBody>,
+    ) -> BoxFuture<'_, Result<Response<Body>, Problem>> {
+        let (method, started) = (request.method().clone(), arrival.started);
+        let had_slash = remove_trailing_slash(request.uri_mut());
+        request.extensions_mut().insert(arrival);
+        if let Err(problem) = allowed {
+            request.extensions_mut().insert(problem);
         }
-        if version <= Version::HTTP_11 {
-            // As in etcd, gRPC answers have no date. The native API has set its own.
-            if route == Route::ETCD {
-                response.headers_mut().insert(DATE, self.stamp.date());
+        Box::pin(self.router.clone().oneshot(request).map(move |Ok(response)| {
+            let (mut head, body) = response.into_parts();
+            let counts = self.state.requests.route(label(head.extensions.get(), had_slash));
+            counts.count(&method, head.status, started.elapsed());
+            let (headers, at) = (&self.state.port.headers, head.extensions.remove::<Revision>());
+            let common =
+                at.map_or_else(|| headers.now(), |at| headers.read(at.revision, at.freshness));
+            head.headers.extend(common);
+            if head.status == StatusCode::NO_CONTENT {
+                // axum adds it, against RFC 9110, section 8.6.
+                head.headers.remove(CONTENT_LENGTH);
             }
-            // HTTP/2 has a frame for this.
-            if self.is_stopping() {
-                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-            }
-        }
-        response
+            let response = Response::from_parts(head, Body::routed(body));
+            Ok(response::repeated(response, at.is_some_and(|at| at.repeated)))
+        }))
     }
 }
 
-/// The answer to `HEAD`: that to `GET` without its body. hyper removes the body with HTTP/1.1, but
-/// not with HTTP/2, where it would be an error (RFC 9110, section 9.3.2).
+/// The outermost layer: hands the path of the route back with the response.
+async fn report_matched_path(
+    path: Option<MatchedPath>,
+    mut request: axum::extract::Request,
+    next: Next,
+) -> axum::response::Response {
+    let response = match request.extensions_mut().remove::<Problem>() {
+        Some(refusal) => refusal.into_response(),
+        None => next.run(request).await,
+    };
+    (path.map(Extension), response).into_response()
+}
+
+/// The label of a route in the metrics.
+fn label(path: Option<&MatchedPath>, had_slash: bool) -> String {
+    match path.map_or("none", MatchedPath::as_str) {
+        path if path.starts_with("/console/") => "/console/".to_owned(),
+        path if had_slash && LABELLED_WITH_SLASH.contains(&path) => format!("{path}/"),
+        path => path.to_owned(),
+    }
+}
+
+/// Removes the slash at the end of a path; returns whether there was one.
+fn remove_trailing_slash(uri: &mut Uri) -> bool {
+    let path = uri.path().strip_suffix('/').filter(|path| !path.is_empty());
+    let shorter =
+        path.and_then(|path| format!("{path}?{}", uri.query().unwrap_or("")).parse().ok());
+    shorter.map(|shorter| *uri = shorter).is_some()
+}
+
+/// The response to `HEAD`: that to `GET` without its body. hyper removes the body with HTTP/1.1,
+/// but not with HTTP/2, where it would be an error (RFC 9110, section 9.3.2).
 fn without_body(mut response: Response<Body>) -> Response<Body> {
     let has_length =
         !matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)

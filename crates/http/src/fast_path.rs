@@ -3,15 +3,13 @@
 //! An unconditional write is a single command. A conditional one is a transaction that compares and
 //! writes, or reads the key if the condition fails, to report its state.
 
-pub(crate) mod conditions;
+mod conditions;
 
 use std::{fmt::Write as _, future::ready};
 
 use bytes::{Bytes, BytesMut};
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode,
-    header::{ALLOW, ETAG},
-    request::Parts,
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header::ETAG,
 };
 use http_body::Body as _;
 use mainstay_api::{Deleted, Written};
@@ -19,20 +17,29 @@ use mainstay_kv::{
     Compare, Delete, KeyRange, KeyValue, Operand, Operation, OperationOutcome, Put, RangeQuery,
     Relation, Txn,
 };
-use mainstay_service::{Access, Consistency, RequestContext};
+use mainstay_service::{Access, Consistency, Priority, RequestContext};
 use mainstay_world::BoxFuture;
+use serde::Deserialize;
 
+use self::conditions::{Condition, KnownRevisions};
 use crate::{
-    answer,
     body::Body,
-    fast_path::conditions::{Condition, KnownRevisions},
-    front::{Front, SMALL_BODY_BYTES_MAX},
+    body_reader::SMALL_BODY_BYTES_MAX,
+    extract::{
+        Arrival, context,
+        query::{self, Base64Bytes, percent_decode},
+    },
     problem::Problem,
-    query::{Query, percent_decode},
     request_body::RequestBody,
-    route::{KEY_PREFIX, Route},
-    router::Answered,
+    response,
+    state::AppState,
 };
+
+/// The route, and how its paths begin.
+pub(crate) const PATH: &str = "/v1/kv/{key}";
+pub(crate) const PREFIX: &str = "/v1/kv/";
+
+const ALLOW: HeaderValue = HeaderValue::from_static("GET, HEAD, PUT, DELETE, OPTIONS");
 
 const CREATE_REVISION: HeaderName = HeaderName::from_static("mainstay-create-revision");
 const MOD_REVISION: HeaderName = HeaderName::from_static("mainstay-mod-revision");
@@ -42,59 +49,84 @@ const LEASE: HeaderName = HeaderName::from_static("mainstay-lease");
 /// The usual length of what [`describe`] writes.
 const DESCRIPTION_BYTES: usize = 64;
 
-/// The values of `?consistency=`, in the order of [`consistency`].
-const CONSISTENCIES: [&str; 2] = ["linearizable", "stale"];
+type HandlerResult = Result<Response<Body>, Problem>;
 
-/// Reads the head of a request for one key, and returns the future of its answer.
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct GetQuery {
+    /// The key in base64, if the path cannot contain it.
+    key_base64: Base64Bytes,
+    /// The revision to read; 0 for the present one.
+    revision: Option<u64>,
+    consistency: query::Consistency,
+}
+
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct PutQuery {
+    /// The key in base64, if the path cannot contain it.
+    key_base64: Base64Bytes,
+    /// The lease to attach; 0 for none.
+    // Not an `Option`: with an empty value, the key would never expire.
+    lease: u64,
+}
+
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct DeleteQuery {
+    /// The key in base64, if the path cannot contain it.
+    key_base64: Base64Bytes,
+}
+
+/// Reads the head of a request for one key, and returns the future of its response.
 ///
 /// Each method has a future of its own, which holds only what is left to do: a future is copied
 /// when it is boxed, and stays in memory while the request waits for its batch.
-pub(crate) fn answer<'a>(
-    front: &'a Front,
-    context: RequestContext,
-    head: &Parts,
-    body: RequestBody,
-) -> Result<BoxFuture<'a, Answered>, Problem> {
-    let raw_key = head.uri.path().strip_prefix(KEY_PREFIX).unwrap_or_default();
-    let raw_query = head.uri.query();
+pub(crate) fn respond<'a>(
+    state: &'a AppState,
+    arrival: &Arrival,
+    request: Request<RequestBody>,
+) -> Result<BoxFuture<'a, HandlerResult>, Problem> {
+    if arrival.is_stopping {
+        return Err(Problem::shutting_down());
+    }
+    let (head, body) = request.into_parts();
+    let priority = if head.method.is_safe() { Priority::Read } else { Priority::Write };
+    let context = context::read(arrival.client, arrival.started, priority, &head)?;
+    let raw_key = head.uri.path().strip_prefix(PREFIX).unwrap_or_default();
     Ok(match head.method {
         Method::PUT => {
-            let query = Query::parse(raw_query, &["key_base64", "lease"])?;
-            let (key, lease) = (key(raw_key, &query)?, query.lease()?);
-            let condition = Condition::of_write(&head.headers)?;
-            Box::pin(put(front, context, key, lease, condition, body))
+            let PutQuery { key_base64, lease } = query::parse(&head)?;
+            let key = key(raw_key, key_base64)?;
+            Box::pin(put(state, context, key, lease, Condition::of_write(&head.headers)?, body))
         }
         Method::GET | Method::HEAD => {
-            let query = Query::parse(raw_query, &["key_base64", "revision", "consistency"])?;
-            let key = key(raw_key, &query)?;
-            let revision = query.number("revision")?.unwrap_or_default();
+            let GetQuery { key_base64, revision, consistency } = query::parse(&head)?;
+            let (key, revision) = (key(raw_key, key_base64)?, revision.unwrap_or_default());
             let known = KnownRevisions::of_read(&head.headers)?;
-            Box::pin(get(front, context, consistency(&query)?, key, revision, known))
+            Box::pin(get(state, context, consistency.into(), key, revision, known))
         }
         Method::DELETE => {
-            let key = key(raw_key, &Query::parse(raw_query, &["key_base64"])?)?;
-            Box::pin(delete(front, context, key, Condition::of_write(&head.headers)?))
+            let DeleteQuery { key_base64 } = query::parse(&head)?;
+            let key = key(raw_key, key_base64)?;
+            Box::pin(delete(state, context, key, Condition::of_write(&head.headers)?))
         }
-        Method::OPTIONS => {
-            let mut response = Response::new(Body::empty());
-            *response.status_mut() = StatusCode::NO_CONTENT;
-            *response.headers_mut() = front.stamp.now();
-            let methods = Route::KEY.methods().unwrap_or_default();
-            response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
-            Box::pin(ready(Ok(response)))
-        }
-        ref other => return Err(Problem::method_not_allowed(other.as_str(), Route::KEY.methods())),
+        Method::OPTIONS => Box::pin(ready(Ok(response::options(state.port.headers.now(), ALLOW)))),
+        ref other => return Err(Problem::method_not_allowed(other, ALLOW)),
     })
 }
 
 /// The key from the path or the parameter.
-fn key(raw_key: &str, query: &Query<'_>) -> Result<Bytes, Problem> {
-    let of_path = percent_decode(raw_key).map_err(|_malformed| {
+fn key(raw_key: &str, Base64Bytes(key_base64): Base64Bytes) -> Result<Bytes, Problem> {
+    let of_path = percent_decode(raw_key).ok_or_else(|| {
         let detail = "the key has a % in the path that is not followed by two hex digits";
         Problem::bad_request("bad_request", detail)
     })?;
-    match query.base64("key_base64")? {
-        None => Ok(of_path),
+    match key_base64 {
+        None => Ok(of_path.into()),
         Some(key) if of_path.is_empty() => Ok(key),
         Some(_) => Err(Problem::bad_parameter(
             "key_base64",
@@ -103,24 +135,16 @@ fn key(raw_key: &str, query: &Query<'_>) -> Result<Bytes, Problem> {
     }
 }
 
-/// The consistency that a read requests.
-pub fn consistency(query: &Query<'_>) -> Result<Consistency, Problem> {
-    Ok(match query.choice("consistency", &CONSISTENCIES)? {
-        Some(1) => Consistency::Stale,
-        _ => Consistency::Linearizable,
-    })
-}
-
 async fn get(
-    front: &Front,
+    state: &AppState,
     context: RequestContext,
     consistency: Consistency,
     key: Bytes,
     revision: u64,
     known: KnownRevisions,
-) -> Answered {
-    let read = front.door.get(&context, consistency, key, revision).await?;
-    let mut headers = front.stamp.read(read.revision, read.freshness);
+) -> HandlerResult {
+    let read = state.door.get(&context, consistency, key, revision).await?;
+    let mut headers = state.port.headers.read(read.revision, read.freshness);
     let Some(pair) = read.answer else {
         let at = if revision == 0 { read.revision } else { revision };
         let detail = format!("the key does not exist at revision {at}");
@@ -129,12 +153,9 @@ async fn get(
     };
     describe(&mut headers, &pair);
     if known.contains(pair.mod_revision) {
-        let mut response = Response::new(Body::empty());
-        *response.status_mut() = StatusCode::NOT_MODIFIED;
-        *response.headers_mut() = headers;
-        return Ok(response);
+        return Ok(response::empty(StatusCode::NOT_MODIFIED, headers));
     }
-    Ok(answer::bytes(headers, "application/octet-stream", pair.value))
+    Ok(response::bytes(headers, "application/octet-stream", pair.value))
 }
 
 /// Adds the metadata of a key as headers. All values share one allocation.
@@ -162,30 +183,30 @@ fn describe(headers: &mut HeaderMap, pair: &KeyValue) {
 }
 
 async fn put(
-    front: &Front,
+    state: &AppState,
     context: RequestContext,
     key: Bytes,
     lease: u64,
     condition: Option<Condition>,
     body: RequestBody,
-) -> Answered {
+) -> HandlerResult {
     if body.size_hint().upper().is_none_or(|len| len > SMALL_BODY_BYTES_MAX as u64) {
         // Boxed: rare, and it keeps the futures of small writes small.
-        Box::pin(front.require(&context, "put", Access::Status)).await?;
+        Box::pin(state.door.require(&context, "put", Access::Status)).await?;
     }
-    let limit = front.door.settings().value_bytes_max;
-    let value = front.read_body(body, usize::try_from(limit).unwrap_or(usize::MAX));
+    let limit = state.door.settings().value_bytes_max;
+    let value = state.port.bodies.read(body, usize::try_from(limit).unwrap_or(usize::MAX));
     let value = value.await.map_err(|problem| problem.of_setting("value_bytes_max"))?;
     let put = Put { key, value: Some(value), lease: Some(lease), want_previous: false };
     let (revision, created, repeated) = match condition {
         None => {
-            let written = front.door.put(&context, put).await?;
+            let written = state.door.put(&context, put).await?;
             (written.revision, written.outcome.created, written.repeated)
         }
         Some(condition) => {
             let key = put.key.clone();
             let txn = conditional(condition, key, Operation::Put(put));
-            let written = front.door.txn(&context, Consistency::Linearizable, txn).await?;
+            let written = state.door.txn(&context, Consistency::Linearizable, txn).await?;
             let created = match single(written.outcome.operations) {
                 Some(OperationOutcome::Put(outcome)) => outcome.created,
                 other => {
@@ -195,26 +216,26 @@ async fn put(
             (written.revision, created, written.repeated)
         }
     };
-    let answer = Written { revision, created };
-    Ok(answer::repeated(answer::json(front.stamp.at(revision), &answer), repeated))
+    let content = Written { revision, created };
+    Ok(response::repeated(response::json(state.port.headers.at(revision), &content), repeated))
 }
 
 async fn delete(
-    front: &Front,
+    state: &AppState,
     context: RequestContext,
     key: Bytes,
     condition: Option<Condition>,
-) -> Answered {
+) -> HandlerResult {
     let delete = Delete { range: KeyRange::key(key), want_previous: false };
     let (revision, deleted, repeated) = match condition {
         None => {
-            let written = front.door.delete(&context, delete).await?;
+            let written = state.door.delete(&context, delete).await?;
             (written.revision, written.outcome.deleted, written.repeated)
         }
         Some(condition) => {
             let key = delete.range.start.clone();
             let txn = conditional(condition, key, Operation::Delete(delete));
-            let written = front.door.txn(&context, Consistency::Linearizable, txn).await?;
+            let written = state.door.txn(&context, Consistency::Linearizable, txn).await?;
             let deleted = match single(written.outcome.operations) {
                 Some(OperationOutcome::Deleted(outcome)) => outcome.deleted,
                 other => {
@@ -224,8 +245,8 @@ async fn delete(
             (written.revision, deleted, written.repeated)
         }
     };
-    let answer = Deleted { deleted, revision };
-    Ok(answer::repeated(answer::json(front.stamp.at(revision), &answer), repeated))
+    let content = Deleted { deleted, revision };
+    Ok(response::repeated(response::json(state.port.headers.at(revision), &content), repeated))
 }
 
 /// A transaction that runs `operation` if the condition holds, and otherwise reads the key.

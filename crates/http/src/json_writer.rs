@@ -9,14 +9,9 @@ use serde_json::ser::{CharEscape, Formatter};
 /// The JSON of an answer.
 pub fn to_bytes(answer: &impl Serialize) -> Bytes {
     let mut bytes = Vec::with_capacity(256);
-    append(&mut bytes, answer);
-    Bytes::from(bytes)
-}
-
-/// Appends the JSON of an answer.
-pub(crate) fn append(bytes: &mut Vec<u8>, answer: &impl Serialize) {
-    let mut serializer = serde_json::Serializer::with_formatter(bytes, ForTerminals);
+    let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, ForTerminals);
     answer.serialize(&mut serializer).expect("answers have string keys and memory takes them");
+    Bytes::from(bytes)
 }
 
 /// Compact JSON that can be printed: control characters are escaped, including those above ASCII,

@@ -1,55 +1,43 @@
-//! The client port of a node: connections, routing, and the native API of the store.
+//! The client port of a node: connections, the native API, probes, metrics and the console.
 //!
 //! ```text
-//! server --> dispatch --+--> store::keys             single keys
-//!                       +--> mainstay_etcd           gRPC and its JSON gateway
-//!                       +--> router --+--> store     listings, transactions, leases, watches
-//!                                     +--> admin     administration, health, console
+//! server --> dispatch --+--> mainstay_etcd       gRPC and its JSON gateway
+//!                       +--> fast_path           /v1/kv/{key}
+//!                       +--> axum --+--> routes  store, administration, health
+//!                                   +--> console
 //! ```
 //!
-//! [`context`], [`Query`] and [`json`] parse requests strictly; [`answer`] and [`Problem`] format
-//! answers, with the common headers from [`ResponseHeaders`]. `docs/http-api.md` specifies the API; its JSON
-//! and its routes are defined in `mainstay_api`.
+//! axum is called as a tower service, so it owns no socket, task or clock. Handlers take the
+//! extractors of `extract`, and fail with a `Problem`. The OpenAPI document follows from the
+//! declarations in `routes` and the types of the handlers. `docs/http-api.md` specifies the API;
+//! its JSON is defined in `mainstay_api`.
 //!
-//! Everything that a request to the store passes is here or in lower crates. This crate makes no
-//! decisions about the store: it calls `mainstay_service`.
+//! This crate makes no decisions about the store: it calls `mainstay_service`.
 //!
-//! Start reading at `dispatch.rs`.
+//! Start reading at `dispatch.rs`, then `routes.rs`.
 
-pub mod answer;
+mod api_router;
 mod body;
+mod body_reader;
 mod console;
-pub mod context;
 mod dispatch;
+mod extract;
 mod fast_path;
-mod front;
-pub mod json;
 pub mod json_writer;
 mod probes;
 mod problem;
-mod query;
 mod request_body;
+mod response;
 mod response_headers;
-mod route;
-mod router;
 mod routes;
-mod running_node;
 mod server;
 mod site_drain;
+mod state;
 mod web_pages;
 
-pub use body::Body;
 pub use console::Console;
-pub use fast_path::consistency;
-pub use front::{Front, SMALL_BODY_BYTES_MAX};
+pub use dispatch::Dispatcher;
 pub use probes::Probes;
-pub use problem::Problem;
-pub use query::Query;
-pub use request_body::RequestBody;
-pub use response_headers::{ResponseHeaders, date};
-pub use route::Route;
-pub use router::{Answered, Asked, Router, Routes};
-pub use routes::admin::router::router;
-pub use running_node::{ArchiveAccess, RunningNode};
 pub use server::{Server, connection::Connections, starting::answer_meanwhile};
+pub use state::{AppState, ArchiveAccess, PortState};
 pub use web_pages::WebPages;

@@ -15,15 +15,14 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use http::{HeaderMap, Method, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
 use mainstay_world::{BoxFuture, Listener, Stream, restarted, sleep, timeout};
 use tokio::sync::Mutex;
 
 use crate::{
-    answer, body::Body, front::Front, problem::Problem, request_body::RequestBody, route::Route,
-    router::Router,
+    body::Body, dispatch::Dispatcher, problem::Problem, request_body::RequestBody, response,
 };
 
 /// The most open connections. A further one replaces the oldest, so that silent clients cannot
@@ -39,17 +38,17 @@ const HEAD_BYTES_MAX: usize = 16 * 1024;
 /// The pause after an error in accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The routes that need no running node.
-const LIVENESS: [&str; 3] = ["/livez", "/livez/{check}", "/health/live"];
+/// The routes that need no running node, with those below them.
+const LIVENESS: [&str; 2] = ["/livez", "/health/live"];
 
-/// The other routes, without `/metrics`.
-const STATUS: [&str; 5] = ["/readyz", "/readyz/{check}", "/health", "/health/ready", "/version"];
+/// All routes but `/metrics`, with those below them.
+const STATUS: [&str; 4] = ["/livez", "/readyz", "/health", "/version"];
 
 /// See the module comment.
 pub struct Probes {
     listener: Option<Mutex<Box<dyn Listener>>>,
     serves_metrics: bool,
-    node: OnceLock<(Arc<Front>, Router)>,
+    node: OnceLock<Arc<Dispatcher>>,
 }
 
 impl Probes {
@@ -60,8 +59,8 @@ impl Probes {
     }
 
     /// Passes requests to the node from now on. Until then it is live and not ready.
-    pub fn attach(&self, front: Arc<Front>, router: Router) {
-        self.node.get_or_init(|| (front, router));
+    pub fn attach(&self, dispatcher: Arc<Dispatcher>) {
+        self.node.get_or_init(|| dispatcher);
     }
 
     /// Serves until it is dropped, which closes the connections.
@@ -109,38 +108,43 @@ impl Probes {
     }
 
     async fn answer(&self, client: SocketAddr, mut request: Request<Incoming>) -> Response<Body> {
-        let route = Route::of(request.uri().path()).label().trim_end_matches('/');
-        if let Err(problem) = self.admit(request.method(), route) {
+        if let Err(problem) = self.admit(request.method(), request.uri().path()) {
             return problem.respond(HeaderMap::new());
         }
         match self.node.get() {
-            Some((front, router)) => {
+            Some(dispatcher) => {
                 request.headers_mut().clear();
-                front.answer(router, client, RequestBody::of_http1(request)).await
+                dispatcher.respond(client, RequestBody::of_http1(request)).await
             }
-            None if LIVENESS.contains(&route) => {
-                answer::bytes(HeaderMap::new(), "text/plain", Bytes::from_static(b"ok\n"))
+            None if is_below(request.uri().path(), &LIVENESS) => {
+                response::bytes(HeaderMap::new(), "text/plain", Bytes::from_static(b"ok\n"))
             }
             None => Problem::unavailable("not_ready", "this node is starting and reads its log")
                 .respond(HeaderMap::new()),
         }
     }
 
-    fn admit(&self, method: &Method, route: &str) -> Result<(), Problem> {
+    fn admit(&self, method: &Method, path: &str) -> Result<(), Problem> {
         let refused = |detail| {
             Err(Problem::new(StatusCode::NOT_FOUND, "unknown_route", "Not on this port", detail))
         };
-        let is_metrics = route == "/metrics";
+        let is_metrics = is_below(path, &["/metrics"]);
         if is_metrics && !self.serves_metrics {
             refused("metrics_access is users, and this port accepts none; ask the client port")
-        } else if !(is_metrics || LIVENESS.contains(&route) || STATUS.contains(&route)) {
+        } else if !is_metrics && !is_below(path, &STATUS) {
             refused("this port serves only probes and metrics; ask the client port")
         } else if method != Method::GET && method != Method::HEAD {
-            Err(Problem::method_not_allowed(method.as_str(), Some("GET, HEAD")))
+            Err(Problem::method_not_allowed(method, HeaderValue::from_static("GET, HEAD")))
         } else {
             Ok(())
         }
     }
+}
+
+/// Whether `path` is one of `routes`, or below one.
+fn is_below(path: &str, routes: &[&str]) -> bool {
+    let mut rests = routes.iter().filter_map(|route| path.strip_prefix(route));
+    rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 #[cfg(test)]
@@ -153,7 +157,9 @@ mod tests {
     #[test]
     fn only_probes_and_metrics_of_all_routes_are_admitted() {
         let probes = Probes::new(None, true);
-        for route in Route::all().map(|route| route.label().trim_end_matches('/')) {
+        let declarations = crate::routes::routes(axum::Router::new()).declarations;
+        let declared = declarations.iter().map(|(path, _declaration)| path.as_str());
+        for route in declared.chain(["/v1/kv/health", "/v3/kv/range", "/", "/console/keys"]) {
             let kinds = ["/health", "/livez", "/readyz", "/version", "/metrics"];
             let is_probe = kinds.iter().any(|kind| route.starts_with(kind));
             assert_eq!(probes.admit(&Method::GET, route).is_ok(), is_probe, "{route}");

@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
+use axum::response::IntoResponse;
 use http::{
-    HeaderMap, HeaderValue, Response, StatusCode,
+    HeaderMap, HeaderValue, Method, Response, StatusCode,
     header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE},
 };
 use mainstay_api::TookEffect;
@@ -15,23 +16,23 @@ use mainstay_kv::{AuthRefusal, ImportRefusal, QueryError, Refusal};
 use mainstay_service::{Denied, DoorError, Limit};
 use mainstay_world::whole_ms;
 
-use crate::{answer, body::Body, json_writer, route::Route};
+use crate::{body::Body, json_writer, response};
 
-/// The answer to a failed request.
+/// The response to a failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Problem(Box<Details>);
+pub(crate) struct Problem(Box<Details>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Details {
     document: mainstay_api::Problem,
-    allow: Option<&'static str>,
-    /// Whether this repeats the answer to an earlier request.
+    allow: Option<HeaderValue>,
+    /// Whether this repeats the response to an earlier request.
     repeated: bool,
 }
 
 impl Problem {
     /// An error without an effect.
-    pub fn new(
+    pub(crate) fn new(
         status: StatusCode,
         code: &'static str,
         title: &'static str,
@@ -51,12 +52,12 @@ impl Problem {
     }
 
     /// A malformed request.
-    pub fn bad_request(code: &'static str, detail: impl Into<String>) -> Self {
+    pub(crate) fn bad_request(code: &'static str, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, code, "The request cannot be understood", detail)
     }
 
     /// A query parameter with a wrong value.
-    pub fn bad_parameter(name: &str, why: &str) -> Self {
+    pub(crate) fn bad_parameter(name: &str, why: &str) -> Self {
         Self::bad_request("bad_parameter", format!("the query parameter {name:?} {why}"))
     }
 
@@ -78,11 +79,11 @@ impl Problem {
     }
 
     /// A path without a route.
-    pub fn unknown_route(path: &str) -> Self {
-        // A double slash, as from a base URL with a trailing slash.
-        let plain = format!("/{}", path.trim_matches('/'));
-        let detail = if Route::of(&plain).methods().is_some() {
-            format!("there is nothing at {path:?}, but at {plain:?}")
+    pub(crate) fn unknown_route(path: &str) -> Self {
+        // As from a base URL with a trailing slash.
+        let detail = if path.starts_with("//") {
+            let plain = format!("/{}", path.trim_matches('/'));
+            format!("look not at {path:?}, which has a double slash, but at {plain:?}")
         } else {
             format!("there is nothing at {path:?}; GET /openapi.json lists all routes")
         };
@@ -90,8 +91,8 @@ impl Problem {
     }
 
     /// A method that the route does not have; `allow` lists those that it has.
-    pub fn method_not_allowed(method: &str, allow: Option<&'static str>) -> Self {
-        let why = if method.bytes().any(|byte| byte.is_ascii_lowercase()) {
+    pub(crate) fn method_not_allowed(method: &Method, allow: HeaderValue) -> Self {
+        let why = if method.as_str().bytes().any(|byte| byte.is_ascii_lowercase()) {
             "; methods are written in capitals"
         } else {
             ""
@@ -101,17 +102,17 @@ impl Problem {
         let title = "Method not allowed";
         let mut problem =
             Self::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", title, detail);
-        problem.0.allow = allow;
+        problem.0.allow = Some(allow);
         problem
     }
 
     /// The node is stopping.
-    pub fn shutting_down() -> Self {
+    pub(crate) fn shutting_down() -> Self {
         Self::unavailable("shutting_down", "this node is shutting down; ask another one")
     }
 
     /// An operation of unknown outcome.
-    pub fn outcome_unknown(detail: impl Into<String>) -> Self {
+    pub(crate) fn outcome_unknown(detail: impl Into<String>) -> Self {
         let title = "The outcome is unknown";
         let mut problem = Self::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", title, detail);
         problem.0.document.took_effect = TookEffect::Unknown;
@@ -119,7 +120,7 @@ impl Problem {
     }
 
     /// The node cannot answer now, and did nothing.
-    pub fn unavailable(code: &'static str, detail: impl Into<String>) -> Self {
+    pub(crate) fn unavailable(code: &'static str, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, code, "Not available right now", detail)
             .retry_after(Duration::from_secs(1))
     }
@@ -154,27 +155,28 @@ impl Problem {
         self
     }
 
-    /// Marks the repeated answer to an earlier request.
-    pub fn repeated(mut self, repeated: bool) -> Self {
+    /// Marks the repeated response to an earlier request.
+    pub(crate) fn repeated(mut self, repeated: bool) -> Self {
         self.0.repeated = repeated;
         self
     }
 
     /// Sets the time after which a retry can succeed.
-    pub fn retry_after(mut self, after: Duration) -> Self {
+    pub(crate) fn retry_after(mut self, after: Duration) -> Self {
         self.0.document.retry_after_ms = Some(whole_ms(after));
         self
     }
 
     /// The error for a compacted revision; `compact_revision` is the lowest readable one.
-    pub fn compacted(compact_revision: u64, title: &'static str, detail: String) -> Self {
+    pub(crate) fn compacted(compact_revision: u64, title: &'static str, detail: String) -> Self {
         let mut problem = Self::new(StatusCode::GONE, "compacted", title, detail);
         problem.0.document.compact_revision = Some(compact_revision.to_string());
         problem
     }
 
     /// The code by which programs recognise the problem.
-    pub fn code(&self) -> &str {
+    #[cfg(test)]
+    pub(crate) fn code(&self) -> &str {
         &self.0.document.code
     }
 
@@ -184,7 +186,7 @@ impl Problem {
     }
 
     /// The response, with the common `headers`.
-    pub fn respond(self, mut headers: HeaderMap) -> Response<Body> {
+    pub(crate) fn respond(self, mut headers: HeaderMap) -> Response<Body> {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         let Details { document, allow, repeated } = *self.0;
         if document.status == StatusCode::UNAUTHORIZED.as_u16() {
@@ -196,13 +198,19 @@ impl Problem {
             headers.insert(RETRY_AFTER, HeaderValue::from(after_ms.div_ceil(1_000)));
         }
         if let Some(allow) = allow {
-            headers.insert(ALLOW, HeaderValue::from_static(allow));
+            headers.insert(ALLOW, allow);
         }
         let mut response = Response::new(Body::full(json_writer::to_bytes(&document)));
         *response.status_mut() =
             StatusCode::from_u16(document.status).expect("it was made from a status code");
         *response.headers_mut() = headers;
-        answer::repeated(response, repeated)
+        response::repeated(response, repeated)
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> axum::response::Response {
+        self.respond(HeaderMap::new()).into_response()
     }
 }
 

@@ -29,7 +29,7 @@ const READ_OVER_BYTES_MAX: usize = 16 * 1024 * 1024;
 const READ_OVER_MAX: Duration = Duration::from_secs(30);
 
 /// The body of a request.
-pub struct RequestBody(Kind);
+pub(crate) struct RequestBody(Kind);
 
 enum Kind {
     Http1 {

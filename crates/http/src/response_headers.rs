@@ -1,4 +1,4 @@
-//! The common headers of all answers: date, cluster, member, epoch, revision and term.
+//! The common headers of all responses: date, cluster, member, epoch, revision and term.
 //!
 //! They are cached in formatted form: the date for a second, the revision until another one is
 //! needed, and the others until the term or the site changes.
@@ -23,11 +23,11 @@ const TERM: HeaderName = HeaderName::from_static("mainstay-term");
 const STALENESS_MS: HeaderName = HeaderName::from_static("mainstay-staleness-ms");
 const DEGRADED: HeaderName = HeaderName::from_static("mainstay-degraded");
 
-/// The initial capacity for the headers of an answer: the value of a key comes with this many.
+/// The initial capacity for the headers of a response: the value of a key comes with this many.
 const ROOM: usize = 13;
 
 /// Creates the common headers.
-pub struct ResponseHeaders {
+pub(crate) struct ResponseHeaders {
     consensus: Consensus,
     applied: watch::Receiver<AppliedPosition>,
     formatted: Mutex<Formatted>,
@@ -53,8 +53,8 @@ impl ResponseHeaders {
         Self { applied: consensus.applied(), consensus, formatted: Mutex::new(formatted) }
     }
 
-    /// The headers of an answer at `revision`, with capacity for a few more.
-    pub fn at(&self, revision: u64) -> HeaderMap {
+    /// The headers of a response at `revision`, with capacity for a few more.
+    pub(crate) fn at(&self, revision: u64) -> HeaderMap {
         // Cloning a cached map would give one without spare capacity, which then grows twice.
         let mut headers = HeaderMap::with_capacity(ROOM);
         let mut formatted = self.formatted();
@@ -69,13 +69,13 @@ impl ResponseHeaders {
         headers
     }
 
-    /// The headers of an answer at the store's present revision.
-    pub fn now(&self) -> HeaderMap {
+    /// The headers of a response at the store's present revision.
+    pub(crate) fn now(&self) -> HeaderMap {
         self.at(self.applied.borrow().revision)
     }
 
-    /// The headers of an answer to a read.
-    pub fn read(&self, revision: u64, freshness: Freshness) -> HeaderMap {
+    /// The headers of a response to a read.
+    pub(crate) fn read(&self, revision: u64, freshness: Freshness) -> HeaderMap {
         let mut headers = self.at(revision);
         let behind = match freshness {
             Freshness::Linearizable => return headers,
@@ -134,7 +134,7 @@ impl Formatted {
 }
 
 /// Formats a time in milliseconds since 1970 for the header `Date` (RFC 9110, section 5.6.7).
-pub fn date(wall_ms: u64) -> HeaderValue {
+pub(crate) fn date(wall_ms: u64) -> HeaderValue {
     // The format ends with the year 9999; a later time means a wrong clock.
     const LAST_MS: u64 = 253_402_300_799_000;
     let time = UNIX_EPOCH + Duration::from_millis(wall_ms.min(LAST_MS));

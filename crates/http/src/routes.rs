@@ -1,5 +1,40 @@
-//! The routes of the native API, by their users.
+//! All routes behind the two fast paths, and the layers that drain them.
 
-pub(crate) mod admin;
-pub(crate) mod health;
-pub(crate) mod store;
+mod admin;
+mod health;
+#[cfg(test)]
+mod openapi;
+mod store;
+
+use axum::{
+    Extension, Router,
+    extract::Request,
+    middleware::{Next, from_fn, map_response},
+    response::Response,
+};
+
+use crate::{
+    api_router::ApiRouter, extract::Arrival, problem::Problem, site_drain::KeepsConnection,
+    state::SharedState,
+};
+
+/// The routes of the native API, and those of the `console`.
+pub(crate) fn routes(console: Router<SharedState>) -> ApiRouter {
+    // Their clients mean this very node: it responds while it stops, and never sends them away.
+    let about_the_node = health::routes().merge(admin::status_routes()).map(|router| {
+        let keep = async |response: Response| (Extension(KeepsConnection), response);
+        router.merge(console).layer(map_response(keep))
+    });
+    ApiRouter::default()
+        .nest("/v1", store::routes())
+        .merge(admin::routes())
+        .map(|router| router.layer(from_fn(refuse_while_stopping)))
+        .merge(about_the_node)
+}
+
+async fn refuse_while_stopping(request: Request, next: Next) -> Result<Response, Problem> {
+    if Arrival::of(request.extensions()).is_stopping {
+        return Err(Problem::shutting_down());
+    }
+    Ok(next.run(request).await)
+}

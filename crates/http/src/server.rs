@@ -1,4 +1,4 @@
-//! Accepts connections, passes their requests to the front, and shuts down gracefully.
+//! Accepts connections, passes their requests to the dispatcher, and shuts down gracefully.
 //!
 //! The first bytes of a connection tell HTTP/1.1 and HTTP/2 apart. A connection and its requests
 //! share a task, whose panic closes only that connection.
@@ -27,10 +27,10 @@ use tracing::{debug, warn};
 use self::{
     brief::BriefAnswers,
     connection::{Connections, OpenConnection},
-    responder::{Handlers, Responder, ServedClient},
+    responder::{Responder, ServedClient},
     watched_stream::{Protocol, WatchedStream},
 };
-use crate::{front::Front, router::Router, routes::store, web_pages::WebPages};
+use crate::{dispatch::Dispatcher, state::AppState};
 
 /// The pause after an error in accept, for example when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -49,7 +49,7 @@ const LAST_WORD: Duration = Duration::from_millis(300);
 
 /// A running server.
 pub struct Server {
-    front: Arc<Front>,
+    state: Arc<AppState>,
     connections: Arc<Connections>,
     stage: watch::Sender<Stage>,
 }
@@ -66,42 +66,39 @@ enum Stage {
 }
 
 impl Server {
-    /// Serves the routes of the store and those of `router` until it is stopped.
+    /// Passes the requests of clients to `dispatcher` until it is stopped.
     pub fn start(
         listener: Box<dyn Listener>,
-        front: Arc<Front>,
-        mut router: Router,
+        dispatcher: Arc<Dispatcher>,
         connections: Arc<Connections>,
-        web_pages: WebPages,
     ) -> Self {
-        store::add_routes(&mut router, &front);
-        let handlers = Arc::new(Handlers { front: Arc::clone(&front), router, web_pages });
+        let state = Arc::clone(&dispatcher.state);
         let (stage, stages) = watch::channel(Stage::Serving);
-        let accepting = accept(handlers, Arc::clone(&connections), listener, stages);
+        let accepting = accept(dispatcher, Arc::clone(&connections), listener, stages);
         mainstay_world::spawn_critical("client-listener", accepting);
-        Self { front, connections, stage }
+        Self { state, connections, stage }
     }
 
     /// Refuses new requests, completes running ones and closes all connections, in at most
     /// `within`. Returns the number of requests that did not complete.
     pub async fn stop(&self, within: Duration) -> usize {
-        let Self { front, connections, .. } = self;
-        front.refuse_work();
+        let Self { state, connections, .. } = self;
+        state.refuse_work();
         self.stage.send_replace(Stage::Leaving);
         let stopped = async {
             let _all_closed = mainstay_world::timeout(LAST_WORD, connections.closed()).await;
-            front.finished().await;
+            state.finished().await;
             self.stage.send_replace(Stage::Closing);
             connections.closed().await;
         };
         let _in_time = mainstay_world::timeout(within, stopped).await;
         self.stage.send_replace(Stage::Closing);
-        front.running()
+        state.running()
     }
 }
 
 async fn accept(
-    handlers: Arc<Handlers>,
+    dispatcher: Arc<Dispatcher>,
     connections: Arc<Connections>,
     listener: Box<dyn Listener>,
     stages: watch::Receiver<Stage>,
@@ -110,13 +107,13 @@ async fn accept(
         biased;
         () = reached(stages.clone(), Stage::Closing) => {}
         () = connections.look_after() => {}
-        () = handlers.front.site_drain.follow(handlers.front.door.consensus()) => {}
-        () = admit(&handlers, &connections, listener, stages) => {}
+        () = dispatcher.state.port.site_drain.follow(dispatcher.state.door.consensus()) => {}
+        () = admit(&dispatcher, &connections, listener, stages) => {}
     }
 }
 
 async fn admit(
-    handlers: &Arc<Handlers>,
+    dispatcher: &Arc<Dispatcher>,
     connections: &Arc<Connections>,
     mut listener: Box<dyn Listener>,
     stages: watch::Receiver<Stage>,
@@ -127,7 +124,7 @@ async fn admit(
         match listener.accept().await {
             Ok((stream, client)) => match connections.open() {
                 Some(open) => {
-                    let responder = Responder::Handlers(Arc::clone(handlers));
+                    let responder = Responder::Dispatcher(Arc::clone(dispatcher));
                     let serving = serve(responder, stream, client, open, stages.clone());
                     mainstay_world::spawn(serving);
                 }
@@ -154,7 +151,7 @@ async fn serve(
     stages: watch::Receiver<Stage>,
 ) {
     let traffic = match &responder {
-        Responder::Handlers(handlers) => Arc::clone(&handlers.front.requests.traffic),
+        Responder::Dispatcher(dispatcher) => Arc::clone(&dispatcher.state.requests.traffic),
         Responder::Refusal(_) => Arc::default(),
     };
     let certified = certified_client(&stream);

@@ -22,8 +22,6 @@ use mainstay_world::{Instant, timeout};
 use tokio::sync::watch;
 use tracing::info;
 
-use crate::route::Route;
-
 /// The interval at which the write gate is checked; it closes without an event.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -48,6 +46,11 @@ pub(crate) struct SiteDrain {
     is_active: AtomicBool,
     drain_all: watch::Sender<()>,
 }
+
+/// Marks a response that never drains its connection: a probe that fails has reached the node that
+/// it is meant for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct KeepsConnection;
 
 /// When the answer to a request drains its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,12 +117,7 @@ impl SiteDrain {
 
 impl Drains {
     fn of(path: &str) -> Self {
-        let route = Route::of(path);
-        if route.is_about_the_node() {
-            // A probe that fails has reached the node that it is meant for.
-            Self::Never
-        } else if route.methods().is_none() && PRIMARY_STREAMS.iter().any(|end| path.ends_with(end))
-        {
+        if !path.starts_with("/v1/") && PRIMARY_STREAMS.iter().any(|end| path.ends_with(end)) {
             Self::Always
         } else {
             Self::IfUnavailable
@@ -131,6 +129,9 @@ impl Drains {
         match self {
             Self::Never => false,
             Self::Always => true,
+            Self::IfUnavailable if response.extensions().get::<KeepsConnection>().is_some() => {
+                false
+            }
             Self::IfUnavailable => {
                 let grpc_status = response.headers().get("grpc-status");
                 response.status() == StatusCode::SERVICE_UNAVAILABLE
@@ -230,7 +231,6 @@ mod tests {
             ("/v1/kv/a", 503, "", true),
             ("/v1/kv/a", 404, "", false),
             ("/v1/kv/lease/keepalive", 200, "", false),
-            ("/readyz/primary", 503, "", false),
             ("/v3/kv/put", 503, "", true),
             ("/v3/lease/keepalive", 200, "", true),
             ("/etcdserverpb.KV/Put", 200, "14", true),
@@ -240,5 +240,7 @@ mod tests {
         ] {
             assert_eq!(drains(path, status, grpc_status), wanted, "{path} {status} {grpc_status}");
         }
+        let probe = Response::builder().status(503).extension(KeepsConnection).body(());
+        assert!(!drain.of_request("/readyz/primary").applies_to(&probe.expect("is a response")));
     }
 }

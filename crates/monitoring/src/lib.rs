@@ -27,7 +27,7 @@ pub use metrics::{ConnectionCounts, Metrics};
 pub use outbound::{Dependency, HttpUrl, ReceiverError, Switch};
 pub use percent::Percent;
 pub use reliability::{Observed, Reliability, monitor};
-pub use requests::{RequestTotals, Requests};
+pub use requests::{RequestTotals, Requests, RouteCounts};
 pub use traffic::ClientTraffic;
 
 /// The program's version, as reported to peers and clients.

@@ -2,8 +2,9 @@
 
 use std::{
     array,
+    collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -55,68 +56,67 @@ impl RequestTotals {
 }
 
 /// The number of requests by route, method and status, and their durations by route.
+#[derive(Default)]
 pub struct Requests {
     /// The number of requests in progress.
     pub running: AtomicUsize,
     /// The bytes on client connections.
     pub traffic: Arc<ClientTraffic>,
-    routes: Vec<Counts>,
+    routes: Mutex<BTreeMap<String, Arc<RouteCounts>>>,
 }
 
-struct Counts {
-    label: &'static str,
+/// The counters of one route.
+#[derive(Default)]
+pub struct RouteCounts {
     answered: [[AtomicU64; STATUSES.len()]; METHODS.len()],
     buckets: [AtomicU64; BOUNDS_MS.len() + 1],
     sum_us: AtomicU64,
 }
 
-impl Requests {
-    /// Counters for the routes with these labels.
-    pub fn new(routes: impl IntoIterator<Item = &'static str>) -> Self {
-        let zero = |_at| AtomicU64::new(0);
-        let counts = |label| Counts {
-            label,
-            answered: array::from_fn(|_method| array::from_fn(zero)),
-            buckets: array::from_fn(zero),
-            sum_us: AtomicU64::new(0),
-        };
-        Self {
-            running: AtomicUsize::new(0),
-            traffic: Arc::default(),
-            routes: routes.into_iter().map(counts).collect(),
-        }
-    }
-
-    /// Counts an answered request; `route` is an index in the labels.
-    pub fn count(&self, route: usize, method: &Method, status: StatusCode, took: Duration) {
-        let counts = &self.routes[route];
+impl RouteCounts {
+    /// Counts an answered request.
+    pub fn count(&self, method: &Method, status: StatusCode, took: Duration) {
         let method = METHODS.iter().position(|name| *name == method.as_str());
         let status = STATUSES.iter().position(|number| *number == status.as_u16());
         let method = method.unwrap_or(METHODS.len() - 1);
         let status = status.unwrap_or(STATUSES.len() - 1);
-        counts.answered[method][status].fetch_add(1, Ordering::Relaxed);
+        self.answered[method][status].fetch_add(1, Ordering::Relaxed);
         let took_ms = took.as_secs_f64() * 1_000.0;
         let bucket = BOUNDS_MS.iter().position(|bound| took_ms <= *bound);
         let bucket = bucket.unwrap_or(BOUNDS_MS.len());
-        counts.buckets[bucket].fetch_add(1, Ordering::Relaxed);
+        self.buckets[bucket].fetch_add(1, Ordering::Relaxed);
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        counts.sum_us.fetch_add(took_us, Ordering::Relaxed);
+        self.sum_us.fetch_add(took_us, Ordering::Relaxed);
+    }
+
+    /// The number of answered requests by method and status, without zeros.
+    fn answered(&self) -> Vec<(&'static str, u16, u64)> {
+        let counts = METHODS.into_iter().zip(&self.answered).flat_map(|(method, counts)| {
+            let counts = STATUSES.into_iter().zip(counts);
+            counts.map(move |(status, count)| (method, status, count.load(Ordering::Relaxed)))
+        });
+        counts.filter(|(_method, _status, count)| *count > 0).collect()
+    }
+}
+
+impl Requests {
+    /// The counters of the route with this label. They are kept for ever, so a label must never
+    /// come from a request.
+    pub fn route(&self, label: String) -> Arc<RouteCounts> {
+        let mut routes = self.routes.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(routes.entry(label).or_default())
+    }
+
+    fn routes(&self) -> BTreeMap<String, Arc<RouteCounts>> {
+        self.routes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The number of answered requests by route, method and status, without zeros.
     pub(crate) fn answered(&self) -> impl Iterator<Item = ([(&'static str, String); 3], u64)> {
-        self.routes.iter().flat_map(move |route| {
-            METHODS.iter().enumerate().flat_map(move |(method_at, method)| {
-                STATUSES.iter().enumerate().filter_map(move |(status_at, status)| {
-                    let answered = &route.answered[method_at][status_at];
-                    let count = answered.load(Ordering::Relaxed);
-                    let labels = [
-                        ("route", route.label.to_owned()),
-                        ("method", (*method).to_owned()),
-                        ("status", status.to_string()),
-                    ];
-                    (count > 0).then_some((labels, count))
-                })
+        self.routes().into_iter().flat_map(|(route, counts)| {
+            counts.answered().into_iter().map(move |(method, status, count)| {
+                let (method, status) = (method.to_owned(), status.to_string());
+                ([("route", route.clone()), ("method", method), ("status", status)], count)
             })
         })
     }
@@ -126,31 +126,28 @@ impl Requests {
         &self,
         is_wanted: impl Fn(&str) -> bool,
     ) -> impl Iterator<Item = (u16, u64)> {
-        let routes = self.routes.iter().filter(move |route| is_wanted(route.label));
-        let methods = routes.flat_map(|route| &route.answered);
-        let counts = methods.flat_map(|counts| STATUSES.into_iter().zip(counts));
-        counts.map(|(status, count)| (status, count.load(Ordering::Relaxed)))
+        let routes = self.routes().into_iter().filter(move |(route, _counts)| is_wanted(route));
+        let answered = routes.flat_map(|(_route, counts)| counts.answered());
+        answered.map(|(_method, status, count)| (status, count))
     }
 
     /// All requests by duration.
     pub fn totals(&self) -> RequestTotals {
-        let of = |at: usize| {
-            let counts = self.routes.iter().map(|counts| &counts.buckets[at]);
-            counts.map(|count| count.load(Ordering::Relaxed)).sum()
-        };
+        let routes = self.routes();
+        let of = |at: usize| routes.values().map(|it| it.buckets[at].load(Ordering::Relaxed)).sum();
         RequestTotals(array::from_fn(of))
     }
 
     /// The durations on each route that was used: their sum, and the upper bounds of buckets with
     /// their counts, which are not cumulative. Times are in seconds.
-    pub(crate) fn durations(&self) -> impl Iterator<Item = (&'static str, f64, Vec<(f64, u64)>)> {
-        self.routes.iter().filter_map(|counts| {
+    pub(crate) fn durations(&self) -> impl Iterator<Item = (String, f64, Vec<(f64, u64)>)> {
+        self.routes().into_iter().filter_map(|(route, counts)| {
             let loaded = counts.buckets.iter().map(|count| count.load(Ordering::Relaxed));
             let bounds = BOUNDS_MS.iter().map(|bound| bound / 1_000.0).chain([f64::INFINITY]);
             let sum = Duration::from_micros(counts.sum_us.load(Ordering::Relaxed)).as_secs_f64();
             let buckets: Vec<_> = bounds.zip(loaded).collect();
             let occurred = buckets.iter().any(|(_bound, count)| *count > 0);
-            occurred.then_some((counts.label, sum, buckets))
+            occurred.then_some((route, sum, buckets))
         })
     }
 }
@@ -161,11 +158,12 @@ mod tests {
 
     #[test]
     fn requests_are_counted_by_label_and_unknown_ones_separately() {
-        let requests = Requests::new(["/v1/kv/{key}"]);
+        let requests = Requests::default();
+        let route = requests.route("/v1/kv/{key}".to_owned());
         let count = |method: &[u8], status: u16, took_ms| {
             let method = Method::from_bytes(method).expect("is a method");
             let status = StatusCode::from_u16(status).expect("is a status");
-            requests.count(0, &method, status, Duration::from_millis(took_ms));
+            route.count(&method, status, Duration::from_millis(took_ms));
         };
         count(b"PUT", 200, 1);
         count(b"PUT", 200, 2);

@@ -3,14 +3,14 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use mainstay_http::{Console, RunningNode};
+use mainstay_http::{AppState, Console};
 
 use crate::read_only::Announcer;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Never returns.
-pub(crate) async fn look_after(node: &RunningNode, console: &Console) -> Infallible {
+pub(crate) async fn look_after(node: &AppState, console: &Console) -> Infallible {
     let mut announcer = Announcer::default();
     loop {
         mainstay_world::sleep(SECOND).await;

@@ -7,20 +7,14 @@
 //! critical task any of these steps may hang, so the shutdown gets a short time limit.
 
 use std::{
-    convert::Infallible,
-    future::Future,
-    io,
-    path::Path,
-    pin::Pin,
-    sync::{Arc, Mutex},
-    time::Duration,
+    convert::Infallible, future::Future, io, path::Path, pin::Pin, sync::Arc, time::Duration,
 };
 
 use mainstay_consensus::{Birth, Consensus};
 use mainstay_disaster_recovery::Archiver;
 use mainstay_etcd::EtcdApi;
 use mainstay_http::{
-    Connections, Console, Front, RunningNode, Server, WebPages, answer_meanwhile, router,
+    AppState, Connections, Console, Dispatcher, PortState, Server, WebPages, answer_meanwhile,
 };
 use mainstay_monitoring::{Metrics, Observed, Reliability, VERSION, monitor};
 use mainstay_service::{Door, Limits};
@@ -36,7 +30,7 @@ use crate::{
     archive,
     config::{ArchiveConfig, Config, MetricsAccess, RuntimeKind},
     drills, each_second,
-    joining::{join, scaling_down},
+    joining::{JoinError, join, scaling_down},
     listeners::{Listeners, bind_probes},
     quota::default_quota_bytes,
     removed_folder::begin_anew_if_removed,
@@ -278,22 +272,27 @@ async fn start_and_serve(
     let connections = Arc::new(Connections::new(world.net.connections_max()));
     let etcd = EtcdApi::new(door.clone(), config.watch_progress_interval, tls.peer_scheme());
     drills::start(&config, sites.as_ref(), &reliability.drills);
-    let front = Arc::new(Front::new(door.clone(), etcd));
+    let requests = Arc::default();
     let urls = consensus.own_record().client_urls;
-    let (requests, etcd) = (&front.requests, &front.etcd);
-    let observed =
-        Observed { reliability: &reliability, door: &door, requests, etcd, sites: sites.as_ref() };
+    let observed = Observed {
+        reliability: &reliability,
+        door: &door,
+        requests: &requests,
+        etcd: &etcd,
+        sites: sites.as_ref(),
+    };
     let counted = Arc::clone(&connections);
     let metrics = Metrics::new(observed, started, move || counted.counts(), move || tls.reports());
-    let node = Arc::new(RunningNode {
+    let node = Arc::new(AppState {
         door,
-        front: Arc::clone(&front),
+        etcd,
+        requests,
         metrics,
         are_metrics_public: config.security.metrics_access == MetricsAccess::All,
         archive: config.archive.as_ref().map(ArchiveConfig::access),
         reliability,
         sites,
-        changing_protection: Mutex::new(()),
+        port: PortState::new(consensus.clone()),
     });
     let console = Console::new(
         Arc::clone(&node),
@@ -303,8 +302,9 @@ async fn start_and_serve(
     );
     let allowed = &config.security.allowed_hosts;
     let web_pages = WebPages::new(&config.client_addr, &config.advertise_client_urls, allowed);
-    let server = Server::start(client, front, router(&node, &console), connections, web_pages);
-    probes.attach(Arc::clone(&node.front), router(&node, &console));
+    let dispatcher = Dispatcher::new(Arc::clone(&node), Arc::clone(&console), web_pages);
+    let server = Server::start(client, Arc::clone(&dispatcher), connections);
+    probes.attach(dispatcher);
     let status = consensus.status();
     info!(
         name = config.name,
@@ -316,24 +316,12 @@ async fn start_and_serve(
         version = VERSION,
         "the node has started"
     );
-    let joining = async {
-        let Some(url) = config.birth.join_url() else { return Ok(()) };
-        // A founder joins only if the others are in a cluster without it.
-        let mut left_out = consensus.left_out();
-        if config.birth.is_founder(&config.name)
-            && left_out.wait_for(|left_out| *left_out).await.is_err()
-        {
-            return Ok(());
-        }
-        let user = config.join_user_file.as_deref();
-        join(&consensus, Arc::clone(&world.net), url, config.join_timeout, user).await
-    };
     let tasks = &node.reliability.tasks;
     let reason = tokio::select! {
         biased;
         failure = tasks.critical_failure() => Err(RunError::Task(failure)),
         reason = until_the_end(&consensus, shutdown) => Ok(reason),
-        Err(error) = joining => Err(RunError::Join(error)),
+        Err(error) = join_if_needed(&consensus, &world, &config) => Err(RunError::Join(error)),
         never = run_loops(&node, &console, &config) => match never {},
         never = &mut probing => match never {},
     };
@@ -346,8 +334,26 @@ async fn start_and_serve(
     reason
 }
 
+/// Joins the cluster that the configuration names, if this node has to.
+async fn join_if_needed(
+    consensus: &Consensus,
+    world: &World,
+    config: &Config,
+) -> Result<(), JoinError> {
+    let Some(url) = config.birth.join_url() else { return Ok(()) };
+    // A founder joins only if the others are in a cluster without it.
+    let mut left_out = consensus.left_out();
+    if config.birth.is_founder(&config.name)
+        && left_out.wait_for(|left_out| *left_out).await.is_err()
+    {
+        return Ok(());
+    }
+    let user = config.join_user_file.as_deref();
+    join(consensus, Arc::clone(&world.net), url, config.join_timeout, user).await
+}
+
 /// The background loops that run in the task of the node, until it stops.
-async fn run_loops(node: &RunningNode, console: &Console, config: &Config) -> Infallible {
+async fn run_loops(node: &AppState, console: &Console, config: &Config) -> Infallible {
     let consensus = node.door.consensus();
     tokio::join!(
         biased;
@@ -359,7 +365,7 @@ async fn run_loops(node: &RunningNode, console: &Console, config: &Config) -> In
     std::future::pending().await
 }
 
-async fn stop(node: &RunningNode, server: &Server, archiver: Option<Archiver>) {
+async fn stop(node: &AppState, server: &Server, archiver: Option<Archiver>) {
     let (consensus, tasks) = (node.door.consensus(), &node.reliability.tasks);
     tasks.expect_ends();
     let within =

@@ -7,7 +7,7 @@ use std::convert::Infallible;
 
 use mainstay_consensus::Role;
 use mainstay_disaster_recovery::{Order, Sites};
-use mainstay_http::RunningNode;
+use mainstay_http::AppState;
 use mainstay_kv::SiteEventKind;
 use mainstay_world::wall_clock_ms;
 use tracing::warn;
@@ -22,7 +22,7 @@ const BUDGET_LEFT_MIN: f64 = 25.0;
 const SETTLING_MS: u64 = 30_000;
 
 /// Switches over and back on schedule, whenever this node leads the primary.
-pub(crate) async fn switch_on_schedule(node: &RunningNode, config: &Config) -> Infallible {
+pub(crate) async fn switch_on_schedule(node: &AppState, config: &Config) -> Infallible {
     let Some(sites) = &node.sites else { return std::future::pending().await };
     let budget_left = || {
         let budgets = node.reliability.error_budgets();

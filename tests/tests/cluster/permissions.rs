@@ -11,7 +11,6 @@ use hyper_util::{
     client::legacy::{Client as HttpClient, connect::HttpConnector},
     rt::TokioExecutor,
 };
-use mainstay_api::ROUTES;
 use mainstay_etcd_protocol::FILE_DESCRIPTOR_SET;
 use mainstay_tests::{Client, Cluster, Request, base64, until};
 use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor, prost::Message as _};
@@ -273,21 +272,22 @@ async fn every_call_requires_the_documented_permissions() {
             found.insert(format!("{}.{}", service.name(), method.name()), cells(&refused));
         }
     }
-    for route in ROUTES {
-        for operation in route.operations {
+    for (path, operations) in mainstay_api::openapi()["paths"].as_object().expect("has paths") {
+        for (method, operation) in operations.as_object().expect("has methods") {
+            let (method, id) = (method.to_uppercase(), operation["operationId"].as_str());
             let mut refused = Vec::new();
             for who in EVERYBODY {
                 let mut outcomes = Vec::new();
                 for whose in ["own", "foreign"] {
                     prepare(&client, &mut tokens).await;
-                    let call = (operation.method, route.path, operation.id);
+                    let call = (method.as_str(), path.as_str(), id.expect("has an id"));
                     let fill = |text: &str| fill(text, whose, who);
                     let token = tokens.of(who);
                     outcomes.push(is_refused_natively(&client, call, fill, token).await);
                 }
                 refused.push((who, outcomes[0], outcomes[1]));
             }
-            found.insert(format!("{} {}", operation.method, route.path), cells(&refused));
+            found.insert(format!("{method} {path}"), cells(&refused));
         }
     }
     let documented = documented();

@@ -4,6 +4,9 @@
 //! option `console_access` allows that. A form of another site is refused by its `Origin` before it
 //! arrives here.
 
+use std::sync::Arc;
+
+use axum::{Extension, response::Response};
 use http::{Method, StatusCode};
 use mainstay_consensus::MemberStatus;
 use mainstay_service::{Access, Door, RequestContext};
@@ -11,38 +14,41 @@ use maud::{Markup, html};
 
 use super::{
     HTML,
-    command::Command,
+    command::{Command, CommandQuery},
     layout::{document, header},
     respond,
 };
 use crate::{
     console::Console,
-    context,
+    extract::{Context, Query},
     problem::Problem,
-    router::{Answered, Asked},
 };
 
 /// `GET` and `POST /console/admin`.
-pub(super) async fn page(console: &Console, mut request: Asked) -> Answered {
+pub(super) async fn page(
+    Extension(console): Extension<Arc<Console>>,
+    Context(context): Context,
+    method: Method,
+    Query(query): Query<CommandQuery>,
+) -> Result<Response, Problem> {
     let node = &console.node;
-    let context = context::take(&mut request);
     node.door.require(&context, "console_admin", Access::Administer).await?;
-    let is_confirmed = request.method() == Method::POST;
+    let is_confirmed = method == Method::POST;
     if is_confirmed && !console.administers {
         let detail = "this console only reads, and nothing was done; use the command line, or start \
             the node with --console-access administer";
         return Err(Problem::new(StatusCode::FORBIDDEN, "not_permitted", "Not permitted", detail));
     }
-    let outcome = match Command::parse(request.uri().query())? {
+    let outcome = match query.command()? {
         Some(command) if is_confirmed => match command.run(&node.door, &context).await {
             Ok(effect) => verdict("ok", "Done", effect),
             Err(why) => verdict("fail", "The command failed", why),
         },
-        Some(command) => dry_run(console, command, &context).await,
+        Some(command) => dry_run(&console, command, &context).await,
         None => Markup::default(),
     };
     let body = html! { (header("/console/admin")) main { (outcome) (forms(&node.door)) } };
-    Ok(respond(node, HTML, document("Administration – Mainstay", None, body).into_string()))
+    Ok(respond(HTML, document("Administration – Mainstay", None, body).into_string()))
 }
 
 async fn dry_run(console: &Console, command: Command, context: &RequestContext) -> Markup {

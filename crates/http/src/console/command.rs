@@ -9,8 +9,9 @@ use mainstay_consensus::{MemberChange, MemberRequest, MemberWish};
 use mainstay_kv::Settings;
 use mainstay_monitoring::MemberNames;
 use mainstay_service::{Door, RequestContext};
+use serde::Deserialize;
 
-use crate::{problem::Problem, query::Query};
+use crate::problem::Problem;
 
 /// A sentence about the effect, or the reason for a refusal.
 type Effect = Result<String, Box<dyn Error + Send + Sync>>;
@@ -25,16 +26,26 @@ pub(super) enum Command {
     ReadOnly(bool),
 }
 
-impl Command {
-    /// The command in a query, if there is one.
-    pub(super) fn parse(query: Option<&str>) -> Result<Option<Self>, Problem> {
-        let query = Query::parse(query, &["leader", "promote", "remove", "compact", "read_only"])?;
+/// The fields of the forms.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CommandQuery {
+    leader: Option<u64>,
+    promote: Option<u64>,
+    remove: Option<u64>,
+    compact: Option<u64>,
+    read_only: Option<bool>,
+}
+
+impl CommandQuery {
+    /// The command, if there is one.
+    pub(super) fn command(self) -> Result<Option<Command>, Problem> {
         let named = [
-            query.number("leader")?.map(Self::Leader),
-            query.number("promote")?.map(Self::Promote),
-            query.number("remove")?.map(Self::Remove),
-            query.number("compact")?.map(Self::Compact),
-            query.has("read_only").then_some(Self::ReadOnly(query.flag("read_only")?)),
+            self.leader.map(Command::Leader),
+            self.promote.map(Command::Promote),
+            self.remove.map(Command::Remove),
+            self.compact.map(Command::Compact),
+            self.read_only.map(Command::ReadOnly),
         ];
         let mut named = named.into_iter().flatten();
         match (named.next(), named.next()) {
@@ -42,7 +53,9 @@ impl Command {
             _ => Err(Problem::bad_request("bad_parameter", "name one command; nothing was done")),
         }
     }
+}
 
+impl Command {
     /// The arguments of `mainstay` that do the same.
     pub(super) fn words(self) -> String {
         match self {

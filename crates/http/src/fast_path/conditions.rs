@@ -1,11 +1,11 @@
 //! Conditional requests for one key: `If-Match` and `If-None-Match` (RFC 9110, section 13).
 
 use http::{
-    HeaderMap, HeaderName, HeaderValue,
+    HeaderMap,
     header::{IF_MATCH, IF_NONE_MATCH},
 };
 
-use crate::problem::Problem;
+use crate::{extract::context::only, problem::Problem};
 
 /// The condition of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,18 +71,6 @@ impl KnownRevisions {
     }
 }
 
-/// The value of a header that may occur once.
-pub(crate) fn only<'a>(
-    headers: &'a HeaderMap,
-    name: &HeaderName,
-) -> Result<Option<&'a HeaderValue>, Problem> {
-    let mut values = headers.get_all(name).iter();
-    match (values.next(), values.next()) {
-        (_, Some(_second)) => Err(Problem::bad_header(name.as_str(), "is given twice")),
-        (value, None) => Ok(value),
-    }
-}
-
 /// The number in an entity tag of ours: `"7"`.
 fn mod_revision(tag: &str) -> Option<u64> {
     tag.strip_prefix('"')?.strip_suffix('"')?.parse().ok()
@@ -90,6 +78,8 @@ fn mod_revision(tag: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use http::{HeaderName, HeaderValue};
+
     use super::*;
 
     fn headers(pairs: &[(&'static str, &'static str)]) -> HeaderMap {

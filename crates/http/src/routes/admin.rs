@@ -1,21 +1,114 @@
-//! The routes for operators: administration, health and metrics.
-//!
-//! `router` lists them.
+//! The routes for operators: the cluster, its users, its archive and sites, and this node.
 
-pub(crate) mod auth;
-pub(crate) mod autopilot;
-pub(crate) mod backup;
-pub(crate) mod capacity;
-pub(crate) mod cluster;
-pub(crate) mod detector;
-pub(crate) mod drills;
-pub(crate) mod key_use;
-pub(crate) mod leader;
-pub(crate) mod members;
-pub(crate) mod node;
-pub(crate) mod openapi;
-pub(crate) mod protection;
-pub(crate) mod reliability;
-pub(crate) mod router;
-pub(crate) mod saved_state;
+mod auth;
+mod autopilot;
+mod backup;
+mod capacity;
+mod cluster;
+mod detector;
+mod drills;
+mod key_use;
+mod leader;
+mod members;
+mod node;
+mod protection;
+mod reliability;
+mod saved_state;
 mod sites;
+
+use mainstay_disaster_recovery::Order;
+use mainstay_service::Priority;
+
+use crate::api_router::{ApiRouter, delete, get, post, put};
+
+/// The routes that a stopping node still serves.
+pub(super) fn status_routes() -> ApiRouter {
+    let cluster = get(cluster::get, "cluster", "Describes the cluster as this node sees it");
+    let detector = get(detector::get, "failureDetector", "Reports on peers and the last elections");
+    let report = get(reliability::get, "reliability", "Reports alerts, budgets and breakers");
+    ApiRouter::default()
+        .route("/v1/cluster", [cluster])
+        .route("/v1/failure-detector", [detector])
+        .route("/reliability", [report])
+}
+
+/// All others.
+pub(super) fn routes() -> ApiRouter {
+    let key_use = get(key_use::get, "keyUse", "Reports who wrote a key, and who watches it here");
+    let node = get(node::get, "node", "Reports on the disk, store and connections of this node");
+    let capacity = get(capacity::get, "capacity", "Reports what this node uses of its resources");
+    let protection = [
+        get(protection::get, "protection", "Describes the limits of this node"),
+        put(protection::put, "changeProtection", "Changes limits of this node until its restart"),
+    ];
+    let reset = post(reliability::reset, "resetBreaker", "Closes a circuit breaker of this node");
+    let save = get(saved_state::get, "saveSnapshot", "Sends the whole state as one file");
+    ApiRouter::default()
+        .nest("/v1/cluster", cluster_routes())
+        .nest("/v1/auth", auth_routes())
+        .nest("/v1/backup", backup_routes())
+        .nest("/v1/dr", site_routes())
+        .route("/v1/key-use", [key_use])
+        .route("/v1/node", [node])
+        .route("/v1/capacity", [capacity])
+        .route("/v1/protection", protection)
+        .route("/v1/snapshot", [save.with(Priority::Scan)])
+        .route("/reliability/circuit-breaker/{name}/reset", [reset])
+}
+
+fn cluster_routes() -> ApiRouter {
+    let settings =
+        [put(cluster::put_settings, "changeSettings", "Changes some settings, and answers all")];
+    let snapshot = post(cluster::take_snapshot, "takeSnapshot", "Takes a snapshot of this node");
+    let leader = post(leader::transfer, "transferLeadership", "Transfers the leadership");
+    let autopilot = get(autopilot::get, "getAutopilot", "Describes automatic membership changes");
+    let members = [post(members::add, "addMember", "Adds a node as a learner").or(&[404, 409])];
+    let remove = delete(members::remove, "removeMember", "Removes a member permanently");
+    let promote = post(members::promote, "promoteMember", "Makes a learner a voter");
+    ApiRouter::default()
+        .route("/settings", settings)
+        .route("/snapshot", [snapshot])
+        .route("/leader", [leader.or(&[404, 409])])
+        .route("/autopilot", [autopilot])
+        .route("/members", members)
+        .route("/members/{id}", [remove.or(&[409])])
+        .route("/members/{id}/promote", [promote.or(&[409])])
+}
+
+fn auth_routes() -> ApiRouter {
+    let auth = [
+        get(auth::status, "authStatus", "Says whether authentication is enabled"),
+        post(auth::change, "changeAuth", "Changes users, roles or permissions").or(&[404]),
+    ];
+    let log_in = post(auth::log_in, "logIn", "Exchanges a name and a password for a token");
+    ApiRouter::default()
+        .route("/", auth)
+        .route("/login", [log_in.or(&[409, 429])])
+        .route("/users", [get(auth::users, "listUsers", "Lists all users")])
+        .route("/users/{name}", [get(auth::get_user, "getUser", "Describes a user")])
+        .route("/roles", [get(auth::roles, "listRoles", "Lists all roles")])
+        .route("/roles/{name}", [get(auth::get_role, "getRole", "Describes a role")])
+}
+
+fn backup_routes() -> ApiRouter {
+    let base = post(backup::archive_base, "archiveBase", "Archives the present state as a base");
+    let drills = [
+        get(drills::get, "listDrills", "Lists the latest restore drills of this node"),
+        post(drills::start, "startDrill", "Starts a restore drill on this node").or(&[409]),
+    ];
+    ApiRouter::default()
+        .route("/", [get(backup::get, "backup", "Describes the archive as this node sees it")])
+        .route("/base", [base.or(&[409])])
+        .route("/drills", drills)
+}
+
+fn site_routes() -> ApiRouter {
+    let order =
+        |order: Order, id, summary| [post(sites::order, id, summary).with(order).or(&[409])];
+    ApiRouter::default()
+        .route("/", [get(sites::get, "site", "Describes the role of this site").or(&[409])])
+        .route("/switchover", order(Order::Switchover, "switchOver", "Hands over to the standby"))
+        .route("/failover", order(Order::Failover, "failOver", "Takes over from a lost primary"))
+        .route("/failback", order(Order::Failback, "failBack", "Hands over to the first primary"))
+        .route("/drill", order(Order::Drill, "drillSites", "Switches over and back"))
+}

@@ -6,449 +6,138 @@
 //!
 //! The paths and names of checks of etcd's probes work, too.
 
-pub(crate) mod metrics_page;
+mod checks;
+mod metrics_page;
 
-use std::sync::Arc;
+use std::convert::Infallible;
 
-use bytes::Bytes;
-use http::{Response, StatusCode};
-use mainstay_api::{AllVersions, HealthCheck, Version};
-use mainstay_consensus::{ReadOnlyReason, Role, Status};
+use axum::{
+    extract::{FromRequestParts, State},
+    response::{IntoResponse, Response},
+};
+use http::{StatusCode, Uri, header::CONTENT_TYPE, request::Parts};
+use mainstay_api::{AllVersions, OPENAPI, Version};
 use mainstay_etcd::{ETCD_VERSION, STORAGE_VERSION};
-use mainstay_monitoring::{VERSION, archive_status, site_status};
-use mainstay_world::TaskReport;
+use mainstay_monitoring::VERSION;
+use serde::Deserialize;
 
+use self::checks::Health;
 use crate::{
-    answer,
-    body::Body,
+    api_router::{ApiRouter, get},
+    extract::{Json, NoQuery, Path},
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
-    running_node::RunningNode,
+    response::Text,
+    state::SharedState,
 };
 
-/// The number of checks.
-const CHECK_COUNT: usize = 10;
-
-/// etcd's names of our checks. What etcd reports as corruption is a storage failure here.
-const ETCD_NAMES: [(&str, &str); 5] = [
-    ("serializable_read", "member"),
-    ("linearizable_read", "leader"),
-    ("data_corruption", "storage"),
-    ("NOSPACE", "quota"),
-    ("CORRUPT", "storage"),
-];
-
-/// The result of a check.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Check {
-    name: &'static str,
-    ok: bool,
-    detail: String,
-    /// Whether the node is not ready if the check fails.
-    needed_to_be_ready: bool,
-    /// Whether writes fail if the check fails.
-    needed_to_write: bool,
-}
-
-/// The facts that the status of consensus does not have.
-#[derive(Debug, Clone, Default)]
-struct Look {
-    quota_reached: bool,
-    operator: bool,
-    failure: Option<String>,
-    stopping: bool,
-    /// The background tasks that have failed lately.
-    tasks: Option<String>,
-    /// What is wrong with the archive.
-    archive: Option<String>,
-    /// The first alarm of the site.
-    site: Option<String>,
-    site_closed: bool,
-}
-
-/// The health of a node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Health {
-    checks: Vec<Check>,
-    /// A check that only probes for etcd request; here, learners serve every call.
-    voter: Check,
-    /// A check that only load balancers in front of two sites request.
-    primary: Check,
-    serves: bool,
-    site_closed: bool,
-}
-
-impl Health {
-    fn look(node: &RunningNode) -> Self {
-        let consensus = node.door.consensus();
-        let (quota_reached, operator) = node.door.store(|store| {
-            let is_held = store.settings().read_only || store.import_source().is_some();
-            (store.space().full, is_held)
-        });
-        let failure = consensus.storage_failure().borrow().clone();
-        Self::judge(
-            &consensus.status(),
-            &Look {
-                quota_reached,
-                operator,
-                failure,
-                stopping: node.front.is_stopping(),
-                tasks: failing_tasks(&node.reliability.tasks.reports()),
-                archive: node.archiver().and_then(archive_status::trouble),
-                site: node
-                    .sites
-                    .as_ref()
-                    .and_then(|sites| site_status::of(sites).alarms.into_iter().next()),
-                site_closed: !consensus.is_site_open(),
-            },
+pub(super) fn routes() -> ApiRouter {
+    let (is_live, is_ready) =
+        ("Whether the process responds", "Whether this node should get traffic");
+    ApiRouter::default()
+        .route("/health", [get(health, "health", "Says what this node can serve")])
+        .route("/health/live", [get(live, "live", is_live)])
+        .route("/health/ready", [get(ready, "ready", is_ready)])
+        .route("/livez", [get(live, "livez", is_live)])
+        .route("/livez/{check}", [get(live_check, "livezCheck", "The same, as a check of etcd")])
+        .route("/readyz", [get(ready, "readyz", is_ready)])
+        .route("/readyz/{check}", [get(ready_check, "readyzCheck", "Whether one check passes")])
+        .route(
+            "/version",
+            [get(version, "version", "The versions of the program and the etcd API")],
         )
-    }
-
-    fn judge(status: &Status, look: &Look) -> Self {
-        let Look { quota_reached, operator, failure, stopping, tasks, archive, site, site_closed } =
-            look;
-        let failed = format!(
-            "the node serves what it has in memory and must be restarted: {}",
-            failure.as_deref().unwrap_or("its storage failed")
-        );
-        let check = |name, ok: bool, detail: &str, needed_to_be_ready, needed_to_write| Check {
-            name,
-            ok,
-            detail: if ok { String::new() } else { detail.to_owned() },
-            needed_to_be_ready,
-            needed_to_write,
-        };
-        let member = status.role != Role::Outsider && status.cluster_id != 0;
-        let trouble = status.trouble.as_deref().unwrap_or("this node is not in a cluster yet");
-        let is = |reason| status.read_only == Some(reason);
-        let quorum = status.leader.is_some() && status.has_quorum;
-        let refuses_for_room = is(ReadOnlyReason::DiskReserve);
-        let checks: [Check; CHECK_COUNT] = [
-            check("member", member, trouble, true, true),
-            check(
-                "leader",
-                quorum,
-                status.trouble.as_deref().unwrap_or("there is no leader with a quorum"),
-                true,
-                true,
-            ),
-            check("storage", !is(ReadOnlyReason::StorageFailed), &failed, true, true),
-            check(
-                "disk",
-                !refuses_for_room && !status.disk_nearly_full,
-                if refuses_for_room {
-                    "the disks of too many nodes are nearly full: delete what is not needed, then \
-                     compact, or make room on them"
-                } else {
-                    "the disk of this node is nearly full: make room on it; writes go on through \
-                     the others"
-                },
-                false,
-                refuses_for_room,
-            ),
-            check(
-                "quota",
-                !quota_reached && !is(ReadOnlyReason::Quota),
-                "the store is at its quota: delete what is not needed, then compact, or raise \
-                 quota_bytes",
-                false,
-                true,
-            ),
-            check(
-                "operator",
-                !operator,
-                "an operator made the cluster read-only, which mainstay read-only off ends, or an \
-                 import is filling it",
-                false,
-                true,
-            ),
-            check("tasks", tasks.is_none(), tasks.as_deref().unwrap_or_default(), false, false),
-            check(
-                "archive",
-                archive.is_none(),
-                archive.as_deref().unwrap_or_default(),
-                false,
-                false,
-            ),
-            check("site", site.is_none(), site.as_deref().unwrap_or_default(), false, false),
-            check("running", !stopping, "this node is shutting down", true, true),
-        ];
-        let voter = status.role != Role::Learner;
-        let voter = check("non_learner", voter, "this node has no vote yet", true, false);
-        let closed = ReadOnlyReason::DisasterRecovery.why();
-        let primary = check("primary", !site_closed && quorum && !stopping, closed, true, true);
-        Self {
-            checks: checks.into(),
-            voter,
-            primary,
-            site_closed: *site_closed,
-            serves: member && !stopping,
-        }
-    }
-
-    /// Removes checks by name; unknown names are ignored.
-    fn without<'a>(mut self, names: impl Iterator<Item = &'a str>) -> Self {
-        for name in names {
-            self.checks.retain(|check| !check.is_called(name));
-        }
-        self
-    }
-
-    /// Keeps only the check with this name.
-    fn only(mut self, name: &str) -> Option<Self> {
-        self.checks.extend([self.voter.clone(), self.primary.clone()]);
-        self.checks.retain(|check| check.is_called(name));
-        for check in &mut self.checks {
-            check.needed_to_be_ready = true;
-        }
-        (!self.checks.is_empty()).then_some(self)
-    }
-
-    /// The failed checks that make the node not ready.
-    fn not_ready(&self) -> impl Iterator<Item = &Check> {
-        self.checks.iter().filter(|check| !check.ok && check.needed_to_be_ready)
-    }
-
-    fn can_write(&self) -> bool {
-        !self.site_closed && self.checks.iter().all(|check| check.ok || !check.needed_to_write)
-    }
-
-    const fn status_code(&self) -> StatusCode {
-        if self.serves { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
-    }
-
-    fn report(&self) -> mainstay_api::Health {
-        let status = match (self.serves, self.checks.iter().all(|check| check.ok)) {
-            (false, _) => "unhealthy",
-            (true, false) => "degraded",
-            (true, true) => "healthy",
-        };
-        let failed = self.checks.iter().find(|check| !check.ok);
-        let checks = self.checks.iter().map(|check| HealthCheck {
-            name: check.name.to_owned(),
-            ok: check.ok,
-            detail: check.detail.clone(),
-        });
-        mainstay_api::Health {
-            status: status.to_owned(),
-            health: self.can_write().to_string(),
-            reason: failed.map_or_else(String::new, |check| check.detail.clone()),
-            checks: checks.collect(),
-        }
-    }
+        .route("/metrics", [get(metrics_page::get, "metrics", "Metrics for Prometheus")])
+        .route("/openapi.json", [get(async |_: NoQuery| Document, "openapi", "This document")])
 }
 
-/// Names the tasks that are failing, if there are any.
-fn failing_tasks(reports: &[TaskReport]) -> Option<String> {
-    let describe = |report: &TaskReport| {
-        let failure = report.failing?;
-        Some(if failure.is_critical {
-            format!("{failure}, so the node ends")
-        } else {
-            format!("{failure} and is restarted (failures: {})", report.failures)
-        })
-    };
-    let failing: Vec<_> = reports.iter().filter_map(describe).collect();
-    (!failing.is_empty()).then(|| format!("{}; the log has the cause", failing.join("; ")))
-}
-
-impl Check {
-    /// Whether this is its name, or etcd's name of it.
-    fn is_called(&self, name: &str) -> bool {
-        self.name == name || ETCD_NAMES.contains(&(name, self.name))
-    }
-}
-
-/// `GET /health`.
-pub(crate) async fn health(node: Arc<RunningNode>, request: Asked) -> Answered {
-    let query = Query::of_probe(request.uri().query());
-    // As in etcd, this asks for reads without a quorum.
-    let alone = query.text("serializable") == Some("true");
-    let without = query.words("exclude").chain(alone.then_some("leader"));
-    let health = Health::look(&node).without(without);
-    let mut response = answer::json(node.front.stamp.now(), &health.report());
-    *response.status_mut() = health.status_code();
-    Ok(response)
-}
-
-/// `GET /health/live`, `GET /livez`.
-pub(crate) async fn live(node: Arc<RunningNode>, _request: Asked) -> Answered {
-    Ok(answer::bytes(node.front.stamp.now(), "text/plain", Bytes::from_static(b"ok\n")))
-}
-
-/// `GET /livez/{check}`: etcd has a single check here, which a responding process passes.
-pub(crate) async fn live_check(node: Arc<RunningNode>, request: Asked) -> Answered {
-    let name = "serializable_read";
-    if last_segment(&request) != name {
-        return Err(Problem::unknown_route(request.uri().path()));
-    }
-    let verbose = Query::of_probe(request.uri().query()).has("verbose");
-    let text = if verbose { format!("[+]{name} ok\nok\n") } else { "ok\n".to_owned() };
-    Ok(answer::bytes(node.front.stamp.now(), "text/plain", Bytes::from(text)))
-}
-
-/// `GET /health/ready`, `GET /readyz`.
-pub(crate) async fn ready(node: Arc<RunningNode>, request: Asked) -> Answered {
-    let query = Query::of_probe(request.uri().query());
-    let health = Health::look(&node).without(query.words("exclude"));
-    Ok(readiness(&node, &health, None, query.has("verbose")))
-}
-
-/// `GET /readyz/{check}`: a single check, by our name or etcd's.
-pub(crate) async fn ready_check(node: Arc<RunningNode>, request: Asked) -> Answered {
-    let name = last_segment(&request);
-    let verbose = Query::of_probe(request.uri().query()).has("verbose");
-    match Health::look(&node).only(name) {
-        Some(health) => Ok(readiness(&node, &health, Some(name), verbose)),
-        None => Err(Problem::unknown_route(request.uri().path())),
-    }
-}
-
-/// The result of the checks in etcd's format; `name` is that of a single requested check.
-fn readiness(
-    node: &RunningNode,
-    health: &Health,
-    name: Option<&str>,
+/// The query of a probe. It is never refused, because a supervisor might restart a healthy node.
+#[derive(Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct ProbeQuery {
+    /// Checks to leave out, separated by commas, by their names here or in etcd.
+    exclude: String,
+    /// Lists all checks; /health always does.
     verbose: bool,
-) -> Response<Body> {
-    let ready = health.not_ready().next().is_none();
-    let mut text = String::new();
-    for check in health.checks.iter().filter(|check| check.needed_to_be_ready) {
-        let name = name.unwrap_or(check.name);
-        if !check.ok {
-            text.push_str(&format!("[-]{name} failed: {}\n", check.detail));
-        } else if verbose {
-            text.push_str(&format!("[+]{name} ok\n"));
+    /// Leaves the check for a leader out of /health.
+    serializable: bool,
+}
+
+impl<S: Sync> FromRequestParts<S> for ProbeQuery {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Infallible> {
+        let parameters = axum::extract::Query::<Vec<(String, String)>>::try_from_uri(&head.uri);
+        let mut query = Self::default();
+        for (name, value) in parameters.unwrap_or_default().0 {
+            match name.as_str() {
+                "exclude" => query.exclude.extend([",", &value]),
+                "verbose" => query.verbose = true,
+                "serializable" => query.serializable = value == "true",
+                _unknown => {}
+            }
         }
+        Ok(query)
     }
-    text.push_str(if ready { "ok\n" } else { "not ready\n" });
-    let mut response = answer::bytes(node.front.stamp.now(), "text/plain", Bytes::from(text));
-    if !ready {
-        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-    }
-    response
 }
 
-fn last_segment(request: &Asked) -> &str {
-    request.uri().path().rsplit('/').next().unwrap_or_default()
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct CheckPath {
+    /// The name of a check, or etcd's name of it.
+    check: String,
 }
 
-/// `GET /version`.
-pub(crate) async fn version(node: Arc<RunningNode>, request: Asked) -> Answered {
-    Query::parse(request.uri().query(), &[])?;
+/// The OpenAPI document as a response.
+pub(super) struct Document;
+
+impl IntoResponse for Document {
+    fn into_response(self) -> Response {
+        ([(CONTENT_TYPE, "application/json")], OPENAPI).into_response()
+    }
+}
+
+async fn health(
+    State(state): State<SharedState>,
+    query: ProbeQuery,
+) -> (StatusCode, Json<mainstay_api::Health>) {
+    // As in etcd, `serializable` asks for reads without a quorum.
+    let without = query.exclude.split(',').chain(query.serializable.then_some("leader"));
+    let health = Health::look(&state).without(without);
+    (health.status_code(), Json(health.report()))
+}
+
+async fn live(_: ProbeQuery) -> Text {
+    Text("ok\n".to_owned())
+}
+
+/// etcd has a single check here, which a responding process passes.
+async fn live_check(
+    Path(CheckPath { check }): Path<CheckPath>,
+    query: ProbeQuery,
+    uri: Uri,
+) -> Result<Text, Problem> {
+    if check != "serializable_read" {
+        return Err(Problem::unknown_route(uri.path()));
+    }
+    Ok(Text(if query.verbose { format!("[+]{check} ok\nok\n") } else { "ok\n".to_owned() }))
+}
+
+async fn ready(State(state): State<SharedState>, query: ProbeQuery) -> (StatusCode, Text) {
+    Health::look(&state).without(query.exclude.split(',')).readiness(None, query.verbose)
+}
+
+async fn ready_check(
+    State(state): State<SharedState>,
+    Path(CheckPath { check }): Path<CheckPath>,
+    query: ProbeQuery,
+    uri: Uri,
+) -> Result<(StatusCode, Text), Problem> {
+    let health = Health::look(&state).only(&check);
+    let health = health.ok_or_else(|| Problem::unknown_route(uri.path()))?;
+    Ok(health.readiness(Some(&check), query.verbose))
+}
+
+async fn version(_: NoQuery) -> Json<AllVersions> {
     let version = Version { mainstay: VERSION.to_owned(), etcdserver: ETCD_VERSION.to_owned() };
     let storage = STORAGE_VERSION.to_owned();
-    let versions = AllVersions { version, etcdcluster: storage.clone(), storage };
-    Ok(answer::json(node.front.stamp.now(), &versions))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::sync::Arc;
-
-    fn status() -> Status {
-        Status {
-            cluster_id: 1,
-            epoch: 1,
-            node_id: 1,
-            role: Role::Leader,
-            term: 2,
-            leader: Some(1),
-            members: Arc::default(),
-            last_log_index: 1,
-            committed_index: 1,
-            applied_index: 1,
-            snapshot_index: 0,
-            failures_tolerated: 1,
-            has_quorum: true,
-            disk_nearly_full: false,
-            read_only: None,
-            leader_changes: 1,
-            trouble: None,
-        }
-    }
-
-    /// (status code, status, health, ready) of a node.
-    fn verdict(
-        status: &Status,
-        quota_reached: bool,
-        stopping: bool,
-    ) -> (u16, String, String, bool) {
-        let look = Look { quota_reached, stopping, ..Look::default() };
-        let health = Health::judge(status, &look);
-        let report = health.report();
-        let ready = health.not_ready().next().is_none();
-        (health.status_code().as_u16(), report.status, report.health, ready)
-    }
-
-    fn wanted(code: u16, status: &str, health: &str, ready: bool) -> (u16, String, String, bool) {
-        (code, status.to_owned(), health.to_owned(), ready)
-    }
-
-    #[test]
-    fn a_node_says_what_it_can_serve() {
-        let read_only = |reason| Status { read_only: Some(reason), ..status() };
-        assert_eq!(verdict(&status(), false, false), wanted(200, "healthy", "true", true));
-        assert_eq!(verdict(&status(), true, false), wanted(200, "degraded", "false", true));
-        assert_eq!(
-            verdict(&read_only(ReadOnlyReason::DiskReserve), false, false),
-            wanted(200, "degraded", "false", true)
-        );
-        let short_of_room = Status { disk_nearly_full: true, ..status() };
-        assert_eq!(verdict(&short_of_room, false, false), wanted(200, "degraded", "true", true));
-        let alone = Status { has_quorum: false, ..status() };
-        assert_eq!(verdict(&alone, false, false), wanted(200, "degraded", "false", false));
-        assert_eq!(
-            verdict(&read_only(ReadOnlyReason::StorageFailed), false, false),
-            wanted(200, "degraded", "false", false)
-        );
-        let leaderless = Status { leader: None, role: Role::Follower, ..status() };
-        assert_eq!(verdict(&leaderless, false, false), wanted(200, "degraded", "false", false));
-        let outsider = Status { cluster_id: 0, role: Role::Outsider, ..leaderless };
-        assert_eq!(verdict(&outsider, false, false), wanted(503, "unhealthy", "false", false));
-        assert_eq!(verdict(&status(), false, true), wanted(503, "unhealthy", "false", false));
-    }
-
-    #[test]
-    fn failed_checks_are_reported() {
-        let status = Status { read_only: Some(ReadOnlyReason::StorageFailed), ..status() };
-        let failure = Some("entry 7 of the log cannot be applied".to_owned());
-        let health = Health::judge(&status, &Look { failure, ..Look::default() });
-        let reason = health.report().reason;
-        assert!(reason.contains("entry 7 of the log"), "{reason}");
-    }
-
-    #[test]
-    fn a_probe_can_leave_checks_out() {
-        let look = Look { quota_reached: true, operator: true, ..Look::default() };
-        let health = Health::judge(&Status { leader: None, ..status() }, &look);
-        assert!(!health.can_write());
-        let health = health.without(["leader", "NOSPACE", "operator", "nothing"].into_iter());
-        assert!(health.can_write() && health.not_ready().next().is_none());
-    }
-
-    #[test]
-    fn one_check_can_be_asked_for_by_our_name_or_etcds() {
-        let learner = Status { leader: None, role: Role::Learner, ..status() };
-        let passes = |name: &str| {
-            let health = Health::judge(&learner, &Look::default()).only(name)?;
-            Some(health.not_ready().next().is_none())
-        };
-        for (name, wanted) in [
-            ("member", Some(true)),
-            ("serializable_read", Some(true)),
-            ("leader", Some(false)),
-            ("linearizable_read", Some(false)),
-            ("data_corruption", Some(true)),
-            ("non_learner", Some(false)),
-            ("nothing", None),
-        ] {
-            assert_eq!(passes(name), wanted, "{name}");
-        }
-        let led = Status { leader: Some(2), ..learner.clone() };
-        let health = Health::judge(&led, &Look::default());
-        assert!(health.not_ready().next().is_none(), "a learner takes traffic");
-    }
+    Json(AllVersions { version, etcdcluster: storage.clone(), storage })
 }

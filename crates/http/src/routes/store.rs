@@ -1,4 +1,5 @@
-//! The routes of the store: keys, transactions, leases and watches.
+//! The routes of the store: listings, transactions, leases and watches. Single keys take the fast
+//! path.
 
 mod compaction;
 mod cursor;
@@ -6,28 +7,43 @@ mod import;
 mod leases;
 mod listing;
 mod txn;
-mod watches;
+pub(super) mod watches;
 
-use std::sync::Arc;
+use mainstay_service::Priority::{Read, Scan, Write};
 
-use http::Method;
+use crate::api_router::{ApiRouter, delete, get, post};
 
-use crate::{front::Front, router::Router};
+/// The routes below `/v1`.
+pub(super) fn routes() -> ApiRouter {
+    let list = get(listing::get, "listKeys", "Lists keys in pages, all at the same revision");
+    let txn = post(txn::post, "txn", "Compares, then runs one of two lists of operations");
+    let compact = post(compaction::post, "compact", "Removes old versions of keys");
+    let watch = get(watches::get, "watch", "Streams changes as server-sent events");
+    let session = post(leases::open_session, "openSession", "Opens a session of numbered writes");
+    let import = [
+        get(import::get, "importState", "Describes the running import and the store's content"),
+        post(import::post, "import", "Runs one step of an import into an empty cluster"),
+    ];
+    ApiRouter::default()
+        .route("/kv", [list.with(Scan).or(&[410])])
+        .route("/txn", [txn.with(Write).or(&[404, 410])])
+        .route("/compact", [compact.or(&[410])])
+        .route("/watch", [watch.with(Scan)])
+        .nest("/leases", lease_routes())
+        .route("/sessions", [session.with(Write)])
+        .route("/cluster/import", import)
+}
 
-/// Adds these routes. Requests for single keys bypass the router.
-pub(crate) fn add_routes(router: &mut Router, front: &Arc<Front>) {
-    router
-        .with(front)
-        .on(Method::GET, "/v1/kv", listing::get)
-        .on(Method::POST, "/v1/txn", txn::post)
-        .on(Method::POST, "/v1/compact", compaction::post)
-        .on(Method::GET, "/v1/watch", watches::get)
-        .on(Method::GET, "/v1/leases", leases::list)
-        .on(Method::POST, "/v1/leases", leases::grant)
-        .on(Method::GET, "/v1/leases/{id}", leases::get)
-        .on(Method::DELETE, "/v1/leases/{id}", leases::revoke)
-        .on(Method::POST, "/v1/leases/{id}/keep-alive", leases::keep_alive)
-        .on(Method::POST, "/v1/sessions", leases::open_session)
-        .on(Method::GET, "/v1/cluster/import", import::get)
-        .on(Method::POST, "/v1/cluster/import", import::post);
+/// Revocations and renewals are urgent: delaying them makes an overload worse.
+fn lease_routes() -> ApiRouter {
+    let all = [
+        get(leases::list, "listLeases", "Lists the ids of all leases").with(Read),
+        post(leases::grant, "grantLease", "Grants a lease").with(Write),
+    ];
+    let one = [
+        get(leases::get, "getLease", "Reads the state of a lease").with(Read),
+        delete(leases::revoke, "revokeLease", "Ends a lease and deletes its keys"),
+    ];
+    let renew = post(leases::keep_alive, "keepLeaseAlive", "Renews a lease to its time to live");
+    ApiRouter::default().route("/", all).route("/{id}", one).route("/{id}/keep-alive", [renew])
 }

@@ -24,7 +24,7 @@ use super::{
     Stage, connection::Connections, handshake, responder::Responder, serve,
     watched_stream::WatchedStream,
 };
-use crate::{answer, body::Body, problem::Problem, request_body::RequestBody, response_headers};
+use crate::{body::Body, problem::Problem, request_body::RequestBody, response, response_headers};
 
 /// The time for a client of HTTP/2 to begin a request while too many others wait for a handshake.
 /// One that does not wait for the handshake sends the request right after its preface.
@@ -101,7 +101,7 @@ impl Refusal {
         let mut response = if EtcdApi::is_meant(request) {
             EtcdApi::answer_of_none(request).map(Body::etcd)
         } else if matches!(request.uri().path().trim_end_matches('/'), "/livez" | "/health/live") {
-            answer::bytes(HeaderMap::new(), "text/plain", Bytes::from_static(b"ok\n"))
+            response::bytes(HeaderMap::new(), "text/plain", Bytes::from_static(b"ok\n"))
         } else {
             self.why.clone().respond(HeaderMap::new())
         };

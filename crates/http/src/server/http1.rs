@@ -29,7 +29,7 @@ pub(super) async fn serve(
         })
     });
     let stream = GatheredStream::new(stream);
-    // `stamp` writes the date, since hyper would read the clock of the OS instead of the node's.
+    // `response_headers` writes the date, since hyper would read the clock of the OS instead of the node's.
     // `pipeline_flush` must stay off. It delays answers while input is pending, so the errors for
     // malformed input and for too large heads would never be sent.
     let connection = Builder::new()

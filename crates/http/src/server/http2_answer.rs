@@ -126,6 +126,10 @@ mod tests {
         (answer, spawn(send(answering, stream)))
     }
 
+    fn streamed(parts: impl futures_util::Stream<Item = Bytes> + Send + 'static) -> Body {
+        Body::routed(axum::body::Body::from_stream(parts.map(Ok::<_, std::io::Error>)))
+    }
+
     /// Returns when all other tasks wait: paused time advances only then.
     async fn settle() {
         mainstay_world::sleep(Duration::from_secs(1)).await;
@@ -156,7 +160,7 @@ mod tests {
             counted.fetch_add(part.len(), Ordering::Relaxed);
             Bytes::from_static(part)
         });
-        let (answer, _sending) = ask(ready(Response::new(Body::stream(parts)))).await;
+        let (answer, _sending) = ask(ready(Response::new(streamed(parts)))).await;
         let mut body = answer.await.unwrap().into_body();
         settle().await;
         assert!(read.load(Ordering::Relaxed) <= WINDOW_BYTES + 2 * PART.len(), "{read:?}");
@@ -170,8 +174,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_reset_ends_a_handler_an_idle_body_and_a_body_that_waits_for_room() {
-        let idle = Body::stream(stream::pending());
-        let endless = Body::stream(stream::repeat(Bytes::from_static(&[7; 1_000])));
+        let idle = streamed(stream::pending());
+        let endless = streamed(stream::repeat(Bytes::from_static(&[7; 1_000])));
         for body in [None, Some(idle), Some(endless)] {
             let (answer, sending) = ask(async {
                 match body {

@@ -1,6 +1,6 @@
 //! Answers the requests of a connection, whichever version of HTTP it speaks.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::{FutureExt as _, future::ready};
 use http::{
@@ -13,27 +13,17 @@ use mainstay_world::BoxFuture;
 use tokio::sync::Notify;
 
 use super::{brief::Refusal, connection::OpenConnection};
-use crate::{
-    body::Body, front::Front, problem::Problem, request_body::RequestBody, route::Route,
-    router::Router, site_drain::Drains, web_pages::WebPages,
-};
+use crate::{body::Body, dispatch::Dispatcher, request_body::RequestBody, site_drain::Drains};
 
 /// The largest head of a request.
 pub(super) const HEAD_BYTES_MAX: u32 = 64 * 1024;
 
 const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 
-/// What a running node answers with.
-pub(super) struct Handlers {
-    pub(super) front: Arc<Front>,
-    pub(super) router: Router,
-    pub(super) web_pages: WebPages,
-}
-
 /// The source of the answers on a connection. Both variants share one type, because the generic
 /// code of hyper and h2 is compiled for each type.
 pub(super) enum Responder {
-    Handlers(Arc<Handlers>),
+    Dispatcher(Arc<Dispatcher>),
     Refusal(Refusal),
 }
 
@@ -48,15 +38,15 @@ pub(super) struct ServedClient {
 }
 
 impl ServedClient {
-    /// Answers one request. Not `async`, for the reason given at [`Front::answer`].
+    /// Answers one request. Not `async`, for the reason given at [`Dispatcher::respond`].
     pub(super) fn answer(
         &self,
         mut request: Request<RequestBody>,
     ) -> impl Future<Output = Response<Body>> {
         let (is_grpc, version) = (is_grpc(&request), request.version());
         let drains = match &self.responder {
-            Responder::Handlers(handlers) => {
-                handlers.front.site_drain.of_request(request.uri().path())
+            Responder::Dispatcher(dispatcher) => {
+                dispatcher.state.port.site_drain.of_request(request.uri().path())
             }
             Responder::Refusal(_) => Drains::Never,
         };
@@ -67,12 +57,9 @@ impl ServedClient {
         let refused = |response| (Box::pin(ready(response)) as BoxFuture<'_, _>).left_future();
         let answering = match &self.responder {
             Responder::Refusal(refusal) => refused(refusal.respond(&request)),
-            Responder::Handlers(handlers) => match handlers.web_pages.check(&request) {
-                Ok(()) => {
-                    handlers.front.answer(&handlers.router, self.address, request).right_future()
-                }
-                Err(problem) => refused(handlers.refuse(&request, problem)),
-            },
+            Responder::Dispatcher(dispatcher) => {
+                dispatcher.respond(self.address, request).right_future()
+            }
         };
         answering.map(move |mut response| {
             // Keeps browsers from sniffing a stored value and rendering it as a page.
@@ -94,33 +81,18 @@ impl ServedClient {
     pub(super) fn belongs_elsewhere(&self) -> impl Future<Output = ()> {
         // Subscribes now, so that no change of role is missed before the first poll.
         let drain_all = match &self.responder {
-            Responder::Handlers(handlers) => Some(handlers.front.site_drain.subscribe()),
+            Responder::Dispatcher(dispatcher) => Some(dispatcher.state.port.site_drain.subscribe()),
             Responder::Refusal(_) => None,
         };
         async move {
             let Some(mut drain_all) = drain_all else { return std::future::pending().await };
             tokio::select! {
                 biased;
-                // The handlers keep the channel open.
+                // The dispatcher keeps the channel open.
                 _changed = drain_all.changed() => {}
                 () = self.refused.notified() => {}
             }
         }
-    }
-}
-
-impl Handlers {
-    /// Answers a request that is refused before it is dispatched.
-    fn refuse<B>(&self, request: &Request<B>, problem: Problem) -> Response<Body> {
-        let response = problem.respond(self.front.stamp.now());
-        let route = Route::of(request.uri().path());
-        self.front.requests.count(
-            route.index(),
-            request.method(),
-            response.status(),
-            Duration::ZERO,
-        );
-        response
     }
 }
 

@@ -304,9 +304,8 @@ impl Sources {
             "Time from a request's head to the head of its answer",
         );
         let durations = self.requests.durations();
-        let durations = durations.map(|(route, sum, buckets)| {
-            ([("route", route.to_owned())], Histogram { sum, buckets })
-        });
+        let durations =
+            durations.map(|(route, sum, buckets)| ([("route", route)], Histogram { sum, buckets }));
         page.labelled_histogram(name, durations)
     }
 

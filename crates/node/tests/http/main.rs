@@ -16,6 +16,7 @@ mod listing;
 mod members;
 mod read_only;
 mod requests;
+mod routes;
 mod tasks;
 mod txn;
 mod watches;

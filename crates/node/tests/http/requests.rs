@@ -29,12 +29,10 @@ fn a_request_line_may_have_an_absolute_url() {
         let answer = node.send("get", "/v1/kv/a", &[], "").await;
         assert_eq!(answer.code(), "method_not_allowed");
         assert!(answer.json()["detail"].as_str().is_some_and(|text| text.contains("capitals")));
-        for path in ["/v1/txn/", "//v1/txn"] {
-            let answer = node.post(path, "{}").await;
-            assert_eq!(answer.code(), "unknown_route");
-            let detail = answer.json()["detail"].as_str().expect("is text").to_owned();
-            assert!(detail.ends_with("but at \"/v1/txn\""), "{detail}");
-        }
+        let answer = node.post("//v1/txn", "{}").await;
+        assert_eq!(answer.code(), "unknown_route");
+        let detail = answer.json()["detail"].as_str().expect("is text").to_owned();
+        assert!(detail.ends_with("but at \"/v1/txn\""), "{detail}");
         node
     });
 }

@@ -2,8 +2,7 @@
 //!
 //! Changes are one route with one object per change, as with imports: each is one log entry.
 
-use std::sync::Arc;
-
+use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{
     AuthChange, AuthChanged, AuthStatus, LoggedIn, LoginRequest, Password, Role, Roles, User, Users,
@@ -13,88 +12,102 @@ use mainstay_kv::{
     auth::{Permission, Secret, User as StoredUser},
 };
 use mainstay_service::{Access, Door, DoorError, RequestContext, Written};
-use percent_encoding::percent_decode_str;
+use serde::Deserialize;
 
 use crate::{
-    answer, context,
-    front::SMALL_BODY_BYTES_MAX,
-    json,
+    extract::{Context, Json, JsonResult, NoQuery, Path, StoreResult},
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
-    running_node::RunningNode,
+    response::Revision,
+    state::SharedState,
 };
 
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct NamePath {
+    /// The name of the user or role.
+    name: String,
+}
+
 /// `GET /v1/auth`.
-pub(crate) async fn status(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    Query::parse(request.uri().query(), &[])?;
-    let (enabled, auth_revision) = node.door.auth_status(&context).await?;
-    Ok(answer::json(node.front.stamp.now(), &AuthStatus { enabled, auth_revision }))
+pub(super) async fn status(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<AuthStatus> {
+    let (enabled, auth_revision) = state.door.auth_status(&context).await?;
+    Ok(Json(AuthStatus { enabled, auth_revision }))
 }
 
 /// `POST /v1/auth`.
-pub(crate) async fn change(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    let (head, body) = request.into_parts();
-    Query::parse(head.uri.query(), &[])?;
-    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
-    let written = run(&node.door, &context, json::parse(&body)?).await?;
-    let answer = AuthChanged { auth_revision: written.outcome };
-    let response = answer::json(node.front.stamp.at(written.revision), &answer);
-    Ok(answer::repeated(response, written.repeated))
+pub(super) async fn change(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Json(change): Json<AuthChange>,
+) -> StoreResult<AuthChanged> {
+    let written = run(&state.door, &context, change).await?;
+    let content = AuthChanged { auth_revision: written.outcome };
+    Ok((Revision::of_write(&written), Json(content)))
 }
 
 /// `POST /v1/auth/login`.
-pub(crate) async fn log_in(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    let (head, body) = request.into_parts();
-    Query::parse(head.uri.query(), &[])?;
-    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
-    let LoginRequest { name, password } = json::parse(&body)?;
-    let token = node.door.log_in(&context, &name, &secret(password)).await?;
+pub(super) async fn log_in(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Json(LoginRequest { name, password }): Json<LoginRequest>,
+) -> JsonResult<LoggedIn> {
+    let token = state.door.log_in(&context, &name, &secret(password)).await?;
     let token = String::from_utf8_lossy(&token).into_owned();
-    Ok(answer::json(node.front.stamp.now(), &LoggedIn { token }))
+    Ok(Json(LoggedIn { token }))
 }
 
 /// `GET /v1/auth/users`.
-pub(crate) async fn users(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    Query::parse(request.uri().query(), &[])?;
-    let auth = node.door.auth(&context, Access::Administer).await?;
+pub(super) async fn users(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<Users> {
+    let auth = state.door.auth(&context, Access::Administer).await?;
     let users = auth.users().map(|(name, stored)| user(name, stored)).collect();
-    Ok(answer::json(node.front.stamp.now(), &Users { users }))
+    Ok(Json(Users { users }))
 }
 
 /// `GET /v1/auth/users/{name}`.
-pub(crate) async fn get_user(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    Query::parse(request.uri().query(), &[])?;
-    let name = name(request.uri().path())?;
-    let auth = node.door.auth(&context, Access::User(&name)).await?;
+pub(super) async fn get_user(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Path(NamePath { name }): Path<NamePath>,
+) -> JsonResult<User> {
+    let auth = state.door.auth(&context, Access::User(&name)).await?;
     match auth.user(&name) {
-        Some(stored) => Ok(answer::json(node.front.stamp.now(), &user(&name, stored))),
+        Some(stored) => Ok(Json(user(&name, stored))),
         None => Err(missing("user_not_found", "No such user", &name)),
     }
 }
 
 /// `GET /v1/auth/roles`.
-pub(crate) async fn roles(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    Query::parse(request.uri().query(), &[])?;
-    let auth = node.door.auth(&context, Access::Administer).await?;
+pub(super) async fn roles(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<Roles> {
+    let auth = state.door.auth(&context, Access::Administer).await?;
     let roles = auth.roles().map(|(name, permissions)| role(name, permissions)).collect();
-    Ok(answer::json(node.front.stamp.now(), &Roles { roles }))
+    Ok(Json(Roles { roles }))
 }
 
 /// `GET /v1/auth/roles/{name}`.
-pub(crate) async fn get_role(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    Query::parse(request.uri().query(), &[])?;
-    let name = name(request.uri().path())?;
-    let auth = node.door.auth(&context, Access::Role(&name)).await?;
+pub(super) async fn get_role(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Path(NamePath { name }): Path<NamePath>,
+) -> JsonResult<Role> {
+    let auth = state.door.auth(&context, Access::Role(&name)).await?;
     match auth.role(&name) {
-        Some(permissions) => Ok(answer::json(node.front.stamp.now(), &role(&name, permissions))),
+        Some(permissions) => Ok(Json(role(&name, permissions))),
         None => Err(missing("role_not_found", "No such role", &name)),
     }
 }
@@ -142,14 +155,6 @@ fn user(name: &str, stored: &StoredUser) -> User {
 
 fn role(name: &str, permissions: &[Permission]) -> Role {
     Role { name: name.to_owned(), permissions: permissions.to_vec() }
-}
-
-/// The last part of the path.
-fn name(path: &str) -> Result<String, Problem> {
-    let word = path.rsplit('/').next().unwrap_or_default();
-    let name = percent_decode_str(word).decode_utf8();
-    let name = name.map_err(|_no_text| Problem::bad_request("bad_request", "a name is text"))?;
-    Ok(name.into_owned())
 }
 
 fn missing(code: &'static str, title: &'static str, name: &str) -> Problem {

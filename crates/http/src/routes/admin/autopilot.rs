@@ -3,38 +3,30 @@
 //! Any node accepts the request and asks the leader. While the setting `autopilot` is off, the
 //! answer lists the changes that the leader would make.
 
-use std::sync::Arc;
-
+use axum::extract::State;
 use mainstay_api::{Autopilot, AutopilotAdvice};
 use mainstay_consensus::{Advice, AutopilotDecision, AutopilotState};
 use mainstay_monitoring::MemberNames;
 use mainstay_service::Access;
 
 use crate::{
-    answer, context,
-    query::Query,
-    router::{Answered, Asked},
+    extract::{Context, Json, JsonResult, Query, query::NewestQuery},
     routes::admin::members::membership_problem,
-    running_node::RunningNode,
+    state::SharedState,
 };
 
-/// The default of `limit`.
-const DECISIONS_DEFAULT: usize = 20;
-
-/// The largest `limit`, which is the number of decisions that a node keeps.
-const DECISIONS_MAX: u64 = 1_000;
-
 /// `GET /v1/cluster/autopilot`.
-pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    let query = Query::parse(request.uri().query(), &["limit"])?;
-    let limit = query.limit("decisions", DECISIONS_DEFAULT, DECISIONS_MAX)?;
-    node.door.require(&context, "autopilot", Access::Status).await?;
-    let consensus = node.door.consensus();
-    let state = consensus.autopilot(limit, context.deadline).await;
-    let state = state.map_err(|error| membership_problem(&error))?;
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(NewestQuery { limit }): Query<NewestQuery>,
+) -> JsonResult<Autopilot> {
+    state.door.require(&context, "autopilot", Access::Status).await?;
+    let consensus = state.door.consensus();
+    let autopilot = consensus.autopilot(limit.0 as usize, context.deadline).await;
+    let autopilot = autopilot.map_err(|error| membership_problem(&error))?;
     let names = MemberNames::of(&consensus.status());
-    Ok(answer::json(node.front.stamp.now(), &report(state, &names)))
+    Ok(Json(report(autopilot, &names)))
 }
 
 fn report(state: AutopilotState, names: &MemberNames) -> Autopilot {

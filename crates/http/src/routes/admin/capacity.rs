@@ -1,33 +1,32 @@
 //! `GET /v1/capacity`: what this node uses of its resources, for `mainstay doctor --capacity`.
 
-use std::sync::Arc;
-
+use axum::extract::State;
 use mainstay_api::Capacity;
 use mainstay_kv::Store;
-use mainstay_monitoring::process;
+use mainstay_monitoring::{milliseconds, process};
 use mainstay_service::Access;
 
 use crate::{
-    answer::{self, milliseconds},
-    context,
-    query::Query,
-    router::{Answered, Asked},
-    running_node::RunningNode,
+    extract::{Context, Json, JsonResult, NoQuery},
+    state::SharedState,
 };
 
 /// `GET /v1/capacity`.
-pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    node.door.require(&context::take(&mut request), "capacity", Access::Status).await?;
-    Query::parse(request.uri().query(), &[])?;
-    let consensus = node.door.consensus();
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<Capacity> {
+    state.door.require(&context, "capacity", Access::Status).await?;
+    let consensus = state.door.consensus();
     let disk_free_bytes = consensus.free_bytes().await;
-    let (space, connections) = (node.door.store(Store::space), node.metrics.connections());
+    let (space, connections) = (state.door.store(Store::space), state.metrics.connections());
     let capacity = Capacity {
-        uptime_ms: milliseconds(node.metrics.uptime()),
+        uptime_ms: milliseconds(state.metrics.uptime()),
         busy_ms: milliseconds(process::busy_time()),
         applied_index: consensus.status().applied_index,
         memory_bytes: process::resident_bytes(),
-        memory_bytes_max: node.door.load().memory_bytes_max,
+        memory_bytes_max: state.door.load().memory_bytes_max,
         store_bytes: space.bytes,
         quota_bytes: space.quota_bytes,
         log_bytes: consensus.storage().map_or(0, |storage| storage.log_bytes()),
@@ -35,5 +34,5 @@ pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered 
         connections: connections.open as u64,
         connections_max: connections.max as u64,
     };
-    Ok(answer::json(node.front.stamp.now(), &capacity))
+    Ok(Json(capacity))
 }

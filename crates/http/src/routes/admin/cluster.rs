@@ -1,38 +1,36 @@
 //! `/v1/cluster...`: the cluster as known to this node, and the replicated settings.
 
-use std::sync::Arc;
-
+use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{AllSettings, Cluster, Member, NodeState, SettingsChange, SnapshotTaken};
 use mainstay_consensus::{MemberStatus, Role, Status};
 use mainstay_service::{Access, QUOTA_BYTES_MIN, SnapshotError};
 
 use crate::{
-    answer, context,
-    front::SMALL_BODY_BYTES_MAX,
-    json,
+    extract::{Context, Json, JsonResult, NoBody, NoQuery, StoreResult},
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
-    running_node::RunningNode,
+    response::Revision,
+    state::{AppState, SharedState},
 };
 
 /// `GET /v1/cluster`.
-pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    Query::parse(request.uri().query(), &[])?;
-    node.door.require(&context, "cluster", Access::Status).await?;
-    Ok(answer::json(node.front.stamp.now(), &cluster(&node)))
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<Cluster<AllSettings>> {
+    state.door.require(&context, "cluster", Access::Status).await?;
+    Ok(Json(cluster(&state)))
 }
 
-fn cluster(node: &RunningNode) -> Cluster<AllSettings> {
-    let status = node.door.consensus().status();
+fn cluster(state: &AppState) -> Cluster<AllSettings> {
+    let status = state.door.consensus().status();
     let (settings, revision) =
-        node.door.store(|store| (store.settings().clone(), store.revision()));
-    let certificates = node.metrics.certificates();
+        state.door.store(|store| (store.settings().clone(), store.revision()));
+    let certificates = state.metrics.certificates();
     Cluster {
         cluster_id: status.cluster_id,
-        epoch: node.door.consensus().site_epoch(),
+        epoch: state.door.consensus().site_epoch(),
         term: status.term,
         leader: status.leader,
         revision,
@@ -46,7 +44,7 @@ fn cluster(node: &RunningNode) -> Cluster<AllSettings> {
             committed_index: status.committed_index,
             applied_index: status.applied_index,
             snapshot_index: status.snapshot_index,
-            read_only: node.door.write_mode().reason().map(|reason| reason.as_str().to_owned()),
+            read_only: state.door.write_mode().reason().map(|reason| reason.as_str().to_owned()),
             trouble: status.trouble.as_deref().map(str::to_owned),
             certificate_expires_at_ms: certificates.iter().map(|one| one.expires_at_ms).min(),
         },
@@ -82,12 +80,12 @@ fn role(member: &MemberStatus, status: &Status) -> &'static str {
 }
 
 /// `PUT /v1/cluster/settings`.
-pub(crate) async fn put_settings(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    let (head, body) = request.into_parts();
-    Query::parse(head.uri.query(), &[])?;
-    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
-    let change: SettingsChange = json::parse(&body)?;
+pub(super) async fn put_settings(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Json(change): Json<SettingsChange>,
+) -> StoreResult<AllSettings> {
     // Only a new quota is checked: older versions accepted smaller ones, and the other settings
     // must remain changeable.
     if let Some(quota_bytes) = change.quota_bytes
@@ -99,26 +97,25 @@ pub(crate) async fn put_settings(node: Arc<RunningNode>, mut request: Asked) -> 
         );
         return Err(Problem::bad_request("bad_setting", detail));
     }
-    let mut settings = node.door.store(|store| store.settings().clone());
+    let mut settings = state.door.store(|store| store.settings().clone());
     change.apply(&mut settings);
-    let written = node.door.configure(&context, settings.clone()).await?;
-    let response = answer::json(node.front.stamp.at(written.revision), &AllSettings(settings));
-    Ok(answer::repeated(response, written.repeated))
+    let written = state.door.configure(&context, settings.clone()).await?;
+    Ok((Revision::of_write(&written), Json(AllSettings(settings))))
 }
 
 /// `POST /v1/cluster/snapshot`.
-pub(crate) async fn take_snapshot(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    let (head, body) = request.into_parts();
-    Query::parse(head.uri.query(), &[])?;
-    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
-    json::parse_nothing(&body)?;
-    let index = node.door.snapshot(&context).await.map_err(snapshot_problem)?;
-    Ok(answer::json(node.front.stamp.now(), &SnapshotTaken { index }))
+pub(super) async fn take_snapshot(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    _: NoBody,
+) -> JsonResult<SnapshotTaken> {
+    let index = state.door.snapshot(&context).await.map_err(snapshot_problem)?;
+    Ok(Json(SnapshotTaken { index }))
 }
 
 /// The error of a snapshot that was not taken.
-pub(crate) fn snapshot_problem(error: SnapshotError) -> Problem {
+pub(super) fn snapshot_problem(error: SnapshotError) -> Problem {
     match error {
         SnapshotError::Denied(denied) => Problem::from(denied),
         SnapshotError::Disk(source) => Problem::new(

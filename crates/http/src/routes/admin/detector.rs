@@ -2,38 +2,29 @@
 //!
 //! The answer is local, so two nodes may disagree about a third one.
 
-use std::sync::Arc;
-
+use axum::extract::State;
 use mainstay_api::{FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading};
 use mainstay_consensus::{
     Detection, Election, ElectionCause, ElectionPhases, IgnoredCounts, Level, Reading, Reason,
     Status,
 };
-use mainstay_monitoring::MemberNames;
+use mainstay_monitoring::{MemberNames, milliseconds};
 use mainstay_service::Access;
 
 use crate::{
-    answer::{self, milliseconds},
-    context,
+    extract::{Context, Json, JsonResult, Query, query::NewestQuery},
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
-    running_node::RunningNode,
+    state::SharedState,
 };
 
-/// The default of `limit`.
-const ELECTIONS_DEFAULT: usize = 20;
-
-/// The largest `limit`, which is the number of elections that a node keeps.
-const ELECTIONS_MAX: u64 = 1_000;
-
 /// `GET /v1/failure-detector`.
-pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    let query = Query::parse(request.uri().query(), &["limit"])?;
-    let limit = query.limit("elections", ELECTIONS_DEFAULT, ELECTIONS_MAX)?;
-    node.door.require(&context, "failure_detector", Access::Status).await?;
-    let consensus = node.door.consensus();
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(NewestQuery { limit }): Query<NewestQuery>,
+) -> JsonResult<FailureDetector> {
+    state.door.require(&context, "failure_detector", Access::Status).await?;
+    let consensus = state.door.consensus();
     let Some(detection) = consensus.detection() else {
         let detail = "this node is not in a cluster yet: it watches nobody";
         return Err(Problem::unavailable("not_ready", detail));
@@ -43,9 +34,13 @@ pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered 
     let report = FailureDetector {
         node: own_reading(&detection, &status, &names),
         peers: detection.peers.iter().map(|peer| peer_reading(peer, &names)).collect(),
-        elections: consensus.elections(limit).iter().map(|held| election(held, &names)).collect(),
+        elections: consensus
+            .elections(limit.0 as usize)
+            .iter()
+            .map(|held| election(held, &names))
+            .collect(),
     };
-    Ok(answer::json(node.front.stamp.now(), &report))
+    Ok(Json(report))
 }
 
 fn own_reading(detection: &Detection, status: &Status, names: &MemberNames) -> OwnReading {

@@ -2,43 +2,56 @@
 //!
 //! The answer names other users and their addresses, so it needs the role `root`.
 
-use std::sync::Arc;
-
+use axum::extract::State;
 use bytes::Bytes;
 use mainstay_api::{KeyAuthor, KeyUse, KeyWatcher};
 use mainstay_kv::{KeyRange, RangeQuery};
 use mainstay_service::{Access, Door, Watcher};
+use serde::Deserialize;
 
 use crate::{
-    answer, context,
+    extract::{
+        Context, Json, JsonResult, Query,
+        query::{Base64Bytes, Bounded, RawBytes},
+    },
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
-    running_node::RunningNode,
+    state::SharedState,
 };
 
-const LIMIT_DEFAULT: usize = 20;
-const LIMIT_MAX: u64 = 1_000;
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct KeyUseQuery {
+    /// The key, percent-decoded.
+    key: RawBytes,
+    /// The key in base64.
+    key_base64: Base64Bytes,
+    /// How many authors and watchers to list.
+    limit: Bounded<0, 1_000, 20>,
+}
 
 /// `GET /v1/key-use`.
-pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    node.door.require(&context::take(&mut request), "key_use", Access::Administer).await?;
-    let query = Query::parse(request.uri().query(), &["key", "key_base64", "limit"])?;
-    let key = query.bytes("key", "key_base64")?;
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(query): Query<KeyUseQuery>,
+) -> JsonResult<KeyUse> {
+    state.door.require(&context, "key_use", Access::Administer).await?;
+    let key = query.key.or(query.key_base64, "key")?;
     let key = key.ok_or_else(|| Problem::bad_parameter("key", "or key_base64 is required"))?;
-    let limit = query.limit("entries", LIMIT_DEFAULT, LIMIT_MAX)?;
-    let (watchers, count) = node.door.watchers(&key, limit);
+    let limit = query.limit.0 as usize;
+    let (watchers, count) = state.door.watchers(&key, limit);
     let watcher = |Watcher { user, client, range }| KeyWatcher {
         user,
         client: client.to_string(),
         keys: range,
     };
     let found = KeyUse {
-        authors: authors(&node.door, &key).take(limit).collect(),
+        authors: authors(&state.door, &key).take(limit).collect(),
         watchers: watchers.into_iter().map(watcher).collect(),
         watcher_count: count as u64,
     };
-    Ok(answer::json(node.front.stamp.now(), &found))
+    Ok(Json(found))
 }
 
 /// The authors of the versions of a key, newest first, until one is compacted or forgotten.

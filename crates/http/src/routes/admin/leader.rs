@@ -3,8 +3,9 @@
 //! Any node accepts the request and forwards it to the leader. The answer is sent once the new
 //! leader is known.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{LeaderChange, LeaderRequest};
 use mainstay_consensus::{HandOver, HandOverError};
@@ -14,28 +15,24 @@ use mainstay_service::TransferError;
 use mainstay_world::whole_ms;
 
 use crate::{
-    answer, context,
-    front::SMALL_BODY_BYTES_MAX,
-    json,
+    extract::{Context, Json, JsonResult, NoQuery},
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
-    running_node::RunningNode,
+    state::{AppState, SharedState},
 };
 
 /// `POST /v1/cluster/leader`.
-pub(crate) async fn transfer(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    let (head, body) = request.into_parts();
-    Query::parse(head.uri.query(), &[])?;
+pub(super) async fn transfer(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Json(request): Json<LeaderRequest>,
+) -> JsonResult<LeaderChange> {
     if context.origin != Origin::Unnumbered {
         let detail = "a change of leader is not stored and cannot be recognised when it is \
             repeated; leave Idempotency-Key and the session headers out";
         return Err(Problem::bad_request("bad_header", detail));
     }
-    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
-    let request: LeaderRequest = json::parse(&body)?;
-    let names = member_names(&node);
+    let names = member_names(&state);
     if names.is_empty() {
         return Err(transfer_problem(&HandOverError::NotReady, &names));
     }
@@ -43,28 +40,28 @@ pub(crate) async fn transfer(node: Arc<RunningNode>, mut request: Asked) -> Answ
         Some(word) => Some(names.find(word).ok_or_else(|| unknown_member(word, &names))?),
         None => None,
     };
-    let done = node.door.transfer_leadership(&context, to).await;
+    let done = state.door.transfer_leadership(&context, to).await;
     // A node that has just started may have learned the members only now.
-    let names = member_names(&node);
+    let names = member_names(&state);
     let change = match done {
-        Ok(done) => answer(&done, true, &names),
+        Ok(done) => response(&done, true, &names),
         Err(TransferError::HandOver(HandOverError::AlreadyLeads { id })) => {
-            let term = node.door.consensus().term();
+            let term = state.door.consensus().term();
             let took = Duration::ZERO;
             let leads = HandOver { from: id, leader: id, term, took, wanted: id };
-            answer(&leads, false, &names)
+            response(&leads, false, &names)
         }
         Err(TransferError::HandOver(error)) => return Err(transfer_problem(&error, &names)),
         Err(TransferError::Denied(denied)) => return Err(denied.into()),
     };
-    Ok(answer::json(node.front.stamp.now(), &change))
+    Ok(Json(change))
 }
 
-fn member_names(node: &RunningNode) -> MemberNames {
-    MemberNames::of(&node.door.consensus().status())
+fn member_names(state: &AppState) -> MemberNames {
+    MemberNames::of(&state.door.consensus().status())
 }
 
-fn answer(done: &HandOver, changed: bool, names: &MemberNames) -> LeaderChange {
+fn response(done: &HandOver, changed: bool, names: &MemberNames) -> LeaderChange {
     LeaderChange {
         changed,
         from: done.from,
@@ -135,12 +132,12 @@ mod tests {
     use crate::json_writer;
 
     #[test]
-    fn the_answer_names_the_actual_and_the_requested_leader() {
+    fn the_response_names_the_actual_and_the_requested_leader() {
         let names = MemberNames::from_iter([(11, "n1"), (12, "n2"), (13, "n3")]);
         let took = Duration::from_micros(12_700);
         let done = HandOver { from: 11, leader: 13, term: 5, took, wanted: 12 };
         assert_eq!(
-            json_writer::to_bytes(&answer(&done, true, &names)),
+            json_writer::to_bytes(&response(&done, true, &names)),
             r#"{"changed":true,"from":"11","from_name":"n1","leader":"13","leader_name":"n3","term":"5","took_ms":12,"wanted":"12","wanted_name":"n2"}"#
         );
     }

@@ -4,92 +4,103 @@
 //! the cluster tolerates before and after. `?dry_run=true` only reports what would change. `GET
 //! /v1/cluster` lists the members.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::NewMember;
 use mainstay_consensus::{MemberChange, MemberRequest, MemberWish, MembershipError};
 use mainstay_kv::Origin;
 use mainstay_monitoring::MemberNames;
-use mainstay_service::MembersError;
+use mainstay_service::{MembersError, RequestContext};
 use mainstay_world::whole_ms;
-use percent_encoding::percent_decode_str;
+use serde::Deserialize;
 
 use crate::{
-    answer, context,
-    front::SMALL_BODY_BYTES_MAX,
-    json,
+    extract::{Context, Json, JsonResult, NoBody, Path, Query},
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
-    running_node::RunningNode,
+    state::{AppState, SharedState},
 };
 
 /// The longest peer address.
 const ADDRESS_BYTES_MAX: usize = 512;
 
-const MEMBERS_PATH: &str = "/v1/cluster/members/";
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ChangeQuery {
+    /// Only reports what would change.
+    dry_run: bool,
+    /// Makes the change even if fewer failures are tolerated afterwards.
+    force: bool,
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct MemberPath {
+    /// The name or id of a member.
+    id: String,
+}
 
 /// `POST /v1/cluster/members`: adds the node at a peer address as a learner.
-pub(crate) async fn add(node: Arc<RunningNode>, request: Asked) -> Answered {
-    change(node, request, |_path, _names, body| {
-        let member: NewMember = json::parse(body)?;
-        let is_address = member.peer_address.rsplit_once(':').is_some_and(|(host, port)| {
-            !host.is_empty()
-                && !host.contains('/')
-                && port.parse::<u16>().is_ok_and(|port| port != 0)
-        });
-        if !is_address || member.peer_address.len() > ADDRESS_BYTES_MAX {
-            let detail = "peer_address is written host:port, as in 127.0.0.1:2380";
-            return Err(Problem::bad_request("bad_request", detail));
-        }
-        Ok(MemberWish::Add { peer_address: member.peer_address, id: member.id })
-    })
-    .await
+pub(super) async fn add(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(query): Query<ChangeQuery>,
+    Json(NewMember { peer_address, id }): Json<NewMember>,
+) -> JsonResult<mainstay_api::MemberChange> {
+    let is_address = peer_address.rsplit_once(':').is_some_and(|(host, port)| {
+        !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok_and(|port| port != 0)
+    });
+    if !is_address || peer_address.len() > ADDRESS_BYTES_MAX {
+        let detail = "peer_address is written host:port, as in 127.0.0.1:2380";
+        return Err(Problem::bad_request("bad_request", detail));
+    }
+    change(&state, &context, query, |_names| Ok(MemberWish::Add { peer_address, id })).await
 }
 
 /// `POST /v1/cluster/members/{id}/promote`: makes a learner a voter.
-pub(crate) async fn promote(node: Arc<RunningNode>, request: Asked) -> Answered {
-    change(node, request, |path, names, body| {
-        json::parse_nothing(body)?;
-        let word = path.strip_suffix("/promote").unwrap_or(path);
-        Ok(MemberWish::Promote { id: member(word, names)? })
-    })
-    .await
+pub(super) async fn promote(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(query): Query<ChangeQuery>,
+    Path(MemberPath { id }): Path<MemberPath>,
+    _: NoBody,
+) -> JsonResult<mainstay_api::MemberChange> {
+    let wish = |names: &_| Ok(MemberWish::Promote { id: member(&id, names)? });
+    change(&state, &context, query, wish).await
 }
 
 /// `DELETE /v1/cluster/members/{id}`: removes a member permanently.
-pub(crate) async fn remove(node: Arc<RunningNode>, request: Asked) -> Answered {
-    change(node, request, |path, names, body| {
-        json::parse_nothing(body)?;
-        Ok(MemberWish::Remove { id: member(path, names)? })
-    })
-    .await
+pub(super) async fn remove(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(query): Query<ChangeQuery>,
+    Path(MemberPath { id }): Path<MemberPath>,
+    _: NoBody,
+) -> JsonResult<mainstay_api::MemberChange> {
+    let wish = |names: &_| Ok(MemberWish::Remove { id: member(&id, names)? });
+    change(&state, &context, query, wish).await
 }
 
 async fn change(
-    node: Arc<RunningNode>,
-    mut request: Asked,
-    wish: impl FnOnce(&str, &MemberNames, &[u8]) -> Result<MemberWish, Problem>,
-) -> Answered {
-    let context = context::take(&mut request);
-    let (head, body) = request.into_parts();
-    let query = Query::parse(head.uri.query(), &["dry_run", "force"])?;
-    let (dry_run, force) = (query.flag("dry_run")?, query.flag("force")?);
+    state: &AppState,
+    context: &RequestContext,
+    ChangeQuery { dry_run, force }: ChangeQuery,
+    wish: impl FnOnce(&MemberNames) -> Result<MemberWish, Problem>,
+) -> JsonResult<mainstay_api::MemberChange> {
     if context.origin != Origin::Unnumbered {
         let detail = "a change of members is recognised by the member, not by a number or a key; \
             leave Idempotency-Key and the session headers out";
         return Err(Problem::bad_request("bad_header", detail));
     }
-    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
-    let names = MemberNames::of(&node.door.consensus().status());
+    let names = MemberNames::of(&state.door.consensus().status());
     if names.is_empty() {
         return Err(membership_problem(&MembershipError::NotReady));
     }
-    let path = head.uri.path().strip_prefix(MEMBERS_PATH).unwrap_or_default();
-    let request = MemberRequest { wish: wish(path, &names, &body)?, force, dry_run };
-    match node.door.change_members(&context, &request).await {
-        Ok(change) => Ok(answer::json(node.front.stamp.now(), &answer(change))),
+    let request = MemberRequest { wish: wish(&names)?, force, dry_run };
+    match state.door.change_members(context, &request).await {
+        Ok(change) => Ok(Json(response(change))),
         Err(MembersError::Membership(error)) => Err(membership_problem(&error)),
         Err(MembersError::Denied(denied)) => Err(denied.into()),
     }
@@ -99,8 +110,7 @@ async fn change(
 /// removed members.
 fn member(word: &str, names: &MemberNames) -> Result<u64, Problem> {
     let unknown = || membership_problem(&MembershipError::UnknownMember { word: word.to_owned() });
-    let word = percent_decode_str(word).decode_utf8().map_err(|_not_text| unknown())?;
-    match names.all_of(&word)[..] {
+    match names.all_of(word)[..] {
         [id] => Ok(id),
         [] => word.parse().map_err(|_no_id| unknown()),
         [one, other, ..] => {
@@ -113,7 +123,7 @@ fn member(word: &str, names: &MemberNames) -> Result<u64, Problem> {
     }
 }
 
-fn answer(change: MemberChange) -> mainstay_api::MemberChange {
+fn response(change: MemberChange) -> mainstay_api::MemberChange {
     mainstay_api::MemberChange {
         change: change.kind.as_str().to_owned(),
         id: change.id,
@@ -129,7 +139,7 @@ fn answer(change: MemberChange) -> mainstay_api::MemberChange {
 }
 
 /// The error of a change of members.
-pub(crate) fn membership_problem(error: &MembershipError) -> Problem {
+pub(super) fn membership_problem(error: &MembershipError) -> Problem {
     let detail = error.to_string();
     let problem = match error {
         MembershipError::NoLeader => {
@@ -164,17 +174,17 @@ mod tests {
     #[test]
     fn a_member_is_found_by_name_or_id_and_an_ambiguous_name_is_refused() {
         let names = MemberNames::from_iter([(11, "n1"), (12, "n2"), (13, "n2"), (14, "a b")]);
-        for (word, id) in [("n1", 11), ("12", 12), ("99", 99), ("a%20b", 14)] {
+        for (word, id) in [("n1", 11), ("12", 12), ("99", 99), ("a b", 14)] {
             assert_eq!(member(word, &names), Ok(id), "{word}");
         }
         assert_eq!(member("n2", &names).expect_err("two").code(), "ambiguous_member");
-        for word in ["n3", "", "-1", "%ff"] {
+        for word in ["n3", "", "-1"] {
             assert_eq!(member(word, &names).expect_err(word).code(), "unknown_member");
         }
     }
 
     #[test]
-    fn the_answer_reports_the_change_and_the_failures_tolerated_after_it() {
+    fn the_response_reports_the_change_and_the_failures_tolerated_after_it() {
         let change = MemberChange {
             kind: MemberChangeKind::Replaced,
             id: 14,
@@ -188,7 +198,7 @@ mod tests {
             took: Duration::from_millis(12),
         };
         assert_eq!(
-            json_writer::to_bytes(&answer(change)),
+            json_writer::to_bytes(&response(change)),
             r#"{"change":"replaced","id":"14","name":"n3","replaces":"13","dry_run":false,"failures_tolerated_before":0,"failures_tolerated_after":1,"cluster_id":"7","epoch":"1","took_ms":12}"#
         );
     }

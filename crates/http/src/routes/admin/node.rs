@@ -3,40 +3,40 @@
 //! All values are also metrics, but here they are from the same moment and in JSON. The node asks
 //! no other node.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use axum::extract::State;
 use mainstay_api::{
     DiskReport, FormatReport, HeldUpFormat, NodeReport, PeerReport, Span, StoreReport,
 };
 use mainstay_consensus::Status;
 use mainstay_kv::Store;
-use mainstay_monitoring::{MemberNames, VERSION};
+use mainstay_monitoring::{MemberNames, VERSION, milliseconds};
 use mainstay_service::Access;
 use mainstay_storage::Storage;
 
 use crate::{
-    answer::{self, milliseconds},
-    context,
-    query::Query,
-    router::{Answered, Asked},
-    running_node::RunningNode,
+    extract::{Context, Json, JsonResult, NoQuery},
+    state::{AppState, SharedState},
 };
 
 /// `GET /v1/node`.
-pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    Query::parse(request.uri().query(), &[])?;
-    node.door.require(&context, "node", Access::Status).await?;
-    let free_bytes = node.door.consensus().free_bytes().await;
-    Ok(answer::json(node.front.stamp.now(), &report(&node, free_bytes)))
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<NodeReport> {
+    state.door.require(&context, "node", Access::Status).await?;
+    let free_bytes = state.door.consensus().free_bytes().await;
+    Ok(Json(report(&state, free_bytes)))
 }
 
-fn report(node: &RunningNode, free_bytes: Option<u64>) -> NodeReport {
-    let consensus = node.door.consensus();
+fn report(state: &AppState, free_bytes: Option<u64>) -> NodeReport {
+    let consensus = state.door.consensus();
     let status = consensus.status();
     let names = MemberNames::of(&status);
-    let (protocols, formats) = versions(node, &names);
-    let (space, keys) = node.door.store(|store| (Store::space(store), store.key_count()));
+    let (protocols, formats) = versions(state, &names);
+    let (space, keys) = state.door.store(|store| (Store::space(store), store.key_count()));
     let counters = consensus.counters();
     let peer = |(id, round_trip): (&u64, &Duration)| {
         let versions = counters.peer_versions.get(id);
@@ -67,13 +67,13 @@ fn report(node: &RunningNode, free_bytes: Option<u64>) -> NodeReport {
             full: space.full,
         },
         peers: counters.peer_round_trips.iter().map(peer).collect(),
-        certificates: node.metrics.certificates(),
+        certificates: state.metrics.certificates(),
     }
 }
 
 /// The supported versions of the peer protocol and the replicated format, and the format in force.
-fn versions(node: &RunningNode, names: &MemberNames) -> (Span, FormatReport) {
-    let consensus = node.door.consensus();
+fn versions(state: &AppState, names: &MemberNames) -> (Span, FormatReport) {
+    let consensus = state.door.consensus();
     let versions = consensus.versions();
     let (oldest, newest) = versions.formats;
     let held_up = consensus.held_up_format().map(|held| HeldUpFormat {
@@ -81,7 +81,7 @@ fn versions(node: &RunningNode, names: &MemberNames) -> (Span, FormatReport) {
         for_ms: milliseconds(held.since),
         by: held.by.iter().map(|id| names.spoken(*id)).collect(),
     });
-    let in_force = node.door.store(|store| store.settings().format);
+    let in_force = state.door.store(|store| store.settings().format);
     (span(versions.protocols), FormatReport { oldest, newest, in_force, held_up })
 }
 

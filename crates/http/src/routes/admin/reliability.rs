@@ -1,49 +1,74 @@
 //! `/reliability...`: what this node knows about its reliability, and the reset of its breakers.
 
-use std::sync::Arc;
-
+use axum::extract::State;
 use http::StatusCode;
+use mainstay_api::{CircuitBreaker, Reliability};
 use mainstay_monitoring::{Dependency, Switch};
 use mainstay_service::Access;
-use percent_encoding::percent_decode_str;
+use serde::Deserialize;
 
 use crate::{
-    answer, context,
-    front::SMALL_BODY_BYTES_MAX,
-    json,
+    extract::{Context, Json, JsonResult, NoBody, NoQuery, Path, Query},
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
-    running_node::RunningNode,
+    state::SharedState,
 };
 
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct BreakerPath {
+    /// The name of a circuit breaker.
+    name: String,
+}
+
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ResetQuery {
+    /// The state that the breaker keeps until the next reset or restart.
+    hold: Option<Hold>,
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+enum Hold {
+    Open,
+    Closed,
+}
+
 /// `GET /reliability`.
-pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    node.door.require(&context::take(&mut request), "reliability", Access::Status).await?;
-    Query::parse(request.uri().query(), &[])?;
-    Ok(answer::json(node.front.stamp.now(), &node.reliability.report()))
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<Reliability> {
+    state.door.require(&context, "reliability", Access::Status).await?;
+    Ok(Json(state.reliability.report()))
 }
 
 /// `POST /reliability/circuit-breaker/{name}/reset`.
-pub(crate) async fn reset(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    node.door.require(&context, "reset_breaker", Access::Administer).await?;
-    let (head, body) = request.into_parts();
-    let hold = Query::parse(head.uri.query(), &["hold"])?.choice("hold", &["open", "closed"])?;
-    json::parse_nothing(&node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?)?;
-    let name = head.uri.path().rsplit('/').nth(1).unwrap_or_default();
-    let name = percent_decode_str(name).decode_utf8_lossy();
-    let Some(dependency) = node.reliability.dependencies().find(|it| it.name() == name) else {
-        let names: Vec<_> = node.reliability.dependencies().map(Dependency::name).collect();
+pub(super) async fn reset(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(ResetQuery { hold }): Query<ResetQuery>,
+    Path(BreakerPath { name }): Path<BreakerPath>,
+    _: NoBody,
+) -> JsonResult<CircuitBreaker> {
+    state.door.require(&context, "reset_breaker", Access::Administer).await?;
+    let Some(dependency) = state.reliability.dependencies().find(|it| it.name() == name) else {
+        let names: Vec<_> = state.reliability.dependencies().map(Dependency::name).collect();
         let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
         let detail = format!("this node has no circuit breaker of that name; it has {names}");
         let title = "No such circuit breaker";
         return Err(Problem::new(StatusCode::NOT_FOUND, "breaker_not_found", title, detail));
     };
-    let subject = format!("{name}{}", hold.map_or("", |at| [", held open", ", held closed"][at]));
-    let entry = node.door.administer(&context, "reset_breaker", subject).await?;
-    dependency
-        .switch(hold.map_or(Switch::Reset, |at| [Switch::ForceOpen, Switch::ForceClosed][at]));
+    let (switch, held) = match hold {
+        None => (Switch::Reset, ""),
+        Some(Hold::Open) => (Switch::ForceOpen, ", held open"),
+        Some(Hold::Closed) => (Switch::ForceClosed, ", held closed"),
+    };
+    let entry = state.door.administer(&context, "reset_breaker", format!("{name}{held}")).await?;
+    dependency.switch(switch);
     entry.done();
-    Ok(answer::json(node.front.stamp.now(), &dependency.report()))
+    Ok(Json(dependency.report()))
 }

@@ -4,28 +4,25 @@
 //! So a slow client occupies disk space and no memory. If reading fails halfway, the answer ends
 //! early, which readers notice because the file lacks its end.
 
-use std::sync::Arc;
+use std::convert::Infallible;
 
+use axum::{body::Body, extract::State};
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use http::{
-    HeaderValue, Method, StatusCode,
-    header::{CACHE_CONTROL, CONTENT_DISPOSITION},
+    HeaderName, Method, StatusCode,
+    header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE},
 };
 use mainstay_disaster_recovery::{SnapshotFileHead, SnapshotFileWriter};
 use mainstay_storage::{Identity, SnapshotReader};
 use tracing::warn;
 
 use crate::{
-    answer,
-    body::Body,
-    context,
-    fast_path::consistency,
+    extract::{Context, Query, query::ReadQuery},
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
+    response::Revision,
     routes::admin::cluster::snapshot_problem,
-    running_node::RunningNode,
+    state::{AppState, SharedState},
 };
 
 /// A file that is being sent.
@@ -37,31 +34,35 @@ struct Sending {
 }
 
 /// `GET /v1/snapshot`.
-pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    let query = Query::parse(request.uri().query(), &["consistency"])?;
-    let freshness = node.door.whole_state(&context, consistency(&query)?).await?;
-    let mut headers = node.front.stamp.read(node.door.store(|store| store.revision()), freshness);
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    let name = HeaderValue::from_static("attachment; filename=\"mainstay.snapshot\"");
-    headers.insert(CONTENT_DISPOSITION, name);
-    let mut response = answer::bytes(headers, "application/octet-stream", Bytes::new());
-    if request.method() != Method::HEAD {
-        node.door.snapshot(&context).await.map_err(snapshot_problem)?;
-        let sending = Sending::begin(&node).await?;
-        *response.body_mut() = Body::stream(stream::unfold(Some(sending), next_piece));
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(ReadQuery { consistency }): Query<ReadQuery>,
+    method: Method,
+) -> Result<(Revision, [(HeaderName, &'static str); 3], Body), Problem> {
+    let freshness = state.door.whole_state(&context, consistency.into()).await?;
+    let at = Revision::new(state.door.store(|store| store.revision()), freshness);
+    let headers = [
+        (CONTENT_TYPE, "application/octet-stream"),
+        (CACHE_CONTROL, "no-store"),
+        (CONTENT_DISPOSITION, "attachment; filename=\"mainstay.snapshot\""),
+    ];
+    if method == Method::HEAD {
+        return Ok((at, headers, Body::empty()));
     }
-    Ok(response)
+    state.door.snapshot(&context).await.map_err(snapshot_problem)?;
+    let pieces = stream::unfold(Some(Sending::begin(&state).await?), next_piece);
+    Ok((at, headers, Body::from_stream(pieces.map(Ok::<_, Infallible>))))
 }
 
 impl Sending {
     /// Opens the newest snapshot.
-    async fn begin(node: &RunningNode) -> Result<Self, Problem> {
+    async fn begin(state: &AppState) -> Result<Self, Problem> {
         let failed = |why: String| {
             let title = "The snapshot cannot be read";
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, "snapshot_failed", title, why)
         };
-        let consensus = node.door.consensus();
+        let consensus = state.door.consensus();
         let none = || failed("this node has no snapshot yet; ask another one".to_owned());
         let storage = consensus.storage().ok_or_else(none)?;
         let reader = storage.snapshot_reader().await.map_err(|error| failed(error.to_string()))?;

@@ -1,41 +1,39 @@
 //! `/v1/dr...`: the state of the site, and changes of its role.
 
-use std::sync::Arc;
-
+use axum::{Extension, extract::State};
 use http::StatusCode;
-use mainstay_api::{SitePlan, SiteRequest};
+use mainstay_api::{SitePlan, SiteRequest, SiteStatus};
 use mainstay_disaster_recovery::{Order, OrderError, Plan};
 use mainstay_monitoring::site_status;
 use mainstay_service::Access;
 use mainstay_world::{Instant, whole_ms};
 
 use crate::{
-    answer, context,
-    front::SMALL_BODY_BYTES_MAX,
-    json,
+    extract::{Context, Json, JsonResult, NoQuery},
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
     routes::admin::backup::no_archive,
-    running_node::RunningNode,
+    state::SharedState,
 };
 
 /// `GET /v1/dr`.
-pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    node.door.require(&context, "site_status", Access::Status).await?;
-    Query::parse(request.uri().query(), &[])?;
-    let sites = node.sites.as_ref().ok_or_else(no_archive)?;
-    Ok(answer::json(node.front.stamp.now(), &site_status::of(sites)))
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<SiteStatus> {
+    state.door.require(&context, "site_status", Access::Status).await?;
+    let sites = state.sites.as_ref().ok_or_else(no_archive)?;
+    Ok(Json(site_status::of(sites)))
 }
 
 /// `POST /v1/dr/switchover`, `failover`, `failback` and `drill`.
-pub(crate) async fn order(node: Arc<RunningNode>, mut request: Asked, order: Order) -> Answered {
-    let context = context::take(&mut request);
-    let (head, body) = request.into_parts();
-    Query::parse(head.uri.query(), &[])?;
-    let body = node.front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
-    let SiteRequest { dry_run, force } = json::parse(&body)?;
+pub(super) async fn order(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Extension(order): Extension<Order>,
+    _: NoQuery,
+    Json(SiteRequest { dry_run, force }): Json<SiteRequest>,
+) -> JsonResult<SitePlan> {
     let (order, operation) = match order {
         Order::Failover if !force => (order, "failover"),
         Order::Failover | Order::ForcedFailover => (Order::ForcedFailover, "forced_failover"),
@@ -45,8 +43,8 @@ pub(crate) async fn order(node: Arc<RunningNode>, mut request: Asked, order: Ord
         Order::Switchover | Order::Failback | Order::Drill => (order, "switchover"),
     };
     let operation = if dry_run { "site_dry_run" } else { operation };
-    let entry = node.door.administer(&context, operation, format!("{order:?}")).await?;
-    let Some(sites) = &node.sites else {
+    let entry = state.door.administer(&context, operation, format!("{order:?}")).await?;
+    let Some(sites) = &state.sites else {
         entry.refused(&"this node has no archive");
         return Err(no_archive());
     };
@@ -71,7 +69,7 @@ pub(crate) async fn order(node: Arc<RunningNode>, mut request: Asked, order: Ord
     let duration_ms = whole_ms(duration);
     let plan =
         SitePlan { dry_run, steps, kept_revision, loss_ms_max, overrides, duration_ms, epoch };
-    Ok(answer::json(node.front.stamp.now(), &plan))
+    Ok(Json(plan))
 }
 
 fn problem(error: OrderError) -> Problem {

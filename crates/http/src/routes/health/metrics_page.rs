@@ -1,44 +1,38 @@
 //! `GET /metrics`: the metrics in Prometheus' text format, or as OpenMetrics for clients that
 //! prefer it. The query is ignored, as in etcd.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
+use axum::extract::State;
 use http::{
-    HeaderMap, HeaderValue, StatusCode,
-    header::{ACCEPT, VARY},
+    HeaderMap, HeaderName, StatusCode,
+    header::{ACCEPT, CONTENT_TYPE, VARY},
 };
 use mainstay_service::Access;
 
-use crate::{
-    answer, context,
-    problem::Problem,
-    router::{Answered, Asked},
-    running_node::RunningNode,
-};
+use crate::{extract::Context, problem::Problem, response::Text, state::SharedState};
 
 /// The content types of the two formats.
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// `GET /metrics`.
-pub(crate) async fn get(node: Arc<RunningNode>, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    if !node.are_metrics_public {
-        node.door.require(&context, "metrics", Access::Status).await?;
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    headers: HeaderMap,
+) -> Result<([(HeaderName, &'static str); 2], Text), Problem> {
+    if !state.are_metrics_public {
+        state.door.require(&context, "metrics", Access::Status).await?;
     }
-    let text = node.metrics.render().map_err(|_format_error| {
+    let text = state.metrics.render().map_err(|_format_error| {
         let detail = "the metrics could not be written down";
         Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", "A bug", detail)
     })?;
-    let (content_type, text) = if prefers_open_metrics(request.headers()) {
+    let (content_type, text) = if prefers_open_metrics(&headers) {
         (OPEN_METRICS, text)
     } else {
         (PROMETHEUS_TEXT, prometheus_text(&text))
     };
-    let mut headers = node.front.stamp.now();
-    headers.insert(VARY, HeaderValue::from_static("accept"));
-    Ok(answer::bytes(headers, content_type, Bytes::from(text)))
+    Ok(([(CONTENT_TYPE, content_type), (VARY, "accept")], Text(text)))
 }
 
 /// Whether `Accept` names OpenMetrics with at least the weight of plain text.
@@ -77,6 +71,8 @@ fn prometheus_text(open_metrics: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use http::HeaderValue;
+
     use super::*;
 
     #[test]

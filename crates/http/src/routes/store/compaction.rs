@@ -1,36 +1,35 @@
 //! `POST /v1/compact`: removes old versions of keys.
 
+use axum::extract::State;
 use mainstay_api::{CompactRequest, Compacted};
 use mainstay_kv::{QueryError, Refusal};
 use mainstay_service::DoorError;
 
 use crate::{
-    answer, context,
-    front::{SMALL_BODY_BYTES_MAX, SharedFront},
-    json,
+    extract::{Context, Json, NoQuery, StoreResult},
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
+    response::Revision,
+    state::SharedState,
 };
 
 /// `POST /v1/compact`.
-pub(crate) async fn post(front: SharedFront, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    let (head, body) = request.into_parts();
-    Query::parse(head.uri.query(), &[])?;
-    let body = front.read_body(body, SMALL_BODY_BYTES_MAX).await?;
-    let request: CompactRequest = json::parse(&body)?;
-    let written = front.door.compact(&context, request.revision).await.map_err(not_compacted)?;
-    let answer = Compacted { revision: written.revision, compact_revision: written.outcome };
-    let response = answer::json(front.stamp.at(written.revision), &answer);
-    Ok(answer::repeated(response, written.repeated))
+pub(super) async fn post(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Json(request): Json<CompactRequest>,
+) -> StoreResult<Compacted> {
+    let written = state.door.compact(&context, request.revision).await.map_err(not_compacted)?;
+    let content = Compacted { revision: written.revision, compact_revision: written.outcome };
+    Ok((Revision::of_write(&written), Json(content)))
 }
 
 /// The error for a revision that is already compacted. The one for reads would suggest the lowest
 /// readable revision, which makes no sense here.
 fn not_compacted(error: DoorError) -> Problem {
-    use Refusal::Query;
-    let (DoorError::Refused(Query(query)) | DoorError::RefusedBefore(Query(query))) = &error else {
+    let (DoorError::Refused(Refusal::Query(query))
+    | DoorError::RefusedBefore(Refusal::Query(query))) = &error
+    else {
         return error.into();
     };
     let QueryError::Compacted { compact_revision, .. } = query else { return error.into() };

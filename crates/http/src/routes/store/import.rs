@@ -3,6 +3,7 @@
 //! `mainstay import-etcd` is the client. Each request is one step and one log entry;
 //! `mainstay_kv::Import` specifies the steps.
 
+use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{ImportProgress, ImportRequest, ImportState};
 use mainstay_kv::ENVELOPE_BYTES_MAX;
@@ -12,12 +13,10 @@ use mainstay_service::{
 };
 
 use crate::{
-    answer, context,
-    front::SharedFront,
-    json,
+    extract::{Context, Json, LargeJson, NoQuery, StoreResult},
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
+    response::Revision,
+    state::SharedState,
 };
 
 /// The largest step as JSON: the content of a log entry in base64, with room for the numbers.
@@ -27,34 +26,34 @@ const BODY_BYTES_MAX: usize = ENVELOPE_BYTES_MAX / 3 * 4 + 4 * 1024 * 1024;
 const LISTS: ListLimits = ListLimits::flat(256 * 1024);
 
 /// `GET /v1/cluster/import`.
-pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    Query::parse(request.uri().query(), &[])?;
-    let read = front.door.import_state(&context).await?;
-    let answer = ImportState {
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> StoreResult<ImportState> {
+    let read = state.door.import_state(&context).await?;
+    let content = ImportState {
         source: read.answer.source,
         revision: read.revision,
         keys: read.answer.keys,
         leases: read.answer.leases,
     };
-    Ok(answer::json(front.stamp.read(read.revision, read.freshness), &answer))
+    Ok((Revision::of_read(&read), Json(content)))
 }
 
 /// `POST /v1/cluster/import`.
-pub(crate) async fn post(front: SharedFront, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    let (head, body) = request.into_parts();
-    Query::parse(head.uri.query(), &[])?;
-    front.require(&context, "import", Access::Administer).await?;
-    let body = front.read_json(body, (BODY_BYTES_MAX, LISTS), too_large).await?;
-    let ImportRequest(step) = json::parse(&body)?;
-    // Frees the memory of the JSON while the step waits.
-    drop(body);
-    let written = front.door.import(&context, step).await?;
+pub(super) async fn post(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    body: LargeJson<ImportRequest>,
+) -> StoreResult<ImportProgress> {
+    state.door.require(&context, "import", Access::Administer).await?;
+    let ImportRequest(step) = body.read(&state, (BODY_BYTES_MAX, LISTS), too_large).await?;
+    let written = state.door.import(&context, step).await?;
     let (keys, leases) = written.outcome;
-    let answer = ImportProgress { revision: written.revision, keys, leases };
-    let response = answer::json(front.stamp.at(written.revision), &answer);
-    Ok(answer::repeated(response, written.repeated))
+    let content = ImportProgress { revision: written.revision, keys, leases };
+    Ok((Revision::of_write(&written), Json(content)))
 }
 
 fn too_large(excess: Excess) -> Problem {

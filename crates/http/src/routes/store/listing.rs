@@ -1,49 +1,56 @@
 //! `GET /v1/kv`: lists keys in pages, all at the same revision.
 
+use axum::extract::State;
 use bytes::Bytes;
 use mainstay_api::Page;
 use mainstay_kv::{KeyRange, RangeAnswer, RangeQuery};
 use mainstay_service::PageBounds;
+use serde::Deserialize;
 
 use crate::{
-    answer, context,
-    fast_path::consistency,
-    front::SharedFront,
+    extract::{
+        Context, Json, Query, StoreResult,
+        query::{Base64Bytes, Bounded, Consistency, RawBytes},
+    },
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
+    response::Revision,
     routes::store::cursor::Cursor,
+    state::SharedState,
 };
-
-const LIMIT_DEFAULT: u64 = 1_000;
-const LIMIT_MAX: u64 = 10_000;
 
 /// The size at which a page ends. Formatting a larger one would block other tasks for too long.
 const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-const KNOWN: [&str; 8] = [
-    "prefix",
-    "prefix_base64",
-    "limit",
-    "cursor",
-    "keys_only",
-    "count_only",
-    "revision",
-    "consistency",
-];
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ListQuery {
+    /// Only keys with this prefix, percent-decoded.
+    prefix: RawBytes,
+    /// The prefix in base64.
+    prefix_base64: Base64Bytes,
+    /// The maximum number of keys in a page.
+    limit: Bounded<1, 10_000, 1_000>,
+    /// The cursor of the previous page.
+    cursor: Base64Bytes,
+    /// Omits the values.
+    keys_only: bool,
+    /// Omits the pairs.
+    count_only: bool,
+    /// The revision to read; 0 for the present one.
+    revision: Option<u64>,
+    consistency: Consistency,
+}
 
 /// `GET /v1/kv`.
-pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    let query = Query::parse(request.uri().query(), &KNOWN)?;
-    let limit = query.number("limit")?.unwrap_or(LIMIT_DEFAULT);
-    if !(1..=LIMIT_MAX).contains(&limit) {
-        return Err(Problem::bad_parameter("limit", "is 1 to 10000"));
-    }
-    let prefix = query.bytes("prefix", "prefix_base64")?;
-    let revision = query.number("revision")?;
-    let cursor = cursor(&query, prefix.as_ref(), revision)?;
-    let keys_only = query.flag("keys_only")?;
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(query): Query<ListQuery>,
+) -> StoreResult<Page> {
+    let ListQuery { limit, keys_only, count_only, revision, consistency, .. } = query;
+    let prefix = query.prefix.or(query.prefix_base64, "prefix")?;
+    let cursor = cursor(query.cursor, prefix.as_ref(), revision)?;
     let wanted = match &cursor {
         None => {
             let range = KeyRange::prefix(prefix.clone().unwrap_or_default());
@@ -55,27 +62,25 @@ pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
             RangeQuery { revision: cursor.revision, ..RangeQuery::new(range) }
         }
     };
-    let wanted = RangeQuery { limit, keys_only, count_only: query.flag("count_only")?, ..wanted };
-    let consistency = consistency(&query)?;
+    let wanted = RangeQuery { limit: limit.0.into(), keys_only, count_only, ..wanted };
     // The cursor passes the count of the first page on.
     let bounds = PageBounds { bytes_max: PAGE_BYTES_MAX, counted: cursor.is_none() };
-    let read = front.door.page(&context, consistency, &wanted, bounds).await?;
+    let read = state.door.page(&context, consistency.into(), &wanted, bounds).await?;
 
     let at = if wanted.revision == 0 { read.revision } else { wanted.revision };
     let count = cursor.as_ref().map_or(read.answer.count, |cursor| cursor.count);
     let prefix = cursor.map(|cursor| cursor.prefix).or(prefix).unwrap_or_default();
-    let page = page(read.answer, at, count, prefix);
-    Ok(answer::json(front.stamp.read(read.revision, read.freshness), &page))
+    Ok((Revision::of_read(&read), Json(page(read.answer, at, count, prefix))))
 }
 
 /// The cursor, if there is one; the other parameters must agree with it.
 fn cursor(
-    query: &Query<'_>,
+    Base64Bytes(bytes): Base64Bytes,
     prefix: Option<&Bytes>,
     revision: Option<u64>,
 ) -> Result<Option<Cursor>, Problem> {
     // Some clients send an empty cursor for the first page.
-    let Some(bytes) = query.base64("cursor")?.filter(|bytes| !bytes.is_empty()) else {
+    let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else {
         return Ok(None);
     };
     let Some(cursor) = Cursor::decode(&bytes) else {

@@ -1,5 +1,6 @@
 //! `POST /v1/txn`: transactions as JSON.
 
+use axum::extract::State;
 use mainstay_api::{TxnAnswer, TxnForm};
 use mainstay_kv::{ENVELOPE_BYTES_MAX, Txn};
 use mainstay_service::{
@@ -8,38 +9,33 @@ use mainstay_service::{
 };
 
 use crate::{
-    answer, context,
-    fast_path::consistency,
-    front::SharedFront,
-    json,
+    extract::{Context, Json, LargeJson, Query, StoreResult, query::ReadQuery},
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
+    response::Revision,
+    state::SharedState,
 };
 
 /// The largest transaction as JSON: the content of a log entry in base64, with room for the rest.
 const BODY_BYTES_MAX: usize = ENVELOPE_BYTES_MAX / 3 * 4 + 1024 * 1024;
 
 /// `POST /v1/txn`.
-pub(crate) async fn post(front: SharedFront, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    let (head, body) = request.into_parts();
-    let consistency = consistency(&Query::parse(head.uri.query(), &["consistency"])?)?;
+pub(super) async fn post(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(ReadQuery { consistency }): Query<ReadQuery>,
+    body: LargeJson<TxnForm>,
+) -> StoreResult<TxnAnswer> {
     // Every user has this access; the permissions for the keys are checked when they are known.
-    front.require(&context, "txn", Access::Status).await?;
-    let limits = (BODY_BYTES_MAX, ListLimits::of_txn(&front.door.settings()));
-    let body = front.read_json(body, limits, too_large).await?;
-    let txn = Txn::try_from(json::parse::<TxnForm>(&body)?)
+    state.door.require(&context, "txn", Access::Status).await?;
+    let limits = (BODY_BYTES_MAX, ListLimits::of_txn(&state.door.settings()));
+    let txn = Txn::try_from(body.read(&state, limits, too_large).await?)
         .map_err(|malformed| Problem::bad_request("bad_request", malformed.to_string()))?;
     if let Some(key) = txn.changed_twice() {
         return Err(changed_twice(key));
     }
-    // Frees the memory of the JSON while the transaction waits.
-    drop(body);
-    let done = front.door.txn(&context, consistency, txn).await?;
-    let headers = front.stamp.read(done.revision, done.freshness);
-    let answer = TxnAnswer { revision: done.revision, outcome: done.outcome };
-    Ok(answer::repeated(answer::json(headers, &answer), done.repeated))
+    let done = state.door.txn(&context, consistency.into(), txn).await?;
+    let at = Revision { repeated: done.repeated, ..Revision::new(done.revision, done.freshness) };
+    Ok((at, Json(TxnAnswer { revision: done.revision, outcome: done.outcome })))
 }
 
 fn too_large(excess: Excess) -> Problem {

@@ -1,84 +1,115 @@
 //! `GET /v1/watch`: changes as server-sent events.
 //!
 //! Each message has the events of one revision, and its id is that revision. So browsers and other
-//! clients resume by themselves after reconnecting. Queued messages are written together, up to a
-//! limit.
+//! clients resume by themselves after reconnecting.
 
-use std::time::Duration;
+use std::{convert::Infallible, time::Duration};
 
-use bytes::Bytes;
-use futures_util::stream;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, header::CACHE_CONTROL};
+use axum::{
+    extract::{FromRequestParts, State},
+    response::{Sse, sse::Event},
+};
+use futures_util::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use http::{HeaderName, header::CACHE_CONTROL, request::Parts};
 use mainstay_api::{Cancelled, Change, EventForm, Progress, StartCompacted};
 use mainstay_kv::{KeyRange, RangeEnd};
 use mainstay_service::{Access, Freshness, Watch, WatchMessage, WatchRequest};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{
-    answer,
-    body::Body,
-    context,
-    fast_path::conditions::only,
-    front::SharedFront,
-    json_writer,
+    extract::{
+        Context, Query, context,
+        query::{Base64Bytes, Bounded, RawBytes},
+    },
     problem::Problem,
-    query::Query,
-    router::{Answered, Asked},
+    response::Revision,
+    state::SharedState,
 };
 
-/// The last revision that a reconnecting watcher received; browsers send it by themselves.
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
-const PROGRESS_MS_DEFAULT: u64 = 5_000;
+/// The second header keeps nginx from holding events back until its buffer is full.
+static UNBUFFERED: Headers =
+    [(CACHE_CONTROL, "no-store"), (HeaderName::from_static("x-accel-buffering"), "no")];
 
-/// Queued messages are written together up to this size.
-const PIECE_BYTES: usize = 64 * 1024;
+type Headers = [(HeaderName, &'static str); 2];
+type Events = Sse<BoxStream<'static, Result<Event, Infallible>>>;
 
-const KNOWN: [&str; 9] = [
-    "key",
-    "key_base64",
-    "prefix",
-    "prefix_base64",
-    "range_end_base64",
-    "from_revision",
-    "filter",
-    "previous",
-    "progress_ms",
-];
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct WatchQuery {
+    /// The key, percent-decoded.
+    key: RawBytes,
+    /// The key in base64.
+    key_base64: Base64Bytes,
+    /// Only keys with this prefix, percent-decoded.
+    prefix: RawBytes,
+    /// The prefix in base64.
+    prefix_base64: Base64Bytes,
+    /// With a key: the exclusive end of a range that starts there.
+    range_end_base64: Base64Bytes,
+    /// The first revision; by default the one after the present revision.
+    from_revision: Option<u64>,
+    /// Which events to omit.
+    filter: Option<Filter>,
+    /// Adds the replaced pair to each event.
+    previous: bool,
+    /// The interval of progress events.
+    progress_ms: Bounded<100, 600_000, 5_000>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+enum Filter {
+    NoPut,
+    NoDelete,
+}
+
+/// The last revision that a reconnecting watcher received; browsers send it by themselves.
+pub(crate) struct LastEventId(Option<u64>);
+
+impl<S: Sync> FromRequestParts<S> for LastEventId {
+    type Rejection = Problem;
+
+    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
+        let id = context::only(&head.headers, &LAST_EVENT_ID)?;
+        id.map(|id| context::number("Last-Event-ID", id)).transpose().map(Self)
+    }
+}
 
 /// `GET /v1/watch`.
-pub(crate) async fn get(front: SharedFront, mut request: Asked) -> Answered {
-    let context = context::take(&mut request);
-    let query = Query::parse(request.uri().query(), &KNOWN)?;
-    let wanted = watch_request(&query, request.headers())?;
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(query): Query<WatchQuery>,
+    LastEventId(last): LastEventId,
+) -> Result<(Revision, Headers, Events), Problem> {
+    let wanted = watch_request(query, last)?;
     let from_now = wanted.from_revision == 0;
     // Authorized here, because a password check may have to be awaited and `watch` is synchronous.
-    front.door.require(&context, "watch", Access::Read(&wanted.range)).await?;
-    let watch = front.door.watch(&context, wanted)?;
+    state.door.require(&context, "watch", Access::Read(&wanted.range)).await?;
+    let watch = state.door.watch(&context, wanted)?;
     // The header has the revision after which a watch without a start revision begins.
     let revision = if from_now {
         watch.from_revision() - 1
     } else {
-        front.door.store(mainstay_kv::Store::revision)
+        state.door.store(mainstay_kv::Store::revision)
     };
     // The first events can be as stale as this node.
-    let freshness = Freshness::Stale(front.door.consensus().staleness());
-    let mut headers = front.stamp.read(revision, freshness);
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    // Otherwise nginx holds events back until its buffer is full.
-    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
-    let mut response = answer::bytes(headers, "text/event-stream", Bytes::new());
-    if request.method() != Method::HEAD {
-        *response.body_mut() = Body::stream(stream::unfold(watch, next_piece));
-    }
-    Ok(response)
+    let freshness = Freshness::Stale(state.door.consensus().staleness());
+    let events = Sse::new(stream::unfold(watch, next_event).map(Ok).boxed());
+    Ok((Revision::new(revision, freshness), UNBUFFERED.clone(), events))
 }
 
-fn watch_request(query: &Query<'_>, headers: &HeaderMap) -> Result<WatchRequest, Problem> {
-    let key = query.bytes("key", "key_base64")?;
-    let prefix = query.bytes("prefix", "prefix_base64")?;
-    let range_end = query.base64("range_end_base64")?;
-    let range = match (key, prefix, range_end) {
+fn watch_request(query: WatchQuery, last_event: Option<u64>) -> Result<WatchRequest, Problem> {
+    let key = query.key.or(query.key_base64, "key")?;
+    let prefix = query.prefix.or(query.prefix_base64, "prefix")?;
+    let range = match (key, prefix, query.range_end_base64.0) {
         (Some(key), None, None) => KeyRange::key(key),
         (Some(start), None, Some(end)) => KeyRange { start, end: RangeEnd::Before(end) },
         (None, Some(prefix), None) => KeyRange::prefix(prefix),
@@ -87,74 +118,43 @@ fn watch_request(query: &Query<'_>, headers: &HeaderMap) -> Result<WatchRequest,
             return Err(Problem::bad_request("bad_parameter", detail));
         }
     };
-    // The client has received everything up to that id.
-    let from_revision = match only(headers, &LAST_EVENT_ID)? {
-        Some(id) => context::number(LAST_EVENT_ID.as_str(), id)?.saturating_add(1),
-        None => query.number("from_revision")?.unwrap_or_default(),
-    };
-    let filter = query.choice("filter", &["no_put", "no_delete"])?;
-    let progress_ms = query.number("progress_ms")?.unwrap_or(PROGRESS_MS_DEFAULT);
-    if !(100..=600_000).contains(&progress_ms) {
-        return Err(Problem::bad_parameter("progress_ms", "is 100 to 600000"));
-    }
+    let resumed = last_event.map(|revision| revision.saturating_add(1));
     Ok(WatchRequest {
         range,
-        from_revision,
-        previous: query.flag("previous")?,
-        no_put: filter == Some(0),
-        no_delete: filter == Some(1),
-        progress_interval: Some(Duration::from_millis(progress_ms)),
+        from_revision: resumed.or(query.from_revision).unwrap_or_default(),
+        previous: query.previous,
+        no_put: query.filter == Some(Filter::NoPut),
+        no_delete: query.filter == Some(Filter::NoDelete),
+        progress_interval: Some(Duration::from_millis(query.progress_ms.0.into())),
         catch_up_when_slow: false,
     })
 }
 
-/// The next part of the stream: all queued messages, up to a limit.
-async fn next_piece(mut watch: Watch) -> Option<(Bytes, Watch)> {
-    let previous = watch.wants_previous();
-    let mut message = watch.next().await?;
-    let mut piece = Vec::with_capacity(512);
-    loop {
-        write_message(&mut piece, &message, previous);
-        if piece.len() >= PIECE_BYTES {
-            break;
-        }
-        match watch.ready() {
-            Some(next) => message = next,
-            None => break,
-        }
-    }
-    Some((Bytes::from(piece), watch))
-}
-
-fn write_message(piece: &mut Vec<u8>, message: &WatchMessage, previous: bool) {
-    match message {
+async fn next_event(mut watch: Watch) -> Option<(Event, Watch)> {
+    let next = match watch.next().await? {
         WatchMessage::Changes(changes) => {
-            let revision = changes.revision();
+            let (revision, previous) = (changes.revision(), watch.wants_previous());
             let events = changes.events().map(|event| EventForm::new(event, previous)).collect();
-            write_event(piece, "change", Some(revision), &Change { revision, events });
+            event("change", Some(revision), &Change { revision, events })
         }
         WatchMessage::Progress { revision } => {
-            let revision = *revision;
-            write_event(piece, "progress", Some(revision), &Progress { revision });
+            event("progress", Some(revision), &Progress { revision })
         }
         WatchMessage::Compacted { compact_revision } => {
-            let compact_revision = *compact_revision;
-            write_event(piece, "compacted", None, &StartCompacted { compact_revision });
+            event("compacted", None, &StartCompacted { compact_revision })
         }
         WatchMessage::Cancelled { reason, resume_revision } => {
-            let (reason, resume_revision) = (reason.as_str().to_owned(), *resume_revision);
-            write_event(piece, "cancelled", None, &Cancelled { reason, resume_revision });
+            let reason = reason.as_str().to_owned();
+            event("cancelled", None, &Cancelled { reason, resume_revision })
         }
-    }
+    };
+    Some((next, watch))
 }
 
-/// Writes a server-sent event.
-fn write_event(piece: &mut Vec<u8>, name: &str, id: Option<u64>, data: &impl Serialize) {
-    piece.extend_from_slice(format!("event: {name}\n").as_bytes());
+fn event(name: &str, id: Option<u64>, data: &impl Serialize) -> Event {
+    let mut event = Event::default().event(name);
     if let Some(id) = id {
-        piece.extend_from_slice(format!("id: {id}\n").as_bytes());
+        event = event.id(id.to_string());
     }
-    piece.extend_from_slice(b"data: ");
-    json_writer::append(piece, data);
-    piece.extend_from_slice(b"\n\n");
+    event.json_data(data).expect("events have string keys")
 }

@@ -1,119 +1,52 @@
-//! The state that all routes share: the store, the running requests, and the bodies that are
-//! arriving.
+//! Reads the bodies of requests, within limits for their size, their time and their total memory.
 
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
 };
 
 use bytes::Bytes;
 use http::StatusCode;
-use http_body::Body as _;
+use http_body::Body;
 use http_body_util::BodyExt as _;
-use mainstay_etcd::EtcdApi;
-use mainstay_monitoring::Requests;
-use mainstay_service::{
-    Access, Door, DoorError, RequestContext,
-    request_limits::{Excess, JsonScan, ListLimits, arriving_bytes_max},
-};
-use tokio::sync::Notify;
+use mainstay_service::request_limits::{Excess, JsonScan, ListLimits, arriving_bytes_max};
 
-use crate::{
-    problem::Problem, request_body::RequestBody, response_headers::ResponseHeaders, route::Route,
-    site_drain::SiteDrain,
-};
+use crate::problem::Problem;
+
+/// The limit for bodies that only have a few fields. A larger body is read only after its client is
+/// authenticated.
+pub(crate) const SMALL_BODY_BYTES_MAX: usize = 64 * 1024;
 
 /// The longest time to receive the body of a request.
 const BODY_MAX: Duration = Duration::from_secs(30);
 
-/// The state that all routes share.
-pub struct Front {
-    /// The store.
-    pub door: Door,
-    /// The common headers of answers.
-    pub stamp: ResponseHeaders,
-    /// The counters of requests.
-    pub requests: Arc<Requests>,
-    /// The etcd API.
-    pub etcd: EtcdApi,
-    pub(crate) site_drain: SiteDrain,
-    all_done: Notify,
-    stopping: AtomicBool,
+/// Reads the bodies of all requests to the native API.
+pub(crate) struct BodyReader {
     /// The memory for incomplete bodies over all requests. A body that arrives together with the
     /// head does not count, because it is in the buffer of the connection.
     arriving_bytes: AtomicUsize,
     arriving_bytes_max: usize,
 }
 
-impl Front {
-    /// The front of the native API on `door`, and of `etcd`.
-    #[must_use]
-    pub fn new(door: Door, etcd: EtcdApi) -> Self {
-        Self {
-            stamp: ResponseHeaders::new(door.consensus().clone()),
-            door,
-            requests: Arc::new(Requests::new(Route::all().map(Route::label))),
-            etcd,
-            site_drain: SiteDrain::default(),
-            all_done: Notify::new(),
-            stopping: AtomicBool::new(false),
-            arriving_bytes: AtomicUsize::new(0),
-            arriving_bytes_max: arriving_bytes_max(),
-        }
-    }
-
-    /// Whether the node is stopping.
-    pub fn is_stopping(&self) -> bool {
-        self.stopping.load(Ordering::Acquire)
-    }
-
-    /// Refuses new requests from now on and ends watches; the node is no longer ready.
-    pub(crate) fn refuse_work(&self) {
-        self.stopping.store(true, Ordering::Release);
-        self.etcd.stop();
-        self.door.close_watches();
-    }
-
-    /// Waits until no request is running.
-    pub(crate) async fn finished(&self) {
-        loop {
-            let done = self.all_done.notified();
-            if self.running() == 0 {
-                return;
-            }
-            done.await;
-        }
-    }
-
-    /// The number of running requests.
-    pub fn running(&self) -> usize {
-        self.requests.running.load(Ordering::Acquire)
-    }
-
-    /// Checks that the client may have `access`, before a large body is read.
-    pub(crate) async fn require(
-        &self,
-        context: &RequestContext,
-        operation: &'static str,
-        access: Access<'_>,
-    ) -> Result<(), Problem> {
-        let allowed = self.door.require(context, operation, access).await;
-        allowed.map_err(|denied| DoorError::from(denied).into())
+impl BodyReader {
+    pub(crate) fn new() -> Self {
+        Self { arriving_bytes: AtomicUsize::new(0), arriving_bytes_max: arriving_bytes_max() }
     }
 
     /// Reads the body of a request. One larger than `limit` bytes is refused as early as possible.
-    pub async fn read_body(&self, body: RequestBody, limit: usize) -> Result<Bytes, Problem> {
+    pub(crate) async fn read(
+        &self,
+        body: impl Body<Data = Bytes> + Unpin,
+        limit: usize,
+    ) -> Result<Bytes, Problem> {
         self.read_checked(body, limit, |_part| Ok(())).await
     }
 
-    /// As [`Self::read_body`], for JSON with lists. The first item over their limits ends the
+    /// As [`Self::read`], for JSON with lists. The first item over their limits ends the
     /// reading, with the error that `refusal` makes.
     pub(crate) async fn read_json(
         &self,
-        body: RequestBody,
+        body: impl Body<Data = Bytes> + Unpin,
         (limit, lists): (usize, ListLimits),
         refusal: fn(Excess) -> Problem,
     ) -> Result<Bytes, Problem> {
@@ -127,7 +60,7 @@ impl Front {
 
     async fn read_checked(
         &self,
-        mut body: RequestBody,
+        mut body: impl Body<Data = Bytes> + Unpin,
         limit: usize,
         mut check: impl FnMut(&[u8]) -> Result<(), Problem>,
     ) -> Result<Bytes, Problem> {
@@ -147,7 +80,7 @@ impl Front {
             if body.is_end_stream() && first.len() <= limit {
                 return check(&first).map(|()| first);
             }
-            let mut arriving = Arriving { front: self, bytes: 0 };
+            let mut arriving = Arriving { reader: self, bytes: 0 };
             let mut whole = Vec::new();
             let mut part = first;
             loop {
@@ -183,7 +116,7 @@ const fn capacity_for(len: usize, announced: usize) -> usize {
 }
 
 /// Reads the next part of a body.
-async fn next_data(body: &mut RequestBody) -> Result<Option<Bytes>, Problem> {
+async fn next_data(body: &mut (impl Body<Data = Bytes> + Unpin)) -> Result<Option<Bytes>, Problem> {
     while let Some(frame) = body.frame().await {
         let Ok(frame) = frame else {
             return Err(Problem::bad_request("bad_request", "the body broke off"));
@@ -195,35 +128,17 @@ async fn next_data(body: &mut RequestBody) -> Result<Option<Bytes>, Problem> {
     Ok(None)
 }
 
-/// A running request.
-pub(crate) struct Running<'a>(&'a Front);
-
-impl<'a> Running<'a> {
-    pub(crate) fn enter(front: &'a Front) -> Self {
-        front.requests.running.fetch_add(1, Ordering::AcqRel);
-        Self(front)
-    }
-}
-
-impl Drop for Running<'_> {
-    fn drop(&mut self) {
-        if self.0.requests.running.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.0.all_done.notify_waiters();
-        }
-    }
-}
-
 /// The bytes of an incomplete body, released when dropped.
 struct Arriving<'a> {
-    front: &'a Front,
+    reader: &'a BodyReader,
     bytes: usize,
 }
 
 impl Arriving<'_> {
     fn grow(&mut self, bytes: usize) -> Result<(), Problem> {
         self.bytes += bytes;
-        let limit = self.front.arriving_bytes_max;
-        if self.front.arriving_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > limit {
+        let limit = self.reader.arriving_bytes_max;
+        if self.reader.arriving_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > limit {
             let detail = format!(
                 "the requests that are arriving have more than {} MiB; nothing was done",
                 limit >> 20
@@ -236,13 +151,6 @@ impl Arriving<'_> {
 
 impl Drop for Arriving<'_> {
     fn drop(&mut self) {
-        self.front.arriving_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.reader.arriving_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
-
-/// The limit for bodies that only have a few fields. A larger body is read only after its client is
-/// authenticated.
-pub const SMALL_BODY_BYTES_MAX: usize = 64 * 1024;
-
-/// The front as passed to handlers behind the router.
-pub(crate) type SharedFront = Arc<Front>;

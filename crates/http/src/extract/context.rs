@@ -7,7 +7,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
-use http::{Extensions, HeaderMap, HeaderValue, Method, Request};
+use http::{HeaderMap, HeaderName, HeaderValue, request::Parts};
 use mainstay_api::decode_base64;
 use mainstay_kv::{Origin, auth::Secret};
 use mainstay_service::{Identity, Priority, RequestContext};
@@ -29,10 +29,9 @@ pub(crate) fn read(
     client: SocketAddr,
     started: Instant,
     priority: Priority,
-    method: &Method,
-    headers: &HeaderMap,
-    extensions: &Extensions,
+    head: &Parts,
 ) -> Result<RequestContext, Problem> {
+    let Parts { method, headers, extensions, .. } = head;
     let mut timeout_ms = None;
     let mut traceparent = None;
     let mut stale_if_error = None;
@@ -107,14 +106,6 @@ fn credentials_in(value: &HeaderValue) -> Result<Identity, Problem> {
     Ok(Identity::Password { user: user.into(), password })
 }
 
-/// Takes the context from a request that came through the router, where the front has put it.
-pub fn take<B>(request: &mut Request<B>) -> RequestContext {
-    request
-        .extensions_mut()
-        .remove()
-        .expect("the front adds the context to every request of the API")
-}
-
 /// The headers by which a repeated write is recognised.
 #[derive(Default)]
 struct Idempotency<'a> {
@@ -165,23 +156,36 @@ fn once<T>(place: &mut Option<T>, name: &str, value: T) -> Result<(), Problem> {
     }
 }
 
+/// The value of a header that may occur once.
+pub(crate) fn only<'a>(
+    headers: &'a HeaderMap,
+    name: &HeaderName,
+) -> Result<Option<&'a HeaderValue>, Problem> {
+    let mut values = headers.get_all(name).iter();
+    match (values.next(), values.next()) {
+        (_, Some(_second)) => Err(Problem::bad_header(name.as_str(), "is given twice")),
+        (value, None) => Ok(value),
+    }
+}
+
 /// Parses a whole number.
-pub fn number(name: &str, value: &HeaderValue) -> Result<u64, Problem> {
+pub(crate) fn number(name: &str, value: &HeaderValue) -> Result<u64, Problem> {
     let parsed = value.to_str().ok().and_then(|text| text.parse().ok());
     parsed.ok_or_else(|| Problem::bad_header(name, "is not a whole number"))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use http::HeaderName;
+    use http::{Method, Request};
 
-    fn headers(pairs: &[(&'static str, &'static str)]) -> HeaderMap {
-        let mut headers = HeaderMap::new();
+    use super::*;
+
+    fn head(method: &Method, pairs: &[(&'static str, &'static str)]) -> Parts {
+        let mut request = Request::builder().method(method);
         for (name, value) in pairs {
-            headers.append(HeaderName::from_static(name), HeaderValue::from_static(value));
+            request = request.header(*name, *value);
         }
-        headers
+        request.body(()).expect("is a request").into_parts().0
     }
 
     fn read_as(
@@ -189,8 +193,7 @@ mod tests {
         pairs: &[(&'static str, &'static str)],
     ) -> Result<RequestContext, Problem> {
         let client = SocketAddr::from(([127, 0, 0, 1], 40_000));
-        let (headers, extensions) = (headers(pairs), Extensions::new());
-        read(client, Instant::now(), Priority::Write, method, &headers, &extensions)
+        read(client, Instant::now(), Priority::Write, &head(method, pairs))
     }
 
     fn origin(pairs: &[(&'static str, &'static str)]) -> Result<Origin, Problem> {
@@ -275,9 +278,7 @@ mod tests {
     fn the_deadline_counts_from_the_arrival_of_the_request() {
         let (client, started) = (SocketAddr::from(([127, 0, 0, 1], 40_000)), Instant::now());
         for (pairs, wanted_ms) in [(&[][..], 5_000), (&[("mainstay-timeout-ms", "70")], 70)] {
-            let (headers, extensions) = (headers(pairs), Extensions::new());
-            let context =
-                read(client, started, Priority::Read, &Method::GET, &headers, &extensions);
+            let context = read(client, started, Priority::Read, &head(&Method::GET, pairs));
             let deadline = context.expect("reads").deadline;
             assert_eq!(deadline, started + Duration::from_millis(wanted_ms));
         }

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write};
 
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 
 use crate::problem::Problem;
 
@@ -10,21 +10,10 @@ use crate::problem::Problem;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Parses the JSON of a request; an empty body is an empty object.
-pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
     let body = if body.is_empty() { b"{}" } else { body };
-    let parsed = serde_json::from_slice(body).map_err(|error| {
-        // serde_json appends the position to its message; ours starts with it.
-        let mut text = Excerpt::default();
-        let _is_cut = write!(text, "{error}");
-        let Excerpt(text) = text;
-        let place = format!(" at line {} column {}", error.line(), error.column());
-        let why = in_words(text.strip_suffix(&place).unwrap_or(&text));
-        Problem::bad_request(
-            "malformed_json",
-            format!("the JSON is wrong at line {}, column {}: {why}", error.line(), error.column()),
-        )
-    })?;
+    let parsed = serde_json::from_slice(body).map_err(|error| malformed::<T>(error, body))?;
     // serde also accepts a list with the values of the fields, which is never intended.
     if body.trim_ascii_start().starts_with(b"[") {
         let detail = "the JSON is wrong at line 1, column 1: a list, expected an object";
@@ -33,13 +22,40 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     Ok(parsed)
 }
 
+/// The problem for an error in `body`, with its position and field.
+fn malformed<T: DeserializeOwned>(error: serde_json::Error, body: &[u8]) -> Problem {
+    // serde_json appends the position to its message; ours starts with it.
+    let (line, column, text) = (error.line(), error.column(), Excerpt::of(error));
+    let why =
+        in_words(text.strip_suffix(&format!(" at line {line} column {column}")).unwrap_or(&text));
+    let mut detail = format!("the JSON is wrong at line {line}, column {column}: {why}");
+    // Tracking the field allocates, so only a body that is wrong pays for it.
+    let again = &mut serde_json::Deserializer::from_slice(body);
+    if let Err(error) = serde_path_to_error::deserialize::<_, T>(again)
+        && error.inner().is_data()
+        && error.path().iter().len() > 0
+    {
+        // A field whose name was read as an enum is a question mark.
+        detail += &format!(" (at {})", Excerpt::of(error.path()).replace(".?", ""));
+    }
+    Problem::bad_request("malformed_json", detail)
+}
+
 /// The start of a message, which may quote a string of any length from the request.
 #[derive(Default)]
 struct Excerpt(String);
 
+impl Excerpt {
+    fn of(message: impl fmt::Display) -> String {
+        let mut excerpt = Self::default();
+        let _is_cut = write!(excerpt, "{message}");
+        excerpt.0
+    }
+}
+
 impl Write for Excerpt {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        const BYTES_MAX: usize = 1_024;
+        const BYTES_MAX: usize = 512;
         let len = text.floor_char_boundary(BYTES_MAX.saturating_sub(self.0.len()));
         self.0.push_str(&text[..len]);
         if len < text.len() {
@@ -70,18 +86,11 @@ fn in_words(why: &str) -> String {
     words.join(" ")
 }
 
-/// Parses the body of a request without parameters: empty, or an empty object.
-pub fn parse_nothing(body: &[u8]) -> Result<(), Problem> {
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Nothing {}
-    parse(body).map(|Nothing {}| ())
-}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
     use mainstay_api::{As, Base64, Decimal};
+    use serde::Deserialize;
 
     use super::*;
 
@@ -125,7 +134,7 @@ mod tests {
                 "line 1, column 11: invalid value: other text, expected a string of base64",
             ),
             ("{\"revision\": -1}", "line 1, column 15: "),
-            ("{\"revision\": \"x\"}", "expected a whole number that is not negative"),
+            ("{\"revision\": \"x\"}", "as a decimal string (at revision)"),
             ("{\"key\":", "line 1, column 7: EOF while parsing"),
             ("[] x", "line 1, column 4: trailing characters"),
             (" []", "line 1, column 1: a list, expected an object"),

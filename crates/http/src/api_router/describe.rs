@@ -1,0 +1,305 @@
+//! What each extractor and each type of response says about an operation in the OpenAPI document.
+
+use std::{borrow::Cow, collections::BTreeSet};
+
+use axum::{Extension, extract::State, handler::Handler, response::Sse};
+use http::{HeaderMap, HeaderName, Method, StatusCode, Uri};
+use schemars::{JsonSchema, Schema, SchemaGenerator, generate::SchemaSettings, json_schema};
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use super::ApiHandler;
+use crate::{
+    extract::{
+        Context, Json, LargeJson, Nothing, Path, Query,
+        query::{Base64Bytes, Bounded, RawBytes},
+    },
+    problem::Problem,
+    response::{Revision, Text},
+    state::SharedState,
+};
+
+/// The parts of an operation that follow from types.
+pub(crate) struct Description<'a> {
+    pub(crate) is_read: bool,
+    pub(crate) parameters: Vec<Value>,
+    pub(crate) request: Option<Value>,
+    /// The content and the headers of a successful response.
+    pub(crate) content: Value,
+    pub(crate) headers: Map<String, Value>,
+    pub(crate) statuses: BTreeSet<u16>,
+    /// Whether the status 503 comes with the content of a success.
+    pub(crate) is_probe: bool,
+    /// The schemas of all operations.
+    pub(crate) schemas: &'a mut Schemas,
+}
+
+/// The generators of schemas; fields may be optional in requests and present in all responses.
+pub(crate) struct Schemas {
+    pub(crate) requests: SchemaGenerator,
+    pub(crate) responses: SchemaGenerator,
+}
+
+/// An argument or a result of handlers.
+pub(crate) trait Describe {
+    fn describe(_operation: &mut Description<'_>) {}
+}
+
+/// The same for results, where `Json` has another meaning.
+pub(crate) trait DescribeResponse {
+    fn describe(_operation: &mut Description<'_>) {}
+}
+
+macro_rules! api_handler {
+    ($($argument:ident)*) => {
+        impl<F, R, M, $($argument: Describe),*> ApiHandler<(M, $($argument,)*)> for F
+        where
+            F: Handler<(M, $($argument,)*), SharedState> + FnOnce($($argument),*) -> R,
+            R: Future<Output: DescribeResponse>,
+        {
+            fn describe(operation: &mut Description<'_>) {
+                $($argument::describe(operation);)*
+                R::Output::describe(operation);
+            }
+        }
+    };
+}
+
+api_handler!(A);
+api_handler!(A B);
+api_handler!(A B C);
+api_handler!(A B C D);
+api_handler!(A B C D E);
+api_handler!(A B C D E G);
+
+impl<'a> Description<'a> {
+    pub(crate) fn new(method: &Method, schemas: &'a mut Schemas) -> Self {
+        Self {
+            is_read: method.is_safe(),
+            parameters: Vec::new(),
+            request: None,
+            content: Value::Null,
+            headers: Map::new(),
+            statuses: BTreeSet::new(),
+            is_probe: false,
+            schemas,
+        }
+    }
+
+    /// Adds the fields of `T` as parameters in `place`.
+    pub(crate) fn fields<T: JsonSchema>(&mut self, place: &str) {
+        let settings = SchemaSettings::draft2020_12().with(|it| it.inline_subschemas = true);
+        let mut schema = settings.into_generator().into_root_schema_for::<T>();
+        let Some(Value::Object(fields)) = schema.remove("properties") else { return };
+        for (name, field) in fields {
+            let Value::Object(mut schema) = field else { panic!("{name} has no schema") };
+            let description = schema.remove("description");
+            let description = description.as_ref().and_then(Value::as_str);
+            let description = description.unwrap_or_else(|| panic!("{name} has no doc comment"));
+            // A parameter is never null, but left out.
+            schema.retain(|key, value| !value.is_null() && key != "format");
+            if let Some(Value::Array(words)) = schema.get_mut("enum") {
+                words.retain(|word| !word.is_null());
+            }
+            if let Some(kind) = schema["type"].get(0).cloned() {
+                schema["type"] = kind;
+            }
+            self.parameters.push(json!({
+                "name": name,
+                "in": place,
+                "description": description.replace('\n', " "),
+                "required": place == "path",
+                "schema": schema,
+            }));
+        }
+    }
+
+    pub(crate) fn header(&mut self, name: &str, description: &str) {
+        let header = json!({"description": description, "schema": {"type": "string"}});
+        self.headers.insert(name.to_owned(), header);
+    }
+
+    fn json_request<T: JsonSchema + DeserializeOwned>(&mut self) {
+        self.statuses.extend([400, 413]);
+        if T::schema_id() != Nothing::schema_id() {
+            let content = content("application/json", self.schemas.requests.subschema_for::<T>());
+            let required = serde_json::from_str::<T>("{}").is_err();
+            self.request = Some(json!({"required": required, "content": content}));
+        }
+    }
+}
+
+pub(crate) fn content(media_type: &str, schema: impl Into<Value>) -> Value {
+    json!({media_type: {"schema": schema.into()}})
+}
+
+pub(crate) fn binary() -> Value {
+    content("application/octet-stream", json!({"type": "string", "format": "binary"}))
+}
+
+/// The headers of the request context.
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct ContextHeaders {
+    /// How long the node works on the request.
+    #[schemars(rename = "Mainstay-Timeout-Ms")]
+    timeout_ms: Bounded<1, 60_000, 5_000>,
+    /// The W3C trace that the request belongs to.
+    traceparent: String,
+}
+
+/// The headers by which a repeated write is recognised.
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct WriteHeaders {
+    /// A repeated write with the same key takes effect once.
+    #[schemars(rename = "Idempotency-Key", length(min = 1, max = 64))]
+    key: String,
+    /// The session of a numbered write.
+    #[schemars(rename = "Mainstay-Session")]
+    session: u64,
+    /// The number of the write in its session.
+    #[schemars(rename = "Mainstay-Session-Number", range(min = 1))]
+    number: u64,
+    /// The lowest number whose outcome is still awaited; by default the number itself.
+    #[schemars(rename = "Mainstay-Session-Lowest-Awaited")]
+    lowest_awaited: u64,
+}
+
+impl<T> Describe for State<T> {}
+impl<T> Describe for Extension<T> {}
+impl Describe for Method {}
+impl Describe for Uri {}
+impl Describe for HeaderMap {}
+
+impl Describe for Context {
+    fn describe(operation: &mut Description<'_>) {
+        operation.fields::<ContextHeaders>("header");
+        operation.statuses.extend([400, 401, 403, 503, 504]);
+    }
+}
+
+impl<T: JsonSchema> Describe for Path<T> {
+    fn describe(operation: &mut Description<'_>) {
+        operation.fields::<T>("path");
+        operation.statuses.insert(404);
+    }
+}
+
+impl<T: JsonSchema> Describe for Query<T> {
+    fn describe(operation: &mut Description<'_>) {
+        operation.fields::<T>("query");
+        operation.statuses.insert(400);
+    }
+}
+
+impl<T: JsonSchema + DeserializeOwned> Describe for Json<T> {
+    fn describe(operation: &mut Description<'_>) {
+        operation.json_request::<T>();
+    }
+}
+
+impl<T: JsonSchema + DeserializeOwned> Describe for LargeJson<T> {
+    fn describe(operation: &mut Description<'_>) {
+        operation.json_request::<T>();
+    }
+}
+
+impl<T: JsonSchema> DescribeResponse for Json<T> {
+    fn describe(operation: &mut Description<'_>) {
+        let schema = operation.schemas.responses.subschema_for::<T>();
+        operation.content = content("application/json", schema);
+    }
+}
+
+impl DescribeResponse for Text {
+    fn describe(operation: &mut Description<'_>) {
+        operation.content = content("text/plain", json!({"type": "string"}));
+    }
+}
+
+impl DescribeResponse for axum::body::Body {
+    fn describe(operation: &mut Description<'_>) {
+        operation.content = binary();
+    }
+}
+
+impl<S> DescribeResponse for Sse<S> {
+    fn describe(operation: &mut Description<'_>) {
+        operation.content = content("text/event-stream", json!({"type": "string"}));
+    }
+}
+
+impl DescribeResponse for Revision {
+    fn describe(operation: &mut Description<'_>) {
+        operation.statuses.insert(429);
+        if operation.is_read {
+            let meaning = "How old the data of a stale answer may be: a number, or unknown.";
+            operation.header("Mainstay-Staleness-Ms", meaning);
+        } else {
+            operation.fields::<WriteHeaders>("header");
+            operation.statuses.extend([409, 422]);
+            let meaning = "true if this repeats the answer to an earlier request.";
+            operation.header("Mainstay-Repeated", meaning);
+        }
+    }
+}
+
+/// Only probes choose their status.
+impl DescribeResponse for StatusCode {
+    fn describe(operation: &mut Description<'_>) {
+        operation.is_probe = true;
+        operation.statuses.insert(503);
+    }
+}
+
+impl<const N: usize> DescribeResponse for [(HeaderName, &'static str); N] {}
+
+impl<T: DescribeResponse> DescribeResponse for Result<T, Problem> {
+    fn describe(operation: &mut Description<'_>) {
+        T::describe(operation);
+    }
+}
+
+impl<P: DescribeResponse, T: DescribeResponse> DescribeResponse for (P, T) {
+    fn describe(operation: &mut Description<'_>) {
+        P::describe(operation);
+        T::describe(operation);
+    }
+}
+
+impl<P: DescribeResponse, H, T: DescribeResponse> DescribeResponse for (P, H, T) {
+    fn describe(operation: &mut Description<'_>) {
+        <(P, T)>::describe(operation);
+    }
+}
+
+impl JsonSchema for RawBytes {
+    fn schema_name() -> Cow<'static, str> {
+        "RawBytes".into()
+    }
+
+    fn json_schema(_generator: &mut SchemaGenerator) -> Schema {
+        json_schema!({"type": "string"})
+    }
+}
+
+impl JsonSchema for Base64Bytes {
+    fn schema_name() -> Cow<'static, str> {
+        "Base64Bytes".into()
+    }
+
+    fn json_schema(_generator: &mut SchemaGenerator) -> Schema {
+        json_schema!({"type": "string", "contentEncoding": "base64"})
+    }
+}
+
+impl<const MIN: u32, const MAX: u32, const DEFAULT: u32> JsonSchema for Bounded<MIN, MAX, DEFAULT> {
+    fn schema_name() -> Cow<'static, str> {
+        format!("Bounded{MIN}To{MAX}Or{DEFAULT}").into()
+    }
+
+    fn json_schema(_generator: &mut SchemaGenerator) -> Schema {
+        json_schema!({"type": "integer", "minimum": MIN, "maximum": MAX, "default": DEFAULT})
+    }
+}

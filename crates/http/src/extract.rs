@@ -1,0 +1,158 @@
+//! The extractors of handlers. They take the place of axum's, because they are strict and reject
+//! with a [`Problem`] that names the parameter or field.
+
+pub(crate) mod context;
+mod json;
+pub(crate) mod query;
+
+use std::{marker::PhantomData, net::SocketAddr};
+
+use axum::{
+    body::Body,
+    extract::{FromRequest, FromRequestParts, Request, path::ErrorKind, rejection::PathRejection},
+    response::{IntoResponse, Response},
+};
+use http::{header::CONTENT_TYPE, request::Parts};
+use mainstay_service::{
+    Priority, RequestContext,
+    request_limits::{Excess, ListLimits},
+};
+use mainstay_world::Instant;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use crate::{
+    body_reader::SMALL_BODY_BYTES_MAX,
+    json_writer,
+    problem::Problem,
+    response::Revision,
+    state::{AppState, SharedState},
+};
+
+/// The result of a handler.
+pub(crate) type JsonResult<T> = Result<Json<T>, Problem>;
+
+/// The result of a handler that reads or writes the replicated store.
+pub(crate) type StoreResult<T> = Result<(Revision, Json<T>), Problem>;
+
+/// What is known about a request before it is routed; one of its extensions.
+#[derive(Debug, Clone)]
+pub(crate) struct Arrival {
+    pub(crate) client: SocketAddr,
+    pub(crate) started: Instant,
+    /// Whether the node was stopping then.
+    pub(crate) is_stopping: bool,
+}
+
+impl Arrival {
+    pub(crate) fn of(extensions: &http::Extensions) -> &Self {
+        extensions.get().expect("the dispatcher adds it to every request")
+    }
+}
+
+/// The request context. Its priority is that of the route's layer, and urgent without one.
+pub(crate) struct Context(pub(crate) RequestContext);
+
+impl<S: Sync> FromRequestParts<S> for Context {
+    type Rejection = Problem;
+
+    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
+        let Arrival { client, started, .. } = *Arrival::of(&head.extensions);
+        let priority = head.extensions.get().copied().unwrap_or(Priority::Urgent);
+        context::read(client, started, priority, head).map(Self)
+    }
+}
+
+/// The parameters in the path.
+pub(crate) struct Path<T>(pub(crate) T);
+
+impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T> {
+    type Rejection = Problem;
+
+    async fn from_request_parts(head: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let extracted = axum::extract::Path::from_request_parts(head, state).await;
+        extracted.map(|path| Self(path.0)).map_err(|rejection| bad_path(&rejection))
+    }
+}
+
+fn bad_path(rejection: &PathRejection) -> Problem {
+    let kind = match rejection {
+        PathRejection::FailedToDeserializePathParams(failure) => Some(failure.kind()),
+        _ => None,
+    };
+    let detail = match kind {
+        Some(ErrorKind::ParseErrorAtKey { key, value, .. }) => {
+            format!("the {key} in the path is a whole number, not {value:?}")
+        }
+        Some(ErrorKind::InvalidUtf8InPathParam { key }) => {
+            format!("the {key} in the path is not text in UTF-8")
+        }
+        _ => rejection.body_text(),
+    };
+    Problem::bad_request("bad_request", detail)
+}
+
+/// The query parameters; see [`query`].
+pub(crate) struct Query<T>(pub(crate) T);
+
+impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
+    type Rejection = Problem;
+
+    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
+        query::parse(head).map(Self)
+    }
+}
+
+/// A query or an object without any members.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Nothing {}
+
+/// Refuses query parameters.
+pub(crate) type NoQuery = Query<Nothing>;
+
+/// Accepts only an empty body or an empty object.
+pub(crate) type NoBody = Json<Nothing>;
+
+/// A small request body, or a response. The content type of a request is ignored, because `curl -d`
+/// calls everything a form.
+pub(crate) struct Json<T>(pub(crate) T);
+
+impl<T: DeserializeOwned> FromRequest<SharedState> for Json<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &SharedState) -> Result<Self, Problem> {
+        let body = state.port.bodies.read(request.into_body(), SMALL_BODY_BYTES_MAX).await?;
+        json::parse(&body).map(Self)
+    }
+}
+
+impl<T: Serialize> IntoResponse for Json<T> {
+    fn into_response(self) -> Response {
+        ([(CONTENT_TYPE, "application/json")], json_writer::to_bytes(&self.0)).into_response()
+    }
+}
+
+/// A request body that may be large. The handler reads it once the client is authorized.
+pub(crate) struct LargeJson<T>(Body, PhantomData<fn() -> T>);
+
+impl<T, S: Sync> FromRequest<S> for LargeJson<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, _state: &S) -> Result<Self, Problem> {
+        Ok(Self(request.into_body(), PhantomData))
+    }
+}
+
+impl<T: DeserializeOwned> LargeJson<T> {
+    /// Reads the body within the limits for its bytes and its lists. `refusal` makes the error for
+    /// the latter.
+    pub(crate) async fn read(
+        self,
+        state: &AppState,
+        limits: (usize, ListLimits),
+        refusal: fn(Excess) -> Problem,
+    ) -> Result<T, Problem> {
+        json::parse(&state.port.bodies.read_json(self.0, limits, refusal).await?)
+    }
+}

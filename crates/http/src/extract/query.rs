@@ -1,0 +1,296 @@
+//! Deserializes the query of a request into a struct.
+//!
+//! It is not read as a form, because keys are bytes in which `+` is not a space. Unknown and
+//! repeated parameters are refused: ignoring a misspelt one could change the meaning of a request.
+//! Forms and scripts send an unset parameter without a value (`limit=`); that counts as missing
+//! for an `Option` or an enum, and is refused for a plain number.
+
+use std::{borrow::Cow, cell::Cell, fmt};
+
+use bytes::Bytes;
+use http::request::Parts;
+use percent_encoding::percent_decode_str;
+use serde::{
+    Deserialize, Deserializer,
+    de::{self, Error as _, IntoDeserializer, Visitor, value::MapDeserializer},
+};
+
+use crate::problem::Problem;
+
+/// Parses the query of a request.
+pub(crate) fn parse<'de, T: Deserialize<'de>>(head: &'de Parts) -> Result<T, Problem> {
+    let current = Cell::new("");
+    let parts = head.uri.query().unwrap_or_default().split('&').filter(|part| !part.is_empty());
+    let parameters = parts.map(|part| {
+        let (name, value) = part.split_once('=').unwrap_or((part, ""));
+        current.set(name);
+        (name, Value(value))
+    });
+    T::deserialize(MapDeserializer::new(parameters))
+        .map_err(|Invalid(why)| Problem::bad_parameter(current.get(), &why))
+}
+
+/// Decodes percent-encoding; `None` if a `%` is not followed by two hex digits.
+pub(crate) fn percent_decode(raw: &str) -> Option<Vec<u8>> {
+    if !raw.contains('%') {
+        return Some(raw.into());
+    }
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    raw.split('%').skip(1).all(is_escape).then(|| Cow::from(percent_decode_str(raw)).into_owned())
+}
+
+/// Any bytes, percent-encoded; they may be empty.
+#[derive(Debug, Default)]
+pub(crate) struct RawBytes(Option<Bytes>);
+
+impl RawBytes {
+    /// The parameter `name`, or its variant in base64; both together are an error.
+    pub(crate) fn or(self, base64: Base64Bytes, name: &str) -> Result<Option<Bytes>, Problem> {
+        if self.0.is_some() && base64.0.is_some() {
+            let why = format!("and \"{name}_base64\" exclude each other");
+            return Err(Problem::bad_parameter(name, &why));
+        }
+        Ok(self.0.or(base64.0))
+    }
+}
+
+impl<'de> Deserialize<'de> for RawBytes {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Bytes::deserialize(from).map(|bytes| Self(Some(bytes)))
+    }
+}
+
+/// Any bytes in base64; they may be empty.
+#[derive(Debug, Default)]
+pub(crate) struct Base64Bytes(pub(crate) Option<Bytes>);
+
+impl<'de> Deserialize<'de> for Base64Bytes {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let text = Bytes::deserialize(from).ok();
+        let bytes = text.and_then(|text| mainstay_api::decode_base64(&text));
+        Ok(Self(Some(bytes.ok_or_else(|| D::Error::custom("is not base64"))?.into())))
+    }
+}
+
+/// A number within bounds, with a default.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Bounded<const MIN: u32, const MAX: u32, const DEFAULT: u32>(pub(crate) u32);
+
+impl<const MIN: u32, const MAX: u32, const DEFAULT: u32> Default for Bounded<MIN, MAX, DEFAULT> {
+    fn default() -> Self {
+        Self(DEFAULT)
+    }
+}
+
+impl<'de, const MIN: u32, const MAX: u32, const DEFAULT: u32> Deserialize<'de>
+    for Bounded<MIN, MAX, DEFAULT>
+{
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let number = Option::<u64>::deserialize(from)?.map_or(Ok(DEFAULT), u32::try_from);
+        let within = number.ok().filter(|number| (MIN..=MAX).contains(number));
+        within.map(Self).ok_or_else(|| D::Error::custom(format_args!("is {MIN} to {MAX}")))
+    }
+}
+
+/// The required consistency of a read.
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema, serde::Serialize))]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Consistency {
+    #[default]
+    Linearizable,
+    Stale,
+}
+
+impl From<Consistency> for mainstay_service::Consistency {
+    fn from(consistency: Consistency) -> Self {
+        match consistency {
+            Consistency::Linearizable => Self::Linearizable,
+            Consistency::Stale => Self::Stale,
+        }
+    }
+}
+
+/// The query of a read that has no other parameters.
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct ReadQuery {
+    pub(crate) consistency: Consistency,
+}
+
+/// The query of a route that lists the newest entries of a history.
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct NewestQuery {
+    /// How many of the newest entries to list.
+    pub(crate) limit: Bounded<0, 1_000, 20>,
+}
+
+/// What is wrong with a parameter, as the rest of a sentence that begins with its name.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Invalid(String);
+
+impl de::Error for Invalid {
+    fn custom<T: fmt::Display>(why: T) -> Self {
+        Self(why.to_string())
+    }
+
+    fn unknown_field(_name: &str, known: &'static [&'static str]) -> Self {
+        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        Self(format!("is not known here; the route takes {known}"))
+    }
+
+    fn duplicate_field(_name: &'static str) -> Self {
+        Self::custom("is given twice")
+    }
+}
+
+/// The value of a parameter, still encoded.
+struct Value<'de>(&'de str);
+
+impl<'de> IntoDeserializer<'de, Invalid> for Value<'de> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+impl<'de> Deserializer<'de> for Value<'de> {
+    type Error = Invalid;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
+        let stray = || Invalid::custom("has a % that is not followed by two hex digits");
+        visitor.visit_byte_buf(percent_decode(self.0).ok_or_else(stray)?)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
+        if self.0.is_empty() { visitor.visit_none() } else { visitor.visit_some(self) }
+    }
+
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
+        match &*self.0.to_ascii_lowercase() {
+            "" | "true" | "1" => visitor.visit_bool(true),
+            "false" | "0" => visitor.visit_bool(false),
+            _ => Err(Invalid::custom("is neither true nor false")),
+        }
+    }
+
+    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
+        if self.0.is_empty() {
+            return Err(Invalid::custom("has no value; give a number, or leave the parameter out"));
+        }
+        visitor.visit_u64(self.0.parse().map_err(|_| Invalid::custom("is not a whole number"))?)
+    }
+
+    /// Ignores case; no value stands for the first variant.
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        words: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Invalid> {
+        let word = words.iter().find(|word| self.0.is_empty() || self.0.eq_ignore_ascii_case(word));
+        let word = word.ok_or_else(|| Invalid(format!("is one of {}", words.join(", "))))?;
+        visitor.visit_enum((*word).into_deserializer())
+    }
+
+    serde::forward_to_deserialize_any! {
+        i8 i16 i32 i64 i128 u8 u16 u32 u128 f32 f64 char str string bytes byte_buf unit unit_struct
+        newtype_struct seq tuple tuple_struct map struct identifier ignored_any
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+    use proptest::{prelude::*, test_runner::RngSeed};
+
+    use super::*;
+
+    #[derive(Debug, Default, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    struct Wanted {
+        revision: Option<u64>,
+        prefix: RawBytes,
+        prefix_base64: Base64Bytes,
+        on: bool,
+        lease: u64,
+        limit: Bounded<1, 10, 5>,
+        consistency: Consistency,
+    }
+
+    fn wanted(query: &str) -> Result<Wanted, Problem> {
+        let request = http::Request::get(format!("/?{query}")).body(()).expect("is a request");
+        parse(&request.into_parts().0)
+    }
+
+    fn prefix(query: &str) -> Result<Option<Bytes>, Problem> {
+        wanted(query).and_then(|wanted| wanted.prefix.or(wanted.prefix_base64, "prefix"))
+    }
+
+    #[test]
+    fn a_plus_stands_for_itself_and_a_stray_percent_is_refused() {
+        assert_eq!(prefix("prefix=a+b%2f%2F"), Ok(Some("a+b//".into())));
+        for raw in ["%", "a%1", "%zz", "%+1", "%1g", "%%41"] {
+            assert_eq!(percent_decode(raw), None, "{raw}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_parameter() {
+        for (query, says) in [
+            ("on&size=3&lease=1", "\"size\" is not known here; the route takes revision, prefix"),
+            ("on=true&on=true", "\"on\" is given twice"),
+            ("revision=seven&on", "\"revision\" is not a whole number"),
+            ("revision=-1", "\"revision\" is not a whole number"),
+            ("lease=", "\"lease\" has no value"),
+            ("limit=0", "\"limit\" is 1 to 10"),
+            ("limit=4294967297", "\"limit\" is 1 to 10"),
+            ("on=yes", "\"on\" is neither true nor false"),
+            ("consistency=fast", "\"consistency\" is one of linearizable, stale"),
+            ("prefix=%4", "\"prefix\" has a % that is not followed by two hex digits"),
+            ("prefix=a&prefix_base64=YQ==", "\"prefix\" and \"prefix_base64\" exclude each other"),
+            ("prefix_base64=%%%", "\"prefix_base64\" is not base64"),
+        ] {
+            let problem = prefix(query).expect_err(query);
+            assert_eq!(problem.code(), "bad_parameter");
+            assert!(problem.detail().contains(says), "{query}: {}", problem.detail());
+        }
+    }
+
+    #[test]
+    fn a_parameter_without_a_value_counts_as_missing_where_that_is_safe() {
+        let unset = wanted("limit=&consistency=&revision=&on&prefix_base64=").expect("parses");
+        assert_eq!((unset.limit.0, unset.revision, unset.on), (5, None, true));
+        assert!(matches!(unset.consistency, Consistency::Linearizable));
+        assert_eq!(unset.prefix_base64.0, Some(Bytes::new()));
+    }
+
+    #[test]
+    fn flags_and_choices_ignore_case_and_flags_accept_1_and_0() {
+        for (value, on) in [("True", true), ("1", true), ("FALSE", false), ("0", false)] {
+            assert_eq!(wanted(&format!("on={value}")).expect("parses").on, on, "{value}");
+        }
+        let stale = wanted("consistency=STALE").expect("parses");
+        assert!(matches!(stale.consistency, Consistency::Stale));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
+        #[test]
+        fn any_bytes_can_be_a_value(bytes: Vec<u8>) {
+            let query = format!("prefix={}", percent_encode(&bytes, NON_ALPHANUMERIC));
+            prop_assert_eq!(prefix(&query), Ok(Some(bytes.into())));
+        }
+
+        #[test]
+        fn any_query_is_parsed_or_refused(query in "(on|limit|prefix|_base64|[&=%+a1]){0,12}") {
+            prop_assert!(wanted(&query).err().is_none_or(|it| it.code() == "bad_parameter"));
+        }
+    }
+}

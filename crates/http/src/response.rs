@@ -1,0 +1,96 @@
+//! Successful responses; `problem` has the others.
+
+use std::convert::Infallible;
+
+use axum::response::{IntoResponse, IntoResponseParts, ResponseParts};
+use bytes::Bytes;
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Response, StatusCode,
+    header::{ALLOW, CONTENT_TYPE},
+};
+use mainstay_service::{Freshness, Read, Written};
+use serde::Serialize;
+
+use crate::{body::Body, json_writer};
+
+const REPEATED: HeaderName = HeaderName::from_static("mainstay-repeated");
+
+/// A response in JSON.
+pub(crate) fn json(headers: HeaderMap, content: &impl Serialize) -> Response<Body> {
+    bytes(headers, "application/json", json_writer::to_bytes(content))
+}
+
+/// A response with a body of the given content type.
+pub(crate) fn bytes(
+    mut headers: HeaderMap,
+    content_type: &'static str,
+    content: Bytes,
+) -> Response<Body> {
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    let mut response = Response::new(Body::full(content));
+    *response.headers_mut() = headers;
+    response
+}
+
+/// A response without a body.
+pub(crate) fn empty(status: StatusCode, headers: HeaderMap) -> Response<Body> {
+    let mut response = Response::new(Body::empty());
+    (*response.status_mut(), *response.headers_mut()) = (status, headers);
+    response
+}
+
+/// The response to `OPTIONS`.
+pub(crate) fn options(mut headers: HeaderMap, allow: HeaderValue) -> Response<Body> {
+    headers.insert(ALLOW, allow);
+    empty(StatusCode::NO_CONTENT, headers)
+}
+
+/// Marks the repeated response to an earlier request.
+pub(crate) fn repeated(mut response: Response<Body>, repeated: bool) -> Response<Body> {
+    if repeated {
+        response.headers_mut().insert(REPEATED, HeaderValue::from_static("true"));
+    }
+    response
+}
+
+/// The state of the store that a response is about, for its common headers. Without it, they
+/// describe the present state.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Revision {
+    pub(crate) revision: u64,
+    pub(crate) freshness: Freshness,
+    /// Whether this repeats the response to an earlier request.
+    pub(crate) repeated: bool,
+}
+
+impl Revision {
+    pub(crate) const fn new(revision: u64, freshness: Freshness) -> Self {
+        Self { revision, freshness, repeated: false }
+    }
+
+    pub(crate) const fn of_read<T>(read: &Read<T>) -> Self {
+        Self::new(read.revision, read.freshness)
+    }
+
+    pub(crate) const fn of_write<T>(written: &Written<T>) -> Self {
+        Self { repeated: written.repeated, ..Self::new(written.revision, Freshness::Linearizable) }
+    }
+}
+
+impl IntoResponseParts for Revision {
+    type Error = Infallible;
+
+    fn into_response_parts(self, mut parts: ResponseParts) -> Result<ResponseParts, Infallible> {
+        parts.extensions_mut().insert(self);
+        Ok(parts)
+    }
+}
+
+/// A response in plain text.
+pub(crate) struct Text(pub(crate) String);
+
+impl IntoResponse for Text {
+    fn into_response(self) -> axum::response::Response {
+        ([(CONTENT_TYPE, "text/plain")], self.0).into_response()
+    }
+}

@@ -1,0 +1,369 @@
+//! The checks behind health and readiness, by our names and etcd's.
+
+use http::StatusCode;
+use mainstay_api::HealthCheck;
+use mainstay_consensus::{ReadOnlyReason, Role, Status};
+use mainstay_monitoring::{archive_status, site_status};
+use mainstay_world::TaskReport;
+
+use crate::{response::Text, state::AppState};
+
+/// The number of checks.
+const CHECK_COUNT: usize = 10;
+
+/// etcd's names of our checks. What etcd reports as corruption is a storage failure here.
+const ETCD_NAMES: [(&str, &str); 5] = [
+    ("serializable_read", "member"),
+    ("linearizable_read", "leader"),
+    ("data_corruption", "storage"),
+    ("NOSPACE", "quota"),
+    ("CORRUPT", "storage"),
+];
+
+/// The result of a check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Check {
+    name: &'static str,
+    ok: bool,
+    detail: String,
+    /// Whether the node is not ready if the check fails.
+    needed_to_be_ready: bool,
+    /// Whether writes fail if the check fails.
+    needed_to_write: bool,
+}
+
+/// The facts that the status of consensus does not have.
+#[derive(Debug, Clone, Default)]
+struct Look {
+    quota_reached: bool,
+    operator: bool,
+    failure: Option<String>,
+    stopping: bool,
+    /// The background tasks that have failed lately.
+    tasks: Option<String>,
+    /// What is wrong with the archive.
+    archive: Option<String>,
+    /// The first alarm of the site.
+    site: Option<String>,
+    site_closed: bool,
+}
+
+/// The health of a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Health {
+    checks: Vec<Check>,
+    /// A check that only probes for etcd request; here, learners serve every call.
+    voter: Check,
+    /// A check that only load balancers in front of two sites request.
+    primary: Check,
+    serves: bool,
+    site_closed: bool,
+}
+
+impl Health {
+    pub(super) fn look(state: &AppState) -> Self {
+        let consensus = state.door.consensus();
+        let (quota_reached, operator) = state.door.store(|store| {
+            let is_held = store.settings().read_only || store.import_source().is_some();
+            (store.space().full, is_held)
+        });
+        let failure = consensus.storage_failure().borrow().clone();
+        Self::judge(
+            &consensus.status(),
+            &Look {
+                quota_reached,
+                operator,
+                failure,
+                stopping: state.is_stopping(),
+                tasks: failing_tasks(&state.reliability.tasks.reports()),
+                archive: state.archiver().and_then(archive_status::trouble),
+                site: state
+                    .sites
+                    .as_ref()
+                    .and_then(|sites| site_status::of(sites).alarms.into_iter().next()),
+                site_closed: !consensus.is_site_open(),
+            },
+        )
+    }
+
+    fn judge(status: &Status, look: &Look) -> Self {
+        let Look { quota_reached, operator, failure, stopping, tasks, archive, site, site_closed } =
+            look;
+        let failed = format!(
+            "the node serves what it has in memory and must be restarted: {}",
+            failure.as_deref().unwrap_or("its storage failed")
+        );
+        let check = |name, ok: bool, detail: &str, needed_to_be_ready, needed_to_write| Check {
+            name,
+            ok,
+            detail: if ok { String::new() } else { detail.to_owned() },
+            needed_to_be_ready,
+            needed_to_write,
+        };
+        let member = status.role != Role::Outsider && status.cluster_id != 0;
+        let trouble = status.trouble.as_deref().unwrap_or("this node is not in a cluster yet");
+        let is = |reason| status.read_only == Some(reason);
+        let quorum = status.leader.is_some() && status.has_quorum;
+        let refuses_for_room = is(ReadOnlyReason::DiskReserve);
+        let checks: [Check; CHECK_COUNT] = [
+            check("member", member, trouble, true, true),
+            check(
+                "leader",
+                quorum,
+                status.trouble.as_deref().unwrap_or("there is no leader with a quorum"),
+                true,
+                true,
+            ),
+            check("storage", !is(ReadOnlyReason::StorageFailed), &failed, true, true),
+            check(
+                "disk",
+                !refuses_for_room && !status.disk_nearly_full,
+                if refuses_for_room {
+                    "the disks of too many nodes are nearly full: delete what is not needed, then \
+                     compact, or make room on them"
+                } else {
+                    "the disk of this node is nearly full: make room on it; writes go on through \
+                     the others"
+                },
+                false,
+                refuses_for_room,
+            ),
+            check(
+                "quota",
+                !quota_reached && !is(ReadOnlyReason::Quota),
+                "the store is at its quota: delete what is not needed, then compact, or raise \
+                 quota_bytes",
+                false,
+                true,
+            ),
+            check(
+                "operator",
+                !operator,
+                "an operator made the cluster read-only, which mainstay read-only off ends, or an \
+                 import is filling it",
+                false,
+                true,
+            ),
+            check("tasks", tasks.is_none(), tasks.as_deref().unwrap_or_default(), false, false),
+            check(
+                "archive",
+                archive.is_none(),
+                archive.as_deref().unwrap_or_default(),
+                false,
+                false,
+            ),
+            check("site", site.is_none(), site.as_deref().unwrap_or_default(), false, false),
+            check("running", !stopping, "this node is shutting down", true, true),
+        ];
+        let voter = status.role != Role::Learner;
+        let voter = check("non_learner", voter, "this node has no vote yet", true, false);
+        let closed = ReadOnlyReason::DisasterRecovery.why();
+        let primary = check("primary", !site_closed && quorum && !stopping, closed, true, true);
+        Self {
+            checks: checks.into(),
+            voter,
+            primary,
+            site_closed: *site_closed,
+            serves: member && !stopping,
+        }
+    }
+
+    /// Removes checks by name; unknown names are ignored.
+    pub(super) fn without<'a>(mut self, names: impl Iterator<Item = &'a str>) -> Self {
+        for name in names {
+            self.checks.retain(|check| !check.is_called(name));
+        }
+        self
+    }
+
+    /// Keeps only the check with this name.
+    pub(super) fn only(mut self, name: &str) -> Option<Self> {
+        self.checks.extend([self.voter.clone(), self.primary.clone()]);
+        self.checks.retain(|check| check.is_called(name));
+        for check in &mut self.checks {
+            check.needed_to_be_ready = true;
+        }
+        (!self.checks.is_empty()).then_some(self)
+    }
+
+    /// The failed checks that make the node not ready.
+    fn not_ready(&self) -> impl Iterator<Item = &Check> {
+        self.checks.iter().filter(|check| !check.ok && check.needed_to_be_ready)
+    }
+
+    /// The result of the checks in etcd's format; `name` is that of a single requested check.
+    pub(super) fn readiness(&self, name: Option<&str>, verbose: bool) -> (StatusCode, Text) {
+        let mut text = String::new();
+        for check in self.checks.iter().filter(|check| check.needed_to_be_ready) {
+            let name = name.unwrap_or(check.name);
+            if !check.ok {
+                text.push_str(&format!("[-]{name} failed: {}\n", check.detail));
+            } else if verbose {
+                text.push_str(&format!("[+]{name} ok\n"));
+            }
+        }
+        match self.not_ready().next() {
+            None => (StatusCode::OK, Text(text + "ok\n")),
+            Some(_check) => (StatusCode::SERVICE_UNAVAILABLE, Text(text + "not ready\n")),
+        }
+    }
+
+    fn can_write(&self) -> bool {
+        !self.site_closed && self.checks.iter().all(|check| check.ok || !check.needed_to_write)
+    }
+
+    pub(super) const fn status_code(&self) -> StatusCode {
+        if self.serves { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
+    }
+
+    pub(super) fn report(&self) -> mainstay_api::Health {
+        let status = match (self.serves, self.checks.iter().all(|check| check.ok)) {
+            (false, _) => "unhealthy",
+            (true, false) => "degraded",
+            (true, true) => "healthy",
+        };
+        let failed = self.checks.iter().find(|check| !check.ok);
+        let checks = self.checks.iter().map(|check| HealthCheck {
+            name: check.name.to_owned(),
+            ok: check.ok,
+            detail: check.detail.clone(),
+        });
+        mainstay_api::Health {
+            status: status.to_owned(),
+            health: self.can_write().to_string(),
+            reason: failed.map_or_else(String::new, |check| check.detail.clone()),
+            checks: checks.collect(),
+        }
+    }
+}
+
+/// Names the tasks that are failing, if there are any.
+fn failing_tasks(reports: &[TaskReport]) -> Option<String> {
+    let describe = |report: &TaskReport| {
+        let failure = report.failing?;
+        Some(if failure.is_critical {
+            format!("{failure}, so the node ends")
+        } else {
+            format!("{failure} and is restarted (failures: {})", report.failures)
+        })
+    };
+    let failing: Vec<_> = reports.iter().filter_map(describe).collect();
+    (!failing.is_empty()).then(|| format!("{}; the log has the cause", failing.join("; ")))
+}
+
+impl Check {
+    /// Whether this is its name, or etcd's name of it.
+    fn is_called(&self, name: &str) -> bool {
+        self.name == name || ETCD_NAMES.contains(&(name, self.name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    fn status() -> Status {
+        Status {
+            cluster_id: 1,
+            epoch: 1,
+            node_id: 1,
+            role: Role::Leader,
+            term: 2,
+            leader: Some(1),
+            members: Arc::default(),
+            last_log_index: 1,
+            committed_index: 1,
+            applied_index: 1,
+            snapshot_index: 0,
+            failures_tolerated: 1,
+            has_quorum: true,
+            disk_nearly_full: false,
+            read_only: None,
+            leader_changes: 1,
+            trouble: None,
+        }
+    }
+
+    /// (status code, status, health, ready) of a node.
+    fn verdict(
+        status: &Status,
+        quota_reached: bool,
+        stopping: bool,
+    ) -> (u16, String, String, bool) {
+        let look = Look { quota_reached, stopping, ..Look::default() };
+        let health = Health::judge(status, &look);
+        let report = health.report();
+        let ready = health.not_ready().next().is_none();
+        (health.status_code().as_u16(), report.status, report.health, ready)
+    }
+
+    fn wanted(code: u16, status: &str, health: &str, ready: bool) -> (u16, String, String, bool) {
+        (code, status.to_owned(), health.to_owned(), ready)
+    }
+
+    #[test]
+    fn a_node_says_what_it_can_serve() {
+        let read_only = |reason| Status { read_only: Some(reason), ..status() };
+        assert_eq!(verdict(&status(), false, false), wanted(200, "healthy", "true", true));
+        assert_eq!(verdict(&status(), true, false), wanted(200, "degraded", "false", true));
+        assert_eq!(
+            verdict(&read_only(ReadOnlyReason::DiskReserve), false, false),
+            wanted(200, "degraded", "false", true)
+        );
+        let short_of_room = Status { disk_nearly_full: true, ..status() };
+        assert_eq!(verdict(&short_of_room, false, false), wanted(200, "degraded", "true", true));
+        let alone = Status { has_quorum: false, ..status() };
+        assert_eq!(verdict(&alone, false, false), wanted(200, "degraded", "false", false));
+        assert_eq!(
+            verdict(&read_only(ReadOnlyReason::StorageFailed), false, false),
+            wanted(200, "degraded", "false", false)
+        );
+        let leaderless = Status { leader: None, role: Role::Follower, ..status() };
+        assert_eq!(verdict(&leaderless, false, false), wanted(200, "degraded", "false", false));
+        let outsider = Status { cluster_id: 0, role: Role::Outsider, ..leaderless };
+        assert_eq!(verdict(&outsider, false, false), wanted(503, "unhealthy", "false", false));
+        assert_eq!(verdict(&status(), false, true), wanted(503, "unhealthy", "false", false));
+    }
+
+    #[test]
+    fn failed_checks_are_reported() {
+        let status = Status { read_only: Some(ReadOnlyReason::StorageFailed), ..status() };
+        let failure = Some("entry 7 of the log cannot be applied".to_owned());
+        let health = Health::judge(&status, &Look { failure, ..Look::default() });
+        let reason = health.report().reason;
+        assert!(reason.contains("entry 7 of the log"), "{reason}");
+    }
+
+    #[test]
+    fn a_probe_can_leave_checks_out() {
+        let look = Look { quota_reached: true, operator: true, ..Look::default() };
+        let health = Health::judge(&Status { leader: None, ..status() }, &look);
+        assert!(!health.can_write());
+        let health = health.without(["leader", "NOSPACE", "operator", "nothing"].into_iter());
+        assert!(health.can_write() && health.not_ready().next().is_none());
+    }
+
+    #[test]
+    fn one_check_can_be_asked_for_by_our_name_or_etcds() {
+        let learner = Status { leader: None, role: Role::Learner, ..status() };
+        let passes = |name: &str| {
+            let health = Health::judge(&learner, &Look::default()).only(name)?;
+            Some(health.not_ready().next().is_none())
+        };
+        for (name, wanted) in [
+            ("member", Some(true)),
+            ("serializable_read", Some(true)),
+            ("leader", Some(false)),
+            ("linearizable_read", Some(false)),
+            ("data_corruption", Some(true)),
+            ("non_learner", Some(false)),
+            ("nothing", None),
+        ] {
+            assert_eq!(passes(name), wanted, "{name}");
+        }
+        let led = Status { leader: Some(2), ..learner.clone() };
+        let health = Health::judge(&led, &Look::default());
+        assert!(health.not_ready().next().is_none(), "a learner takes traffic");
+    }
+}

@@ -1,0 +1,281 @@
+//! Generates the OpenAPI document from the routes, and tests the committed one against it.
+
+use http::Method;
+use mainstay_api::{Deleted, OPENAPI, Problem, Written};
+use schemars::{JsonSchema, Schema, generate::SchemaSettings, transform::RecursiveTransform};
+use serde_json::{Map, Value, json};
+
+use super::{
+    health::{Document, ProbeQuery},
+    store::watches::LastEventId,
+};
+use crate::{
+    api_router::{
+        Declaration,
+        describe::{Describe, DescribeResponse, Description, Schemas, binary, content},
+    },
+    extract::{Context, Json, Query},
+    fast_path::{self, DeleteQuery, GetQuery, PutQuery},
+    response::Revision,
+};
+
+/// The statuses besides 200, with their names in the document and their meaning.
+const STATUSES: [(u16, &str, &str); 14] = [
+    (304, "NotModified", "The reader knows the present revision of the key"),
+    (400, "BadRequest", "The request can never work as it is"),
+    (401, "Unauthenticated", "The cluster needs a user, or the credentials are not valid"),
+    (403, "Forbidden", "The user lacks a permission"),
+    (404, "Missing", "There is nothing by that name"),
+    (409, "Conflict", "The state does not allow it"),
+    (410, "Gone", "The revision is compacted"),
+    (412, "Failed", "The condition does not hold"),
+    (413, "TooLarge", "The value or body is over the limit"),
+    (422, "Reused", "The idempotency key or number belongs to another request"),
+    (429, "TooMany", "Too much is waiting"),
+    (503, "Unavailable", "Not available right now"),
+    (504, "Late", "Not answered in time"),
+    (504, "Unknown", "The outcome is unknown"),
+];
+
+/// The headers that describe the pair of a raw value.
+const PAIR_HEADERS: [(&str, &str); 5] = [
+    ("ETag", "The mod revision in quotes."),
+    ("Mainstay-Create-Revision", "The revision that created the key."),
+    ("Mainstay-Mod-Revision", "The revision that last wrote the key."),
+    ("Mainstay-Version", "The number of writes since creation."),
+    ("Mainstay-Lease", "The attached lease, 0 for none."),
+];
+
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct KeyPath {
+    /// All bytes after /v1/kv/, percent-decoded, slashes included; empty with key_base64.
+    key: String,
+}
+
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct ReadCondition {
+    /// The known mod revisions, each in quotes, or *; answers 304 if one of them is current.
+    #[schemars(rename = "If-None-Match")]
+    if_none_match: String,
+}
+
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct WriteCondition {
+    /// Only if the key has this mod revision (in quotes), or exists (*).
+    #[schemars(rename = "If-Match")]
+    if_match: String,
+    /// Only if the key does not exist.
+    #[schemars(rename = "If-None-Match", extend("const" = "*"))]
+    if_none_match: String,
+}
+
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct Resumption {
+    /// Resumes after this revision.
+    #[schemars(rename = "Last-Event-ID")]
+    last_event_id: u64,
+}
+
+impl Describe for LastEventId {
+    fn describe(operation: &mut Description<'_>) {
+        operation.fields::<Resumption>("header");
+    }
+}
+
+impl Describe for ProbeQuery {
+    fn describe(operation: &mut Description<'_>) {
+        operation.fields::<Self>("query");
+    }
+}
+
+impl DescribeResponse for Document {
+    fn describe(operation: &mut Description<'_>) {
+        operation.content = content("application/json", reference("schemas", "Document"));
+    }
+}
+
+/// The operations of the fast path, which has no handlers of axum to derive them from.
+fn key_declarations() -> [Declaration; 3] {
+    fn key<Q: JsonSchema, Conditions: JsonSchema>(operation: &mut Description<'_>) {
+        operation.fields::<KeyPath>("path");
+        Query::<Q>::describe(operation);
+        operation.fields::<Conditions>("header");
+        Context::describe(operation);
+        Revision::describe(operation);
+    }
+    let declare = |method, id, summary, statuses, describe: fn(&mut Description<'_>)| Declaration {
+        method,
+        id,
+        summary,
+        statuses,
+        describe,
+    };
+    let get = "Reads a key; its revisions and lease are in the headers";
+    let delete = "Deletes a key; a missing one is no error";
+    [
+        declare(Method::GET, "getKey", get, &[304, 404, 410], |operation| {
+            key::<GetQuery, ReadCondition>(operation);
+            operation.content = binary();
+            for (name, meaning) in PAIR_HEADERS {
+                operation.header(name, meaning);
+            }
+        }),
+        declare(Method::PUT, "putKey", "Writes a key", &[404, 412, 413], |operation| {
+            key::<PutQuery, WriteCondition>(operation);
+            operation.request = Some(json!({"required": true, "content": binary()}));
+            <Json<Written> as DescribeResponse>::describe(operation);
+        }),
+        declare(Method::DELETE, "deleteKey", delete, &[412], |operation| {
+            key::<DeleteQuery, WriteCondition>(operation);
+            <Json<Deleted> as DescribeResponse>::describe(operation);
+        }),
+    ]
+}
+
+fn document() -> Value {
+    let settings = SchemaSettings::draft2020_12()
+        .with(|settings| settings.definitions_path = "/components/schemas".into())
+        .with_transform(RecursiveTransform(for_readers));
+    let mut schemas = Schemas {
+        requests: settings.clone().for_deserialize().into_generator(),
+        responses: settings.for_serialize().into_generator(),
+    };
+    let keys = key_declarations().map(|declaration| (fast_path::PATH.to_owned(), declaration));
+    let (mut paths, mut shared) = (json!({}), Map::new());
+    for (path, declared) in super::routes(axum::Router::new()).declarations.iter().chain(&keys) {
+        let mut operation = operation(declared, tag(path), &mut schemas);
+        for parameter in operation["parameters"].as_array_mut().expect("is a list") {
+            share(parameter, &mut shared);
+        }
+        paths[path][declared.method.as_str().to_lowercase()] = operation;
+    }
+    json!({
+        "openapi": "3.1.0",
+        "info": {
+            "title": "Mainstay",
+            "version": "1",
+            "description": "The native HTTP API of a Mainstay node. Any node answers any request. \
+                Unknown query parameters and JSON fields are refused. Every answer has the headers \
+                Mainstay-Cluster-Id, Mainstay-Member-Id, Mainstay-Epoch, Mainstay-Revision and \
+                Mainstay-Term.",
+        },
+        "servers": [{"url": "http://127.0.0.1:2379"}],
+        "paths": paths,
+        "components": {
+            "schemas": definitions(schemas),
+            "parameters": shared,
+            "responses": STATUSES.iter().map(response).collect::<Map<_, _>>(),
+        },
+    })
+}
+
+/// Replaces a parameter that many operations have by a reference to its one definition.
+fn share(parameter: &mut Value, shared: &mut Map<String, Value>) {
+    let name = parameter["name"].as_str().expect("is text").to_owned();
+    let is_shared = ["consistency", "traceparent", "Idempotency-Key"].contains(&name.as_str());
+    if is_shared || name.starts_with("Mainstay-") {
+        let definition = std::mem::replace(parameter, reference("parameters", &name));
+        assert_eq!(*shared.entry(name).or_insert_with(|| definition.clone()), definition);
+    }
+}
+
+/// The group of a path: its first segment that names a resource.
+fn tag(path: &str) -> &str {
+    match path.strip_prefix("/v1/").and_then(|path| path.split('/').next()) {
+        Some("kv" | "txn" | "compact") => "keys",
+        Some("watch") => "watches",
+        Some("failure-detector" | "node" | "capacity" | "protection") => "cluster",
+        Some(resource) => resource,
+        None => "health",
+    }
+}
+
+fn operation(declared: &Declaration, tag: &str, schemas: &mut Schemas) -> Value {
+    let mut described = Description::new(&declared.method, schemas);
+    (declared.describe)(&mut described);
+    let Description { is_read, is_probe, parameters, request, content, headers, statuses, .. } =
+        described;
+    let mut responses = json!({"200": {"description": "Success", "content": content}});
+    if !headers.is_empty() {
+        responses["200"]["headers"] = headers.into();
+    }
+    for status in statuses.iter().chain(declared.statuses) {
+        let known = STATUSES.iter().find(|(known, ..)| known == status);
+        responses[status.to_string()] = match status {
+            503 if is_probe => {
+                json!({"description": "Not healthy, or not ready", "content": content})
+            }
+            504 if !is_read => reference("responses", "Unknown"),
+            _ => reference("responses", known.expect("the table has every status").1),
+        };
+    }
+    let mut operation = json!({
+        "operationId": declared.id,
+        "summary": declared.summary,
+        "tags": [tag],
+        "parameters": parameters,
+        "responses": responses,
+    });
+    if let Some(request) = request {
+        operation["requestBody"] = request;
+    }
+    operation
+}
+
+fn response((status, name, description): &(u16, &str, &str)) -> (String, Value) {
+    let mut described = json!({"description": description});
+    if *status >= 400 {
+        described["content"] = content("application/problem+json", reference("schemas", "Problem"));
+    }
+    if [429, 503].contains(status) || *name == "Late" {
+        let seconds = json!({"description": "In seconds.", "schema": {"type": "integer"}});
+        described["headers"] = json!({"Retry-After": seconds});
+    }
+    ((*name).to_owned(), described)
+}
+
+fn reference(part: &str, name: &str) -> Value {
+    json!({"$ref": format!("#/components/{part}/{name}")})
+}
+
+/// The schemas of all requests and responses by name.
+fn definitions(Schemas { mut requests, mut responses }: Schemas) -> Map<String, Value> {
+    responses.subschema_for::<Problem>();
+    let mut schemas = requests.take_definitions(true);
+    for (name, schema) in responses.take_definitions(true) {
+        if let Some(other) = schemas.insert(name.clone(), schema.clone()) {
+            assert_eq!(other, schema, "{name} differs between requests and responses");
+        }
+    }
+    // serde writes the name of this struct as the member `type`, which schemars does not know.
+    let mut problem = schemas.remove("about:blank").expect("it was added");
+    problem["properties"]["type"] = json!({"type": "string", "const": "about:blank"});
+    schemas.insert("Problem".to_owned(), problem);
+    let document = json!({"type": "object", "description": "An OpenAPI document."});
+    schemas.insert("Document".to_owned(), document);
+    schemas
+}
+
+/// Makes a schema from Rust documentation readable for users of other languages.
+fn for_readers(schema: &mut Schema) {
+    schema.remove("default");
+    if let Some(Value::String(text)) = schema.get_mut("description") {
+        *text = text.replace('\n', " ").replace("`None`", "null");
+    }
+}
+
+#[test]
+fn the_committed_document_follows_from_the_routes() {
+    let generated = format!("{:#}\n", document());
+    if let Some(path) = std::env::var_os("OPENAPI_OUTPUT") {
+        return std::fs::write(path, generated).expect("the document can be written");
+    }
+    assert!(
+        generated == OPENAPI,
+        "the API has changed: run scripts/generate-openapi.sh and commit crates/api/openapi.json"
+    );
+}

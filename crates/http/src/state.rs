@@ -1,0 +1,131 @@
+//! The parts of a running node, as its routes and its background tasks see them.
+
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicBool, Ordering},
+};
+
+use mainstay_consensus::Consensus;
+use mainstay_disaster_recovery::{Archiver, Sites};
+use mainstay_etcd::EtcdApi;
+use mainstay_monitoring::{Metrics, Observed, Reliability, Requests};
+use mainstay_service::Door;
+use tokio::sync::Notify;
+
+use crate::{body_reader::BodyReader, response_headers::ResponseHeaders, site_drain::SiteDrain};
+
+/// The state that all routes share.
+pub struct AppState {
+    /// The store.
+    pub door: Door,
+    /// The etcd API.
+    pub etcd: EtcdApi,
+    /// The counters of requests.
+    pub requests: Arc<Requests>,
+    /// The metrics.
+    pub metrics: Metrics,
+    /// Whether the metrics are served without a user.
+    pub are_metrics_public: bool,
+    /// The budgets, alerts and dependencies.
+    pub reliability: Arc<Reliability>,
+    /// The site and its archive, if this node has one.
+    pub sites: Option<Sites>,
+    /// How the archive is reached, if this node has one.
+    pub archive: Option<ArchiveAccess>,
+    /// What only the client port needs.
+    pub port: PortState,
+}
+
+/// The state as axum passes it to handlers.
+pub(crate) type SharedState = Arc<AppState>;
+
+/// What another process needs to know to read the archive of a node.
+pub struct ArchiveAccess {
+    /// The URL, without credentials.
+    pub url: String,
+    /// The names of the keys that encrypt it.
+    pub key_names: Vec<String>,
+}
+
+/// The state of the client port.
+pub struct PortState {
+    pub(crate) headers: ResponseHeaders,
+    pub(crate) bodies: BodyReader,
+    pub(crate) site_drain: SiteDrain,
+    /// Held from reading the limits to replacing them, so that no concurrent change is lost.
+    pub(crate) changing_protection: Mutex<()>,
+    all_done: Notify,
+    stopping: AtomicBool,
+}
+
+impl PortState {
+    /// The state before the first request.
+    #[must_use]
+    pub fn new(consensus: Consensus) -> Self {
+        Self {
+            headers: ResponseHeaders::new(consensus),
+            bodies: BodyReader::new(),
+            site_drain: SiteDrain::default(),
+            changing_protection: Mutex::new(()),
+            all_done: Notify::new(),
+            stopping: AtomicBool::new(false),
+        }
+    }
+}
+
+impl AppState {
+    /// The parts that the monitor reads.
+    pub fn observed(&self) -> Observed<'_> {
+        let Self { reliability, door, requests, etcd, sites, .. } = self;
+        Observed { reliability, door, requests, etcd, sites: sites.as_ref() }
+    }
+
+    pub(crate) fn archiver(&self) -> Option<&Archiver> {
+        self.sites.as_ref().map(Sites::archiver)
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.port.stopping.load(Ordering::Acquire)
+    }
+
+    /// Refuses new requests from now on and ends watches; the node is no longer ready.
+    pub(crate) fn refuse_work(&self) {
+        self.port.stopping.store(true, Ordering::Release);
+        self.etcd.stop();
+        self.door.close_watches();
+    }
+
+    /// Waits until no request is running.
+    pub(crate) async fn finished(&self) {
+        loop {
+            let done = self.port.all_done.notified();
+            if self.running() == 0 {
+                return;
+            }
+            done.await;
+        }
+    }
+
+    /// The number of running requests.
+    pub(crate) fn running(&self) -> usize {
+        self.requests.running.load(Ordering::Acquire)
+    }
+}
+
+/// Counts a request as running until it is dropped.
+pub(crate) struct Running<'a>(&'a AppState);
+
+impl<'a> Running<'a> {
+    pub(crate) fn enter(state: &'a AppState) -> Self {
+        state.requests.running.fetch_add(1, Ordering::AcqRel);
+        Self(state)
+    }
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        if self.0.requests.running.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.0.port.all_done.notify_waiters();
+        }
+    }
+}
