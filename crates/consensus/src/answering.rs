@@ -26,27 +26,27 @@ impl Running {
     pub(crate) async fn answer(&self, peer: u64, call: Call) -> Answer {
         match call {
             Call::Append(request) => {
-                let from = request.vote;
-                match self.raft.append_entries(request).await {
+                let from = request.vote.into();
+                match self.raft.append_entries(request.into()).await {
                     Ok(response) => {
                         self.note_append(peer, &from);
-                        Answer::Append(response)
+                        Answer::Append(response.into())
                     }
                     Err(error) => Answer::Refused(with_causes(&error)),
                 }
             }
-            Call::Vote(request) => match self.raft.vote(request).await {
-                Ok(response) => Answer::Vote(response),
+            Call::Vote(request) => match self.raft.vote(request.into()).await {
+                Ok(response) => Answer::Vote(response.into()),
                 Err(error) => Answer::Refused(with_causes(&error)),
             },
-            Call::PreVote(request) => match self.raft.pre_vote(request).await {
-                Ok(response) => Answer::Vote(response),
+            Call::PreVote(request) => match self.raft.pre_vote(request.into()).await {
+                Ok(response) => Answer::Vote(response.into()),
                 Err(error) => Answer::Refused(with_causes(&error)),
             },
             Call::TransferLeader(request, cause) => {
-                self.elections.announce(request.from_leader().leader_id.term, cause);
-                match self.raft.handle_transfer_leader(request).await {
-                    Ok(response) => Answer::TransferLeader(response),
+                self.elections.announce(request.from.term, cause);
+                match self.raft.handle_transfer_leader(request.into()).await {
+                    Ok(response) => Answer::TransferLeader(response.map_err(Into::into)),
                     Err(error) => Answer::Refused(with_causes(&error)),
                 }
             }

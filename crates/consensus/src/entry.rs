@@ -14,10 +14,10 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use mainstay_storage::{LogEntry, LogPosition};
-use openraft::{Membership, entry::RaftEntry};
+use openraft::entry::RaftEntry;
 
 use crate::{
-    status::MemberRecord,
+    layout::Membership,
     type_config::{EncodedEnvelope, Entry, EntryPayload, log_id},
 };
 
@@ -38,7 +38,7 @@ pub(crate) fn stored_entry(entry: Entry) -> io::Result<LogEntry> {
     let payload = match entry.payload {
         EntryPayload::Blank => Bytes::new(),
         EntryPayload::Normal(envelope) => envelope.0,
-        EntryPayload::Membership(membership) => membership_bytes(&membership)?,
+        EntryPayload::Membership(membership) => membership_bytes(&Membership(membership))?,
     };
     Ok(LogEntry { index: entry.log_id.index, term: *entry.log_id.leader_id, payload })
 }
@@ -53,7 +53,7 @@ pub(crate) fn entry_of(stored: LogEntry) -> io::Result<Entry> {
     let payload = if stored.payload.is_empty() {
         EntryPayload::Blank
     } else if let Some(membership) = stored.payload.strip_prefix(&MEMBERSHIP_TAG) {
-        let membership: Membership<u64, MemberRecord> =
+        let Membership(membership) =
             mainstay_codec::decode(membership, MEMBERSHIP_BYTES_MAX).map_err(io::Error::other)?;
         EntryPayload::Membership(membership)
     } else {
@@ -63,7 +63,7 @@ pub(crate) fn entry_of(stored: LogEntry) -> io::Result<Entry> {
     Ok(Entry::new(log_id(position), payload))
 }
 
-fn membership_bytes(membership: &Membership<u64, MemberRecord>) -> io::Result<Bytes> {
+fn membership_bytes(membership: &Membership) -> io::Result<Bytes> {
     let mut bytes = MEMBERSHIP_TAG.to_vec();
     mainstay_codec::encode_into(membership, &mut bytes).map_err(io::Error::other)?;
     Ok(BytesMut::from(&bytes[..]).freeze())

@@ -32,6 +32,7 @@ mod core;
 mod durations;
 mod entry;
 mod error;
+mod layout;
 mod leader;
 mod leadership;
 mod leaving;

@@ -152,7 +152,7 @@ fn sole_member(last: LogPosition, node_id: u64, member: MemberRecord) -> Snapsho
     let last = log_id(last);
     let membership = StoredMembership::new(Some(last), membership);
     // Ids of the old cluster mean nothing in the new one.
-    SnapshotMark::new(Some(last), membership, BTreeSet::new())
+    SnapshotMark::new(Some(last), &membership, BTreeSet::new())
 }
 
 async fn write_snapshot(

@@ -301,7 +301,7 @@ async fn serve_snapshot(
             };
             let installing = running.raft.install_full_snapshot(arrived.vote, snapshot);
             match snapshot_stream::working(&mut writer, installing).await? {
-                Ok(response) => SnapshotAnswer::Done(response),
+                Ok(response) => SnapshotAnswer::Done(response.vote.into()),
                 Err(error) => SnapshotAnswer::Failed(with_causes(&error)),
             }
         }

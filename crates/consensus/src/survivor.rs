@@ -25,7 +25,7 @@ use crate::{
     quorum::has_quorum,
     state_machine::{SnapshotMark, restore},
     status::MemberRecord,
-    type_config::{EntryPayload, StoredMembership, position},
+    type_config::{EntryPayload, StoredMembership},
     versions::{UnknownRules, Versions},
 };
 
@@ -125,8 +125,8 @@ impl Survivor {
                 survivor.store = restore(reader, Versions::default())
                     .await
                     .map_err(SurvivorError::SnapshotContent)?;
-                survivor.note_membership(&mark.membership);
-                applied = mark.last.as_ref().map(position);
+                survivor.note_membership(&mark.membership());
+                applied = mark.last_position();
             }
             let mut next = match applied {
                 Some(applied) => applied.index + 1,

@@ -44,6 +44,7 @@ pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
 pub(crate) type EntryPayload = openraft::impls::EntryPayload<EncodedEnvelope, u64, MemberRecord>;
 pub(crate) type Entry =
     openraft::impls::Entry<openraft::alias::CommittedLeaderIdOf<TypeConfig>, EntryPayload>;
+pub(crate) type Membership = openraft::Membership<u64, MemberRecord>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type RpcError = openraft::errors::RPCError<TypeConfig>;

@@ -312,6 +312,7 @@ fn judge_formats(ours: &Introduction, theirs: &Hello) -> Result<(), HandshakeRef
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peer::message::tests::assert_golden;
 
     fn introduction(cluster_id: u64, node_id: u64) -> Introduction {
         Introduction {
@@ -429,6 +430,18 @@ mod tests {
         for stranger in [&b"GET / HTTP/1.1"[..], &header(ours)[..7], &[0; 64], &header(ours)[..]] {
             let read = read::<Hello>(ours, stranger);
             assert!(matches!(read, Err(HandshakeError::Stranger)), "{read:?}");
+        }
+    }
+
+    #[test]
+    fn a_handshake_and_its_response_have_golden_bytes() {
+        let hello = introduction(7, 4).hello(ConnectionKind::Snapshot);
+        let hello = Hello { protocols: (0, 0), formats: (2, 3), ..hello };
+        let golden = [7, 1, 4, 4, 1, b'n', 50, 150, 251, 44, 1, 2, 3, 0, 2];
+        assert_golden(&hello, &golden);
+        for (verdict, end) in [(Ok(3), [0, 3]), (Err(HandshakeRefusal::Removed), [1, 6])] {
+            let response = HelloAnswer { hello: hello.clone(), verdict };
+            assert_golden(&response, &[&golden[..], &end].concat());
         }
     }
 

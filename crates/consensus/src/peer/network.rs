@@ -29,7 +29,7 @@ use crate::{
         handshake::ConnectionKind,
         link::{Link, Links},
         log_stream::{self, LogConnection, LogStreamError, Terms},
-        message::{Answer, Call, ElectionCause},
+        message::{self, Answer, AppendResponse, Call, ElectionCause},
         snapshot_stream::{self, SendError},
     },
     sabotage,
@@ -117,12 +117,12 @@ impl PeerNetwork {
 
     async fn request_vote(
         &self,
-        call: fn(VoteRequest<TypeConfig>) -> Call,
+        call: fn(message::VoteRequest) -> Call,
         rpc: VoteRequest<TypeConfig>,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let response = match self.call(call(rpc.clone()), option).await {
-            Ok(Answer::Vote(response)) => Ok(response),
+        let response = match self.call(call(rpc.clone().into()), option).await {
+            Ok(Answer::Vote(response)) => Ok(response.into()),
             Ok(_) => Err(out_of_turn()),
             Err(error) => Err(error),
         };
@@ -139,12 +139,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
         let (term, number) = (rpc.vote.leader_id.term, self.links.contact.draw());
-        match self.call(Call::Append(rpc), &option).await? {
+        match self.call(Call::Append(rpc.into()), &option).await? {
             Answer::Append(response) => {
-                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                if !matches!(response, AppendResponse::HigherVote(_)) {
                     self.links.contact.answered(self.link.node_id, term, number);
                 }
-                Ok(response)
+                Ok(response.into())
             }
             _ => Err(out_of_turn()),
         }
@@ -238,8 +238,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let cause = *self.cause.lock().unwrap_or_else(PoisonError::into_inner);
         let speaks = self.links.announced().speaks(self.link.node_id, TROUBLES_SINCE);
         let cause = cause.told_to(speaks);
-        match self.call(Call::TransferLeader(request, cause), &option).await? {
-            Answer::TransferLeader(response) => Ok(response),
+        match self.call(Call::TransferLeader(request.into(), cause), &option).await? {
+            Answer::TransferLeader(response) => Ok(response.map_err(Into::into)),
             _ => Err(out_of_turn()),
         }
     }

@@ -16,13 +16,14 @@ use openraft::raft::SnapshotResponse;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    layout,
     peer::{
         channel::Route,
         frame::{Frame, FrameError, FrameReader, FrameWriter},
         message::{SNAPSHOT_ANSWER, SNAPSHOT_BEGIN, SNAPSHOT_CHUNK, SNAPSHOT_END},
     },
     state_machine::SnapshotMark,
-    type_config::{SnapshotMeta, TypeConfig, Vote, position},
+    type_config::{SnapshotMeta, TypeConfig, Vote},
 };
 
 /// Chunks in flight before the sender waits for an answer.
@@ -52,7 +53,7 @@ const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotBegin {
     /// The leader's vote.
-    pub(crate) vote: Vote,
+    pub(crate) vote: layout::Vote,
     /// The last log id in the snapshot.
     pub(crate) mark: SnapshotMark,
 }
@@ -62,8 +63,8 @@ pub(crate) struct SnapshotBegin {
 pub(crate) enum SnapshotAnswer {
     /// Continue.
     Taken,
-    /// The snapshot is installed, or the vote was too old for it.
-    Done(SnapshotResponse<TypeConfig>),
+    /// The snapshot is installed, or the vote was too old for it; with the receiver's vote.
+    Done(layout::Vote),
     /// The snapshot cannot be received now.
     Failed(String),
     /// The receiver is still processing what it got; an answer will follow.
@@ -103,7 +104,7 @@ pub(crate) async fn send(
     let (mut reader, mut writer) =
         route.dial(dial_deadline).await.map_err(SendError::Unreachable)?;
     let mark = SnapshotMark::from_bytes(&file.info().meta)?;
-    push(&mut writer, SNAPSHOT_BEGIN, &SnapshotBegin { vote, mark })?;
+    push(&mut writer, SNAPSHOT_BEGIN, &SnapshotBegin { vote: vote.into(), mark })?;
     flush(&mut writer).await?;
     if let Some(done) = answer(&mut reader).await? {
         return Ok(done);
@@ -154,7 +155,7 @@ async fn answer(
         match mainstay_codec::decode(&frame.body, MESSAGE_BYTES_MAX) {
             Ok(SnapshotAnswer::Working) => {}
             Ok(SnapshotAnswer::Taken) => return Ok(None),
-            Ok(SnapshotAnswer::Done(response)) => return Ok(Some(response)),
+            Ok(SnapshotAnswer::Done(vote)) => return Ok(Some(SnapshotResponse::new(vote.into()))),
             Ok(SnapshotAnswer::Failed(why)) => return Err(SendError::Refused(why)),
             Err(error) => return Err(SendError::Refused(error.to_string())),
         }
@@ -191,7 +192,7 @@ pub(crate) async fn receive(
     storage: &Storage,
     begin: SnapshotBegin,
 ) -> io::Result<Arrived> {
-    let last = begin.mark.last.as_ref().map(position);
+    let last = begin.mark.last_position();
     let mut file = storage.snapshot_writer(last, begin.mark.to_bytes()?).await?;
     let mut restore = StoreRestore::new();
     reply(writer, &SnapshotAnswer::Taken).await?;
@@ -210,7 +211,7 @@ pub(crate) async fn receive(
     working(writer, file.finish()).await??;
     let removed = begin.mark.removed.clone();
     let meta = begin.mark.into_meta();
-    Ok(Arrived { vote: begin.vote, meta, store: Box::new(store), removed })
+    Ok(Arrived { vote: begin.vote.into(), meta, store: Box::new(store), removed })
 }
 
 /// The sender's next frame.
@@ -268,7 +269,10 @@ mod tests {
     use mainstay_world::Stream;
 
     use super::*;
-    use crate::peer::frame::split;
+    use crate::{
+        peer::{frame::split, message::tests::assert_golden},
+        type_config::StoredMembership,
+    };
 
     /// Both ends of a connection that holds so many bytes.
     fn pair(bytes: usize) -> ((FrameReader, FrameWriter), (FrameReader, FrameWriter)) {
@@ -277,7 +281,18 @@ mod tests {
     }
 
     fn done() -> SnapshotAnswer {
-        SnapshotAnswer::Done(SnapshotResponse::new(Vote::new(1, 2)))
+        SnapshotAnswer::Done(Vote::new(1, 2).into())
+    }
+
+    #[test]
+    fn the_opening_and_the_responses_have_golden_bytes() {
+        let mark = SnapshotMark::new(None, &StoredMembership::default(), BTreeSet::from([5]));
+        let begin = SnapshotBegin { vote: Vote::new_committed(3, 7).into(), mark };
+        assert_golden(&begin, &[3, 1, 7, 1, 1, 0, 0, 0, 0, 1, 5]);
+        assert_golden(&SnapshotAnswer::Taken, &[0]);
+        assert_golden(&done(), &[1, 1, 1, 2, 0]);
+        assert_golden(&SnapshotAnswer::Failed("no".to_owned()), &[2, 2, b'n', b'o']);
+        assert_golden(&SnapshotAnswer::Working, &[3]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -134,8 +134,7 @@ impl StateMachine {
                 "this standby is being filled; try again when it is done",
             ));
         }
-        let mark =
-            SnapshotMark::new(self.last_applied, self.membership.clone(), self.store.removed());
+        let mark = SnapshotMark::new(self.last_applied, &self.membership, self.store.removed());
         Ok(SnapshotWork::begin(
             self.store.clone(),
             self.storage.clone(),

@@ -8,15 +8,16 @@ use std::{collections::BTreeSet, io};
 
 use bytes::Bytes;
 use mainstay_kv::{Store, StoreRestore};
-use mainstay_storage::{SnapshotReader, Storage};
+use mainstay_storage::{LogPosition, SnapshotReader, Storage};
 use mainstay_world::Buggify;
 use openraft::RaftSnapshotBuilder;
 use serde::{Deserialize, Serialize};
 use tracing::debug;
 
 use crate::{
+    layout,
     state_machine::{pace::Pace, shared_store::SharedStore},
-    type_config::{LogId, SnapshotMeta, StoredMembership, TypeConfig, position},
+    type_config::{LogId, SnapshotMeta, StoredMembership, TypeConfig},
     versions::Versions,
 };
 
@@ -46,22 +47,40 @@ pub(crate) enum SnapshotData {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotMark {
     /// [`SNAPSHOT_MARK_FORMAT`].
-    pub(crate) format: u16,
+    format: u16,
     /// The last entry in it.
-    pub(crate) last: Option<LogId>,
-    /// The members as of that entry.
-    pub(crate) membership: StoredMembership,
+    last: Option<layout::LogId>,
+    /// The last entry up to there that changed the members.
+    membership_entry: Option<layout::LogId>,
+    /// The members since that entry.
+    membership: layout::Membership,
     /// Nodes that were members once and are not any more.
     pub(crate) removed: BTreeSet<u64>,
 }
 
 impl SnapshotMark {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         last: Option<LogId>,
-        membership: StoredMembership,
+        membership: &StoredMembership,
         removed: BTreeSet<u64>,
     ) -> Self {
-        Self { format: SNAPSHOT_MARK_FORMAT, last, membership, removed }
+        Self {
+            format: SNAPSHOT_MARK_FORMAT,
+            last: last.map(Into::into),
+            membership_entry: membership.log_id().map(Into::into),
+            membership: layout::Membership(membership.membership().clone()),
+            removed,
+        }
+    }
+
+    /// The position of the last entry in the snapshot.
+    pub(crate) fn last_position(&self) -> Option<LogPosition> {
+        self.last.map(|layout::LogId { term, index }| LogPosition { term, index })
+    }
+
+    /// The members as of that entry.
+    pub(crate) fn membership(&self) -> StoredMembership {
+        StoredMembership::new(self.membership_entry.map(Into::into), self.membership.0.clone())
     }
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> io::Result<Self> {
@@ -83,7 +102,7 @@ impl SnapshotMark {
     }
 
     pub(crate) fn into_meta(self) -> SnapshotMeta {
-        SnapshotMeta { last_log_id: self.last, last_membership: self.membership }
+        SnapshotMeta { last_log_id: self.last.map(Into::into), last_membership: self.membership() }
     }
 }
 
@@ -114,7 +133,7 @@ impl SnapshotWork {
     /// # Errors
     /// The error of the disk. Nothing is left behind but a file that the next start removes.
     pub(crate) async fn write(mut self) -> io::Result<u64> {
-        let last = self.mark.last.as_ref().map(position);
+        let last = self.mark.last_position();
         let mut writer = self.storage.snapshot_writer(last, self.mark.to_bytes()?).await?;
         let mut bytes = 0;
         let mut pace = Pace::default();
@@ -206,8 +225,6 @@ pub(crate) async fn restore(mut reader: SnapshotReader, versions: Versions) -> i
 mod tests {
     use std::collections::BTreeMap;
 
-    use mainstay_storage::LogPosition;
-
     use super::*;
     use crate::{status::MemberRecord, type_config::log_id};
 
@@ -222,7 +239,7 @@ mod tests {
         let voters = vec![BTreeSet::from([7])];
         let members = openraft::Membership::new(voters, BTreeMap::from([(7, record)]))
             .expect("every voter has a record");
-        SnapshotMark::new(at(9), StoredMembership::new(at(2), members), BTreeSet::from([5]))
+        SnapshotMark::new(at(9), &StoredMembership::new(at(2), members), BTreeSet::from([5]))
     }
 
     #[test]

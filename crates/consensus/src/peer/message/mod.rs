@@ -12,15 +12,12 @@ mod birth;
 mod election;
 mod hand_over;
 mod members;
+mod raft;
 mod refusal;
 mod secret;
 
 use bytes::Bytes;
 use mainstay_kv::outcome::Applied;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
-};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::{
@@ -28,6 +25,9 @@ pub(crate) use self::{
     autopilot::SilenceReport,
     beat::{Beat, Shortage, Troubles},
     birth::{BirthNotice, BirthState},
+    raft::{
+        AppendRequest, AppendResponse, TransferError, TransferRequest, VoteRequest, VoteResponse,
+    },
     secret::{SecretAnswer, SecretCall},
 };
 pub use self::{
@@ -40,7 +40,6 @@ pub use self::{
 };
 use crate::{
     stages::SpanContext,
-    type_config::TypeConfig,
     versions::{MARKS_SINCE, PROOFS_SINCE, TROUBLES_SINCE},
 };
 
@@ -65,13 +64,13 @@ pub(crate) const SNAPSHOT_ANSWER: u8 = 10;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Call {
     /// A heartbeat, or any append that is not worth a stream.
-    Append(AppendEntriesRequest<TypeConfig>),
+    Append(AppendRequest),
     /// A candidate asks for a vote.
-    Vote(VoteRequest<TypeConfig>),
+    Vote(VoteRequest),
     /// A node asks whether it would get a vote.
-    PreVote(VoteRequest<TypeConfig>),
+    PreVote(VoteRequest),
     /// The leader hands over, and says why.
-    TransferLeader(TransferLeaderRequest<TypeConfig>, ElectionCause),
+    TransferLeader(TransferRequest, ElectionCause),
     /// A heartbeat, with the state of the sender.
     Heartbeat(Beat),
     /// Does the node answer right now?
@@ -132,11 +131,11 @@ impl Call {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Answer {
     /// To [`Call::Append`].
-    Append(AppendEntriesResponse<TypeConfig>),
+    Append(AppendResponse),
     /// To [`Call::Vote`] and [`Call::PreVote`].
-    Vote(VoteResponse<TypeConfig>),
+    Vote(VoteResponse),
     /// To [`Call::TransferLeader`].
-    TransferLeader(TransferLeaderResponse<TypeConfig>),
+    TransferLeader(Result<(), TransferError>),
     /// To [`Call::Heartbeat`], [`Call::TroubledHeartbeat`], [`Call::Ping`] and [`Call::Silences`].
     Pong(Pong),
     /// To [`Call::HandOver`].
@@ -210,70 +209,4 @@ pub(crate) struct Following {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn calls_have_golden_bytes() {
-        let following = Following { term: 7, leader: 2 };
-        let beat = Beat {
-            incarnation: 9,
-            sequence: 1,
-            period_ms: 50,
-            oldest_sync_ms: 0,
-            lag_ms: 0,
-            term: 3,
-            leads: true,
-            last: (3, 8),
-            election: None,
-        };
-        let shortage = Shortage { of_disk: true, refuses: false };
-        let silences = SilenceReport { term: 3, age_ms: 0, members: vec![(2, 90)] };
-        let span = SpanContext { trace_id: [5; 16], span_id: [6; 8] };
-        let marks = Marks { is_urgent: true, traced: vec![(0, span)] };
-        let marked = [&[18, 1, 1, b'a', 1, 1, 0][..], &[5; 16], &[6; 8]].concat();
-        for (call, golden) in [
-            (Call::Heartbeat(beat.clone()), &[4, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0][..]),
-            (Call::Ping, &[5]),
-            (Call::HandOver(Some(2)), &[6, 1, 2]),
-            (Call::BirthQuery, &[7]),
-            (Call::Forward(vec![Bytes::from_static(b"ab")]), &[9, 1, 2, b'a', b'b']),
-            (Call::ForwardMarked(vec![Bytes::from_static(b"a")], marks), &marked),
-            (Call::ReadIndex, &[10]),
-            (Call::Autopilot(5), &[12, 5]),
-            (Call::Silences(silences), &[13, 3, 0, 1, 2, 90]),
-            (Call::ReadIndexFor(following), &[14, 7, 2]),
-            (Call::Confirm(following), &[15, 7, 2]),
-            (Call::Secret(SecretCall::Prepare { term: 7 }), &[17, 0, 7]),
-            (
-                Call::TroubledHeartbeat(beat, Troubles { shortage, unheard: 1 }),
-                &[16, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0, 1, 0, 1],
-            ),
-        ] {
-            assert_eq!(mainstay_codec::encode(&call).expect("encodes"), golden, "{call:?}");
-        }
-    }
-
-    #[test]
-    fn answers_have_golden_bytes() {
-        let pong = Pong {
-            term: 3,
-            leads: false,
-            committed_index: 8,
-            quorum_age_ms: None,
-            oldest_sync_ms: Some(4),
-        };
-        let unapplied = vec![Err(Unapplied::OVERLOADED), Err(Unapplied::Unknown)];
-        for (answer, golden) in [
-            (Answer::Pong(pong), &[3, 3, 0, 8, 0, 1, 4][..]),
-            (Answer::Forwarded(unapplied), &[6, 2, 1, 1, 100, 1, 3]),
-            (Answer::ReadIndex(Some(8)), &[7, 1, 8]),
-            (Answer::Refused("no".to_owned()), &[8, 2, b'n', b'o']),
-            (Answer::Removed, &[11]),
-            (Answer::Confirmed(true), &[12, 1]),
-            (Answer::Secret(SecretAnswer::Taken(true)), &[13, 1, 1]),
-        ] {
-            assert_eq!(mainstay_codec::encode(&answer).expect("encodes"), golden, "{answer:?}");
-        }
-    }
-}
+pub(super) mod tests;

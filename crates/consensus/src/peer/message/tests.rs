@@ -1,0 +1,257 @@
+//! The golden bytes of every call, response and append, as protocols 2 and 3 have them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+    time::Duration,
+};
+
+use mainstay_storage::LogPosition;
+use openraft::{entry::RaftEntry as _, raft};
+use serde::de::DeserializeOwned;
+
+use super::*;
+use crate::{
+    status::MemberRecord,
+    type_config::{
+        EncodedEnvelope, Entry, EntryPayload, LogId, Membership, TypeConfig, Vote, log_id,
+    },
+};
+
+/// The bytes of [`record`]: name, id, peer address, and four empty fields.
+const RECORD: &[u8] = &[1, b'a', 7, 3, b'h', b':', b'1', 0, 0, 0, 0];
+
+fn record() -> MemberRecord {
+    let (name, peer_address) = ("a".to_owned(), "h:1".to_owned());
+    MemberRecord { name, folder_id: 7, peer_address, ..MemberRecord::default() }
+}
+
+fn id(term: u64, index: u64) -> LogId {
+    log_id(LogPosition { term, index })
+}
+
+/// An append with an entry of each kind.
+fn append() -> raft::AppendEntriesRequest<TypeConfig> {
+    let members = Membership::new(vec![BTreeSet::from([7])], BTreeMap::from([(7, record())]));
+    let envelope = EncodedEnvelope(Bytes::from_static(b"ab"));
+    raft::AppendEntriesRequest {
+        vote: Vote::new_committed(3, 7),
+        prev_log_id: Some(id(2, 8)),
+        entries: vec![
+            Entry::new(id(3, 9), EntryPayload::Blank),
+            Entry::new(id(3, 10), EntryPayload::Normal(envelope)),
+            Entry::new(id(3, 11), EntryPayload::Membership(members.expect("is valid"))),
+        ],
+        leader_commit: Some(id(2, 6)),
+    }
+}
+
+/// Asserts that `message` is encoded as `golden`, and decoded from it.
+#[track_caller]
+pub(crate) fn assert_golden<T: Serialize + DeserializeOwned + Debug>(message: &T, golden: &[u8]) {
+    assert_eq!(mainstay_codec::encode(message).expect("encodes"), golden, "{message:?}");
+    let decoded: T = mainstay_codec::decode(golden, 64 * 1024).expect("decodes");
+    assert_eq!(format!("{decoded:?}"), format!("{message:?}"));
+}
+
+/// Converts openraft's `message` to ours, and asserts that the way back loses nothing.
+#[track_caller]
+fn ours<Theirs, Ours>(message: Theirs) -> Ours
+where
+    Theirs: Clone + Debug + From<Ours>,
+    Ours: From<Theirs>,
+{
+    let back = Theirs::from(Ours::from(message.clone()));
+    assert_eq!(format!("{back:?}"), format!("{message:?}"));
+    message.into()
+}
+
+#[test]
+fn the_requests_of_raft_have_golden_bytes() {
+    let heartbeat = raft::AppendEntriesRequest { entries: vec![], prev_log_id: None, ..append() };
+    assert_golden(&Call::Append(ours(heartbeat)), &[0, 3, 1, 7, 1, 0, 0, 1, 2, 6]);
+    let entries =
+        [&[3, 3, 9, 0, 3, 10, 1, 2, b'a', b'b', 3, 11, 2, 1, 1, 7, 1, 7], RECORD].concat();
+    let golden = [&[0, 3, 1, 7, 1, 1, 2, 8], &entries[..], &[1, 2, 6]].concat();
+    assert_golden(&Call::Append(ours(append())), &golden);
+
+    let vote = raft::VoteRequest::new(Vote::new(4, 5), Some(id(3, 9)));
+    assert_golden(&Call::Vote(ours(vote.clone())), &[1, 4, 1, 5, 0, 1, 3, 9, 0]);
+    assert_golden(&Call::PreVote(ours(vote.clone())), &[2, 4, 1, 5, 0, 1, 3, 9, 0]);
+    let after_transfer = raft::VoteRequest { leadership_transfer: true, ..vote };
+    assert_golden(&Call::Vote(ours(after_transfer)), &[1, 4, 1, 5, 0, 1, 3, 9, 1]);
+
+    let transfer = raft::TransferLeaderRequest::new(Vote::new_committed(3, 7), 5, Some(id(3, 9)));
+    let transfer = Call::TransferLeader(ours(transfer), ElectionCause::Shutdown);
+    assert_golden(&transfer, &[3, 3, 1, 7, 1, 5, 1, 3, 9, 8]);
+}
+
+#[test]
+fn the_responses_of_raft_have_golden_bytes() {
+    use raft::{AppendEntriesResponse as Append, TransferLeaderError as Transfer};
+    let (leader, candidate) = (Vote::new_committed(3, 7), Vote::new(4, 5));
+    let granted = raft::VoteResponse::new(candidate, Some(id(3, 9)), true);
+    let refused = raft::VoteResponse::new(leader, None, false);
+    let changed = Transfer::VoteChanged { expected: leader, actual: candidate };
+    let behind = Transfer::LogNotFlushed { expected: Some(id(3, 9)), actual: None };
+    for (answer, golden) in [
+        (Answer::Append(ours(Append::Success)), &[0, 0][..]),
+        (Answer::Append(ours(Append::PartialSuccess(Some(id(3, 9))))), &[0, 1, 1, 3, 9]),
+        (Answer::Append(ours(Append::Conflict)), &[0, 2]),
+        (Answer::Append(ours(Append::HigherVote(candidate))), &[0, 3, 4, 1, 5, 0]),
+        (Answer::Vote(ours(granted)), &[1, 4, 1, 5, 0, 1, 1, 3, 9]),
+        (Answer::Vote(ours(refused)), &[1, 3, 1, 7, 1, 0, 0]),
+        (Answer::TransferLeader(Ok(())), &[2, 0]),
+        (Answer::TransferLeader(Err(ours(changed))), &[2, 1, 0, 3, 1, 7, 1, 4, 1, 5, 0]),
+        (Answer::TransferLeader(Err(ours(behind))), &[2, 1, 1, 1, 3, 9, 0]),
+    ] {
+        assert_golden(&answer, golden);
+    }
+}
+
+/// Little-endian numbers of eight bytes each.
+fn words(numbers: &[u64]) -> Vec<u8> {
+    numbers.iter().flat_map(|number| number.to_le_bytes()).collect()
+}
+
+#[test]
+fn an_append_of_a_log_stream_has_golden_bytes() {
+    let golden = [
+        [&words(&[3, 7])[..], &[1]].concat(),
+        [&[1], &words(&[2, 8])[..], &[1], &words(&[2, 6])].concat(),
+        [&[3, 0, 0, 0], &words(&[9])[..]].concat(),
+        [&words(&[3])[..], &[0, 0, 0, 0]].concat(),
+        [&words(&[3])[..], &[2, 0, 0, 0], b"ab"].concat(),
+        [&words(&[3])[..], &[18, 0, 0, 0, 0xff, 0xff, 1, 1, 7, 1, 7], RECORD].concat(),
+    ]
+    .concat();
+    let mut bytes = Vec::new();
+    put_append(append(), &mut bytes).expect("encodes");
+    assert_eq!(bytes, golden);
+    let decoded = take_append(golden.into()).expect("decodes");
+    assert_eq!(format!("{decoded:?}"), format!("{:?}", append()));
+}
+
+#[test]
+fn the_responses_of_a_log_stream_have_golden_bytes() {
+    use raft::StreamAppendError::{Conflict, HigherVote};
+    for (outcome, golden) in [
+        (Ok(None), [&[0, 0], &words(&[0, 0])[..]].concat()),
+        (Ok(Some(id(3, 9))), [&[0, 1], &words(&[3, 9])[..]].concat()),
+        (Err(Conflict(id(2, 8))), [&[1, 1], &words(&[2, 8])[..]].concat()),
+        (Err(HigherVote(Vote::new(4, 5))), [&[2], &words(&[4, 5])[..], &[0]].concat()),
+    ] {
+        let mut bytes = Vec::new();
+        put_append_outcome(&outcome, &mut bytes);
+        assert_eq!(bytes, golden, "{outcome:?}");
+        assert_eq!(take_append_outcome(golden.into()).expect("decodes"), outcome);
+    }
+}
+
+#[test]
+fn the_messages_that_change_members_have_golden_bytes() {
+    let notice = BirthNotice { cluster_id: 9, epoch: 2, founders: BTreeMap::from([(7, record())]) };
+    assert_golden(&Call::BirthNotice(notice), &[&[8, 9, 2, 1, 7], RECORD].concat());
+    let state = BirthState {
+        node_id: 7,
+        cluster_id: 9,
+        record: record(),
+        list: vec![BootstrapPeer { name: "a".to_owned(), peer_address: "h".to_owned() }],
+        formats: (2, 3),
+        initialised: true,
+    };
+    let golden = [&[5, 7, 9], RECORD, &[1, 1, b'a', 1, b'h', 2, 3, 1]].concat();
+    assert_golden(&Answer::Birth(state), &golden);
+
+    let request = MemberRequest { wish: MemberWish::Remove { id: 7 }, force: true, dry_run: false };
+    assert_golden(&Call::ChangeMembers(request), &[11, 2, 7, 1, 0]);
+    let change = MemberChange {
+        kind: MemberChangeKind::Removed,
+        id: 7,
+        name: "a".to_owned(),
+        replaces: None,
+        dry_run: false,
+        failures_tolerated_before: 2,
+        failures_tolerated_after: 1,
+        cluster_id: 9,
+        epoch: 3,
+        took: Duration::new(1, 5),
+    };
+    let golden = [9, 0, 4, 7, 1, b'a', 0, 0, 4, 2, 9, 3, 1, 5];
+    assert_golden(&Answer::MembersChanged(Box::new(Ok(change))), &golden);
+    assert_golden(&Answer::MembersChanged(Box::new(Err(MembershipError::Busy))), &[9, 1, 3]);
+
+    let (name, why) = ("a".to_owned(), "w".to_owned());
+    let advice = Advice { action: AutopilotAction::Wait, id: 7, name, replaces: None, why };
+    let state =
+        AutopilotState { enabled: true, leader: 2, advice: vec![advice], decisions: vec![] };
+    let golden = [10, 0, 1, 2, 1, 4, 7, 1, b'a', 0, 1, b'w', 0];
+    assert_golden(&Answer::Autopilot(Box::new(Ok(state))), &golden);
+}
+
+#[test]
+fn the_other_calls_have_golden_bytes() {
+    let following = Following { term: 7, leader: 2 };
+    let beat = Beat {
+        incarnation: 9,
+        sequence: 1,
+        period_ms: 50,
+        oldest_sync_ms: 0,
+        lag_ms: 0,
+        term: 3,
+        leads: true,
+        last: (3, 8),
+        election: None,
+    };
+    let shortage = Shortage { of_disk: true, refuses: false };
+    let silences = SilenceReport { term: 3, age_ms: 0, members: vec![(2, 90)] };
+    let span = SpanContext { trace_id: [5; 16], span_id: [6; 8] };
+    let marks = Marks { is_urgent: true, traced: vec![(0, span)] };
+    let marked = [&[18, 1, 1, b'a', 1, 1, 0][..], &[5; 16], &[6; 8]].concat();
+    for (call, golden) in [
+        (Call::Heartbeat(beat.clone()), &[4, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0][..]),
+        (Call::Ping, &[5]),
+        (Call::HandOver(Some(2)), &[6, 1, 2]),
+        (Call::BirthQuery, &[7]),
+        (Call::Forward(vec![Bytes::from_static(b"ab")]), &[9, 1, 2, b'a', b'b']),
+        (Call::ForwardMarked(vec![Bytes::from_static(b"a")], marks), &marked),
+        (Call::ReadIndex, &[10]),
+        (Call::Autopilot(5), &[12, 5]),
+        (Call::Silences(silences), &[13, 3, 0, 1, 2, 90]),
+        (Call::ReadIndexFor(following), &[14, 7, 2]),
+        (Call::Confirm(following), &[15, 7, 2]),
+        (Call::Secret(SecretCall::Prepare { term: 7 }), &[17, 0, 7]),
+        (
+            Call::TroubledHeartbeat(beat, Troubles { shortage, unheard: 1 }),
+            &[16, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0, 1, 0, 1],
+        ),
+    ] {
+        assert_golden(&call, golden);
+    }
+}
+
+#[test]
+fn the_other_responses_have_golden_bytes() {
+    let pong = Pong {
+        term: 3,
+        leads: false,
+        committed_index: 8,
+        quorum_age_ms: None,
+        oldest_sync_ms: Some(4),
+    };
+    let unapplied = vec![Err(Unapplied::OVERLOADED), Err(Unapplied::Unknown)];
+    let hand_over = HandOver { from: 7, wanted: 5, leader: 6, term: 4, took: Duration::new(1, 2) };
+    for (answer, golden) in [
+        (Answer::Pong(pong), &[3, 3, 0, 8, 0, 1, 4][..]),
+        (Answer::HandedOver(Ok(hand_over)), &[4, 0, 7, 5, 6, 4, 1, 2]),
+        (Answer::HandedOver(Err(HandOverError::Lagging { id: 5, behind: 9 })), &[4, 1, 6, 5, 9]),
+        (Answer::Forwarded(unapplied), &[6, 2, 1, 1, 100, 1, 3]),
+        (Answer::ReadIndex(Some(8)), &[7, 1, 8]),
+        (Answer::Refused("no".to_owned()), &[8, 2, b'n', b'o']),
+        (Answer::Removed, &[11]),
+        (Answer::Confirmed(true), &[12, 1]),
+        (Answer::Secret(SecretAnswer::Taken(true)), &[13, 1, 1]),
+    ] {
+        assert_golden(&answer, golden);
+    }
+}
