@@ -1,17 +1,15 @@
 #!/usr/bin/env bash
 # Upgrades a pair of sites from an earlier program, one site after the other, under writes.
 #
-#   scripts/check-upgrade-sites.sh OLD_PROGRAM NEW_PROGRAM [BASE_PORT]
+#   scripts/check-upgrade-sites.sh OLD_PROGRAM [NEW_PROGRAM] [BASE_PORT]
 #
 # The sites switch over and back while they run different versions. In the end the primary is lost,
 # and the standby and the archive must have every acknowledged write, also those of the old program.
 set -euo pipefail
 
-old="$(realpath "${1:?name the earlier program}")" new="$(realpath "${2:?name the new program}")"
-port="${3:-24579}"
-work="$(mktemp -d)"
+# shellcheck source=scripts/upgrading.sh
+source "$(dirname "$0")/upgrading.sh"
 declare -A pids=() offset=([a]=0 [b]=10 [c]=20)
-trap 'kill -9 "${pids[@]}" 2>/dev/null; wait 2>/dev/null; rm -rf "$work"' EXIT
 export MAINSTAY_ENDPOINTS="127.0.0.1:$port,127.0.0.1:$((port + 10))"
 
 start() { # SITE PROGRAM
@@ -22,21 +20,13 @@ start() { # SITE PROGRAM
   if [[ -n ${pids[$1]:-} ]]; then
     kill "${pids[$1]}"
     wait "${pids[$1]}"
+    unset "running[${pids[$1]}]"
   fi
   "$2" serve --name "$1" --site "$1" --data-dir "$work/$1" --client-addr "127.0.0.1:$client" \
     --peer-addr "127.0.0.1:$((client + 1))" --bootstrap "$1=127.0.0.1:$((client + 1))" \
     "${options[@]}" >>"$work/$1.log" 2>&1 &
   pids[$1]=$!
-}
-
-succeeds() { # ARGUMENTS...: of the new program, within half a minute
-  for _ in $(seq 60); do
-    if "$new" "$@" >"$work/said" 2>&1; then return 0; fi
-    sleep 0.5
-  done
-  echo "mainstay $* does not succeed:" >&2
-  cat "$work/said" "$work"/[ab].log >&2
-  return 1
+  running[$!]=1
 }
 
 written=0
@@ -56,7 +46,7 @@ start c "$new"
 write_and_drill "both new"
 
 succeeds dr switchover --dry-run
-kill -9 "${pids[a]}"
+end_process "${pids[a]}" KILL 2>/dev/null
 succeeds put after failover
 [[ $("$new" get key/ --prefix --count-only) == "$written" ]]
 succeeds restore --from "$work/archive" --revision 10 --dry-run
