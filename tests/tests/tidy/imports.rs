@@ -17,6 +17,7 @@ const LAYERS: &[&[&str]] = &[
         "durations",
         "entry",
         "error",
+        "layout",
         "leader",
         "quorum",
         "runtime",
