@@ -52,7 +52,7 @@ fn flags_override_the_environment_which_overrides_the_file() {
     assert_eq!(config.site, "of-file");
 }
 
-/// A file that sets every option of version 0.1.0.
+/// A file that sets every option of version 0.1.0, and some later ones.
 const EVERY_OPTION: &str = r#"
         name = "n1"
         data_dir = "/data"
@@ -201,8 +201,10 @@ fn every_released_option_means_the_same_as_flag_variable_and_key() {
     assert_eq!(flags(&pairs).trimmed(), from_file);
     #[expect(deprecated, reason = "the names that must stay")]
     for name in Options::NAMES {
-        let line = EVERY_OPTION.lines().find(|line| line.contains(&format!(" {name} =")));
-        assert_ne!(file(line.expect(name)).expect(name), Options::default(), "{name} is ignored");
+        assert!(EVERY_OPTION.contains(&format!(" {name} =")), "{name} is missing in this test");
+    }
+    for line in EVERY_OPTION.trim().lines() {
+        assert_ne!(file(line).expect(line), Options::default(), "{line} is ignored");
     }
 }
 
