@@ -2,7 +2,7 @@
 //! revisions, and its leases, users and roles.
 //!
 //! The import has three phases, one after the other. First the whole source is read at one revision
-//! into a file (`etcd`, `spool`). Then the data is checked (`survey`). Then it is written to the
+//! onto disk (`etcd`, `spool`). Then the data is checked (`survey`). Then it is written to the
 //! cluster step by step (`destination`), read back through the same API as the source, and
 //! compared. The effect of each step on the store, and the state after an interrupted import, are
 //! defined by the store: `mainstay_kv::Import`.
@@ -27,7 +27,7 @@ use mainstay_client::{AuthChange, Client, Import, ImportedLease};
 use mainstay_node::restoring::SavedUsers;
 use mainstay_tls::Protocol;
 use report::{Report, Side};
-use spool::{Filling, Fingerprint, Spool};
+use spool::{Fingerprint, Spool};
 use survey::Survey;
 
 use crate::{
@@ -131,16 +131,18 @@ pub(crate) async fn run(
     } else {
         SavedUsers::default()
     };
-    let mut reading = read(&mut source, &destination, &spool_dir, cluster.output).await?;
-    let survey = Survey::of(&mut reading, &destination)?;
+    // From here on a signal must not end the process before the spool is deleted.
+    let mut interruption = Interruption::listen()?;
+    let reading = read(&mut source, &destination, &spool_dir, cluster.output);
+    let reading = interruption.or(reading).await?;
+    let survey = Survey::of(&reading, &destination)?;
     survey.check()?;
     destination.check_revision(survey.first_revision, reading.revision)?;
     let mut report = Report::new(&about, &reading, &users);
     if !arguments.dry_run {
-        destination.wait_for_format(&client).await?;
-        let mut interruption = Interruption::listen()?;
+        interruption.or(destination.wait_for_format(&client)).await?;
         destination.begin(&client, about.cluster_id).await?;
-        let writing = write(&client, &mut destination, &mut reading, &users);
+        let writing = write(&client, &mut destination, &reading, &users);
         let existing = interruption.or(writing).await.context(
             "the import is not complete, and the cluster refuses writes until it is: repeat the \
              command to go on, or give it up with --abandon",
@@ -197,7 +199,7 @@ async fn read_once(
 ) -> anyhow::Result<Reading> {
     let revision = source.revision().await?;
     let bar = bar("read", 0);
-    let mut filling = Filling::new(spool_dir)?;
+    let mut spool = Spool::new(spool_dir)?;
     let mut attached = BTreeSet::new();
     let walked = source.walk(revision, |pair, all| {
         bar.set_length(all);
@@ -205,7 +207,7 @@ async fn read_once(
         if pair.lease != 0 {
             attached.insert(pair.lease);
         }
-        filling.push(&pair).context("write the keys that were read")
+        spool.push(&pair).context("write the keys that were read; see --spool-dir")
     });
     walked.await?;
     bar.finish_and_clear();
@@ -219,7 +221,7 @@ async fn read_once(
     let shortly = ended.iter().map(|id| ImportedLease { id: *id, ttl_ms: shortest });
     Ok(Reading {
         revision,
-        spool: filling.finish()?,
+        spool,
         leases: leases.chain(shortly).collect(),
         ended_leases: ended.len(),
     })
@@ -229,18 +231,17 @@ async fn read_once(
 async fn write(
     client: &Client,
     destination: &mut Destination,
-    reading: &mut Reading,
+    reading: &Reading,
     users: &SavedUsers,
 ) -> anyhow::Result<Vec<String>> {
     if !destination.is_empty() {
-        let bar = bar("compare", reading.spool.by_key().len() as u64);
+        let bar = bar("compare", reading.spool.fingerprint().keys());
         destination.forget_what_changed(client, reading, &bar).await?;
         bar.finish_and_clear();
     }
     destination.write_leases(client, &reading.leases).await?;
-    let places = reading.spool.by_revision();
-    let bar = bar("write", places.len() as u64);
-    destination.write_pairs(client, &mut reading.spool, &places, &bar).await?;
+    let bar = bar("write", reading.spool.fingerprint().keys());
+    destination.write_pairs(client, &reading.spool, &bar).await?;
     bar.finish_and_clear();
     let existing = users::write(destination.etcd(), users).await?;
     destination.end(client, reading.revision).await?;

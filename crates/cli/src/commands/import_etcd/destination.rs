@@ -20,7 +20,7 @@ use mainstay_world::{self as world, Net};
 use super::{
     Reading,
     etcd::{About, Etcd, EtcdError},
-    spool::{Place, Spool},
+    spool::Spool,
     survey::step_bytes,
 };
 use crate::exit::{Refusal, Unavailable};
@@ -173,29 +173,15 @@ impl Destination {
     pub(super) async fn forget_what_changed(
         &mut self,
         client: &Client,
-        reading: &mut Reading,
+        reading: &Reading,
         bar: &ProgressBar,
     ) -> anyhow::Result<()> {
         let revision = self.state.revision;
         let mut changed: Vec<Bytes> = Vec::new();
         let mut same = 0_u64;
-        let places = reading.spool.by_key().to_vec();
-        let mut rest = places.iter();
-        let mut next: Option<KeyValue> = None;
-        let spool = &mut reading.spool;
         let walked = self.etcd.walk(revision, |here, _all| {
-            loop {
-                if next.is_none() {
-                    let Some(place) = rest.next() else { break };
-                    bar.inc(1);
-                    next = Some(spool.read(*place)?);
-                }
-                match &next {
-                    Some(there) if there.key < here.key => next = None,
-                    _ => break,
-                }
-            }
-            if next.as_ref() == Some(&here) {
+            bar.inc(1);
+            if reading.spool.contains(&here)? {
                 same += 1;
             } else {
                 changed.push(here.key);
@@ -203,7 +189,7 @@ impl Destination {
             Ok(())
         });
         walked.await?;
-        let wanted = places.iter().filter(|place| place.mod_revision <= revision).count() as u64;
+        let wanted = reading.spool.count_up_to(revision)?;
         if same != wanted {
             return Err(Refusal(format!(
                 "what an interrupted import left behind is not the beginning of what the source \
@@ -256,18 +242,21 @@ impl Destination {
     pub(super) async fn write_pairs(
         &mut self,
         client: &Client,
-        spool: &mut Spool,
-        places: &[Place],
+        spool: &Spool,
         bar: &ProgressBar,
     ) -> anyhow::Result<()> {
-        let arrived = places.partition_point(|place| place.mod_revision <= self.state.revision);
-        bar.inc(arrived as u64);
+        bar.inc(spool.count_up_to(self.state.revision)?);
         let mut pairs: Vec<KeyValue> = Vec::new();
         let mut bytes = 0;
-        for revision in places[arrived..].chunk_by(|a, b| a.mod_revision == b.mod_revision) {
-            let mut group = Vec::with_capacity(revision.len());
-            for place in revision {
-                group.push(spool.read(*place)?);
+        let mut rest = spool.after(self.state.revision).peekable();
+        while let Some(first) = rest.next().transpose()? {
+            let revision = first.mod_revision;
+            let mut group = vec![first];
+            // An error is taken, too, so that no step has a part of a revision.
+            while let Some(pair) =
+                rest.next_if(|next| !next.as_ref().is_ok_and(|it| it.mod_revision != revision))
+            {
+                group.push(pair?);
             }
             let group_bytes: usize = group.iter().map(step_bytes).sum();
             let is_full = bytes + group_bytes > STEP_BYTES || pairs.len() >= STEP_ROWS;

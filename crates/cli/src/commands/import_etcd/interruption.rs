@@ -25,9 +25,10 @@ impl Interruption {
         work: impl Future<Output = anyhow::Result<T>>,
     ) -> anyhow::Result<T> {
         tokio::select! {
-            done = work => done,
+            biased;
             _ = self.interrupt.recv() => bail!("the command was interrupted"),
             _ = self.terminate.recv() => bail!("the command was interrupted"),
+            done = work => done,
         }
     }
 }

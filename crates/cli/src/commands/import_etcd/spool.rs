@@ -1,51 +1,39 @@
-//! A temporary file with the keys of the source, which are read in key order and written in
+//! Temporary storage for the keys of the source, which are read in key order and written in
 //! revision order.
 //!
-//! The source returns keys in key order, and the destination accepts them only in the order of
-//! their mod revisions. Therefore all keys are first written to an unnamed temporary file, which
-//! the operating system deletes when the process ends; memory holds only two numbers for each key.
-//! Nothing is written to the destination before the whole source was read and checked.
+//! A sled tree keyed by mod revision and key does the sorting. The values are in a file without a
+//! name: sled would copy a large value each time its page changes, and a killed process leaves no
+//! value behind. Nothing is written to the destination before the whole source was read and checked.
 
 use std::{
-    fs::File,
+    fs::{File, Permissions},
     hash::Hasher,
-    io::{self, BufWriter, Read, Seek, SeekFrom, Write},
+    os::unix::fs::{FileExt as _, PermissionsExt as _},
     path::Path,
 };
 
 use anyhow::Context;
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use mainstay_client::KeyValue;
+use tempfile::TempDir;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The size of a record's header: two revisions, version, lease, and the lengths of key and value.
+/// The size of the numbers of a key: two revisions, version, lease, and the lengths of key and value.
 const HEAD_BYTES: usize = 6 * 8;
+
+/// The bytes of pages that sled keeps in memory.
+const CACHE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The overhead that the quota of the store counts for each key.
 pub(super) const KEY_OVERHEAD_BYTES: u64 = 64;
 
-/// A spool file that is being written.
-pub(super) struct Filling {
-    file: BufWriter<File>,
-    end: u64,
-    places: Vec<Place>,
-    fingerprint: Fingerprint,
-}
-
-/// A complete spool file.
+/// The keys that were read. Dropping it deletes them.
 pub(super) struct Spool {
-    file: File,
-    /// In key order.
-    places: Vec<Place>,
+    /// From mod revision and key to the key's numbers and the offset of its value.
+    index: sled::Db,
+    values: File,
     fingerprint: Fingerprint,
-}
-
-/// The position of a key in the file, and its mod revision.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
-    pub(super) mod_revision: u64,
-    /// Ascends in key order.
-    offset: u64,
+    _directory: TempDir,
 }
 
 /// A checksum over a sequence of keys with all their fields, to compare source and destination.
@@ -56,83 +44,73 @@ pub(super) struct Fingerprint {
     bytes: u64,
 }
 
-impl Filling {
-    /// Creates an empty file in `folder`.
-    pub(super) fn new(folder: &Path) -> anyhow::Result<Self> {
-        let file = tempfile::tempfile_in(folder)
-            .with_context(|| format!("make a file in {}", folder.display()))?;
-        Ok(Self {
-            file: BufWriter::with_capacity(1024 * 1024, file),
-            end: 0,
-            places: Vec::new(),
-            fingerprint: Fingerprint::default(),
-        })
+impl Spool {
+    /// Creates an empty spool in `parent`.
+    pub(super) fn new(parent: &Path) -> anyhow::Result<Self> {
+        let create = || -> anyhow::Result<Self> {
+            let directory = tempfile::Builder::new()
+                .prefix("mainstay-import-")
+                .permissions(Permissions::from_mode(0o700))
+                .tempdir_in(parent)?;
+            let config = sled::Config::new().path(directory.path()).temporary(true);
+            Ok(Self {
+                index: config.cache_capacity(CACHE_BYTES).flush_every_ms(None).open()?,
+                values: tempfile::tempfile_in(parent)?,
+                fingerprint: Fingerprint::default(),
+                _directory: directory,
+            })
+        };
+        create().with_context(|| format!("create files in {}; see --spool-dir", parent.display()))
     }
 
-    /// Appends the next key.
-    pub(super) fn push(&mut self, pair: &KeyValue) -> io::Result<()> {
-        self.places.push(Place { mod_revision: pair.mod_revision, offset: self.end });
-        self.file.write_all(&head(pair))?;
-        self.file.write_all(&pair.key)?;
-        self.file.write_all(&pair.value)?;
-        self.end += (HEAD_BYTES + pair.key.len() + pair.value.len()) as u64;
+    /// Adds the next key.
+    pub(super) fn push(&mut self, pair: &KeyValue) -> anyhow::Result<()> {
+        let offset = self.fingerprint.bytes;
+        self.values.write_all_at(&pair.value, offset)?;
+        self.index.insert(index_key(pair), [&head(pair)[..], &offset.to_le_bytes()].concat())?;
         self.fingerprint.add(pair);
         Ok(())
     }
 
-    /// Flushes the file.
-    pub(super) fn finish(self) -> anyhow::Result<Spool> {
-        let file = self.file.into_inner().map_err(io::IntoInnerError::into_error);
-        let file = file.context("write the keys that were read")?;
-        Ok(Spool { file, places: self.places, fingerprint: self.fingerprint })
-    }
-}
-
-impl Spool {
-    /// The checksum over all keys.
+    /// The checksum over all keys, in the order in which they were added.
     pub(super) const fn fingerprint(&self) -> &Fingerprint {
         &self.fingerprint
     }
 
-    /// The positions of all keys, in key order.
-    pub(super) fn by_key(&self) -> &[Place] {
-        &self.places
+    /// The keys that were modified after `revision`, by mod revision and then by key.
+    pub(super) fn after(&self, revision: u64) -> impl Iterator<Item = anyhow::Result<KeyValue>> {
+        self.index.range(revision.saturating_add(1).to_be_bytes()..).map(|entry| {
+            let pair = entry.map_err(Into::into).and_then(|(key, entry)| self.read(&key, &entry));
+            pair.context("read back the keys that were read")
+        })
     }
 
-    /// The positions of all keys in the order of their mod revisions; keys of the same revision are
-    /// in key order.
-    pub(super) fn by_revision(&self) -> Vec<Place> {
-        let mut places = self.places.clone();
-        places.sort_unstable();
-        places
+    /// The number of keys that were last modified at `revision` or before.
+    pub(super) fn count_up_to(&self, revision: u64) -> anyhow::Result<u64> {
+        let mut entries = self.index.range(..revision.saturating_add(1).to_be_bytes());
+        Ok(entries.try_fold(0, |count, entry| entry.map(|_entry| count + 1))?)
     }
 
-    /// Reads a key from the file.
-    pub(super) fn read(&mut self, place: Place) -> anyhow::Result<KeyValue> {
-        let mut read = || -> io::Result<KeyValue> {
-            self.file.seek(SeekFrom::Start(place.offset))?;
-            let mut head = [0; HEAD_BYTES];
-            self.file.read_exact(&mut head)?;
-            let number = |at: usize| {
-                let bytes = head[at * 8..at * 8 + 8].try_into().expect("eight bytes are eight");
-                u64::from_le_bytes(bytes)
-            };
-            let len = |at| usize::try_from(number(at)).map_err(io::Error::other);
-            let mut key = vec![0; len(4)?];
-            self.file.read_exact(&mut key)?;
-            let mut value = vec![0; len(5)?];
-            self.file.read_exact(&mut value)?;
-            Ok(KeyValue {
-                key: Bytes::from(key),
-                value: Bytes::from(value),
-                create_revision: number(0),
-                mod_revision: number(1),
-                version: number(2),
-                lease: number(3),
-            })
-        };
-        read().context("read back the keys that were read")
+    /// Whether the spool has this key, equal in all fields.
+    pub(super) fn contains(&self, pair: &KeyValue) -> anyhow::Result<bool> {
+        let key = index_key(pair);
+        let Some(entry) = self.index.get(&key)? else { return Ok(false) };
+        Ok(self.read(&key, &entry)? == *pair)
     }
+
+    fn read(&self, key: &[u8], mut entry: &[u8]) -> anyhow::Result<KeyValue> {
+        let mut next = || entry.try_get_u64_le();
+        let (create_revision, mod_revision, version, lease) = (next()?, next()?, next()?, next()?);
+        let (_key_len, value_len, offset) = (next()?, next()?, next()?);
+        let mut value = vec![0; usize::try_from(value_len)?];
+        self.values.read_exact_at(&mut value, offset)?;
+        let key = Bytes::copy_from_slice(key.get(8..).context("a key has no revision")?);
+        Ok(KeyValue { key, value: value.into(), create_revision, mod_revision, version, lease })
+    }
+}
+
+fn index_key(pair: &KeyValue) -> Vec<u8> {
+    [&pair.mod_revision.to_be_bytes()[..], &pair.key].concat()
 }
 
 impl Fingerprint {
@@ -194,15 +172,29 @@ mod tests {
 
     #[test]
     fn keys_come_back_by_revision_and_keys_of_one_revision_by_key() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let mut filling = Filling::new(folder.path()).expect("a file");
-        let pairs = [pair("a", 9), pair("b", 4), pair("c", 9), pair("", 3)];
-        pairs.iter().for_each(|pair| filling.push(pair).expect("is written"));
-        let mut spool = filling.finish().expect("is whole");
-        let places = spool.by_revision();
-        let found: Vec<_> = places.iter().map(|at| spool.read(*at).expect("is read")).collect();
-        assert_eq!(found, [pair("", 3), pair("b", 4), pair("a", 9), pair("c", 9)]);
+        let parent = tempfile::tempdir().expect("a directory");
+        let mut spool = Spool::new(parent.path()).expect("is created");
+        for pair in [pair("a", 256), pair("b", 4), pair("c", 256), pair("", 3)] {
+            spool.push(&pair).expect("is written");
+        }
+        let after = |revision| spool.after(revision).map(|it| it.expect("is read"));
+        assert!(after(0).eq([pair("", 3), pair("b", 4), pair("a", 256), pair("c", 256)]));
+        assert!(after(4).eq([pair("a", 256), pair("c", 256)]));
+        assert_eq!([2, 4, 256].map(|it| spool.count_up_to(it).expect("is read")), [0, 2, 4]);
         assert_eq!((spool.fingerprint().keys(), spool.fingerprint().bytes()), (4, 12));
+    }
+
+    #[test]
+    fn a_key_is_found_only_with_all_its_fields_and_nothing_stays_on_disk() {
+        let parent = tempfile::tempdir().expect("a directory");
+        let mut spool = Spool::new(parent.path()).expect("is created");
+        spool.push(&pair("a", 9)).expect("is written");
+        let other_value = KeyValue { value: Bytes::from_static(b"777"), ..pair("a", 9) };
+        let found = [pair("a", 9), pair("a", 8), pair("b", 9), other_value]
+            .map(|pair| spool.contains(&pair).expect("is read"));
+        assert_eq!(found, [true, false, false, false]);
+        drop(spool);
+        assert_eq!(parent.path().read_dir().expect("is listed").count(), 0);
     }
 
     #[test]

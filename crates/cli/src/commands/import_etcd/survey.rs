@@ -1,7 +1,6 @@
 //! Checks the data of the source before anything is written: whether it is within the limits of the
 //! destination.
 
-use anyhow::Context;
 use mainstay_client::KeyValue;
 
 use super::{
@@ -52,28 +51,28 @@ impl Misfits {
 
 impl Survey {
     /// Checks all keys.
-    pub(super) fn of(reading: &mut Reading, destination: &Destination) -> anyhow::Result<Self> {
-        let places = reading.spool.by_revision();
+    pub(super) fn of(reading: &Reading, destination: &Destination) -> anyhow::Result<Self> {
         let mut survey = Self {
-            first_revision: places.first().map(|place| place.mod_revision),
+            first_revision: None,
             limits: destination.limits(),
             bytes: reading.leases.len() as u64 * KEY_OVERHEAD_BYTES,
             oversized: Misfits::default(),
             crowded: Misfits::default(),
         };
         let mut revision = (0, 0_usize);
-        for place in places {
-            let pair = reading.spool.read(place).context("look at what was read")?;
+        for pair in reading.spool.after(0) {
+            let pair = pair?;
+            survey.first_revision.get_or_insert(pair.mod_revision);
             survey.look_at(&pair);
             // A revision must fit into a single step.
             let bytes = step_bytes(&pair);
-            revision = if revision.0 == place.mod_revision {
+            revision = if revision.0 == pair.mod_revision {
                 (revision.0, revision.1 + bytes)
             } else {
-                (place.mod_revision, bytes)
+                (pair.mod_revision, bytes)
             };
             if revision.1 > STEP_BYTES_MAX && revision.1 - bytes <= STEP_BYTES_MAX {
-                survey.crowded.add(|| format!("revision {}", place.mod_revision));
+                survey.crowded.add(|| format!("revision {}", pair.mod_revision));
             }
         }
         Ok(survey)
