@@ -1,15 +1,15 @@
 //! A node on a real disk that can be stalled: SIGUSR1 starts a stall, SIGUSR2 ends it.
 //!
-//! It differs from the shipped program only in its disk, whose syncs wait during a stall. It
-//! accepts `serve` and the options of `mainstay serve`, each with a value. Used by tests and
-//! `scripts/bench-failover.sh`.
+//! It differs from the shipped program only in its disk, whose syncs wait during a stall, and in a
+//! history that is not stored. It accepts `serve` and the options of `mainstay serve`, each with a
+//! value. Used by tests and `scripts/bench-failover.sh`.
 
 use std::{process::ExitCode, sync::Arc};
 
 use anyhow::{Context as _, bail};
 use mainstay_node::{Config, Listeners, Options};
 use mainstay_world::{
-    Buggify, Disk, DiskCall, FileHistory, FolderLock, InterposedDisk, Interposer, Intervention,
+    Buggify, Disk, DiskCall, FolderLock, InterposedDisk, Interposer, Intervention, MemoryHistory,
     RealDisk, RealNet, Scope, World, spawn,
 };
 use tokio::{
@@ -52,7 +52,7 @@ async fn serve(config: Config) -> anyhow::Result<u8> {
         log_disk: disk("log-disk")?,
         snapshot_disk: disk("snapshot-disk")?,
         net: Arc::new(RealNet),
-        history: Arc::new(FileHistory::open(&config.data_dir.join("history"))?),
+        history: Arc::new(MemoryHistory::default()),
         archive: None,
         buggify: Buggify::none(),
     };

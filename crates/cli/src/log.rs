@@ -17,9 +17,10 @@ use crate::{
 };
 
 /// The default levels for libraries, which the option `log` can override: at the level `warn`,
-/// openraft logs every heartbeat to a node that is down, twenty times a second. Panics and the
-/// warning about lost log lines are always enabled.
-const DEFAULTS: &str = "openraft=error,hyper=warn,mainstay_cli::log=warn,mainstay_process=error";
+/// openraft logs every heartbeat to a node that is down, twenty times a second, and sled repeats
+/// each error that the history reports. Panics and the warning about lost log lines are always enabled.
+const DEFAULTS: &str =
+    "openraft=error,hyper=warn,sled=off,mainstay_cli::log=warn,mainstay_process=error";
 
 /// Starts the log with the options of `config`.
 pub(crate) fn start(config: &Config) -> anyhow::Result<()> {

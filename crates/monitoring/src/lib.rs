@@ -1,5 +1,5 @@
 //! How a node observes itself: metrics, error and latency budgets, alerts and their webhooks, traces,
-//! and the circuit breakers of the systems that it calls.
+//! the circuit breakers of the systems that it calls, and the database of its local history.
 //!
 //! Requests only leave counts here. Nothing in this crate needs a quorum or serves a route.
 //!
@@ -8,6 +8,7 @@
 pub mod archive_status;
 mod config;
 mod drill_log;
+mod history;
 mod member_names;
 mod metrics;
 mod outbound;
@@ -22,11 +23,12 @@ use std::time::Duration;
 
 pub use config::ReliabilityConfig;
 pub use drill_log::DrillLog;
+pub use history::SledHistory;
 pub use member_names::MemberNames;
 pub use metrics::{ConnectionCounts, Metrics};
 pub use outbound::{Dependency, HttpUrl, ReceiverError, Switch};
 pub use percent::Percent;
-pub use reliability::{Observed, Reliability, monitor};
+pub use reliability::{Observed, Reliability, monitor, note_last_run};
 pub use requests::{RequestTotals, Requests, RouteCounts};
 pub use traffic::ClientTraffic;
 

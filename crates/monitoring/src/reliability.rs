@@ -25,8 +25,9 @@ use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor};
 use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::EtcdApi;
 use mainstay_service::Door;
-use mainstay_world::{TaskSupervisor, World, task_supervisor, wall_clock_ms};
+use mainstay_world::{History, TaskSupervisor, World, task_supervisor, wall_clock_ms};
 
+pub use self::ledger::note_last_run;
 use self::{
     alerts::Alerts,
     latency::WriteLatency,
@@ -48,6 +49,8 @@ pub struct Reliability {
     config: ReliabilityConfig,
     /// The restore drills.
     pub drills: Arc<DrillLog>,
+    /// The node's local history.
+    pub history: Arc<dyn History>,
     /// The background tasks.
     pub tasks: TaskSupervisor,
     archive: Option<Arc<Dependency>>,
@@ -109,8 +112,18 @@ impl Reliability {
             intervals: Intervals::default(),
         });
         let drills = Arc::new(DrillLog::new(Arc::clone(&world.history)));
-        let tasks = task_supervisor();
-        Ok(Arc::new(Self { node, config, drills, tasks, archive, webhooks, exporter, state }))
+        let (history, tasks) = (Arc::clone(&world.history), task_supervisor());
+        Ok(Arc::new(Self {
+            node,
+            config,
+            drills,
+            history,
+            tasks,
+            archive,
+            webhooks,
+            exporter,
+            state,
+        }))
     }
 
     /// Everything that the node knows about its reliability.

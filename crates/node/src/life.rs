@@ -7,7 +7,13 @@
 //! critical task any of these steps may hang, so the shutdown gets a short time limit.
 
 use std::{
-    convert::Infallible, future::Future, io, path::Path, pin::Pin, sync::Arc, time::Duration,
+    convert::Infallible,
+    future::Future,
+    io,
+    path::Path,
+    pin::Pin,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use mainstay_consensus::{Birth, Consensus};
@@ -16,12 +22,14 @@ use mainstay_etcd::EtcdApi;
 use mainstay_http::{
     AppState, Connections, Console, Dispatcher, PortState, Server, WebPages, answer_meanwhile,
 };
-use mainstay_monitoring::{Metrics, Observed, Reliability, VERSION, monitor};
+use mainstay_monitoring::{
+    Metrics, Observed, Reliability, SledHistory, VERSION, monitor, note_last_run,
+};
 use mainstay_service::{Door, Limits};
 use mainstay_storage::StorageOptions;
 use mainstay_world::{
-    Buggify, Disk, FileHistory, FolderLock, History, Instant, Listener, MemoryHistory, Net,
-    RealDisk, RealNet, Scope, TaskSupervisor, World, restarted, task_supervisor,
+    Buggify, Disk, FolderLock, Instant, Listener, Net, RealDisk, RealNet, Scope, TaskSupervisor,
+    World, restarted, task_supervisor,
 };
 use tokio::runtime::{Builder, Runtime};
 use tracing::{error, info, warn};
@@ -121,6 +129,7 @@ async fn live_on_this_machine(
     shutdown: Shutdown<'_>,
 ) -> Result<ExitReason, RunError> {
     let _lock = FolderLock::take(&config.data_dir)?;
+    let last_run = last_write(&config.data_dir);
     if config.quota_bytes.is_none() {
         config.quota_bytes = Some(default_quota_bytes(&config.data_dir));
     }
@@ -136,11 +145,13 @@ async fn live_on_this_machine(
     if let Birth::BootstrapOrJoin(..) = &config.birth {
         begin_anew_if_removed(&config.data_dir, &log_disk).await?;
     }
+    let history = Arc::new(SledHistory::open(&config.data_dir.join("history")).await);
+    note_last_run(history.as_ref(), last_run);
     let world = World {
         log_disk,
         snapshot_disk: Arc::new(disk("snapshot-disk")?),
         net: client_net(&config, net)?,
-        history: open_history(&config.data_dir.join("history")),
+        history: Arc::clone(&history) as _,
         archive: archive::open_store(&config)?,
         buggify: Buggify::none(),
     };
@@ -151,7 +162,9 @@ async fn live_on_this_machine(
     });
     let ready = Box::new(|_consensus: &_| supervisor::tell(supervisor::State::Ready));
     let storage = StorageOptions::default();
-    Box::pin(live(world, listeners, tls, config, storage, ready, shutdown)).await
+    let ended = Box::pin(live(world, listeners, tls, config, storage, ready, shutdown)).await;
+    history.close().await;
+    ended
 }
 
 /// Runs a node in `world` on bound sockets until `shutdown` completes or its storage fails. The
@@ -455,18 +468,11 @@ fn bound(listener: &dyn Listener, configured: &str) -> String {
     }
 }
 
-/// Opens the history in the data folder. An unreadable history is left unchanged and replaced by
-/// one in memory, because the node works without it.
-fn open_history(folder: &Path) -> Arc<dyn History> {
-    match FileHistory::open(folder) {
-        Ok(history) => Arc::new(history),
-        Err(error) => {
-            warn!(
-                %error,
-                folder = %folder.display(),
-                "the history cannot be read; this run's is kept in memory only"
-            );
-            Arc::new(MemoryHistory::default())
-        }
-    }
+/// When a file of the data directory was last written, as time since 1970; zero if unknown. A running
+/// node writes its log or its probe every second.
+fn last_write(data_dir: &Path) -> Duration {
+    let entries = data_dir.read_dir().into_iter().flatten().flatten();
+    let files = entries.filter_map(|entry| entry.metadata().ok()).filter(|found| found.is_file());
+    let newest = files.filter_map(|file| file.modified().ok()).max();
+    newest.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default()
 }

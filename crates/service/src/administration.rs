@@ -11,6 +11,7 @@ use mainstay_kv::{Command, Import, Outcome, Settings};
 
 use crate::{
     answer::{Consistency, Freshness, ImportState, Read, Written},
+    audit::{RefusalQuery, RefusedRequest},
     audit_log,
     authorization::{Access, Denied},
     context::RequestContext,
@@ -157,6 +158,21 @@ impl Door {
         self.allow_now(context, "history", Access::Administer)?;
         self.writes().allowed("history", context, None);
         History::begin(self.consensus(), Arc::clone(&self.writes().admission))
+    }
+
+    /// The requests that this node has refused, newest first. It needs no quorum.
+    ///
+    /// # Errors
+    /// If the caller is no administrator.
+    pub async fn refusals(
+        &self,
+        context: &RequestContext,
+        query: RefusalQuery,
+    ) -> Result<Vec<RefusedRequest>, DoorError> {
+        self.allow_now(context, "refusals", Access::Administer)?;
+        self.writes().allowed("refusals", context, None);
+        let history = Arc::clone(&self.writes().history);
+        Ok(mainstay_world::offload(move || query.run(history.as_ref())).await)
     }
 
     /// Transfers the leadership to member `to`, or if that is `None` to the healthiest voter that

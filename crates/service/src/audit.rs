@@ -7,6 +7,7 @@
 use std::{
     fmt,
     net::SocketAddr,
+    ops::RangeInclusive,
     sync::{Mutex, PoisonError},
 };
 
@@ -23,6 +24,9 @@ pub const REFUSED_KIND: &str = "refused";
 
 /// The number of records that are kept.
 const REFUSED_KEEP: usize = 10_000;
+
+/// More than any record has bytes.
+const RECORD_BYTES_MAX: usize = 16 * 1024;
 
 /// The most records written per second.
 const REFUSED_PER_SECOND: u32 = 10;
@@ -42,6 +46,32 @@ pub struct RefusedRequest {
     pub why: String,
     /// The number of refusals before this one that the rate limit skipped.
     pub skipped: u64,
+}
+
+/// Selects stored refusals.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RefusalQuery {
+    /// Their times, in milliseconds since 1970.
+    pub wall_ms: RangeInclusive<u64>,
+    /// Their user, or `None` for all; empty for clients that did not authenticate.
+    pub principal: Option<String>,
+    /// The most that are returned.
+    pub limit: usize,
+}
+
+impl RefusalQuery {
+    /// The newest refusals that match, newest first. It may decode all that are kept.
+    pub(crate) fn run(&self, history: &dyn History) -> Vec<RefusedRequest> {
+        let records = history.newest(REFUSED_KIND, REFUSED_KEEP).into_iter();
+        let refusals = records.filter_map(|record| {
+            mainstay_codec::decode::<RefusedRequest>(&record.bytes, RECORD_BYTES_MAX).ok()
+        });
+        let matches = |refusal: &RefusedRequest| {
+            self.wall_ms.contains(&refusal.wall_ms)
+                && self.principal.as_ref().is_none_or(|wanted| *wanted == refusal.principal)
+        };
+        refusals.filter(matches).take(self.limit).collect()
+    }
 }
 
 /// Records refused requests at a limited rate.
@@ -117,11 +147,33 @@ mod tests {
     use crate::error::DoorError;
 
     fn records(history: &MemoryHistory) -> Vec<RefusedRequest> {
-        let newest = history.newest(REFUSED_KIND, 100);
-        newest
-            .iter()
-            .map(|record| mainstay_codec::decode(&record.bytes, 2_000).expect("decodes"))
-            .collect()
+        RefusalQuery { wall_ms: 0..=u64::MAX, principal: None, limit: 100 }.run(history)
+    }
+
+    #[test]
+    fn refusals_are_selected_by_time_and_user() {
+        let history = MemoryHistory::default();
+        history.append(REFUSED_KIND, Bytes::from_static(b"\xff"), REFUSED_KEEP);
+        for (wall_ms, user) in [(1, "ann"), (2, ""), (3, "ann"), (4, "bob"), (5, "ann")] {
+            let (operation, principal, why) = (String::new(), user.to_owned(), String::new());
+            let refusal = RefusedRequest {
+                wall_ms,
+                operation,
+                principal,
+                trace_id: [0; 16],
+                why,
+                skipped: 0,
+            };
+            let bytes = mainstay_codec::encode(&refusal).expect("encodes");
+            history.append(REFUSED_KIND, bytes.into(), REFUSED_KEEP);
+        }
+        let times = |wall_ms, user: Option<&str>, limit| -> Vec<u64> {
+            let query = RefusalQuery { wall_ms, principal: user.map(str::to_owned), limit };
+            query.run(&history).iter().map(|refusal| refusal.wall_ms).collect()
+        };
+        assert_eq!(times(2..=4, None, 9), [4, 3, 2]);
+        assert_eq!(times(0..=9, Some("ann"), 2), [5, 3]);
+        assert_eq!(times(0..=9, Some(""), 9), [2]);
     }
 
     #[tokio::test]

@@ -58,7 +58,7 @@ mod writes;
 pub use administration::AuditEntry;
 pub use admission::Limits;
 pub use answer::{Consistency, Freshness, ImportState, Read, TxnAnswer, Written};
-pub use audit::{REFUSED_KIND, RefusedRequest};
+pub use audit::{REFUSED_KIND, RefusalQuery, RefusedRequest};
 pub use audit_log::AUDIT_TARGET;
 pub use authorization::{Access, Denied};
 pub use context::{CertificateUser, Identity, Listener, Priority, RequestContext};

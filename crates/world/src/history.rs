@@ -1,5 +1,5 @@
-//! Node-local records for later inspection, which no decision depends on: elections and their
-//! reasons, membership decisions, refused requests.
+//! Node-local records that no guarantee depends on: elections and their reasons, membership
+//! decisions, refused requests, health checks, alerts.
 //!
 //! A history may lose its last records in a crash, in production as in simulation.
 
@@ -9,6 +9,9 @@ use std::{
 };
 
 use bytes::Bytes;
+
+/// The most bytes that are kept of one kind.
+const KIND_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// One record of a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,30 +24,54 @@ pub struct HistoryRecord {
 
 /// Append-only records by kind; only the newest of each kind are kept.
 pub trait History: Send + Sync + 'static {
-    /// Appends a record to `kind` and drops the oldest ones beyond `keep`. Never waits for a disk.
-    /// Failures are logged, not returned, since nothing may depend on a history.
+    /// Appends a record to `kind` and drops the oldest ones beyond `keep`, or beyond 2 MiB. Never
+    /// waits for a disk. Failures are logged, not returned, since nothing may depend on a history.
     fn append(&self, kind: &'static str, record: Bytes, keep: usize);
 
-    /// The newest records of `kind`, at most `limit`, newest first.
+    /// As [`append`](Self::append), for a record that is not worth a write of its own: it is stored
+    /// with the next record that is, or when the node stops.
+    fn append_deferred(&self, kind: &'static str, record: Bytes, keep: usize) {
+        self.append(kind, record, keep);
+    }
+
+    /// The newest records of `kind`, at most `limit`, newest first. Never waits for a disk.
     fn newest(&self, kind: &'static str, limit: usize) -> Vec<HistoryRecord>;
 }
 
-/// The records of one kind, oldest first.
+/// The records that a history keeps of one kind.
 #[derive(Debug, Default)]
-pub(crate) struct Records(pub(crate) VecDeque<HistoryRecord>);
+pub struct Records {
+    /// Oldest first.
+    records: VecDeque<HistoryRecord>,
+    bytes: usize,
+}
 
 impl Records {
-    pub(crate) fn append(&mut self, bytes: Bytes, keep: usize) {
-        let sequence = self.0.back().map_or(0, |newest| newest.sequence + 1);
-        self.0.push_back(HistoryRecord { sequence, bytes });
+    /// Adds a record with the next sequence, and drops old ones as [`History::append`] does.
+    pub fn append(&mut self, bytes: Bytes, keep: usize) {
+        let sequence = self.records.back().map_or(0, |newest| newest.sequence.saturating_add(1));
+        self.push(HistoryRecord { sequence, bytes }, keep);
+    }
+
+    /// The same for a record that has its sequence, which is above all others.
+    pub fn push(&mut self, record: HistoryRecord, keep: usize) {
+        self.bytes += record.bytes.len();
+        self.records.push_back(record);
         // Always keep the newest, from which the next sequence is derived.
-        while self.0.len() > keep.max(1) {
-            self.0.pop_front();
+        while self.records.len() > 1 && (self.records.len() > keep || self.bytes > KIND_BYTES_MAX) {
+            self.bytes -= self.records.pop_front().map_or(0, |oldest| oldest.bytes.len());
         }
     }
 
-    pub(crate) fn newest(&self, limit: usize) -> Vec<HistoryRecord> {
-        self.0.iter().rev().take(limit).cloned().collect()
+    /// All records, oldest first.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &HistoryRecord> {
+        self.records.iter()
+    }
+
+    /// At most `limit` records, newest first.
+    #[must_use]
+    pub fn newest(&self, limit: usize) -> Vec<HistoryRecord> {
+        self.iter().rev().take(limit).cloned().collect()
     }
 }
 

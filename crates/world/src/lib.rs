@@ -7,9 +7,9 @@
 //! tasks. So a simulated node has its own seed and clock without passing them as parameters. The
 //! scope also has the [`TaskSupervisor`], to which background tasks report their failures.
 //!
-//! The production implementations are here, too ([`RealDisk`], [`RealNet`], [`FileHistory`],
-//! [`FolderObjects`]), except those of cloud storage, which are in `object-store`; the simulated
-//! ones are in `chaos`. The crate does not know logs, Raft, keys or HTTP.
+//! The production implementations are here, too ([`RealDisk`], [`RealNet`], [`FolderObjects`]),
+//! except those of cloud storage and the history, which are in `object-store` and `monitoring`; the
+//! simulated ones are in `chaos`. The crate does not know logs, Raft, keys or HTTP.
 //!
 //! The interfaces are used as trait objects, not as type parameters: see
 //! `docs/adr/0005-seams-are-objects.md`.
@@ -21,7 +21,6 @@ mod causes;
 mod clock;
 mod disk;
 mod error_class;
-mod file_history;
 mod folder_lock;
 mod folder_objects;
 mod history;
@@ -51,10 +50,9 @@ pub use clock::{
 };
 pub use disk::{Disk, DiskFuture, FileId};
 pub use error_class::{ErrorClass, is_out_of_descriptors};
-pub use file_history::FileHistory;
 pub use folder_lock::{FolderError, FolderLock};
 pub use folder_objects::FolderObjects;
-pub use history::{History, HistoryRecord, MemoryHistory};
+pub use history::{History, HistoryRecord, MemoryHistory, Records};
 pub use interposed_disk::{DiskCall, InterposedDisk, Interposer, Intervention};
 pub use memory_objects::MemoryObjects;
 pub use net::{Listener, Net, NetFuture, Stream, Transport};
@@ -87,7 +85,7 @@ pub struct World {
     pub snapshot_disk: Arc<dyn Disk>,
     /// The network.
     pub net: Arc<dyn Net>,
-    /// Node-local records that no decision depends on.
+    /// Node-local records that no guarantee depends on.
     pub history: Arc<dyn History>,
     /// Where the cluster's archive is kept, if it has one.
     pub archive: Option<Arc<dyn ObjectStore>>,

@@ -2,11 +2,14 @@
 //!
 //! The sums have some hundred kilobytes, too much to write at every check. So each check appends a
 //! small entry to the node's history, and every [`CHECKPOINT_ENTRIES`]th one the sums as well. A start
-//! reads the sums and replays the entries after them. What cannot be read is skipped: no decision
-//! depends on it.
+//! reads the sums and replays the entries after them. What cannot be read is skipped.
+//!
+//! A check that passes without any request causes no write, so a crash of an idle node loses such
+//! entries. The next start counts them from the time at which the node last ran.
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use mainstay_api::{BurnRate, MonitorCheck, Uptime};
 use mainstay_resilience::{
     CheckHistory, Counts, ErrorBudget,
@@ -21,6 +24,7 @@ use crate::{milliseconds, percent::Percent};
 /// The kinds of records in the node's history.
 const ENTRIES: &str = "checks";
 const SUMS: &str = "budgets";
+const LAST_RUN: &str = "last-run";
 
 /// An hour, at the default interval.
 const CHECKPOINT_ENTRIES: u64 = 120;
@@ -34,8 +38,8 @@ const CHECKS_SHOWN: usize = 100;
 /// The period of the sums.
 const PERIOD: Duration = Duration::from_hours(30 * 24);
 
-/// The most checks that a downtime stands for: those of the whole period at the default interval.
-const MISSED_MAX: u32 = 86_400;
+/// The most checks that one entry stands for: those of the whole period at the default interval.
+const COUNTED_MAX: u32 = 86_400;
 
 const UPTIME_WINDOWS: [(&str, Duration); 3] =
     [("1h", Duration::from_hours(1)), ("24h", Duration::from_hours(24)), ("30d", PERIOD)];
@@ -75,8 +79,13 @@ pub(super) struct Requests {
 pub(super) enum Event {
     /// A health check ended.
     Checked { took: Duration, failure: Option<String> },
-    /// The node started, after a downtime in which it missed so many checks.
-    Started { missed: u32 },
+    /// The node started. Since the previous entry, so many checks passed without being stored, and
+    /// then so many were missed in its downtime.
+    Started {
+        #[serde(default)]
+        passed: u32,
+        missed: u32,
+    },
     /// The node stops.
     Stopped,
 }
@@ -87,6 +96,11 @@ struct Entry {
     at: Duration,
     event: Event,
     requests: Requests,
+}
+
+/// Records when the previous process of this node was last known to run, as time since 1970.
+pub fn note_last_run(history: &dyn History, at: Duration) {
+    history.append_deferred(LAST_RUN, json(&at), 1);
 }
 
 impl Ledger {
@@ -100,28 +114,37 @@ impl Ledger {
         Self { history, sums }
     }
 
-    /// Counts the checks that were due since the last entry as failed, since the node was down.
+    /// Counts the checks that were due since the last entry: as passed while the node ran, since a
+    /// failure would have been stored, and as failed while it was down.
     pub(super) fn note_start(&mut self, interval: Duration, now: Duration) {
-        let down = now.saturating_sub(self.sums.at).min(PERIOD);
-        let missed = u32::try_from(down.as_millis() / interval.as_millis().max(1));
-        let missed = missed.unwrap_or(u32::MAX);
-        if self.sums.number > 0 && missed > 0 {
-            self.record(Event::Started { missed }, Requests::default(), now);
-        }
+        let history = self.history.as_ref();
+        let last = newest::<Entry>(history, ENTRIES, 1).next();
+        let has_crashed = last.is_some_and(|entry| !matches!(entry.event, Event::Stopped));
+        let last_run = newest::<Duration>(history, LAST_RUN, 1).next().filter(|_at| has_crashed);
+        let since = self.sums.at.max(now.saturating_sub(PERIOD));
+        let down_since = last_run.unwrap_or_default().min(now).max(since);
+        let checks = |time: Duration| {
+            u32::try_from(time.as_millis() / interval.as_millis().max(1)).unwrap_or(u32::MAX)
+        };
+        let (passed, missed) = (checks(down_since - since), checks(now.saturating_sub(down_since)));
+        let (passed, missed) = if self.sums.number > 0 { (passed, missed) } else { (0, 0) };
+        // Also without any, because the entry tells the next start that this run has not stopped.
+        self.record(Event::Started { passed, missed }, Requests::default(), now);
     }
 
     pub(super) fn record(&mut self, event: Event, requests: Requests, now: Duration) {
+        let is_idle = matches!(event, Event::Checked { failure: None, .. })
+            && [requests.availability, requests.latency] == [Counts::default(); 2];
         let entry = Entry { number: self.sums.number.saturating_add(1), at: now, event, requests };
         self.sums.add(&entry);
-        self.append(ENTRIES, &entry, ENTRIES_KEPT);
         if entry.number.is_multiple_of(CHECKPOINT_ENTRIES) {
-            self.append(SUMS, &self.sums, 1);
+            self.history.append_deferred(SUMS, json(&self.sums), 1);
         }
-    }
-
-    fn append(&self, kind: &'static str, record: &impl Serialize, keep: usize) {
-        let record = serde_json::to_vec(record).expect("the ledger is plain data");
-        self.history.append(kind, record.into(), keep);
+        if is_idle {
+            self.history.append_deferred(ENTRIES, json(&entry), ENTRIES_KEPT);
+        } else {
+            self.history.append(ENTRIES, json(&entry), ENTRIES_KEPT);
+        }
     }
 
     /// The last checks, newest first. A downtime appears as one.
@@ -130,11 +153,11 @@ impl Ledger {
             newest(self.history.as_ref(), ENTRIES, ENTRIES_KEPT).filter_map(|entry: Entry| {
                 let (took, failure) = match entry.event {
                     Event::Checked { took, failure } => (took, failure),
-                    Event::Started { missed } => (
+                    Event::Started { missed: 0, .. } | Event::Stopped => return None,
+                    Event::Started { missed, .. } => (
                         Duration::ZERO,
                         Some(format!("the node was down; missed checks: {missed}")),
                     ),
-                    Event::Stopped => return None,
                 };
                 let at_ms = u64::try_from(entry.at.as_millis()).ok()?;
                 Some(MonitorCheck { at_ms, took_ms: milliseconds(took), failure })
@@ -170,13 +193,16 @@ impl Sums {
             Event::Checked { took, ref failure } => {
                 self.checks.record(Check { at, took, healthy: failure.is_none() });
             }
-            Event::Started { missed } => {
-                // Spread over the downtime, so that each window gets its part.
-                let (down, missed) =
-                    (at.saturating_sub(self.at).min(PERIOD), missed.min(MISSED_MAX));
-                for before in (0..missed).rev() {
-                    let at = at.saturating_sub(down / missed * before);
-                    self.checks.record(Check { at, took: Duration::ZERO, healthy: false });
+            Event::Started { passed, missed } => {
+                // Spread over the time since the last entry, so that each window gets its part.
+                let gap = at.saturating_sub(self.at).min(PERIOD);
+                let all = passed.saturating_add(missed);
+                let counted = all.min(COUNTED_MAX);
+                let missed = u64::from(missed) * u64::from(counted) / u64::from(all.max(1));
+                for before in (0..counted).rev() {
+                    let at = at.saturating_sub(gap / counted * before);
+                    let healthy = u64::from(before) >= missed;
+                    self.checks.record(Check { at, took: Duration::ZERO, healthy });
                 }
             }
             Event::Stopped => {}
@@ -185,6 +211,10 @@ impl Sums {
         self.latency.record(entry.requests.latency, at);
         (self.number, self.at) = (entry.number, at);
     }
+}
+
+fn json(record: &impl Serialize) -> Bytes {
+    serde_json::to_vec(record).expect("the ledger is plain data").into()
 }
 
 /// The readable ones of the newest records of a kind, newest first.
@@ -264,6 +294,20 @@ mod tests {
         let uptime: Vec<_> = restarted(&ledger).uptime(now).iter().map(|it| it.percent).collect();
         assert_eq!(uptime, [Some(0.0), Some(75.0), Some(75.0)]);
         assert!(ledger.checks()[0].failure.as_ref().is_some_and(|why| why.ends_with("360")));
+    }
+
+    #[test]
+    fn after_a_crash_only_the_time_since_the_node_last_ran_is_downtime() {
+        let (ran_until, now) = (START + Duration::from_hours(9), START + Duration::from_hours(12));
+        for (has_stopped, uptime) in [(false, 75.0), (true, 0.0)] {
+            let mut ledger = after(0, 0);
+            if has_stopped {
+                ledger.record(Event::Stopped, Requests::default(), START);
+            }
+            note_last_run(ledger.history.as_ref(), ran_until);
+            restarted(&ledger).note_start(INTERVAL, now);
+            assert_eq!(restarted(&ledger).uptime(now)[1].percent, Some(uptime));
+        }
     }
 
     #[test]

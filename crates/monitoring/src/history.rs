@@ -1,0 +1,168 @@
+//! The history of a production node, stored in sled.
+//!
+//! sled's calls block, so only one thread makes them. The records that are kept, a few megabytes at
+//! most, are in memory as well: reads are served from there, and records wait there while the disk
+//! fails. The thread sleeps until there is a record to write.
+//!
+//! ADR 2 has the reasons, and `docs/storage-format.md` the files.
+
+mod database;
+mod directory;
+mod records_file;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    io,
+    path::Path,
+    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use mainstay_world::{
+    History, HistoryRecord, spawn_critical_thread, spawn_restarted_thread, timeout,
+};
+use tokio::sync::{Notify, oneshot};
+use tracing::{info, warn};
+
+use self::{database::Kinds, directory::Directory};
+
+/// The time limit for reading the history at a start.
+const LOAD_MAX: Duration = Duration::from_secs(10);
+
+/// The pause after a write, so that a flood of records shares few syncs.
+const WRITE_PAUSE: Duration = Duration::from_millis(500);
+
+/// The pause after a failed write.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// The time limit for writing the last records, so that a hanging disk does not hold up a stop.
+const CLOSE_MAX: Duration = Duration::from_secs(2);
+
+/// A [`History`] that survives restarts.
+pub struct SledHistory {
+    shared: Arc<Shared>,
+}
+
+#[derive(Default)]
+struct Shared {
+    state: Mutex<State>,
+    /// Wakes the thread for a write or for its end.
+    changed: Condvar,
+    /// Notified when nothing more will be written.
+    ended: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    kinds: Kinds,
+    needs_write: bool,
+    /// Whether a deferred record waits for a write.
+    has_deferred: bool,
+    is_closed: bool,
+}
+
+impl SledHistory {
+    /// Reads the history in `directory`, which is created with the first record. A damaged database
+    /// is set aside. If the directory cannot be read, this run's history is kept in memory only.
+    pub async fn open(directory: &Path) -> Self {
+        let shared = Arc::new(Shared::default());
+        if let Err(error) = start(directory, &shared).await {
+            warn!(
+                %error,
+                directory = %directory.display(),
+                "the history cannot be read, so this run's is kept in memory only; if that \
+                 recurs, delete the directory while the node is stopped"
+            );
+            shared.ended.notify_one();
+        }
+        Self { shared }
+    }
+
+    /// Writes the remaining records and closes the database. Later records are not stored.
+    pub async fn close(&self) {
+        self.shared.close();
+        if timeout(CLOSE_MAX, self.shared.ended.notified()).await.is_err() {
+            warn!("the last records of the history were not written in time");
+        }
+    }
+}
+
+async fn start(path: &Path, shared: &Arc<Shared>) -> io::Result<()> {
+    let (path, (sender, loaded)) = (path.to_owned(), oneshot::channel());
+    spawn_critical_thread("history-load", move || drop(sender.send(Directory::load(path))))?;
+    let loaded = timeout(LOAD_MAX, loaded).await.or(Err(io::ErrorKind::TimedOut))?;
+    let (mut directory, kinds) = loaded.map_err(io::Error::other)??;
+    shared.state().kinds = kinds;
+    let shared = Arc::clone(shared);
+    spawn_restarted_thread("history", move || write_until_closed(&mut directory, &shared))
+}
+
+fn write_until_closed(directory: &mut Directory, shared: &Shared) {
+    let mut is_failing = false;
+    while let Some(is_last) = shared.next_write(is_failing) {
+        let written = directory.write(|stored| stored.missing(&shared.state().kinds));
+        match &written {
+            Ok(()) if is_failing => info!("the history is complete on disk again"),
+            Err(error) if !is_failing => {
+                warn!(%error, "the history cannot be written; it is kept in memory meanwhile");
+            }
+            _ => {}
+        }
+        is_failing = written.is_err();
+        if is_last {
+            break;
+        }
+        let pause = if is_failing { RETRY_PAUSE } else { WRITE_PAUSE };
+        drop(shared.changed.wait_timeout_while(shared.state(), pause, |state| !state.is_closed));
+    }
+    directory.close();
+    shared.ended.notify_one();
+}
+
+impl Shared {
+    /// Waits until a write is due, and returns whether it is the last. `None` if the history is
+    /// closed and complete on disk.
+    fn next_write(&self, is_retry: bool) -> Option<bool> {
+        let is_idle = |state: &mut State| !(is_retry || state.needs_write || state.is_closed);
+        let state = self.changed.wait_while(self.state(), is_idle);
+        let mut state = state.unwrap_or_else(PoisonError::into_inner);
+        let is_due = is_retry || state.needs_write || state.has_deferred;
+        (state.needs_write, state.has_deferred) = (false, false);
+        is_due.then_some(state.is_closed)
+    }
+
+    fn close(&self) {
+        self.state().is_closed = true;
+        self.changed.notify_one();
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl History for SledHistory {
+    fn append(&self, kind: &'static str, record: Bytes, keep: usize) {
+        self.append_deferred(kind, record, keep);
+        self.shared.state().needs_write = true;
+        self.shared.changed.notify_one();
+    }
+
+    fn append_deferred(&self, kind: &'static str, record: Bytes, keep: usize) {
+        let mut state = self.shared.state();
+        state.kinds.entry(kind.to_owned()).or_default().append(record, keep);
+        state.has_deferred = true;
+    }
+
+    fn newest(&self, kind: &'static str, limit: usize) -> Vec<HistoryRecord> {
+        self.shared.state().kinds.get(kind).map(|kind| kind.newest(limit)).unwrap_or_default()
+    }
+}
+
+impl Drop for SledHistory {
+    fn drop(&mut self) {
+        self.shared.close();
+    }
+}
