@@ -21,12 +21,28 @@ pub struct ReliabilityConfig {
     pub breaker: BreakerSettings,
     /// Where to send alerts.
     pub webhook_urls: Vec<HttpUrl>,
-    /// The secret that signs them; present exactly if there are webhooks.
+    /// The document that they get.
+    pub webhook_format: WebhookFormat,
+    /// The secret that signs it.
     pub webhook_secret_file: Option<PathBuf>,
+    /// The value of their `Authorization` header.
+    pub webhook_authorization_file: Option<PathBuf>,
     /// The collector of traces.
     pub trace_url: Option<HttpUrl>,
+    /// The value of its `Authorization` header.
+    pub trace_authorization_file: Option<PathBuf>,
     /// The share of writes that is traced.
     pub trace_sample: Percent,
+}
+
+/// The document that webhooks get.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum WebhookFormat {
+    /// One event for each change, as Standard Webhooks describes it.
+    #[default]
+    Standard,
+    /// Alerts of Alertmanager's API v2, repeated while they fire.
+    Alertmanager,
 }
 
 impl Default for ReliabilityConfig {
@@ -38,8 +54,11 @@ impl Default for ReliabilityConfig {
             latency_objective: Percent::of_millionths(990_000),
             breaker: BreakerSettings::default(),
             webhook_urls: Vec::new(),
+            webhook_format: WebhookFormat::default(),
             webhook_secret_file: None,
+            webhook_authorization_file: None,
             trace_url: None,
+            trace_authorization_file: None,
             trace_sample: Percent::of_millionths(10_000),
         }
     }

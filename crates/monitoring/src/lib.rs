@@ -21,7 +21,7 @@ mod traffic;
 
 use std::time::Duration;
 
-pub use config::ReliabilityConfig;
+pub use config::{ReliabilityConfig, WebhookFormat};
 pub use drill_log::DrillLog;
 pub use history::SledHistory;
 pub use member_names::MemberNames;

@@ -8,6 +8,7 @@ mod dependency;
 mod guarded_store;
 mod outbox;
 mod receiver;
+mod transport;
 mod url;
 
 pub use dependency::{Dependency, Switch};
@@ -15,4 +16,7 @@ pub(crate) use guarded_store::guard;
 pub(crate) use outbox::Outbox;
 pub(crate) use receiver::Receiver;
 pub use receiver::ReceiverError;
+#[cfg(test)]
+pub(crate) use receiver::tests::Scripted;
+pub(crate) use transport::read_authorization;
 pub use url::HttpUrl;

@@ -17,6 +17,8 @@ mod traces;
 mod webhooks;
 
 use std::{
+    io,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -39,7 +41,7 @@ use self::{
 use crate::{
     config::ReliabilityConfig,
     drill_log::DrillLog,
-    outbound::{Dependency, Receiver, ReceiverError, guard},
+    outbound::{Dependency, Receiver, ReceiverError, guard, read_authorization},
     requests::Requests,
 };
 
@@ -90,20 +92,26 @@ impl Reliability {
         world: &mut World,
     ) -> Result<Arc<Self>, ReceiverError> {
         let archive = world.archive.as_mut().map(|store| guard(store, config.breaker.failures));
-        let receiver = |name, url| {
-            Receiver::new(name, url, &world.net, config.breaker)
-                .map_err(|source| ReceiverError::Tls { url: url.to_string(), source })
-        };
+        let key = secret("webhook_secret_file", &config.webhook_secret_file, SigningKey::read)?;
+        let file = &config.webhook_authorization_file;
+        let authorization = secret("webhook_authorization_file", file, read_authorization)?;
         let mut webhooks = Vec::new();
-        if let Some(path) = &config.webhook_secret_file {
-            let key = SigningKey::read(path)
-                .map_err(|source| ReceiverError::Secret { path: path.clone(), source })?;
-            for (number, url) in (1..).zip(&config.webhook_urls) {
-                webhooks
-                    .push(Webhook::new(receiver(format!("webhook-{number}"), url)?, key.clone()));
-            }
+        for (name, url) in webhooks::NAMES.into_iter().zip(&config.webhook_urls) {
+            let receiver = Receiver::new(name, url, authorization.clone(), config.breaker)?;
+            let history = Arc::clone(&world.history);
+            webhooks.push(Webhook::new(
+                name,
+                receiver,
+                config.webhook_format,
+                key.clone(),
+                history,
+            ));
         }
-        let collector = config.trace_url.as_ref().map(|url| receiver("traces".to_owned(), url));
+        let file = &config.trace_authorization_file;
+        let authorization = secret("trace_authorization_file", file, read_authorization)?;
+        let collector = config.trace_url.as_ref();
+        let collector =
+            collector.map(|url| Receiver::new("traces", url, authorization, config.breaker));
         let exporter = collector.transpose()?.map(Exporter::new);
         let state = Mutex::new(State {
             ledger: Ledger::load(Arc::clone(&world.history)),
@@ -164,6 +172,19 @@ impl Reliability {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Reads the file that `option` names, if it is set.
+fn secret<T>(
+    option: &str,
+    file: &Option<PathBuf>,
+    read: fn(&Path) -> io::Result<T>,
+) -> Result<Option<T>, ReceiverError> {
+    let Some(path) = file else { return Ok(None) };
+    read(path).map(Some).map_err(|error| {
+        let source = io::Error::new(error.kind(), format!("option {option}: {error}"));
+        ReceiverError::Secret { path: path.clone(), source }
+    })
 }
 
 /// The time since 1970.

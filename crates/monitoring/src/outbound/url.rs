@@ -5,21 +5,20 @@
 
 use std::{fmt, str::FromStr};
 
-use http::{HeaderValue, Uri, uri::PathAndQuery};
-use mainstay_client::Endpoint;
+use reqwest::Url;
 
 /// An `http` or `https` URL. `Display` and `Debug` omit its path and query.
 #[derive(Clone, PartialEq, Eq)]
-pub struct HttpUrl {
-    pub(super) endpoint: Endpoint,
-    pub(super) host: HeaderValue,
-    pub(super) path: PathAndQuery,
-}
+pub struct HttpUrl(pub(super) Url);
 
 impl HttpUrl {
     /// The same URL with `path`, if it has neither a path nor a query.
-    pub fn or_path(self, path: &'static str) -> Self {
-        if self.path == "/" { Self { path: PathAndQuery::from_static(path), ..self } } else { self }
+    #[must_use]
+    pub fn or_path(mut self, path: &'static str) -> Self {
+        if self.0.path() == "/" && self.0.query().is_none() {
+            self.0.set_path(path);
+        }
+        self
     }
 }
 
@@ -27,30 +26,20 @@ impl FromStr for HttpUrl {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, &'static str> {
-        const FORM: &str = "write http://HOST:PORT/PATH or https://HOST/PATH";
-        let uri: Uri = text.trim().parse().or(Err(FORM))?;
-        let (scheme, default_port) = match uri.scheme_str() {
-            Some(scheme @ "http") => (scheme, ":80"),
-            Some(scheme @ "https") => (scheme, ":443"),
-            _ => return Err(FORM),
-        };
-        let authority = uri.authority().filter(|found| !found.host().is_empty()).ok_or(FORM)?;
-        if authority.as_str().contains('@') {
-            return Err("a user and a password before the host are not supported");
+        let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let url = url.ok_or("write http://HOST:PORT/PATH or https://HOST/PATH")?;
+        if !url.username().is_empty() || url.password().is_some() {
+            return Err("a user and a password belong into the file of the Authorization header");
         }
-        let port = if authority.as_str() == authority.host() { default_port } else { "" };
-        let query = uri.query().map_or_else(String::new, |query| format!("?{query}"));
-        Ok(Self {
-            endpoint: format!("{scheme}://{authority}{port}").parse().or(Err(FORM))?,
-            host: authority.as_str().parse().or(Err(FORM))?,
-            path: format!("{}{query}", uri.path()).parse().or(Err(FORM))?,
-        })
+        Ok(Self(url))
     }
 }
 
 impl fmt::Display for HttpUrl {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.endpoint, formatter)
+        let (host, port) = (self.0.host_str(), self.0.port_or_known_default());
+        let (host, port) = (host.unwrap_or_default(), port.unwrap_or_default());
+        write!(formatter, "{}://{host}:{port}", self.0.scheme())
     }
 }
 
@@ -74,7 +63,8 @@ mod tests {
             (" HTTP://[::1]:4318 ", "http://[::1]:4318", "/default"),
         ] {
             let url = text.parse::<HttpUrl>().expect(text).or_path("/default");
-            assert_eq!((format!("{url:?}").as_str(), url.path.as_str()), (shown, path));
+            assert_eq!(format!("{url:?}"), shown);
+            assert!(url.0.as_str().ends_with(path), "{text}");
         }
         for text in ["", "host:1", "ftp://h/", "http://:1/", "http://h:99999/", "http://u:p@h/"] {
             assert!(text.parse::<HttpUrl>().is_err(), "{text}");
@@ -91,7 +81,7 @@ mod tests {
         #[test]
         fn any_text_is_refused_or_gives_an_absolute_path(text in "https?://[a1:/?#@%\\[\\] é]{0,9}") {
             if let Ok(url) = text.parse::<HttpUrl>() {
-                prop_assert!(url.path.as_str().starts_with('/'));
+                prop_assert!(url.0.path().starts_with('/'));
             }
         }
     }

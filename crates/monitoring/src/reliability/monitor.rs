@@ -14,6 +14,7 @@ use crate::reliability::{
     ledger::{Event, Requests},
     outcomes::Outcomes,
     wall_clock,
+    webhooks::Notification,
 };
 
 const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,8 +30,12 @@ pub async fn run(node: Observed<'_>) {
         node.door.trace_writes(Some(reliability.config.trace_sample.millionths()));
         restarted("traces", move || exporter.send(&reliability.node, node.door.consensus()))
     });
-    let notify =
-        reliability.webhooks.iter().map(|webhook| restarted("webhooks", || webhook.send()));
+    let firing = move || {
+        let alerts = reliability.state().alerts.firing();
+        alerts.into_iter().map(|alert| notification(node, alert, true)).collect()
+    };
+    let webhooks = reliability.webhooks.iter();
+    let notify = webhooks.map(|webhook| restarted("webhooks", move || webhook.send(firing)));
     reliability.state().ledger.note_start(reliability.config.check_interval, wall_clock());
     tokio::join!(
         restarted("health-checks", || check(node)),
@@ -108,9 +113,13 @@ fn announce(node: Observed<'_>) {
         } else {
             info!(alert = name, subject, "an alert is resolved");
         }
-        let cluster_id = node.door.consensus().status().cluster_id;
         for webhook in &reliability.webhooks {
-            webhook.notify(&change, cluster_id, &reliability.node);
+            webhook.notify(notification(node, change.alert.clone(), change.fires));
         }
     }
+}
+
+fn notification(node: Observed<'_>, alert: Alert, fires: bool) -> Notification {
+    let cluster_id = node.door.consensus().status().cluster_id;
+    Notification::new(alert, fires, cluster_id, &node.reliability.node)
 }

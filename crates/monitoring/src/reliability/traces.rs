@@ -49,7 +49,8 @@ impl Exporter {
             let members = status.members.keys().map(|id| (*id, names.spoken(*id))).collect();
             let body =
                 otlp::encode(&Source { node, cluster_id: status.cluster_id, members }, &spans);
-            if !self.receiver.deliver(&body, HeaderMap::new, Instant::now() + DELIVERY_MAX).await {
+            let message = || (HeaderMap::new(), body.clone());
+            if !self.receiver.deliver(message, Instant::now() + DELIVERY_MAX).await {
                 self.receiver.dependency.count_dropped(spans.len());
             }
         }

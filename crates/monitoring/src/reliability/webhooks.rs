@@ -1,110 +1,120 @@
-//! Sends alerts to webhooks, signed by the scheme of Standard Webhooks.
+//! Sends alerts to webhooks, in our own format or in Alertmanager's.
 //!
 //! Each webhook has a queue of its own and gets its notifications in order, so one that is down
-//! delays no other. A notification may arrive twice; its id stays the same. The queues are in memory.
+//! delays no other. A notification may arrive twice; its id stays the same.
 
-use std::{convert::Infallible, fs::File, io, io::Read as _, path::Path, time::Duration};
+mod queue;
+mod signature;
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
 use bytes::Bytes;
 use chrono::{DateTime, SecondsFormat};
-use hmac::{Hmac, Mac as _};
-use http::{HeaderMap, HeaderValue};
-use mainstay_api::decode_base64;
-use mainstay_world::{Instant, random_u64, wall_clock_ms};
-use serde_json::json;
-use sha2::Sha256;
+use mainstay_api::Alert;
+use mainstay_world::{History, Instant, random_u64, timeout, wall_clock_ms};
+use serde_json::{Value, json};
 use tracing::warn;
 
-use super::alerts::Change;
-use crate::outbound::{Outbox, Receiver};
+use self::queue::Queue;
+pub(super) use self::{queue::Notification, signature::SigningKey};
+use crate::{config::WebhookFormat, outbound::Receiver};
 
-/// The notifications that may wait for one webhook.
-const WAITING_MAX: usize = 100;
+/// The names of the webhooks in the order of their URLs, and the kinds of their queues in the history.
+pub(super) const NAMES: [&str; 8] = [
+    "webhook-1",
+    "webhook-2",
+    "webhook-3",
+    "webhook-4",
+    "webhook-5",
+    "webhook-6",
+    "webhook-7",
+    "webhook-8",
+];
 
 /// A notification of this age is given up.
-const AGE_MAX: Duration = Duration::from_secs(60 * 60);
+const AGE_MAX: Duration = Duration::from_hours(24);
 
-/// The length of a secret in bytes.
-const SECRET_BYTES: std::ops::RangeInclusive<usize> = 24..=64;
+/// How often Alertmanager is told again what fires.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The most that is read of the file with the secret.
-const SECRET_FILE_BYTES_MAX: u64 = 1_024;
-
-/// The key of the signatures.
-#[derive(Clone)]
-pub(super) struct SigningKey(Hmac<Sha256>);
-
-impl SigningKey {
-    /// Reads a secret in base64, with or without the usual prefix `whsec_`.
-    pub(super) fn read(path: &Path) -> io::Result<Self> {
-        let mut text = Vec::new();
-        File::open(path)?.take(SECRET_FILE_BYTES_MAX).read_to_end(&mut text)?;
-        let why = "it must contain 24 to 64 bytes in base64, as from openssl rand -base64 32";
-        Self::parse(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, why))
-    }
-
-    fn parse(text: &[u8]) -> Option<Self> {
-        let text: Vec<u8> = text.iter().copied().filter(|it| !it.is_ascii_whitespace()).collect();
-        let secret = decode_base64(text.strip_prefix(b"whsec_").unwrap_or(&text))?;
-        let key = Hmac::new_from_slice(&secret).ok()?;
-        SECRET_BYTES.contains(&secret.len()).then_some(Self(key))
-    }
-
-    /// The headers of an attempt at `seconds` since 1970. The time is signed, so that a receiver can
-    /// refuse a replay.
-    fn headers(&self, id: &str, seconds: u64, body: &[u8]) -> HeaderMap {
-        let mac = self.0.clone().chain_update(format!("{id}.{seconds}.")).chain_update(body);
-        let signature = format!("v1,{}", STANDARD.encode(mac.finalize().into_bytes()));
-        let value = |text: &str| HeaderValue::from_str(text).expect("it is printable ASCII");
-        let mut headers = HeaderMap::new();
-        headers.insert("webhook-id", value(id));
-        headers.insert("webhook-timestamp", seconds.into());
-        headers.insert("webhook-signature", value(&signature));
-        headers
-    }
-}
+/// For how long Alertmanager then regards an alert as firing: four intervals.
+const VALID_MS: u64 = 240_000;
 
 /// One webhook.
 pub(super) struct Webhook {
     pub(super) receiver: Receiver,
-    key: SigningKey,
-    waiting: Outbox<Notification>,
+    format: WebhookFormat,
+    key: Option<SigningKey>,
+    waiting: Queue,
 }
 
-struct Notification {
-    id: String,
-    body: Bytes,
-    deadline: Instant,
+impl Notification {
+    /// The notification that `alert` fires on `node` now, or is resolved.
+    pub(super) fn new(alert: Alert, fires: bool, cluster_id: u64, node: &str) -> Self {
+        let id = format!("msg_{:016x}{:016x}", random_u64(), random_u64());
+        Self { id, at_ms: wall_clock_ms(), cluster_id, node: node.to_owned(), alert, fires }
+    }
 }
 
 impl Webhook {
-    pub(super) fn new(receiver: Receiver, key: SigningKey) -> Self {
-        Self { receiver, key, waiting: Outbox::new(WAITING_MAX) }
+    /// Continues with the notifications that the webhook `name` did not get before the restart.
+    pub(super) fn new(
+        name: &'static str,
+        receiver: Receiver,
+        format: WebhookFormat,
+        key: Option<SigningKey>,
+        history: Arc<dyn History>,
+    ) -> Self {
+        Self { receiver, format, key, waiting: Queue::load(history, name) }
     }
 
-    /// Queues the notification of a change on `node`.
-    pub(super) fn notify(&self, change: &Change, cluster_id: u64, node: &str) {
-        let notification = Notification {
-            id: format!("msg_{:016x}{:016x}", random_u64(), random_u64()),
-            body: body(change, cluster_id, node),
-            deadline: Instant::now() + AGE_MAX,
-        };
+    /// Queues a notification.
+    pub(super) fn notify(&self, notification: Notification) {
         if self.waiting.push(notification).is_some() {
             self.give_up();
         }
     }
 
-    /// Sends what is queued. Never returns.
-    pub(super) async fn send(&self) -> Infallible {
+    /// Sends what is queued, and repeats to Alertmanager what is `firing`. Never returns.
+    pub(super) async fn send(&self, firing: impl Fn() -> Vec<Notification>) -> Infallible {
+        let mut repeat_at = Instant::now() + REPEAT_INTERVAL;
         loop {
-            for Notification { id, body, deadline } in self.waiting.take(1).await {
-                let headers = || self.key.headers(&id, wall_clock_ms() / 1_000, &body);
-                if !self.receiver.deliver(&body, headers, deadline).await {
+            let oldest = self.waiting.oldest();
+            let oldest = match self.format {
+                WebhookFormat::Standard => Ok(oldest.await),
+                WebhookFormat::Alertmanager => {
+                    timeout(repeat_at.since(Instant::now()), oldest).await
+                }
+            };
+            if let Ok(oldest) = oldest {
+                let age = Duration::from_millis(wall_clock_ms().saturating_sub(oldest.at_ms));
+                if !self.deliver(std::slice::from_ref(&oldest), AGE_MAX.saturating_sub(age)).await {
                     self.give_up();
                 }
+                self.waiting.remove(&oldest.id);
+            } else {
+                repeat_at = Instant::now() + REPEAT_INTERVAL;
+                self.deliver(&firing(), REPEAT_INTERVAL).await;
             }
         }
+    }
+
+    /// Returns whether the webhook accepted the notifications. Only Alertmanager takes several.
+    async fn deliver(&self, notifications: &[Notification], within: Duration) -> bool {
+        let Some(first) = notifications.first() else { return true };
+        let message = || {
+            let now_ms = wall_clock_ms();
+            let document = match self.format {
+                WebhookFormat::Standard => standard(first),
+                WebhookFormat::Alertmanager => {
+                    notifications.iter().map(|it| of_alertmanager(it, now_ms)).collect()
+                }
+            };
+            let body = Bytes::from(document.to_string());
+            let signed = self.key.as_ref().map(|key| key.headers(&first.id, now_ms / 1_000, &body));
+            (signed.unwrap_or_default(), body)
+        };
+        self.receiver.deliver(message, Instant::now() + within).await
     }
 
     fn give_up(&self) {
@@ -115,16 +125,34 @@ impl Webhook {
     }
 }
 
-fn body(Change { alert, fires }: &Change, cluster_id: u64, node: &str) -> Bytes {
+fn standard(Notification { at_ms, cluster_id, node, alert, fires, .. }: &Notification) -> Value {
     let state = if *fires { "firing" } else { "resolved" };
-    let document = json!({
+    json!({
         "type": format!("alert.{state}"),
-        "timestamp": rfc_3339(wall_clock_ms()),
+        "timestamp": rfc_3339(*at_ms),
         // For receivers that show a line of text, such as chats.
         "text": format!("[{state}] {} on {node}: {}", alert.name, alert.summary),
         "data": {"cluster_id": cluster_id.to_string(), "node": node, "alert": alert},
-    });
-    Bytes::from(document.to_string())
+    })
+}
+
+/// An alert of Alertmanager's API v2, which identifies it by its labels and drops empty ones.
+fn of_alertmanager(notification: &Notification, now_ms: u64) -> Value {
+    let Notification { at_ms, cluster_id, node, alert, fires, .. } = notification;
+    let ends_ms = if *fires { now_ms + VALID_MS } else { *at_ms };
+    json!({
+        "labels": {
+            "alertname": alert.name,
+            "subject": alert.subject,
+            "service": "mainstay",
+            "cluster_id": cluster_id.to_string(),
+            "node": node,
+        },
+        "annotations": {"summary": alert.summary},
+        // The clock may have gone back, and an alert that ends before it starts is refused.
+        "startsAt": rfc_3339(alert.since_ms.min(ends_ms)),
+        "endsAt": rfc_3339(ends_ms),
+    })
 }
 
 fn rfc_3339(ms: u64) -> String {
@@ -134,26 +162,52 @@ fn rfc_3339(ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_world::MemoryHistory;
+
     use super::*;
+    use crate::outbound::Scripted;
 
-    const SECRET: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYX";
+    pub(super) fn notification(fires: bool) -> Notification {
+        let (name, subject) = ("member_lost".to_owned(), "n2".to_owned());
+        let alert = Alert { name, subject, summary: "silent".to_owned(), since_ms: 1_000 };
+        Notification::new(alert, fires, 7, "n1")
+    }
 
-    #[test]
-    fn the_signature_is_the_one_that_the_python_library_of_the_standard_computes() {
-        for text in [format!("{SECRET}\r\n"), format!("whsec_{SECRET}")] {
-            let key = SigningKey::parse(text.as_bytes()).expect("is a secret");
-            let headers = key.headers("msg_1", 1_800_000_000, b"{\"a\":1}");
-            assert_eq!(
-                headers["webhook-signature"],
-                "v1,O2kaVQoWVDYs+sewmyOB0oPvCNM4vWcomRTk+fD1+u0="
-            );
-        }
+    /// The documents that a webhook gets within 150 s.
+    async fn sent(format: WebhookFormat, queued: Notification, firing: usize) -> Vec<Value> {
+        let server = Scripted::new(&["200"; 9]);
+        let history = Arc::new(MemoryHistory::default());
+        let webhook = Webhook::new(NAMES[0], server.receiver(), format, None, history);
+        webhook.notify(queued);
+        let sending = webhook.send(|| vec![notification(true); firing]);
+        timeout(Duration::from_secs(150), sending).await.expect_err("never returns");
+        server.bodies().iter().map(|body| serde_json::from_slice(body).unwrap()).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_alertmanager_is_told_again_every_minute_what_fires() {
+        assert_eq!(sent(WebhookFormat::Standard, notification(true), 2).await.len(), 1);
+        assert_eq!(sent(WebhookFormat::Alertmanager, notification(false), 0).await.len(), 1);
+        let documents = sent(WebhookFormat::Alertmanager, notification(true), 2).await;
+        let alerts: Vec<_> = documents.iter().map(|it| it.as_array().unwrap().len()).collect();
+        assert_eq!(alerts, [1, 2, 2]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_notification_of_more_than_a_day_ago_is_given_up() {
+        let old = Notification { at_ms: wall_clock_ms() - 86_400_001, ..notification(true) };
+        assert!(sent(WebhookFormat::Standard, old, 0).await.is_empty());
     }
 
     #[test]
-    fn a_short_or_malformed_secret_is_refused() {
-        for text in ["", "whsec_", &SECRET[..28], &SECRET.repeat(3), &"!".repeat(32)] {
-            assert!(SigningKey::parse(text.as_bytes()).is_none(), "{text}");
-        }
+    fn for_alertmanager_a_firing_alert_ends_in_the_future_and_a_resolved_one_when_it_did() {
+        let [firing, resolved] = [true, false].map(|fires| {
+            of_alertmanager(&Notification { at_ms: 9_000, ..notification(fires) }, 60_000)
+        });
+        assert_eq!(firing["labels"], resolved["labels"]);
+        assert_eq!(firing["labels"]["alertname"], "member_lost");
+        assert_eq!(firing["startsAt"], "1970-01-01T00:00:01.000Z");
+        assert_eq!(firing["endsAt"], "1970-01-01T00:05:00.000Z");
+        assert_eq!(resolved["endsAt"], "1970-01-01T00:00:09.000Z");
     }
 }

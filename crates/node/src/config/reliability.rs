@@ -107,6 +107,7 @@ pub(super) fn resolve(
         webhook_secret_file: secret.transpose()?,
         trace_url: trace_url.map(|url| url.or_path("/v1/traces")),
         trace_sample: options.trace_percent.unwrap_or(default.trace_sample),
+        ..default
     })
 }
 
