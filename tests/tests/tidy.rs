@@ -43,7 +43,6 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
             "disaster-recovery",
             "service",
             "etcd",
-            "client",
             "resilience",
             "tls",
         ],
@@ -52,6 +51,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
         "http",
         &[
             "api",
+            "codec",
             "world",
             "kv",
             "storage",

@@ -103,10 +103,10 @@ impl Console {
             ..ClientOptions::new(vec![own])
         };
         Arc::new(Self {
+            samples: Samples::new(Arc::clone(&node.reliability.history)),
             node,
             client: Client::new(net, options),
             examined: Mutex::new(None),
-            samples: Samples::default(),
             administers,
         })
     }

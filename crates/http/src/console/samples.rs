@@ -1,17 +1,34 @@
 //! What the charts show: phi of every peer, rates and latencies of this node over 15 minutes.
 //!
 //! The node takes a reading once a second, so that a short silence of a peer is seen, and keeps the
-//! worst phi of every five seconds.
+//! worst phi of every five seconds. Samples are kept in the node's history. They cause one write a
+//! minute at most, and none while the node is idle.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::BTreeMap,
     mem,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use mainstay_consensus::Consensus;
 use mainstay_monitoring::{Metrics, RequestTotals};
+use mainstay_world::{History, wall_clock_ms, whole_ms};
+use serde::{Deserialize, Serialize};
+
+/// The kind of records in the node's history: a time in milliseconds since 1970, and a sample.
+const KIND: &str = "samples";
+
+/// More than any record has bytes.
+const RECORD_BYTES_MAX: usize = 4 * 1024;
+
+/// The samples that share a write: those of a minute.
+const SAMPLES_PER_WRITE: u32 = 12;
+
+/// An idle node stays below these: the requests a second of probes and scrapes, and a phi that is
+/// only jitter.
+const IDLE_REQUESTS: f64 = 2.0;
+const IDLE_PHI: f64 = 8.0;
 
 /// The number of readings in one sample.
 const LOOKS: u32 = 5;
@@ -23,7 +40,7 @@ pub(super) const STEP: Duration = Duration::from_secs(5);
 pub(super) const SAMPLES: usize = 180;
 
 /// A node during one step.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Sample {
     /// The highest phi of each peer.
     pub(super) phi: BTreeMap<u64, f64>,
@@ -38,47 +55,76 @@ pub(super) struct Sample {
 }
 
 /// The samples of a node.
-#[derive(Debug, Default)]
-pub(crate) struct Samples(Mutex<Ring>);
+pub(crate) struct Samples {
+    history: Arc<dyn History>,
+    sampler: Mutex<Sampler>,
+}
 
 #[derive(Debug, Default)]
-struct Ring {
-    samples: VecDeque<Sample>,
+struct Sampler {
     /// The sample that is being taken, and the number of its readings so far.
     open: Sample,
     looks: u32,
     /// The counters at the end of the last sample.
     requests: RequestTotals,
     writes: u64,
+    /// The samples since the first one that is worth a write; zero if there is none.
+    unwritten: u32,
 }
 
 impl Samples {
+    pub(crate) fn new(history: Arc<dyn History>) -> Self {
+        Self { history, sampler: Mutex::default() }
+    }
+
     /// Takes a reading of the node; called once a second.
     pub(crate) fn look(&self, consensus: &Consensus, metrics: &Metrics) {
-        let mut ring = self.lock();
+        let mut sampler = self.sampler.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(detection) = consensus.detection() {
             let phi = detection.peers.iter().filter_map(|peer| Some((peer.peer, peer.phi?)));
-            ring.see(phi);
+            sampler.see(phi);
         }
-        if ring.is_complete() {
+        if sampler.is_complete() {
             let syncs = consensus.storage().map(|storage| storage.sync_stats());
             let sync_ms =
                 syncs.and_then(|syncs| syncs.recent_p99).map(mainstay_monitoring::milliseconds);
-            ring.close(metrics.request_totals(), consensus.counters().proposals_committed, sync_ms);
+            let writes = consensus.counters().proposals_committed;
+            let sample = sampler.close(metrics.request_totals(), writes, sync_ms);
+            self.store(wall_clock_ms(), &sample, sampler.is_write_due(&sample));
         }
     }
 
-    /// All samples, the oldest first.
-    pub(super) fn all(&self) -> Vec<Sample> {
-        self.lock().samples.iter().cloned().collect()
+    fn store(&self, at_ms: u64, sample: &Sample, writes_now: bool) {
+        let Ok(record) = mainstay_codec::encode(&(at_ms, sample)) else { return };
+        if writes_now {
+            self.history.append(KIND, record.into(), SAMPLES);
+        } else {
+            self.history.append_deferred(KIND, record.into(), SAMPLES);
+        }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Ring> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The samples of the last 15 minutes, the oldest first; empty ones while the node was down.
+    pub(super) fn all(&self) -> Vec<Sample> {
+        self.until(wall_clock_ms())
+    }
+
+    fn until(&self, mut later_ms: u64) -> Vec<Sample> {
+        let mut samples = Vec::new();
+        for record in self.history.newest(KIND, SAMPLES) {
+            let decoded = mainstay_codec::decode::<(u64, Sample)>(&record.bytes, RECORD_BYTES_MAX);
+            let Ok((at_ms, sample)) = decoded else { continue };
+            let steps = mem::replace(&mut later_ms, at_ms).saturating_sub(at_ms) / whole_ms(STEP);
+            let absent = usize::try_from(steps.saturating_sub(1)).unwrap_or(SAMPLES);
+            samples.resize(SAMPLES.min(samples.len().saturating_add(absent)), Sample::default());
+            samples.push(sample);
+        }
+        samples.truncate(SAMPLES);
+        samples.reverse();
+        samples
     }
 }
 
-impl Ring {
+impl Sampler {
     fn see(&mut self, phi: impl Iterator<Item = (u64, f64)>) {
         for (peer, phi) in phi {
             let highest = self.open.phi.entry(peer).or_default();
@@ -93,42 +139,68 @@ impl Ring {
     }
 
     #[expect(clippy::cast_precision_loss, reason = "counts within seconds are far below 2^53")]
-    fn close(&mut self, requests: RequestTotals, writes: u64, sync_ms: Option<f64>) {
+    fn close(&mut self, requests: RequestTotals, writes: u64, sync_ms: Option<f64>) -> Sample {
         let seconds = STEP.as_secs_f64();
         let since = requests.since(&mem::replace(&mut self.requests, requests.clone()));
         let written = writes.saturating_sub(mem::replace(&mut self.writes, writes));
-        let sample = Sample {
+        Sample {
             requests: since.count() as f64 / seconds,
             writes: written as f64 / seconds,
             answered_ms: since.within_ms(0.99),
             sync_ms,
             ..mem::take(&mut self.open)
-        };
-        if self.samples.len() == SAMPLES {
-            self.samples.pop_front();
         }
-        self.samples.push_back(sample);
+    }
+
+    /// Counts a sample; returns whether it and those before it should be written now.
+    fn is_write_due(&mut self, sample: &Sample) -> bool {
+        let is_idle = sample.writes == 0.0
+            && sample.requests < IDLE_REQUESTS
+            && sample.phi.values().all(|phi| *phi < IDLE_PHI);
+        if is_idle && self.unwritten == 0 {
+            return false;
+        }
+        self.unwritten = (self.unwritten + 1) % SAMPLES_PER_WRITE;
+        self.unwritten == 0
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use mainstay_world::MemoryHistory;
+
     use super::*;
 
+    fn writing(writes: f64) -> Sample {
+        Sample { writes, ..Sample::default() }
+    }
+
     #[test]
-    fn a_sample_keeps_its_worst_reading_and_the_ring_keeps_the_newest_samples() {
-        let mut ring = Ring::default();
+    fn a_sample_keeps_its_worst_reading() {
+        let mut sampler = Sampler::default();
         for look in 0..5_u32 {
-            ring.see([(7, if look == 2 { 9.5 } else { 0.5 })].into_iter());
-            assert_eq!(ring.is_complete(), look == 4);
+            sampler.see([(7, if look == 2 { 9.5 } else { 0.5 })].into_iter());
+            assert_eq!(sampler.is_complete(), look == 4);
         }
-        ring.close(RequestTotals::default(), 50, Some(1.0));
-        let sample = &ring.samples[0];
+        let sample = sampler.close(RequestTotals::default(), 50, Some(1.0));
         assert_eq!((sample.phi[&7], sample.writes, sample.answered_ms), (9.5, 10.0, None));
-        for _step in 0..SAMPLES {
-            ring.close(RequestTotals::default(), 50, None);
+        assert_eq!(sampler.close(RequestTotals::default(), 50, None), Sample::default());
+    }
+
+    #[test]
+    fn activity_is_written_within_a_minute_and_idleness_never() {
+        let mut sampler = Sampler::default();
+        let due = |step: &u32| sampler.is_write_due(&writing(f64::from(*step == 100)));
+        assert_eq!((0..1_000).filter(due).collect::<Vec<_>>(), [111]);
+    }
+
+    #[test]
+    fn samples_keep_their_time_across_a_downtime_and_expire() {
+        let samples = Samples::new(Arc::new(MemoryHistory::default()));
+        for (at_ms, writes) in [(5_000, 1.0), (10_010, 2.0), (25_020, 3.0)] {
+            samples.store(at_ms, &writing(writes), false);
         }
-        assert_eq!(ring.samples.len(), SAMPLES);
-        assert!(ring.samples.iter().all(|sample| sample.phi.is_empty()));
+        assert_eq!(samples.until(26_000), [1.0, 2.0, 0.0, 0.0, 3.0].map(writing));
+        assert_eq!(samples.until(1_000_000), vec![Sample::default(); SAMPLES]);
     }
 }
