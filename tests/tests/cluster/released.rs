@@ -3,7 +3,7 @@
 //!
 //! `released/` contains an archive for each version, created with GNU tar and `--sparse`. It has
 //! the data folders of three nodes after an orderly stop, and `answers.json` with their answers
-//! before that.
+//! before that. From a247ec8 on it also has their archive and a saved snapshot.
 
 use std::{
     fs::{self, File},
@@ -18,13 +18,14 @@ use serde_json::{Value, json};
 
 use crate::PROGRAM;
 
-/// The data of commit 79d0e00.
-const ARCHIVE: &[u8] = include_bytes!("released/79d0e00.tar.gz");
+/// The data of the released commits.
+const OF_79D0E00: &[u8] = include_bytes!("released/79d0e00.tar.gz");
+const OF_A247EC8: &[u8] = include_bytes!("released/a247ec8.tar.gz");
 
 /// An example of format 3: two sites of one node after a failover from a1 to b1, and their archive.
 pub(crate) const FORMAT_3: &[u8] = include_bytes!("released/format-3.tar.gz");
 
-/// The peer ports of its nodes. They are stored in the data, so they must be the same, and
+/// The peer ports of the released clusters. They are stored in the data, so they must be the same, and
 /// `free_port` does not hand them out.
 const PEER_PORTS: [u16; 3] = [25_380, 25_390, 25_400];
 
@@ -109,18 +110,52 @@ async fn assert_answers(client: &Client, answers: &Value, facts: &Value) {
         assert!(name == "format" || cluster["settings"][name] == *value, "{name}: {cluster}");
     }
 
+    for (kind, field) in [("user", "name"), ("role", "role")] {
+        for name in facts[format!("{kind}s")].as_array().into_iter().flatten() {
+            let name = name.as_str().expect("a name");
+            let path = format!("/v3/auth/{kind}/get");
+            let mut found = gateway(client, &path, &json!({ field: name })).await;
+            found.as_object_mut().expect("an object").remove("header");
+            assert_eq!(found, answers[format!("{kind} {name}")]);
+        }
+    }
+
     let key = facts["key"].as_str().expect("a key");
     let repeated = client.put("keyed", "").key(key).answer().await;
     assert_eq!(json!([repeated.status, repeated.json()]), answers["a write repeated by its key"]);
     assert_eq!(repeated.header("Mainstay-Repeated"), "true");
 }
 
+/// Extracts the data of a release; returns its `answers.json`.
+fn unpack_release(release: &[u8], into: &Path) -> Value {
+    unpack(release, into);
+    let answers = fs::read(into.join("answers.json")).expect("it was unpacked");
+    serde_json::from_slice(&answers).expect("it is JSON")
+}
+
+/// Requires that the oldest elections that a node reports are these, by term, leader and cause.
+async fn assert_first_elections(client: &Client, wanted: &[[&str; 3]]) {
+    let report = client.request("GET", "/v1/failure-detector").answer().await.json();
+    let oldest_first = report["elections"].as_array().expect("a list").iter().rev();
+    let found = oldest_first.map(|it| json!([it["term"], it["leader"], it["cause"]]));
+    assert_eq!(json!(found.take(wanted.len()).collect::<Vec<_>>()), json!(wanted), "{report}");
+}
+
+/// The elections in the local histories of the releases.
+const ELECTIONS_OF_79D0E00: [[&str; 3]; 1] = [["1", "10935241892351315400", "no_leader"]];
+const ELECTIONS_OF_A247EC8: [[&str; 3]; 2] =
+    [["1", "13455168047223995889", "no_leader"], ["2", "1187495661842450972", "operator"]];
+
+/// One test for both, because they have the same peer ports.
 #[tokio::test]
-async fn data_of_a_released_version_opens_intact_and_accepts_writes() {
+async fn data_of_each_released_version_opens_intact_and_accepts_writes() {
+    assert_opens(OF_79D0E00, &ELECTIONS_OF_79D0E00).await;
+    assert_opens(OF_A247EC8, &ELECTIONS_OF_A247EC8).await;
+}
+
+async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
-    unpack(ARCHIVE, cluster.folder());
-    let answers = fs::read(cluster.folder().join("answers.json")).expect("it was unpacked");
-    let stored: Value = serde_json::from_slice(&answers).expect("it is JSON");
+    let stored = unpack_release(release, cluster.folder());
     for (at, port) in PEER_PORTS.into_iter().enumerate() {
         // Another run of these tests may be using the ports.
         until("a port of then", async || TcpListener::bind(("127.0.0.1", port))).await;
@@ -145,6 +180,7 @@ async fn data_of_a_released_version_opens_intact_and_accepts_writes() {
         let mut views = Vec::new();
         for client in cluster.clients() {
             views.push(all_keys(&client, &json!("0")).await);
+            assert_first_elections(&client, elections).await;
         }
         assert!(views.iter().all(|view| *view == views[0]), "the nodes hold different things");
         for at in 0..3 {
@@ -158,6 +194,54 @@ async fn data_of_a_released_version_opens_intact_and_accepts_writes() {
     cluster.serves().await;
     let kept = cluster[0].client().pairs("first/").await;
     assert_eq!(kept.len(), 3, "{kept:?}");
+}
+
+#[tokio::test]
+async fn a_history_with_the_files_of_both_releases_is_read_whole() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    let history = cluster[0].plan.data_dir.join("history");
+    fs::create_dir_all(&history).expect("the directory is ours");
+    for release in [OF_79D0E00, OF_A247EC8] {
+        let unpacked = tempfile::tempdir_in(cluster.folder()).expect("the directory is ours");
+        unpack(release, unpacked.path());
+        for file in fs::read_dir(unpacked.path().join("n1/history")).expect("it was unpacked") {
+            let file = file.expect("it is listed");
+            fs::rename(file.path(), history.join(file.file_name())).expect("it is moved");
+        }
+    }
+    for _start in 0..2 {
+        cluster.start_all();
+        cluster.serves().await;
+        let elections = [&ELECTIONS_OF_79D0E00[..], &ELECTIONS_OF_A247EC8].concat();
+        assert_first_elections(cluster[0].client(), &elections).await;
+        cluster[0].signal(Signal::Terminate);
+        assert_eq!(cluster[0].ended().await, 0);
+        assert_eq!(fs::read_dir(&history).expect("it exists").count(), 1, "only the database");
+    }
+}
+
+#[tokio::test]
+async fn the_archive_and_the_saved_snapshot_of_a247ec8_restore_the_recorded_keys() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    let directory = cluster.folder().to_owned();
+    let stored = unpack_release(OF_A247EC8, &directory);
+    let revisions = stored["facts"]["archived"].as_array().expect("a list").iter();
+    let points = revisions.map(|at| (format!("archive at {at}"), "archive", Some(at.to_string())));
+    for (answer, source, revision) in
+        points.chain([("saved snapshot".to_owned(), "saved.snapshot", None)])
+    {
+        let [from, into] = [source, &answer].map(|name| directory.join(name).display().to_string());
+        let mut words = vec!["restore", "--from", &from, "--into", &into, "--name", "n1", "--yes"];
+        words.extend(revision.iter().flat_map(|revision| ["--revision", revision]));
+        CommandLine::new(PROGRAM).run(&words).await.expect_exit(0);
+        (cluster[0].plan.data_dir, cluster[0].plan.bootstrap) = (into.into(), String::new());
+        cluster.start(0);
+        cluster[0].answers().await;
+        cluster.leader().await;
+        let keys = all_keys(cluster[0].client(), &json!("0")).await;
+        assert_eq!(keys, stored["answers"][&answer], "{answer}");
+        cluster.kill_all().await;
+    }
 }
 
 #[tokio::test]
