@@ -56,7 +56,7 @@ impl Stored {
 impl Database {
     /// Opens or creates the database in the directory `path`, and reads its records into `kinds`.
     /// After an error `kinds` has those that could be read.
-    pub(super) fn open(path: &Path, kinds: &mut Kinds) -> io::Result<Self> {
+    pub(super) fn open(path: &Path, segment_bytes: usize, kinds: &mut Kinds) -> io::Result<Self> {
         // A crash or a full disk can leave a partial snapshot, which sled would take for the newest.
         for entry in fs::read_dir(path)? {
             let file = entry?.path();
@@ -66,7 +66,7 @@ impl Database {
         }
         caught(|| {
             let config = sled::Config::new().path(path).cache_capacity(CACHE_BYTES);
-            let sled = config.flush_every_ms(None).open()?;
+            let sled = config.segment_size(segment_bytes).flush_every_ms(None).open()?;
             let (mut stored, mut outcome) = (Stored::default(), Ok(()));
             for name in sled.tree_names().into_iter().filter(|name| *name != sled.name()) {
                 let kind = String::from_utf8_lossy(&name).into_owned();

@@ -22,7 +22,12 @@ use super::{
 };
 
 /// The size at which a database is replaced, because sled frees space late.
-const BYTES_MAX: u64 = 7 * 1024 * 1024;
+const BYTES_MAX: u64 = 8 * 1024 * 1024;
+
+/// The unit in which sled reuses space; fixed for each database. With its default, which the first
+/// release used, the same records take half as much space again.
+const SEGMENT_BYTES: usize = 128 * 1024;
+const FIRST_RELEASE_SEGMENT_BYTES: usize = 512 * 1024;
 
 const GENERATION: &str = "sled-";
 
@@ -63,7 +68,7 @@ impl Directory {
         if directory.can_reopen {
             let current = directory.path_of(directory.generation);
             remove(&directory.path_of(directory.generation + 1))?;
-            match read(&current, &mut kinds) {
+            match read(&current, SEGMENT_BYTES, &mut kinds) {
                 Ok(database) => directory.database = database,
                 Err(error) if is_damage(&error) => {
                     directory.can_reopen = false;
@@ -81,7 +86,7 @@ impl Directory {
     fn import(&mut self, names: &BTreeSet<String>, kinds: &mut Kinds) -> io::Result<()> {
         if names.contains("db") {
             let mut earlier = Kinds::new();
-            match read(&self.path, &mut earlier) {
+            match read(&self.path, FIRST_RELEASE_SEGMENT_BYTES, &mut earlier) {
                 Ok(database) => database.into_iter().for_each(Database::close),
                 Err(error) if is_damage(&error) => {
                     let aside = self.room_for_damaged(&error)?;
@@ -149,7 +154,9 @@ impl Directory {
     fn update(&mut self, missing: impl Fn(&Stored) -> Vec<Missing>) -> io::Result<u64> {
         let database = match self.database.take() {
             Some(database) => database,
-            None => Database::open(&self.path_of(self.generation), &mut Kinds::new())?,
+            None => {
+                Database::open(&self.path_of(self.generation), SEGMENT_BYTES, &mut Kinds::new())?
+            }
         };
         let database = self.database.insert(database);
         database.write(missing(&database.stored))
@@ -161,7 +168,8 @@ impl Directory {
         remove(&replaced)?;
         remove(next)?;
         create_private(next)?;
-        let database = self.database.insert(Database::open(next, &mut Kinds::new())?);
+        let database =
+            self.database.insert(Database::open(next, SEGMENT_BYTES, &mut Kinds::new())?);
         let bytes = database.write(records)?;
         for path in [&next.join("conf"), next, &self.path] {
             sync(path)?;
@@ -189,8 +197,8 @@ impl Directory {
 
 /// Reads the database at `path` into `kinds`. sled writes when it opens a database, so on a full disk
 /// a temporary copy is read, and no open database is returned.
-fn read(path: &Path, kinds: &mut Kinds) -> io::Result<Option<Database>> {
-    match Database::open(path, kinds) {
+fn read(path: &Path, segment_bytes: usize, kinds: &mut Kinds) -> io::Result<Option<Database>> {
+    match Database::open(path, segment_bytes, kinds) {
         Err(error) if !is_damage(&error) => {
             let parent = tempfile::tempdir_in("/dev/shm").or_else(|_none| tempfile::tempdir())?;
             let copy = parent.path().join("history");
@@ -201,7 +209,7 @@ fn read(path: &Path, kinds: &mut Kinds) -> io::Result<Option<Database>> {
                 fs::copy(path.join(&name), copy.join(&name))?;
             }
             kinds.clear();
-            Database::open(&copy, kinds)?.close();
+            Database::open(&copy, segment_bytes, kinds)?.close();
             Ok(None)
         }
         opened => opened.map(Some),

@@ -135,12 +135,25 @@ fn the_directory_stays_small_under_a_flood_of_short_or_long_records() {
             let sizes = files(path.path()).into_iter().filter_map(|it| fs::metadata(it).ok());
             largest = largest.max(sizes.map(|file| file.len()).sum());
         }
-        assert!(largest < 8 * 1024 * 1024, "{largest} bytes, and twice that during a replacement");
+        assert!(largest < 8 * 1024 * 1024, "{largest} bytes");
         let numbers = opened.numbers();
         assert_eq!(numbers.len(), KEEP.min(2 * 1024 * 1024 / len));
         drop(opened);
         assert_eq!(Opened::at(path.path()).numbers(), numbers);
     }
+}
+
+#[test]
+fn a_database_that_grows_too_large_is_replaced_with_all_its_records() {
+    let path = temporary();
+    let mut opened = Opened::at(path.path());
+    for number in 0..40 {
+        opened.store(number..number + 1, 400_000);
+    }
+    drop(opened);
+    let names = names(path.path());
+    assert!(names.len() == 1 && names[0] != "sled-1", "{names:?}");
+    assert_eq!(Opened::at(path.path()).numbers(), [35, 36, 37, 38, 39]);
 }
 
 #[test]
@@ -188,7 +201,9 @@ fn a_damaged_database_is_set_aside_whichever_release_wrote_it() {
     let path = temporary();
     Opened::at(path.path()).store(0..3, 4);
     for database in [path.path().join("sled-1"), path.path().to_owned()] {
-        write_first_release(&database, 0..3);
+        if database == path.path() {
+            write_first_release(&database, 0..3);
+        }
         fs::write(database.join("snap.7"), "no snapshot of sled").expect("is written");
         Opened::at(path.path()).store(7..8, 4);
         assert!(path.path().join("damaged/snap.7").exists());
