@@ -73,6 +73,6 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
     clippy::print_stdout,
     reason = "whoever reads the test's output is told what was left out"
 )]
-fn skip(why: &str) {
+pub(crate) fn skip(why: &str) {
     println!("skipped: no small disk can be mounted here ({why})");
 }

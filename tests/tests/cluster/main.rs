@@ -18,6 +18,7 @@ mod exactly_once;
 mod full_disk;
 mod grpc_restart;
 mod half_done;
+mod history;
 mod holding;
 mod joining;
 mod kills;
@@ -48,6 +49,7 @@ mod tls;
 mod traces;
 mod users;
 mod watches;
+mod webhooks;
 mod wiped_folder;
 
 /// The program under test, built together with the tests.

@@ -43,7 +43,7 @@ pub(crate) async fn reported(
 }
 
 /// Waits until the webhook has accepted this notification.
-async fn notified(webhook: &Receiver, kind: &str, alert: &str) -> Received {
+pub(crate) async fn notified(webhook: &Receiver, kind: &str, alert: &str) -> Received {
     until(&format!("{kind} of {alert}"), async || {
         let requests = webhook.requests();
         let found = requests.iter().find(|Received { status, body, .. }| {

@@ -43,6 +43,7 @@ pub(super) struct Reqwest {
 impl Reqwest {
     /// It presents no certificate: those of the node are for its cluster.
     pub(super) fn new(url: &HttpUrl, authorization: Option<HeaderValue>) -> Result<Self, TlsError> {
+        #[expect(deprecated, reason = "the provider with post-quantum algorithms needs cmake")]
         let _chosen_already = rustls::crypto::ring::default_provider().install_default();
         let mut headers = HeaderMap::from_iter(authorization.map(|value| (AUTHORIZATION, value)));
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));

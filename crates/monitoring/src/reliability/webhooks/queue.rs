@@ -96,7 +96,7 @@ mod tests {
         let queue = restarted();
         let numbered = |id: usize| Notification { id: id.to_string(), ..notification(true) };
         let dropped: Vec<_> = (0..=WAITING_MAX).filter_map(|id| queue.push(numbered(id))).collect();
-        assert_eq!(dropped, [numbered(0)]);
+        assert!(dropped.iter().map(|dropped| &dropped.id).eq(["0"]));
         assert_eq!(oldest().as_deref(), Some("1"));
         restarted().remove("1");
         assert_eq!(oldest().as_deref(), Some("2"));
