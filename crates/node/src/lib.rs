@@ -44,7 +44,7 @@ pub use joining::JoinError;
 pub use life::{ExitReason, Life, run, run_in, run_observed, runtime};
 pub use listeners::Listeners;
 pub use mainstay_client::doctor;
-pub use mainstay_monitoring::ReceiverError;
+pub use mainstay_monitoring::{ReceiverError, WebhookFormat};
 pub use mainstay_service::{AUDIT_TARGET, Protection};
 pub use mainstay_storage::{LogPosition, StorageOptions};
 pub use run_error::RunError;

@@ -1,4 +1,4 @@
-//! Tests how notifications reach webhooks: across a restart, through a proxy, and without authorities.
+//! Tests how notifications reach webhooks: across a restart, through a proxy, and with credentials.
 
 use std::fs;
 
@@ -71,4 +71,30 @@ async fn https_on_a_machine_without_authorities_is_refused_with_the_remedy() {
     let log = cluster[0].log();
     assert!(log.contains("ca-certificates") && log.contains("SSL_CERT_FILE"), "{log}");
     assert!(!log.contains("hunter2"), "{log}");
+}
+
+#[tokio::test]
+async fn alertmanager_and_the_collector_each_get_their_own_authorization() {
+    let (alertmanager, collector) = (Receiver::start(200).await, Receiver::start(200).await);
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    for name in ["webhook", "trace"] {
+        let file = cluster.folder().join(name);
+        fs::write(&file, format!("Bearer hunter2-{name}\n")).expect("is written");
+        cluster[0].plan.extra.push(format!("--{name}-authorization-file={}", file.display()));
+    }
+    cluster[0].plan.extra.extend([
+        "--webhook-format=alertmanager".to_owned(),
+        format!("--webhook-urls={}", alertmanager.url),
+        "--trace-percent=100".to_owned(),
+        format!("--trace-url={}", collector.url),
+    ]);
+    cluster.start(0);
+    cluster.serves().await;
+    cluster[0].client().configure(r#"{"read_only":true}"#).await;
+    let Received { line, headers, body, .. } = first_request(&alertmanager).await;
+    assert_eq!(line, "POST /api/v2/alerts HTTP/1.1");
+    assert_eq!(headers["authorization"], "Bearer hunter2-webhook");
+    assert_eq!(body[0]["labels"]["alertname"], "read_only");
+    assert_eq!(first_request(&collector).await.headers["authorization"], "Bearer hunter2-trace");
+    assert!(!cluster[0].log().contains("hunter2"));
 }

@@ -2,11 +2,12 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use mainstay_monitoring::{HttpUrl, ReliabilityConfig};
+use mainstay_monitoring::{HttpUrl, ReliabilityConfig, WebhookFormat};
 use mainstay_resilience::{breaker::BreakerSettings, error_budget::Objective};
 
 use super::{
-    ConfigError, Options, Percent, Profile,
+    ConfigError, Options, Percent, Profile, UnknownChoice,
+    choices::word,
     group::{list, option_group},
 };
 
@@ -44,16 +45,31 @@ option_group! {
         /// See docs/reliability.md#webhooks.
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub webhook_urls: Option<Vec<String>>,
+        /// What webhooks get: `standard`, or `alertmanager` [default: standard]
+        ///
+        /// See docs/reliability.md#alertmanager.
+        #[arg(long, value_name = "FORMAT", value_parser = webhook_format)]
+        pub webhook_format: Option<WebhookFormat>,
         /// A file with the secret that signs alerts, 24 to 64 bytes in base64
         ///
-        /// Required with `webhook_urls`; read at start.
+        /// Required with `webhook_urls` in the format `standard`; read at start.
         #[arg(long, value_name = "FILE")]
         pub webhook_secret_file: Option<PathBuf>,
+        /// A file with the `Authorization` header for all webhooks, such as `Bearer TOKEN`
+        ///
+        /// Read at start.
+        #[arg(long, value_name = "FILE")]
+        pub webhook_authorization_file: Option<PathBuf>,
         /// The OpenTelemetry collector for traces (OTLP/HTTP)
         ///
         /// See docs/tracing.md.
         #[arg(long, value_name = "URL")]
         pub trace_url: Option<String>,
+        /// A file with the `Authorization` header for that collector
+        ///
+        /// Read at start.
+        #[arg(long, value_name = "FILE")]
+        pub trace_authorization_file: Option<PathBuf>,
         /// The share of writes without a `traceparent` that is traced [default: 1]
         #[arg(long, value_name = "PERCENT")]
         pub trace_percent: Option<Percent>,
@@ -82,8 +98,15 @@ pub(super) fn resolve(
         return Err(ConfigError::invalid("breaker_failures", "0", "it is at least 1"));
     }
     let open_for = period("breaker_open_ms", options.breaker_open_ms)?;
-    let webhook_urls = webhook_urls(&options.webhook_urls.unwrap_or_default())?;
-    let secret = (!webhook_urls.is_empty()).then(|| secret_file(options.webhook_secret_file));
+    let webhook_format = options.webhook_format.unwrap_or_default();
+    let webhook_urls = webhook_urls(&options.webhook_urls.unwrap_or_default(), webhook_format)?;
+    let has_webhooks = !webhook_urls.is_empty();
+    let secret = file("webhook_secret_file", options.webhook_secret_file, has_webhooks)?;
+    if has_webhooks && secret.is_none() && webhook_format == WebhookFormat::Standard {
+        let why = "it needs webhook_secret_file, since notifications are signed; openssl rand \
+                   -base64 32 prints a secret";
+        return Err(ConfigError::Unusable { option: "webhook_urls", why });
+    }
     // An empty URL switches traces off, whatever a lower source says about their share.
     if options.trace_percent.is_some() && options.trace_url.is_none() {
         let why = "it needs trace_url, where the traces go";
@@ -104,10 +127,20 @@ pub(super) fn resolve(
             ..default.breaker
         },
         webhook_urls,
-        webhook_secret_file: secret.transpose()?,
+        webhook_format,
+        webhook_secret_file: secret,
+        webhook_authorization_file: file(
+            "webhook_authorization_file",
+            options.webhook_authorization_file,
+            has_webhooks,
+        )?,
+        trace_authorization_file: file(
+            "trace_authorization_file",
+            options.trace_authorization_file,
+            trace_url.is_some(),
+        )?,
         trace_url: trace_url.map(|url| url.or_path("/v1/traces")),
         trace_sample: options.trace_percent.unwrap_or(default.trace_sample),
-        ..default
     })
 }
 
@@ -134,21 +167,38 @@ fn url(option: &'static str, text: &str) -> Result<HttpUrl, ConfigError> {
     text.parse().map_err(|why| ConfigError::Unusable { option, why })
 }
 
-fn webhook_urls(texts: &[String]) -> Result<Vec<HttpUrl>, ConfigError> {
+fn webhook_format(text: &str) -> Result<WebhookFormat, UnknownChoice> {
+    match word(text).as_str() {
+        "standard" => Ok(WebhookFormat::Standard),
+        "alertmanager" => Ok(WebhookFormat::Alertmanager),
+        _ => Err(UnknownChoice { choices: &["standard", "alertmanager"] }),
+    }
+}
+
+fn webhook_urls(texts: &[String], format: WebhookFormat) -> Result<Vec<HttpUrl>, ConfigError> {
     let (option, texts) = ("webhook_urls", list(&texts.join(",")));
     if texts.len() > WEBHOOKS_MAX {
         return Err(ConfigError::Unusable { option, why: "a node has at most 8 webhooks" });
     }
-    texts.iter().map(|text| url(option, text)).collect()
+    let path = match format {
+        WebhookFormat::Standard => "/",
+        WebhookFormat::Alertmanager => "/api/v2/alerts",
+    };
+    texts.iter().map(|text| Ok(url(option, text)?.or_path(path))).collect()
 }
 
-fn secret_file(said: Option<PathBuf>) -> Result<PathBuf, ConfigError> {
-    let why = "it needs webhook_secret_file, since notifications are signed; openssl rand -base64 32 \
-               prints a secret";
-    let path = said.ok_or(ConfigError::Unusable { option: "webhook_urls", why })?;
+/// The file that `option` names, unless it is empty or nothing uses it.
+fn file(
+    option: &'static str,
+    said: Option<PathBuf>,
+    is_used: bool,
+) -> Result<Option<PathBuf>, ConfigError> {
+    let Some(path) = said.filter(|path| is_used && !path.as_os_str().is_empty()) else {
+        return Ok(None);
+    };
     Options::check_path(&path)
-        .map_err(|why| ConfigError::invalid("webhook_secret_file", &path.to_string_lossy(), why))?;
-    Ok(path)
+        .map_err(|why| ConfigError::invalid(option, &path.to_string_lossy(), why))?;
+    Ok(Some(path))
 }
 
 #[cfg(test)]
@@ -183,6 +233,8 @@ mod tests {
             ("breaker_failures = 5000000000", "4294967295"),
             ("webhook_urls = 'https://localhost/hunter2'", "webhook_secret_file"),
             ("webhook_urls = 'localhost/hunter2'", "https://HOST/PATH"),
+            ("webhook_format = 'slack'", "standard, alertmanager"),
+            ("trace_authorization_file = '~/a'\ntrace_url = 'http://localhost'", "shell"),
             ("trace_url = 'http://ann:hunter2@localhost'", "password"),
         ] {
             let refusal = resolve(file).expect_err(file).to_string();
