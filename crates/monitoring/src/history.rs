@@ -60,6 +60,9 @@ struct State {
     needs_write: bool,
     /// Whether a deferred record waits for a write.
     has_deferred: bool,
+    /// Whether any record was worth a write. If not, the node failed to start, and the files of an
+    /// earlier release are left for it.
+    is_used: bool,
     is_closed: bool,
 }
 
@@ -128,7 +131,7 @@ impl Shared {
         let is_idle = |state: &mut State| !(is_retry || state.needs_write || state.is_closed);
         let state = self.changed.wait_while(self.state(), is_idle);
         let mut state = state.unwrap_or_else(PoisonError::into_inner);
-        let is_due = is_retry || state.needs_write || state.has_deferred;
+        let is_due = is_retry || state.needs_write || (state.has_deferred && state.is_used);
         (state.needs_write, state.has_deferred) = (false, false);
         is_due.then_some(state.is_closed)
     }
@@ -146,7 +149,8 @@ impl Shared {
 impl History for SledHistory {
     fn append(&self, kind: &'static str, record: Bytes, keep: usize) {
         self.append_deferred(kind, record, keep);
-        self.shared.state().needs_write = true;
+        let mut state = self.shared.state();
+        (state.needs_write, state.is_used) = (true, true);
         self.shared.changed.notify_one();
     }
 

@@ -115,6 +115,16 @@ fn a_deferred_record_is_written_only_with_another_or_at_the_end() {
 }
 
 #[tokio::test]
+async fn a_start_that_fails_leaves_the_files_of_an_earlier_release() {
+    let path = temporary();
+    write_records_file(path.path(), 0..3);
+    let history = SledHistory::open(path.path()).await;
+    history.append_deferred(KIND, record(3, 4), KEEP);
+    history.close().await;
+    assert_eq!(names(path.path()), ["elections.records"]);
+}
+
+#[tokio::test]
 async fn a_history_that_cannot_be_read_is_left_alone_and_kept_in_memory() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let history = SledHistory::open(file.path()).await;
