@@ -67,8 +67,8 @@ struct State {
 }
 
 impl SledHistory {
-    /// Reads the history in `directory`, which is created with the first record. A damaged database
-    /// is set aside. If the directory cannot be read, this run's history is kept in memory only.
+    /// Reads or creates the history in `directory`. A damaged database is set aside. If the
+    /// directory cannot be read, this run's history is kept in memory only.
     pub async fn open(directory: &Path) -> Self {
         let shared = Arc::new(Shared::default());
         if let Err(error) = start(directory, &shared).await {

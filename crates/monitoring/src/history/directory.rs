@@ -76,6 +76,10 @@ impl Directory {
                 }
                 Err(error) => return Err(error),
             }
+        } else {
+            // With its first database sled allocates 20 MiB of zeroed counters that it never uses.
+            // They take no memory only while the allocator has fresh pages, so it is created now.
+            let _repeated_by_the_first_write = directory.replace(Vec::new());
         }
         directory.import(&names, &mut kinds)?;
         Ok((directory, kinds))
@@ -141,13 +145,7 @@ impl Directory {
                 }
             }
         }
-        let next = self.path_of(self.generation + 1);
-        if let Err(error) = self.replace(&next, missing(&Stored::default())) {
-            self.close();
-            return remove(&next).and(Err(error));
-        }
-        sync(&self.path)?;
-        remove(&self.path.join(REPLACED))?;
+        self.replace(missing(&Stored::default()))?;
         self.remove_imported()
     }
 
@@ -162,8 +160,18 @@ impl Directory {
         database.write(missing(&database.stored))
     }
 
-    /// Writes the next generation at `next` and makes it the current one.
-    fn replace(&mut self, next: &Path, records: Vec<Missing>) -> io::Result<()> {
+    /// Writes the next generation and makes it the current one.
+    fn replace(&mut self, records: Vec<Missing>) -> io::Result<()> {
+        let next = self.path_of(self.generation + 1);
+        if let Err(error) = self.switch_to(&next, records) {
+            self.close();
+            return remove(&next).and(Err(error));
+        }
+        sync(&self.path)?;
+        remove(&self.path.join(REPLACED))
+    }
+
+    fn switch_to(&mut self, next: &Path, records: Vec<Missing>) -> io::Result<()> {
         let replaced = self.path.join(REPLACED);
         remove(&replaced)?;
         remove(next)?;

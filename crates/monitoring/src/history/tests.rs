@@ -121,7 +121,7 @@ async fn a_start_that_fails_leaves_the_files_of_an_earlier_release() {
     let history = SledHistory::open(path.path()).await;
     history.append_deferred(KIND, record(3, 4), KEEP);
     history.close().await;
-    assert_eq!(names(path.path()), ["elections.records"]);
+    assert_eq!(names(path.path()), ["elections.records", "sled-1"]);
 }
 
 #[tokio::test]
