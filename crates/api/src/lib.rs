@@ -40,6 +40,7 @@ mod outcome;
 mod pair;
 mod problem;
 mod protection;
+mod refusal;
 mod released_routes;
 mod reliability;
 mod settings;
@@ -75,6 +76,7 @@ pub use outcome::{TxnAnswer, TxnResult};
 pub use pair::Pair;
 pub use problem::{Problem, ReadOnly, TookEffect};
 pub use protection::{LimitReport, Protection, ProtectionChange};
+pub use refusal::{Refusals, RefusedRequest};
 #[expect(deprecated, reason = "only its users are to be warned")]
 pub use released_routes::{Content, Kind, Operation, Parameter, ROUTES, Route};
 pub use reliability::{

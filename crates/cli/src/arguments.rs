@@ -42,6 +42,7 @@ use crate::{
         put::PutArguments,
         read_only::ReadOnlyArguments,
         recover::RecoverArguments,
+        refusals::RefusalsArguments,
         reliability::ReliabilityArguments,
         restore::RestoreArguments,
         restore_keys::RestoreKeysArguments,
@@ -117,6 +118,8 @@ pub(crate) enum Command {
     Leader(LeaderArguments),
     /// Show which nodes a node considers alive, and the latest elections with their causes
     Detector(DetectorArguments),
+    /// List the requests that the members have refused, by time and user
+    Refusals(RefusalsArguments),
     /// Check the health of every endpoint
     Health(HealthArguments),
     /// Show uptime, budgets, circuit breakers and alerts, or reset a breaker
@@ -252,6 +255,7 @@ impl Command {
             | Self::Elect(_)
             | Self::Status
             | Self::Detector(_)
+            | Self::Refusals(_)
             | Self::Health(_)
             | Self::Doctor(_)
             | Self::Recover(_)

@@ -25,6 +25,7 @@ pub(crate) mod protection;
 pub(crate) mod put;
 pub(crate) mod read_only;
 pub(crate) mod recover;
+pub(crate) mod refusals;
 pub(crate) mod reliability;
 pub(crate) mod restore;
 pub(crate) mod restore_keys;

@@ -11,8 +11,8 @@ use crate::{
     commands::{
         auth, backup, bench, compact, completion, config, del, detector, dev, doctor, dr, explain,
         get, health, holding, import_etcd, leader, lease, man, member, protection, put, read_only,
-        recover, reliability, restore, restore_keys, role, serve, snapshot, status, tls, txn, user,
-        watch,
+        recover, refusals, reliability, restore, restore_keys, role, serve, snapshot, status, tls,
+        txn, user, watch,
     },
     exit::Exit,
 };
@@ -64,6 +64,7 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
         Command::Role(role) => role::run(role, &client, output).await,
         Command::Leader(leader) => leader::run(&leader, &client, output).await,
         Command::Detector(detector) => detector::run(&detector, &client, output).await,
+        Command::Refusals(arguments) => refusals::run(&arguments, &client, output).await,
         Command::Reliability(arguments) => reliability::run(&arguments, &client, output).await,
         Command::Protection(arguments) => protection::run(&arguments, &client, output).await,
         Command::Health(health) => health::run(&health, &client, output).await,

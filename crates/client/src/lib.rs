@@ -74,6 +74,7 @@ mod numbering;
 mod options;
 mod queue;
 mod read_only;
+mod refusals;
 mod reliability;
 mod sabotage;
 mod session;
@@ -104,9 +105,9 @@ pub use mainstay_api::{
     IgnoredHeartbeats, ImportProgress, ImportState, KeyAuthor, KeyUse, KeyWatcher, LatencyBudget,
     LatencyStage, LeaderChange, Lease, LeaseGranted, LimitReport, MemberChange, MonitorCheck,
     NewMember, NodeReport, OtherSite, OwnReading, Page, Password, PeerReading, PeerReport, Problem,
-    Protection, ProtectionChange, ReadOnly, Reliability, Role, SiteHistoryEvent, SitePlan,
-    SiteRequest, SiteStatus, Span, StoreReport, TookEffect, TxnAnswer, Uptime, User, Version,
-    Written,
+    Protection, ProtectionChange, ReadOnly, Refusals, RefusedRequest, Reliability, Role,
+    SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, Span, StoreReport, TookEffect, TxnAnswer,
+    Uptime, User, Version, Written,
 };
 pub use mainstay_kv::{
     Event, EventKind, IMPORT_FORMAT, Import, ImportedLease, Origin, RevisionChanges,

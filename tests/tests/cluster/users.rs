@@ -2,6 +2,7 @@
 
 mod audit_log;
 mod credentials;
+mod refusals;
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use mainstay_tests::{Client, Cluster, CommandLine, Finished, base64, until};

@@ -12,6 +12,7 @@ mod leader;
 mod members;
 mod node;
 mod protection;
+mod refusals;
 mod reliability;
 mod saved_state;
 mod sites;
@@ -35,6 +36,7 @@ pub(super) fn status_routes() -> ApiRouter {
 /// All others.
 pub(super) fn routes() -> ApiRouter {
     let key_use = get(key_use::get, "keyUse", "Reports who wrote a key, and who watches it here");
+    let refusals = get(refusals::get, "listRefusals", "Lists the requests that this node refused");
     let node = get(node::get, "node", "Reports on the disk, store and connections of this node");
     let capacity = get(capacity::get, "capacity", "Reports what this node uses of its resources");
     let protection = [
@@ -49,6 +51,7 @@ pub(super) fn routes() -> ApiRouter {
         .nest("/v1/backup", backup_routes())
         .nest("/v1/dr", site_routes())
         .route("/v1/key-use", [key_use])
+        .route("/v1/refusals", [refusals])
         .route("/v1/node", [node])
         .route("/v1/capacity", [capacity])
         .route("/v1/protection", protection)
