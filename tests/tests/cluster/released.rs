@@ -97,7 +97,7 @@ async fn assert_answers(client: &Client, answers: &Value, facts: &Value) {
     let members = gateway(client, "/v3/cluster/member/list", &json!({})).await;
     let members = list(&members["members"]);
     let mut members: Vec<_> = members.iter().map(|one| json!([one["ID"], one["name"]])).collect();
-    members.sort_by_key(|one| one[1].to_string());
+    members.sort_by_key(|one| one[0].to_string());
     assert_eq!(json!(members), answers["members"]);
 
     let cluster = client.cluster().await.expect("it answers").json();
