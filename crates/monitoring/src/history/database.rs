@@ -14,6 +14,9 @@ use mainstay_world::{HistoryRecord, Records};
 /// The bytes of pages that sled keeps in memory. Writes touch only the two ends of each tree.
 const CACHE_BYTES: u64 = 256 * 1024;
 
+/// The records after which a long write waits for sled, whose buffers and garbage are not bounded.
+const FLUSH_RECORDS: usize = 100;
+
 /// The most records of a kind that are read: more than any kind keeps.
 pub(super) const LOADED_MAX: usize = 20_000;
 
@@ -84,8 +87,13 @@ impl Database {
         let size = caught(|| {
             for Missing { kind, records, oldest } in missing {
                 let tree = self.sled.open_tree(&kind)?;
-                for record in &records {
-                    tree.insert(record.sequence.to_be_bytes(), &record.bytes[..])?;
+                for batch in records.chunks(FLUSH_RECORDS) {
+                    for record in batch {
+                        tree.insert(record.sequence.to_be_bytes(), &record.bytes[..])?;
+                    }
+                    if batch.len() == FLUSH_RECORDS {
+                        self.sled.flush()?;
+                    }
                 }
                 for key in tree.range(..oldest.to_be_bytes()).keys() {
                     tree.remove(key?)?;

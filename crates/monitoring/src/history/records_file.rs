@@ -18,8 +18,10 @@ const SEQUENCE_BYTES: usize = 8;
 
 /// The records of a file, oldest first.
 pub(super) fn read(path: &Path) -> io::Result<Vec<Bytes>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+    let file = File::open(path)?;
+    let len = file.metadata()?.len().min(FILE_BYTES_MAX);
+    let mut bytes = Vec::with_capacity(len.try_into().unwrap_or(0));
+    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
     let mut rest = &bytes[..];
     Ok(std::iter::from_fn(|| next(&mut rest)).collect())
 }
