@@ -56,6 +56,7 @@ mod cluster;
 mod cluster_calls;
 mod credentials;
 mod detector;
+pub mod difference;
 pub mod doctor;
 mod endpoint;
 mod endpoints;

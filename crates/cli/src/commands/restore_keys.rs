@@ -5,15 +5,14 @@
 //! transactions of bounded size. Each requires that its keys are still as they were shown, so a write
 //! that happens meanwhile is never overwritten: that key is skipped, and the others are put back.
 
-mod difference;
-
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use clap::Args;
-use difference::{Change, Difference, transaction};
 use mainstay_client::{
-    CallError, Client, Failure, KeyValue, PageRequest, RangeQuery, TxnRequest, command::KeyRange,
+    CallError, Client, Failure, KeyValue, PageRequest, RangeQuery, TxnRequest,
+    command::KeyRange,
+    difference::{Change, Difference, Outcome},
 };
 use mainstay_node::{
     recovery::Progress,
@@ -125,40 +124,19 @@ pub(crate) async fn run(
     Ok(if outcome.skipped.is_empty() { Exit::Done } else { Exit::NotHeld })
 }
 
-/// What became of the changes.
-#[derive(Default)]
-struct Outcome {
-    written: usize,
-    /// The keys that were written by others since they were read.
-    skipped: Vec<Bytes>,
-}
-
-/// Writes the difference. A batch whose condition fails is halved, until the keys that have changed
-/// are alone; that takes fewer than two transactions a key.
+/// Writes the difference.
 async fn put_back(
     difference: &Difference,
     client: &Client,
     output: Output,
 ) -> Result<Outcome, CallError> {
     let mut outcome = Outcome::default();
-    let mut batches = difference.batches();
-    batches.reverse();
-    while let Some(batch) = batches.pop() {
-        let answer =
-            client.txn(TxnRequest::new(transaction(batch))).await.inspect_err(|_error| {
-                let written = outcome.written;
-                let text =
-                    format!("{written} keys were put back before this error; repeat the command");
-                note(&text, output);
-            })?;
-        if answer.value.outcome.succeeded {
-            outcome.written += batch.len();
-        } else if let [busy] = batch {
-            outcome.skipped.push(busy.key().clone());
-        } else {
-            let (first, second) = batch.split_at(batch.len() / 2);
-            batches.extend([second, first]);
-        }
+    let run = |txn| async { Ok(client.txn(TxnRequest::new(txn)).await?.value.outcome.succeeded) };
+    if let Err(error) = difference.write(&mut outcome, run).await {
+        let written = outcome.written;
+        let text = format!("{written} keys were put back before this error; repeat the command");
+        note(&text, output);
+        return Err(error);
     }
     Ok(outcome)
 }

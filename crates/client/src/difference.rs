@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use mainstay_client::{
+
+use crate::{
     KeyValue,
     command::{Compare, Delete, KeyRange, Operand, Operation, Put, Relation, Txn},
 };
@@ -16,18 +17,18 @@ const TXN_BYTES: usize = 512 * 1024;
 
 /// The changes that restore the keys to their old state.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Difference {
+pub struct Difference {
     /// The changes, by key.
-    pub(super) changes: Vec<Change>,
+    pub changes: Vec<Change>,
     /// Keys that are as they were.
-    pub(super) unchanged: usize,
+    pub unchanged: usize,
     /// Keys that differ, and are attached to a lease then or now.
-    pub(super) leased: usize,
+    pub leased: usize,
 }
 
 /// One change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Change {
+pub enum Change {
     /// The key is missing, or has another value.
     Write {
         /// The key.
@@ -46,11 +47,19 @@ pub(super) enum Change {
     },
 }
 
+/// What became of the changes.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// The number of keys that were written or deleted.
+    pub written: usize,
+    /// The keys that were written by others since they were read.
+    pub skipped: Vec<Bytes>,
+}
+
 impl Difference {
-    pub(super) fn between(
-        then: &BTreeMap<Bytes, KeyValue>,
-        now: &BTreeMap<Bytes, KeyValue>,
-    ) -> Self {
+    /// The difference from the pairs of `now` to those of `then`.
+    #[must_use]
+    pub fn between(then: &BTreeMap<Bytes, KeyValue>, now: &BTreeMap<Bytes, KeyValue>) -> Self {
         let mut difference = Self::default();
         for (key, old) in then {
             let present = now.get(key);
@@ -76,16 +85,46 @@ impl Difference {
         difference
     }
 
-    pub(super) fn writes(&self) -> usize {
+    /// The number of keys to write.
+    #[must_use]
+    pub fn writes(&self) -> usize {
         self.changes.iter().filter(|change| matches!(change, Change::Write { .. })).count()
     }
 
-    pub(super) fn deletions(&self) -> usize {
+    /// The number of keys to delete.
+    #[must_use]
+    pub fn deletions(&self) -> usize {
         self.changes.len() - self.writes()
     }
 
+    /// Makes the changes with `run`, which says whether the compares of a transaction held. A batch
+    /// whose compares fail is halved, until the keys that have changed are alone; that takes fewer
+    /// than two transactions a key.
+    ///
+    /// # Errors
+    /// The first error of `run`; `outcome` then has what was done before.
+    pub async fn write<E, F: Future<Output = Result<bool, E>>>(
+        &self,
+        outcome: &mut Outcome,
+        run: impl Fn(Txn) -> F,
+    ) -> Result<(), E> {
+        let mut batches = self.batches();
+        batches.reverse();
+        while let Some(batch) = batches.pop() {
+            if run(transaction(batch)).await? {
+                outcome.written += batch.len();
+            } else if let [busy] = batch {
+                outcome.skipped.push(busy.key().clone());
+            } else {
+                let (first, second) = batch.split_at(batch.len() / 2);
+                batches.extend([second, first]);
+            }
+        }
+        Ok(())
+    }
+
     /// The changes in batches that fit into one transaction each.
-    pub(super) fn batches(&self) -> Vec<&[Change]> {
+    fn batches(&self) -> Vec<&[Change]> {
         let mut batches = Vec::new();
         let (mut first, mut bytes) = (0, 0);
         for (at, change) in self.changes.iter().enumerate() {
@@ -103,7 +142,7 @@ impl Difference {
 }
 
 /// Makes `changes` on the condition that their keys are as they were seen.
-pub(super) fn transaction(changes: &[Change]) -> Txn {
+fn transaction(changes: &[Change]) -> Txn {
     Txn {
         compares: changes.iter().map(Change::compare).collect(),
         success: changes.iter().map(Change::operation).collect(),
@@ -112,7 +151,7 @@ pub(super) fn transaction(changes: &[Change]) -> Txn {
 }
 
 impl Change {
-    pub(super) const fn key(&self) -> &Bytes {
+    const fn key(&self) -> &Bytes {
         match self {
             Self::Write { key, .. } | Self::Delete { key, .. } => key,
         }
