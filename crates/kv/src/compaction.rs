@@ -44,6 +44,15 @@ impl Keyspace {
     /// # Errors
     /// [`QueryError`] if that revision is already compacted or does not exist yet.
     pub(crate) fn compact(&mut self, revision: u64) -> Result<(), QueryError> {
+        self.check_compact(revision)?;
+        // Tombstones at the previous compaction revision are freed by this compaction.
+        let from: Position = (self.compact_revision, 0);
+        self.sweep = Some(self.sweep.map_or(from, |pending| pending.min(from)));
+        self.compact_revision = revision;
+        Ok(())
+    }
+
+    pub(crate) const fn check_compact(&self, revision: u64) -> Result<(), QueryError> {
         if revision <= self.compact_revision {
             let compact_revision = self.compact_revision;
             return Err(QueryError::Compacted { wanted: revision, compact_revision });
@@ -51,10 +60,6 @@ impl Keyspace {
         if revision > self.revision {
             return Err(QueryError::Future { wanted: revision, revision: self.revision });
         }
-        // Tombstones at the previous compaction revision are freed by this compaction.
-        let from: Position = (self.compact_revision, 0);
-        self.sweep = Some(self.sweep.map_or(from, |pending| pending.min(from)));
-        self.compact_revision = revision;
         Ok(())
     }
 

@@ -64,6 +64,13 @@ impl LeaseTable {
         clock_ms: u64,
         sequence: u64,
     ) -> Result<u64, Refusal> {
+        self.check_grant(id, ttl_ms)?;
+        let id = if id == 0 { self.free_id(sequence) } else { id };
+        self.insert(id, ttl_ms, clock_ms.saturating_add(ttl_ms));
+        Ok(id)
+    }
+
+    pub(crate) fn check_grant(&self, id: u64, ttl_ms: u64) -> Result<(), Refusal> {
         if ttl_ms > LEASE_TTL_MS_MAX {
             return Err(Refusal::LeaseTtlTooLarge { ttl_ms, limit_ms: LEASE_TTL_MS_MAX });
         }
@@ -73,9 +80,7 @@ impl LeaseTable {
         if self.count() >= LEASES_MAX {
             return Err(Refusal::TooManyLeases { limit: LEASES_MAX });
         }
-        let id = if id == 0 { self.free_id(sequence) } else { id };
-        self.insert(id, ttl_ms, clock_ms.saturating_add(ttl_ms));
-        Ok(id)
+        Ok(())
     }
 
     /// Adds a lease without keys; the id must be free.

@@ -81,11 +81,16 @@ pub(crate) enum Admission {
 
 impl SessionTable {
     pub(crate) fn open(&mut self, id: u64, clock_ms: u64, owner: &str) -> Result<(), Refusal> {
+        self.check_open()?;
+        self.insert(id, clock_ms, 1);
+        self.set_owner(id, owner).expect("the session was just opened");
+        Ok(())
+    }
+
+    pub(crate) fn check_open(&self) -> Result<(), Refusal> {
         if self.count() >= SESSIONS_MAX {
             return Err(Refusal::TooManySessions { limit: SESSIONS_MAX });
         }
-        self.insert(id, clock_ms, 1);
-        self.set_owner(id, owner).expect("the session was just opened");
         Ok(())
     }
 

@@ -10,6 +10,7 @@
 //!
 //! The submodules have the other methods of [`Store`]; only they can access its fields.
 
+mod dry_run;
 pub(crate) mod epoch;
 mod fill;
 pub(crate) mod history;
@@ -407,14 +408,19 @@ impl Store {
         self.applied(result)
     }
 
-    fn outcome(&mut self, principal: &str, command: Command) -> Result<Outcome, Refusal> {
+    /// The checks that all commands have in common.
+    fn admit(&self, command: &Command) -> Result<(), Refusal> {
         if self.settings.read_only && command.is_held_back() {
             return Err(Refusal::ReadOnly);
         }
         if self.import_source.is_some() && command.waits_for_import() {
             return Err(Refusal::Importing);
         }
-        command.check(&self.settings)?;
+        command.check(&self.settings)
+    }
+
+    fn outcome(&mut self, principal: &str, command: Command) -> Result<Outcome, Refusal> {
+        self.admit(&command)?;
         match command {
             Command::Tick => Ok(Outcome::Ticked),
             Command::Put(put) => {

@@ -243,8 +243,8 @@ impl Run<'_> {
     }
 }
 
-/// The outcome of a transaction that writes nothing, along its checked path.
-pub(crate) fn read_only(
+/// The outcome of a transaction along its checked path, without running its writes.
+pub(crate) fn foresee(
     keyspace: &Keyspace,
     txn: &Txn,
     choices: &mut impl Iterator<Item = bool>,
@@ -253,12 +253,23 @@ pub(crate) fn read_only(
     let branch = if succeeded { &txn.success } else { &txn.failure };
     let outcome = |operation: &Operation| match operation {
         Operation::Range(query) => OperationOutcome::Range(read(keyspace, query)),
-        Operation::Txn(nested) => OperationOutcome::Txn(read_only(keyspace, nested, choices)),
-        Operation::Put(_) | Operation::Delete(_) => {
-            unreachable!("the caller asked whether the transaction is read-only")
-        }
+        Operation::Txn(nested) => OperationOutcome::Txn(foresee(keyspace, nested, choices)),
+        Operation::Put(put) => OperationOutcome::Put(foresee_put(keyspace, put)),
+        Operation::Delete(delete) => OperationOutcome::Deleted(foresee_delete(keyspace, delete)),
     };
     TxnOutcome { succeeded, operations: branch.iter().map(outcome).collect() }
+}
+
+pub(crate) fn foresee_put(keyspace: &Keyspace, put: &Put) -> PutOutcome {
+    let present = keyspace.get(&put.key);
+    let previous = present.filter(|_| put.want_previous).map(|present| Box::new(present.pair()));
+    PutOutcome { created: present.is_none(), previous }
+}
+
+pub(crate) fn foresee_delete(keyspace: &Keyspace, delete: &Delete) -> DeleteOutcome {
+    let present = || keyspace.present(&delete.range);
+    let previous = delete.want_previous.then(|| present().map(Version::pair).collect());
+    DeleteOutcome { deleted: present().count() as u64, previous: previous.unwrap_or_default() }
 }
 
 fn read(keyspace: &Keyspace, query: &RangeQuery) -> RangeAnswer {

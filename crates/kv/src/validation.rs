@@ -224,12 +224,12 @@ impl Settings {
             }
         }
         if self.election_timeout_ms_min <= self.heartbeat_ms {
-            let why = format!("it is longer than a heartbeat of {} ms", self.heartbeat_ms);
+            let why = format!("it must be longer than heartbeat_ms, {} ms", self.heartbeat_ms);
             return Err(invalid("election_timeout_ms_min", self.election_timeout_ms_min, why));
         }
         if self.election_timeout_ms_max <= self.election_timeout_ms_min {
             let min = self.election_timeout_ms_min;
-            let why = format!("it is longer than election_timeout_ms_min, {min} ms");
+            let why = format!("it must be longer than election_timeout_ms_min, {min} ms");
             return Err(invalid("election_timeout_ms_max", self.election_timeout_ms_max, why));
         }
         Ok(())

@@ -289,6 +289,11 @@ impl AuthTable {
         Ok(self.auth.revision)
     }
 
+    /// Checks a command by running it on a copy.
+    pub(crate) fn check(&self, command: AuthCommand) -> Result<(), AuthRefusal> {
+        Auth::clone(&self.auth).run(command).map(drop)
+    }
+
     /// The rows for a snapshot.
     pub(crate) fn rows(auth: &Auth) -> impl Iterator<Item = AuthRow> {
         let is_used = auth.revision > FIRST_REVISION;

@@ -25,12 +25,9 @@ impl Store {
 
     /// Runs a step that passed [`Import::check`].
     pub(crate) fn import(&mut self, step: Import) -> Result<Outcome, Refusal> {
+        self.check_import(&step)?;
         match step {
-            Import::Begin { source } => self.import_begin(source)?,
-            step if self.import_source.is_none() => {
-                drop(step);
-                return Err(ImportRefusal::NotBegun.into());
-            }
+            Import::Begin { source } => self.import_source = Some(source),
             Import::Forget { keys } => {
                 for key in keys {
                     if let Some((key, lease)) = self.keyspace.forget(&key) {
@@ -38,16 +35,38 @@ impl Store {
                     }
                 }
             }
-            Import::Leases { ended, granted } => self.import_leases(&ended, &granted)?,
-            Import::Pairs { after_revision, pairs } => self.import_pairs(after_revision, pairs)?,
-            Import::End { after_revision, revision } => {
-                self.import_end(after_revision, revision)?;
+            Import::Leases { ended, granted } => self.import_leases(&ended, &granted),
+            Import::Pairs { pairs, .. } => {
+                for pair in pairs {
+                    let (key, lease) = self.keyspace.import(pair);
+                    self.leases.move_key(key, 0, lease);
+                }
             }
+            Import::End { revision, .. } => self.import_end(revision),
         }
         Ok(Outcome::Imported { keys: self.key_count(), leases: self.lease_count() })
     }
 
-    fn import_begin(&mut self, source: u64) -> Result<(), Refusal> {
+    /// Checks a step against the content of the store.
+    pub(crate) fn check_import(&self, step: &Import) -> Result<(), Refusal> {
+        match *step {
+            Import::Begin { source } => self.check_begin(source),
+            _ if self.import_source.is_none() => Err(ImportRefusal::NotBegun.into()),
+            Import::Forget { .. } => Ok(()),
+            Import::Leases { ref ended, ref granted } => self.check_leases(ended, granted),
+            Import::Pairs { after_revision, ref pairs } => self.check_pairs(after_revision, pairs),
+            Import::End { after_revision, revision } => {
+                self.follows(after_revision)?;
+                if revision < after_revision {
+                    let (wanted, revision) = (revision, after_revision);
+                    return Err(ImportRefusal::OutOfPlace { wanted, revision }.into());
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn check_begin(&self, source: u64) -> Result<(), Refusal> {
         match self.import_source {
             Some(present) if present == source => return Ok(()),
             Some(source_id) => return Err(ImportRefusal::OtherSource { source_id }.into()),
@@ -57,11 +76,10 @@ impl Store {
         if keys > 0 || leases > 0 {
             return Err(ImportRefusal::NotEmpty { keys, leases }.into());
         }
-        self.import_source = Some(source);
         Ok(())
     }
 
-    fn import_leases(&mut self, ended: &[u64], granted: &[ImportedLease]) -> Result<(), Refusal> {
+    fn check_leases(&self, ended: &[u64], granted: &[ImportedLease]) -> Result<(), Refusal> {
         for (at, id) in ended.iter().enumerate() {
             if self.leases.ttl_and_keys(*id).is_some_and(|(_ttl_ms, keys)| keys > 0) {
                 return Err(impossible(at, "a lease that ended has keys"));
@@ -76,6 +94,10 @@ impl Store {
         if self.leases.count().saturating_add(granted.len() as u64) > LEASES_MAX {
             return Err(Refusal::TooManyLeases { limit: LEASES_MAX });
         }
+        Ok(())
+    }
+
+    fn import_leases(&mut self, ended: &[u64], granted: &[ImportedLease]) {
         for id in ended {
             self.leases.remove(*id);
         }
@@ -86,10 +108,9 @@ impl Store {
                 self.leases.insert(lease.id, lease.ttl_ms, deadline_ms);
             }
         }
-        Ok(())
     }
 
-    fn import_pairs(&mut self, after_revision: u64, pairs: Vec<KeyValue>) -> Result<(), Refusal> {
+    fn check_pairs(&self, after_revision: u64, pairs: &[KeyValue]) -> Result<(), Refusal> {
         self.follows(after_revision)?;
         let mut keys = BTreeSet::new();
         for (at, pair) in pairs.iter().enumerate() {
@@ -105,19 +126,10 @@ impl Store {
             let (bytes, quota_bytes) = (space.bytes, space.quota_bytes);
             return Err(Refusal::SpaceExceeded { bytes, quota_bytes });
         }
-        for pair in pairs {
-            let (key, lease) = self.keyspace.import(pair);
-            self.leases.move_key(key, 0, lease);
-        }
         Ok(())
     }
 
-    fn import_end(&mut self, after_revision: u64, revision: u64) -> Result<(), Refusal> {
-        self.follows(after_revision)?;
-        if revision < after_revision {
-            let (wanted, revision) = (revision, after_revision);
-            return Err(ImportRefusal::OutOfPlace { wanted, revision }.into());
-        }
+    fn import_end(&mut self, revision: u64) {
         self.keyspace.revision = revision;
         // A compaction revision that is already higher stays.
         if revision > self.keyspace.compact_revision {
@@ -125,7 +137,6 @@ impl Store {
         }
         self.leases.renew_all(self.clock_ms);
         self.import_source = None;
-        Ok(())
     }
 
     const fn follows(&self, after_revision: u64) -> Result<(), Refusal> {

@@ -67,7 +67,7 @@ impl Store {
             return Err(Refusal::Unsupported);
         }
         let choices = self.check().txn(txn)?;
-        Ok(transaction::read_only(&self.keyspace, txn, &mut choices.into_iter()))
+        Ok(transaction::foresee(&self.keyspace, txn, &mut choices.into_iter()))
     }
 
     /// The lease with this id, if it exists.

@@ -1,0 +1,70 @@
+//! Checks a command as `apply` would, without changing anything.
+
+use crate::{
+    command::Command,
+    outcome::{KeepAlive, Outcome, Refusal},
+    store::Store,
+    transaction::{foresee, foresee_delete, foresee_put},
+};
+
+impl Store {
+    /// The outcome that `command` would have now. Ids that the store would choose are 0, the
+    /// operations of a transaction do not see each other's writes, and a step of an import reports
+    /// the present counts.
+    ///
+    /// # Errors
+    /// As when it is applied; [`Refusal::Unsupported`] for commands that no client sends.
+    pub fn dry_run(&self, command: &Command) -> Result<Outcome, Refusal> {
+        self.admit(command)?;
+        let lease =
+            |id| self.leases.ttl_and_keys(id).filter(|_| self.leases.is_alive(id, self.clock_ms));
+        Ok(match command {
+            Command::Put(put) => {
+                self.check().put(put)?;
+                Outcome::Put(foresee_put(&self.keyspace, put))
+            }
+            Command::Delete(delete) => {
+                self.check().delete(delete)?;
+                Outcome::Deleted(foresee_delete(&self.keyspace, delete))
+            }
+            Command::Txn(txn) => {
+                let choices = self.check().txn(txn)?;
+                Outcome::Txn(foresee(&self.keyspace, txn, &mut choices.into_iter()))
+            }
+            &Command::Compact { revision } => {
+                self.keyspace.check_compact(revision)?;
+                Outcome::Compacted { compact_revision: revision }
+            }
+            &Command::LeaseGrant { id, ttl_ms } => {
+                let ttl_ms = ttl_ms.max(self.settings.lease_ttl_ms_min);
+                self.leases.check_grant(id, ttl_ms)?;
+                Outcome::LeaseGranted { id, ttl_ms }
+            }
+            &Command::LeaseRevoke { id } => {
+                let (_ttl_ms, keys) = lease(id).ok_or(Refusal::LeaseNotFound { id })?;
+                Outcome::LeaseRevoked { deleted: keys as u64 }
+            }
+            Command::LeaseKeepAlive { ids } => {
+                let renew = |&id| KeepAlive { id, ttl_ms: lease(id).map(|(ttl_ms, _keys)| ttl_ms) };
+                Outcome::KeptAlive(ids.iter().map(renew).collect())
+            }
+            Command::SessionOpen => {
+                self.sessions.check_open()?;
+                Outcome::SessionOpened { session: 0 }
+            }
+            Command::Configure(_) => Outcome::Configured,
+            Command::Import(step) => {
+                self.check_import(step)?;
+                Outcome::Imported { keys: self.key_count(), leases: self.lease_count() }
+            }
+            Command::Auth(command) => {
+                self.auth.check(command.clone())?;
+                Outcome::AuthChanged { auth_revision: self.auth().revision() }
+            }
+            Command::Tick
+            | Command::RaiseFormat { .. }
+            | Command::Site(_)
+            | Command::Replicated { .. } => return Err(Refusal::Unsupported),
+        })
+    }
+}
