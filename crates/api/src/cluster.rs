@@ -109,3 +109,11 @@ pub struct SnapshotTaken {
     #[serde(with = "As::<Decimal>")]
     pub index: u64,
 }
+
+/// The members of a cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Members {
+    /// The members.
+    pub members: Vec<Member>,
+}

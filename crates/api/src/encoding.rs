@@ -72,7 +72,7 @@ impl Encoding<u64> for Decimal {
             type Value = u64;
 
             fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-                formatter.write_str("a whole number that is not negative, as a decimal string")
+                formatter.write_str("a whole number that is not negative, with or without quotes")
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<u64, E> {

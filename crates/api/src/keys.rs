@@ -1,10 +1,11 @@
 //! Writing, deleting, listing and compacting keys.
 
+use bytes::Bytes;
 use mainstay_kv::KeyValue;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    encoding::{As, Decimal},
+    encoding::{As, Base64, Decimal},
     pair::Pair,
 };
 
@@ -68,4 +69,44 @@ pub struct CompactRequest {
     /// Revisions below this one become unreadable.
     #[serde(with = "As::<Decimal>")]
     pub revision: u64,
+}
+
+/// A request to put keys back as they were at a revision.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct RestoreKeysRequest {
+    /// What the keys start with; an empty prefix stands for all.
+    #[serde(with = "As::<Vec<Base64>>")]
+    pub prefixes: Vec<Bytes>,
+    /// Keys that start with one of these stay as they are.
+    #[serde(default, with = "As::<Vec<Base64>>")]
+    pub exclude: Vec<Bytes>,
+    /// The revision, which must not be compacted.
+    #[serde(with = "As::<Decimal>")]
+    pub revision: u64,
+}
+
+/// The result of putting keys back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct KeysRestored {
+    /// Keys that were missing or had another value.
+    #[serde(with = "As::<Decimal>")]
+    pub to_write: u64,
+    /// Keys that did not exist then.
+    #[serde(with = "As::<Decimal>")]
+    pub to_delete: u64,
+    /// Keys that were as then.
+    #[serde(with = "As::<Decimal>")]
+    pub unchanged: u64,
+    /// Keys that were left alone, because they had or have a lease.
+    #[serde(with = "As::<Decimal>")]
+    pub leased: u64,
+    /// Keys that were written or deleted.
+    #[serde(with = "As::<Decimal>")]
+    pub done: u64,
+    /// Keys that were left alone, because others wrote them meanwhile.
+    #[serde(with = "As::<Vec<Base64>>")]
+    pub skipped: Vec<Bytes>,
 }

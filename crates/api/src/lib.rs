@@ -20,6 +20,7 @@ pub fn openapi() -> serde_json::Value {
     serde_json::from_str(OPENAPI).expect("the document is JSON")
 }
 
+pub mod advice;
 mod auth;
 mod autopilot;
 mod backup;
@@ -27,6 +28,7 @@ mod base64_text;
 mod capacity;
 mod cluster;
 mod detector;
+mod doctor;
 mod drill;
 mod encoding;
 mod health;
@@ -56,16 +58,19 @@ pub use autopilot::{Autopilot, AutopilotAdvice, AutopilotDecision};
 pub use backup::{Backup, BackupPoint, BackupRange};
 pub use base64_text::{FOR_URLS, decode as decode_base64};
 pub use capacity::Capacity;
-pub use cluster::{Cluster, Member, NodeState, SnapshotTaken};
+pub use cluster::{Cluster, Member, Members, NodeState, SnapshotTaken};
 pub use detector::{
     Election, ElectionPhases, FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading,
 };
+pub use doctor::{Diagnosis, Finding};
 pub use drill::{Drill, DrillStarted, Drills};
 pub use encoding::{As, Base64, Decimal, Encoding};
 pub use health::{AllVersions, Health, HealthCheck, Version};
 pub use import::{ImportProgress, ImportRequest, ImportState};
 pub use key_use::{KeyAuthor, KeyUse, KeyWatcher};
-pub use keys::{CompactRequest, Compacted, Deleted, Page, Written};
+pub use keys::{
+    CompactRequest, Compacted, Deleted, KeysRestored, Page, RestoreKeysRequest, Written,
+};
 pub use lease::{AtRevision, GrantRequest, Lease, LeaseGranted, Leases, SessionOpened};
 pub use member::{LeaderChange, LeaderRequest, MemberChange, NewMember};
 pub use node::{

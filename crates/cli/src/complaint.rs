@@ -3,7 +3,9 @@
 
 use std::{fmt::Write as _, io::ErrorKind};
 
-use mainstay_client::{CallError, Failure, ReadOnly, TookEffect, WatchError};
+use mainstay_client::{
+    CallError, Failure, ReadOnly, TookEffect, WatchError, advice::for_command_line,
+};
 use serde::Serialize;
 
 use crate::{
@@ -81,7 +83,7 @@ impl Complaint {
             }
         };
         Self {
-            error: chain(error),
+            error: for_command_line(chain(error)),
             code: call.and_then(|call| call.code()).map(str::to_owned),
             took_effect: match call {
                 Some(call) => Some(match call.took_effect {

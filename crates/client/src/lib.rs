@@ -108,7 +108,7 @@ pub use mainstay_api::{
     NewMember, NodeReport, OtherSite, OwnReading, Page, Password, PeerReading, PeerReport, Problem,
     Protection, ProtectionChange, ReadOnly, Refusals, RefusedRequest, Reliability, Role,
     SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, Span, StoreReport, TookEffect, TxnAnswer,
-    Uptime, User, Version, Written,
+    Uptime, User, Version, Written, advice,
 };
 pub use mainstay_kv::{
     Event, EventKind, IMPORT_FORMAT, Import, ImportedLease, Origin, RevisionChanges,

@@ -59,6 +59,26 @@ impl Consensus {
         })
     }
 
+    /// What [`Self::hand_over`] would do, as far as this node can tell; changes nothing.
+    ///
+    /// # Errors
+    /// [`HandOverError`]: the transfer would be refused.
+    pub fn dry_run_hand_over(
+        &self,
+        to: Option<u64>,
+    ) -> BoxFuture<'_, Result<HandOver, HandOverError>> {
+        Box::pin(async move {
+            let running = self.core.running().ok_or(HandOverError::NotReady)?;
+            let Leadership { leader, term, .. } = *self.core.signals.leadership.borrow();
+            let from = leader.ok_or(HandOverError::NoLeader)?;
+            if to == Some(from) {
+                return Err(HandOverError::AlreadyLeads { id: from });
+            }
+            let wanted = running.hand_overs.dry_run(to, from).await?;
+            Ok(HandOver { from, wanted, leader: wanted, term, took: Duration::ZERO })
+        })
+    }
+
     /// Changes the members, or returns what the change would do. A follower forwards the request.
     ///
     /// # Errors

@@ -14,6 +14,7 @@ use axum::{
     routing::{MethodFilter, MethodRouter},
 };
 use http::{HeaderMap, HeaderValue, Method};
+use mainstay_service::Priority;
 
 use crate::{problem::Problem, response, state::SharedState};
 
@@ -31,13 +32,14 @@ pub(crate) struct Operation {
     declaration: Declaration,
 }
 
-/// What the OpenAPI document says about an operation.
+/// What is declared about an operation.
 #[cfg_attr(not(test), expect(dead_code, reason = "a test generates the document"))]
 pub(crate) struct Declaration {
     pub(crate) method: Method,
     /// The name for generated clients.
     pub(crate) id: &'static str,
     pub(crate) summary: &'static str,
+    pub(crate) priority: Priority,
     /// The statuses besides those that follow from the types of the handler.
     pub(crate) statuses: &'static [u16],
     #[cfg(test)]
@@ -112,6 +114,7 @@ impl Operation {
             method,
             id,
             summary,
+            priority: Priority::Urgent,
             statuses: &[],
             #[cfg(test)]
             describe: H::describe,
@@ -119,9 +122,15 @@ impl Operation {
         Self { router: axum::routing::on(filter, handler), declaration }
     }
 
-    /// Adds a layer that puts `value` into the extensions of requests, such as their priority.
+    /// Adds a layer that puts `value` into the extensions of requests.
     pub(crate) fn with(self, value: impl Clone + Send + Sync + 'static) -> Self {
         Self { router: self.router.route_layer(Extension(value)), ..self }
+    }
+
+    /// Gives its requests another priority than urgent, which suits administration.
+    pub(crate) fn priority(mut self, priority: Priority) -> Self {
+        self.declaration.priority = priority;
+        self.with(priority)
     }
 
     /// Documents further statuses.

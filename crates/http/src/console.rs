@@ -20,7 +20,7 @@ mod runbook;
 mod samples;
 mod site;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     Extension, Router,
@@ -38,7 +38,6 @@ use mainstay_client::{
     Client, ClientOptions, Credentials,
     doctor::{Examined, examine},
 };
-use mainstay_consensus::MemberStatus;
 use mainstay_monitoring::{archive_status, site_status};
 use mainstay_service::RequestContext;
 use mainstay_world::{Instant, Net};
@@ -116,18 +115,22 @@ impl Console {
         self.samples.look(self.node.door.consensus(), &self.node.metrics);
     }
 
-    /// The answers of this node and all `members`, at most [`FRESH`] old.
-    async fn examined(
+    /// The answers of all members, at most [`FRESH`] old. They are asked as the same user.
+    pub(crate) async fn examined(
         &self,
-        members: &BTreeMap<u64, MemberStatus>,
-        credentials: Option<Credentials>,
-    ) -> Arc<Examined> {
+        context: &RequestContext,
+    ) -> Result<Arc<Examined>, Problem> {
+        let token = self.node.door.delegate(context, "console").await?;
+        let bearer =
+            |token: Bytes| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok();
+        let credentials = token.and_then(bearer).map(Credentials::of_header);
+        let members = self.node.door.consensus().status().members;
         // Browsers that ask at the same time wait for the same answers.
         let mut examined = self.examined.lock().await;
         if let Some((at, examined)) = &*examined
             && at.elapsed() < FRESH
         {
-            return Arc::clone(examined);
+            return Ok(Arc::clone(examined));
         }
         let urls = members.values().filter_map(|member| member.record.client_urls.first());
         let members = urls.filter_map(|url| self.client.endpoint_of(url));
@@ -138,7 +141,7 @@ impl Console {
         let client = self.client.with_credentials(credentials);
         let new = Arc::new(examine(&client, endpoints).await);
         *examined = Some((Instant::now(), Arc::clone(&new)));
-        new
+        Ok(new)
     }
 }
 
@@ -182,14 +185,11 @@ async fn file(Path(name): Path<String>, uri: Uri) -> Result<Response, Problem> {
     Ok(respond(HTML, page.into_string()))
 }
 
-/// The state of the cluster, for every user. The other members are asked as the same user.
+/// The state of the cluster, for every user.
 async fn state_of(console: &Console, context: &RequestContext) -> Result<Markup, Problem> {
     let node = &console.node;
-    let token = node.door.delegate(context, "console").await?;
-    let bearer = |token: Bytes| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok();
-    let credentials = token.and_then(bearer).map(Credentials::of_header);
+    let examined = console.examined(context).await?;
     let status = node.door.consensus().status();
-    let examined = console.examined(&status.members, credentials).await;
     let backup = archive_status::report(node.archiver(), node.door.consensus());
     let drills = node.reliability.drills.newest(1);
     let samples = console.samples.all();

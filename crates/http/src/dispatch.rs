@@ -25,7 +25,8 @@ use tower::ServiceExt as _;
 use crate::{
     body::Body,
     console::{self, Console},
-    extract::Arrival,
+    dry_run,
+    extract::{Arrival, query},
     fast_path,
     problem::Problem,
     request_body::RequestBody,
@@ -52,9 +53,10 @@ impl Dispatcher {
     /// The dispatcher to all routes.
     #[must_use]
     pub fn new(state: Arc<AppState>, console: Arc<Console>, web_pages: WebPages) -> Arc<Self> {
-        let router = routes::routes(console::routes().layer(Extension(console)))
+        let router = routes::routes(console::routes())
             .router
             .fallback(async |uri: Uri| Problem::unknown_route(uri.path()))
+            .layer(Extension(console))
             .layer(from_fn(report_matched_path))
             .with_state(Arc::clone(&state));
         let etcd_counts = state.requests.route("etcd".to_owned());
@@ -74,19 +76,28 @@ impl Dispatcher {
         let state = &*self.state;
         let (started, running) = (Instant::now(), Running::enter(state));
         let (method, version) = (request.method().clone(), request.version());
-        let arrival = Arrival { client, started, is_stopping: state.is_stopping() };
         let is_etcd = EtcdApi::is_meant(&request);
-        let is_key = request.uri().path().starts_with(fast_path::PREFIX);
-        let refuse = |problem| Box::pin(ready(Err(problem))) as BoxFuture<'_, _>;
-        let responding = match self.web_pages.check(&request) {
-            allowed if !is_etcd && !is_key => self.route(arrival, allowed, request).right_future(),
-            Err(problem) => refuse(problem).right_future(),
-            Ok(()) if is_etcd => {
-                state.etcd.answer(client, request).map(|it| Ok(it.map(Body::etcd))).left_future()
+        let is_key = fast_path::matches(request.uri());
+        let dry_run = self.check(&request, is_etcd);
+        let responding = if is_etcd && dry_run.is_ok() {
+            state.etcd.answer(client, request).map(|it| Ok(it.map(Body::etcd))).left_future()
+        } else {
+            let (is_stopping, is_dry_run) = (state.is_stopping(), matches!(dry_run, Ok(true)));
+            let arrival = Arrival { client, started, is_stopping, dry_run: is_dry_run };
+            let mut native = if is_etcd || is_key {
+                let responding = dry_run.and_then(|_| fast_path::respond(state, &arrival, request));
+                responding.unwrap_or_else(|problem| Box::pin(ready(Err(problem))))
+            } else {
+                self.route(arrival, dry_run.err(), request)
+            };
+            if is_dry_run {
+                native = Box::pin(async move {
+                    let response =
+                        native.await.unwrap_or_else(|it| it.respond(state.port.headers.now()));
+                    Ok(dry_run::mark(response).await)
+                });
             }
-            Ok(()) => {
-                fast_path::respond(state, &arrival, request).unwrap_or_else(refuse).right_future()
-            }
+            native.right_future()
         };
         responding.map(move |result| {
             let mut response =
@@ -113,18 +124,29 @@ impl Dispatcher {
         })
     }
 
-    /// Passes a request to the router, counts it, and adds the common headers. One that is not
-    /// `allowed` only gets its label there.
+    /// The checks that precede all routes; returns whether the request is a dry run.
+    fn check(&self, request: &Request<RequestBody>, is_etcd: bool) -> Result<bool, Problem> {
+        self.web_pages.check(request)?;
+        let dry_run = query::dry_run(request.method(), request.uri())?;
+        if dry_run && is_etcd {
+            // etcd ignores the query, and would make the change.
+            return Err(Problem::bad_parameter("dry_run", "is not known to the etcd API"));
+        }
+        Ok(dry_run)
+    }
+
+    /// Passes a request to the router, counts it, and adds the common headers. One with a
+    /// `refusal` only gets its label there.
     fn route(
         &self,
         arrival: Arrival,
-        allowed: Result<(), Problem>,
+        refusal: Option<Problem>,
         mut request: Request<RequestBody>,
     ) -> BoxFuture<'_, Result<Response<Body>, Problem>> {
         let (method, started) = (request.method().clone(), arrival.started);
         let had_slash = remove_trailing_slash(request.uri_mut());
         request.extensions_mut().insert(arrival);
-        if let Err(problem) = allowed {
+        if let Some(problem) = refusal {
             request.extensions_mut().insert(problem);
         }
         Box::pin(self.router.clone().oneshot(request).map(move |Ok(response)| {

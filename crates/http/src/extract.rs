@@ -41,11 +41,22 @@ pub(crate) struct Arrival {
     pub(crate) started: Instant,
     /// Whether the node was stopping then.
     pub(crate) is_stopping: bool,
+    pub(crate) dry_run: bool,
 }
 
 impl Arrival {
     pub(crate) fn of(extensions: &http::Extensions) -> &Self {
         extensions.get().expect("the dispatcher adds it to every request")
+    }
+
+    /// The context of the request.
+    pub(crate) fn context(
+        &self,
+        priority: Priority,
+        head: &Parts,
+    ) -> Result<RequestContext, Problem> {
+        let context = context::read(self.client, self.started, priority, head)?;
+        Ok(RequestContext { dry_run: self.dry_run, ..context })
     }
 }
 
@@ -56,9 +67,8 @@ impl<S: Sync> FromRequestParts<S> for Context {
     type Rejection = Problem;
 
     async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
-        let Arrival { client, started, .. } = *Arrival::of(&head.extensions);
         let priority = head.extensions.get().copied().unwrap_or(Priority::Urgent);
-        context::read(client, started, priority, head).map(Self)
+        Arrival::of(&head.extensions).context(priority, head).map(Self)
     }
 }
 

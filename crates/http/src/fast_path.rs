@@ -9,7 +9,7 @@ use std::{fmt::Write as _, future::ready};
 
 use bytes::{Bytes, BytesMut};
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header::ETAG,
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header::ETAG,
 };
 use http_body::Body as _;
 use mainstay_api::{Deleted, Written};
@@ -26,7 +26,7 @@ use crate::{
     body::Body,
     body_reader::SMALL_BODY_BYTES_MAX,
     extract::{
-        Arrival, context,
+        Arrival,
         query::{self, Base64Bytes, percent_decode},
     },
     problem::Problem,
@@ -37,7 +37,7 @@ use crate::{
 
 /// The route, and how its paths begin.
 pub(crate) const PATH: &str = "/v1/kv/{key}";
-pub(crate) const PREFIX: &str = "/v1/kv/";
+const PREFIX: &str = "/v1/kv/";
 
 const ALLOW: HeaderValue = HeaderValue::from_static("GET, HEAD, PUT, DELETE, OPTIONS");
 
@@ -81,6 +81,18 @@ pub(crate) struct DeleteQuery {
     key_base64: Base64Bytes,
 }
 
+/// Whether a request is for one key. `/v1/kv/` is the empty key, unless it has a parameter that only
+/// a listing takes.
+pub(crate) fn matches(uri: &Uri) -> bool {
+    let of_listing = |part: &str| {
+        ["prefix", "limit", "cursor", "keys_only", "count_only"]
+            .iter()
+            .any(|it| part.starts_with(it))
+    };
+    let is_listing = || uri.query().is_some_and(|query| query.split('&').any(of_listing));
+    uri.path().strip_prefix(PREFIX).is_some_and(|key| !key.is_empty() || !is_listing())
+}
+
 /// Reads the head of a request for one key, and returns the future of its response.
 ///
 /// Each method has a future of its own, which holds only what is left to do: a future is copied
@@ -95,7 +107,7 @@ pub(crate) fn respond<'a>(
     }
     let (head, body) = request.into_parts();
     let priority = if head.method.is_safe() { Priority::Read } else { Priority::Write };
-    let context = context::read(arrival.client, arrival.started, priority, &head)?;
+    let context = arrival.context(priority, &head)?;
     let raw_key = head.uri.path().strip_prefix(PREFIX).unwrap_or_default();
     Ok(match head.method {
         Method::PUT => {

@@ -21,6 +21,7 @@ mod body;
 mod body_reader;
 mod console;
 mod dispatch;
+mod dry_run;
 mod extract;
 mod fast_path;
 pub mod json_writer;

@@ -10,7 +10,7 @@ use http::{
     HeaderMap, HeaderValue, Method, Response, StatusCode,
     header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE},
 };
-use mainstay_api::TookEffect;
+use mainstay_api::{TookEffect, advice};
 use mainstay_consensus::{NotTaken, ReadOnlyReason};
 use mainstay_kv::{AuthRefusal, ImportRefusal, QueryError, Refusal};
 use mainstay_service::{Denied, DoorError, Limit};
@@ -38,10 +38,15 @@ impl Problem {
         title: &'static str,
         detail: impl Into<String>,
     ) -> Self {
+        let mut detail = detail.into();
+        // Spares frequent errors, such as that for a missing key, the search for each term.
+        if detail.contains("mainstay ") || detail.contains("--") {
+            detail = advice::for_http(detail);
+        }
         let document = mainstay_api::Problem {
             title: title.to_owned(),
             status: status.as_u16(),
-            detail: detail.into(),
+            detail,
             code: code.to_owned(),
             took_effect: TookEffect::No,
             retry_after_ms: None,
@@ -97,8 +102,8 @@ impl Problem {
         } else {
             ""
         };
-        let detail =
-            format!("this route does not take {method}{why}; the header Allow lists what it takes");
+        let allowed = allow.to_str().unwrap_or_default();
+        let detail = format!("this route does not take {method}, only {allowed}{why}");
         let title = "Method not allowed";
         let mut problem =
             Self::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", title, detail);
@@ -180,7 +185,6 @@ impl Problem {
         &self.0.document.code
     }
 
-    #[cfg(test)]
     pub(crate) fn detail(&self) -> &str {
         &self.0.document.detail
     }

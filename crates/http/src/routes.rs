@@ -38,3 +38,30 @@ async fn refuse_while_stopping(request: Request, next: Next) -> Result<Response,
     }
     Ok(next.run(request).await)
 }
+
+#[cfg(test)]
+mod tests {
+    use mainstay_service::Priority::{Read, Scan, Urgent, Write};
+
+    use super::*;
+
+    #[test]
+    fn every_request_has_the_priority_of_its_operation() {
+        let declarations = routes(Router::new()).declarations;
+        for (ids, priority) in [
+            (["keepLeaseAlive", "revokeLease", "compact", "transferLeadership"].as_slice(), Urgent),
+            (&["txn", "grantLease", "openSession"], Write),
+            (&["getLease", "listLeases"], Read),
+            (&["listKeys", "watch", "saveSnapshot", "restoreKeys"], Scan),
+        ] {
+            for id in ids {
+                let found = declarations.iter().find(|(_path, declared)| declared.id == *id);
+                assert_eq!(
+                    found.map(|(_path, declared)| declared.priority),
+                    Some(priority),
+                    "{id}"
+                );
+            }
+        }
+    }
+}

@@ -48,13 +48,14 @@ impl DrillLog {
         self.history.append(KIND, Bytes::from(record), KEPT);
     }
 
-    /// Requests a drill now; `None` if this node does none, false if one is running.
-    pub fn request(&self) -> Option<bool> {
+    /// Requests a drill now; `None` if this node does none, false if one is running. A dry run
+    /// only gives that answer.
+    pub fn request(&self, dry_run: bool) -> Option<bool> {
         if !self.is_able.load(Ordering::Acquire) {
             return None;
         }
         let starts = !self.is_running.load(Ordering::Acquire);
-        if starts {
+        if starts && !dry_run {
             self.wanted.notify_one();
         }
         Some(starts)
@@ -95,10 +96,10 @@ mod tests {
         let revisions: Vec<_> =
             after_a_restart.newest(9).into_iter().map(|drill| drill.revision).collect();
         assert_eq!(revisions, [9, 8, 7]);
-        assert_eq!(log.request(), None, "nobody does drills here");
+        assert_eq!(log.request(false), None, "nobody does drills here");
         log.enable();
-        assert_eq!(log.request(), Some(true));
+        assert_eq!(log.request(false), Some(true));
         log.set_running(true);
-        assert_eq!(log.request(), Some(false));
+        assert_eq!(log.request(false), Some(false));
     }
 }

@@ -2,12 +2,12 @@
 //!
 //! They need role `root`, and each leaves a line in the audit log.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, io, sync::Arc};
 
 use mainstay_consensus::{
     HandOver, HandOverError, MemberChange, MemberRequest, MemberWish, MembershipError,
 };
-use mainstay_kv::{Command, Import, Outcome, Settings};
+use mainstay_kv::{Command, Import, Outcome, Settings, Store};
 
 use crate::{
     answer::{Consistency, Freshness, ImportState, Read, Written},
@@ -44,14 +44,9 @@ impl<'a> AuditEntry<'a> {
         Self { door, context, operation, subject, outcome: Some("outcome unknown") }
     }
 
-    /// The request was carried out.
+    /// The request was carried out, or passed its dry run.
     pub fn done(mut self) {
-        self.outcome = Some("allowed");
-    }
-
-    /// Only the plan was asked for; nothing was changed.
-    pub fn dry_run(mut self) {
-        self.outcome = Some("dry run");
+        self.outcome = Some(if self.context.dry_run { "dry run" } else { "allowed" });
     }
 
     /// The request was refused; nothing was changed.
@@ -83,6 +78,19 @@ impl Door {
         let command = Command::Configure(settings);
         let written = self.write_audited("configure", context, command).await?;
         Ok(written.map(|_outcome| ()))
+    }
+
+    /// Reads the replicated settings, which every user may.
+    ///
+    /// # Errors
+    /// As [`Door::range`].
+    pub async fn read_settings(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+    ) -> Result<Read<Settings>, DoorError> {
+        let settings = |store: &Store| store.settings().clone();
+        self.read(context, ("settings", Access::Status), consistency, settings).await
     }
 
     /// Runs one step of an import; returns the number of keys and leases in the store.
@@ -124,7 +132,13 @@ impl Door {
     /// [`SnapshotError`]; the log is kept until a snapshot succeeds.
     pub async fn snapshot(&self, context: &RequestContext) -> Result<u64, SnapshotError> {
         let entry = self.administer(context, "snapshot", "this node".to_owned()).await?;
-        let taken = self.consensus().take_snapshot().await.map_err(SnapshotError::from);
+        let failure = self.consensus().storage_failure().borrow().clone();
+        let taken = match failure {
+            _ if !context.dry_run => self.consensus().take_snapshot().await,
+            Some(failure) => Err(io::Error::other(failure.to_string())),
+            None => Ok(self.consensus().status().applied_index),
+        };
+        let taken = taken.map_err(SnapshotError::from);
         match &taken {
             Ok(_index) => entry.done(),
             Err(error) => entry.refused(error),
@@ -189,7 +203,11 @@ impl Door {
         let target = to.map_or_else(|| "any voter".to_owned(), |id| self.member_text(id));
         let subject = format!("to {target}");
         let mut entry = self.administer(context, "transfer_leadership", subject).await?;
-        let changed = self.consensus().hand_over(to, context.deadline).await;
+        let changed = if context.dry_run {
+            self.consensus().dry_run_hand_over(to).await
+        } else {
+            self.consensus().hand_over(to, context.deadline).await
+        };
         match &changed {
             Ok(HandOver { from, leader, .. }) => {
                 let (from, leader) = (self.member_text(*from), self.member_text(*leader));
@@ -215,11 +233,13 @@ impl Door {
         context: &RequestContext,
         request: &MemberRequest,
     ) -> Result<MemberChange, MembersError> {
+        let dry_run = request.dry_run || context.dry_run;
+        let request = &MemberRequest { dry_run, ..request.clone() };
+        let context = &RequestContext { dry_run, ..context.clone() };
         let subject = self.change_text(request);
         let entry = self.administer(context, "change_members", subject).await?;
         let changed = self.consensus().change_members(request, context.deadline).await;
         match &changed {
-            Ok(_plan) if request.dry_run => entry.dry_run(),
             Ok(_change) => entry.done(),
             Err(MembershipError::OutcomeUnknown) => {}
             Err(error) => entry.refused(error),

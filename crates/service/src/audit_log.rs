@@ -31,15 +31,16 @@ pub(crate) fn allowed(
     let RequestContext { client, trace_id, .. } = context;
     let subject = || command.map(subject).unwrap_or_default();
     let trace_id = TraceId(trace_id);
+    let outcome = if context.dry_run && command.is_some() { "dry run" } else { "allowed" };
     if command.is_some_and(is_write) {
         debug!(
             target: AUDIT_TARGET,
-            operation, user = user(), %client, %trace_id, subject = subject(), "allowed"
+            operation, user = user(), %client, %trace_id, subject = subject(), "{outcome}"
         );
     } else {
         info!(
             target: AUDIT_TARGET,
-            operation, user = user(), %client, %trace_id, subject = subject(), "allowed"
+            operation, user = user(), %client, %trace_id, subject = subject(), "{outcome}"
         );
     }
 }

@@ -31,6 +31,8 @@ pub struct RequestContext {
     pub listener: Listener,
     /// How stale the answer to a linearizable read may be if no leader answers; `None` to fail then.
     pub stale_if_error: Option<Duration>,
+    /// Whether a change is only checked, and not made.
+    pub dry_run: bool,
 }
 
 impl RequestContext {
@@ -52,6 +54,7 @@ impl RequestContext {
             sampled_span: None,
             listener: Listener::Native,
             stale_if_error: None,
+            dry_run: false,
         }
     }
 

@@ -223,7 +223,16 @@ impl Door {
         id: u64,
     ) -> Result<Written<u64>, DoorError> {
         let caller = self.allow(&context, "lease_keep_alive", Access::KeepAlive(id)).await?;
-        let written = self.0.keep_alives.keep_alive(context, caller, id).await?;
+        let written = if context.dry_run {
+            let command = Command::LeaseKeepAlive { ids: vec![id] };
+            let checked = Box::pin(self.0.writes.write("lease_keep_alive", &context, command));
+            checked.await?.map(|outcome| match outcome {
+                Outcome::KeptAlive(mut renewed) => renewed.remove(0),
+                other => wrong_kind(&other),
+            })
+        } else {
+            self.0.keep_alives.keep_alive(context, caller, id).await?
+        };
         match written.outcome {
             KeepAlive { ttl_ms: Some(ttl_ms), .. } => Ok(written.with(ttl_ms)),
             KeepAlive { ttl_ms: None, .. } => Err(Refusal::LeaseNotFound { id }.into()),

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use mainstay_consensus::{Consensus, Handling, relieves};
+use mainstay_consensus::{Consensus, Handling, NotTaken, ReadOnlyReason, relieves};
 use mainstay_kv::{
     Command, Import, Operation, Origin, Outcome, Proposal, RangeEnd, RangeQuery, Refusal, Settings,
 };
@@ -74,7 +74,7 @@ impl Writes {
         context: &RequestContext,
         command: Command,
     ) -> impl Future<Output = Result<Written<Outcome>, DoorError>> {
-        let mut sample = self.sampler.sample(context);
+        let mut sample = self.sampler.sample(context).filter(|_| !context.dry_run);
         let unlock = self.is_unlock(&command).then(|| context.with_priority(Priority::Urgent));
         let (principal, origin, trace_id) =
             (String::new(), context.origin.clone(), context.trace_id);
@@ -137,6 +137,10 @@ impl Writes {
             let stopwatch = sample.map(|sample| sample.admitted(was_throttled));
             (entered?, stopwatch)
         };
+        if context.dry_run {
+            // Boxed: rare, and it keeps the futures of writes small.
+            return Box::pin(self.dry_run(context, command)).await;
+        }
         let handling = Handling { is_urgent: pass.is_urgent, stopwatch };
         for _attempt in 0..ATTEMPTS_MAX {
             let caller = match pass.caller.take() {
@@ -150,6 +154,28 @@ impl Writes {
             }
         }
         Err(Denied::Outdated.into())
+    }
+
+    /// Checks a command against the newest state, and proposes nothing.
+    async fn dry_run(
+        &self,
+        context: &RequestContext,
+        command: &Command,
+    ) -> Result<Written<Outcome>, DoorError> {
+        let consensus = &self.consensus;
+        let closed = (!consensus.is_site_open()).then_some(ReadOnlyReason::DisasterRecovery);
+        match closed.or_else(|| consensus.read_only_reason()) {
+            Some(ReadOnlyReason::DiskReserve) if relieves(command) => {}
+            Some(reason) => return Err(NotTaken::ReadOnly { reason }.into()),
+            None => {}
+        }
+        consensus.read_index(context.deadline).await?;
+        // The outcome shows data, and only now is every earlier revocation known.
+        self.permissions.admit(context, Access::Run(command)).await?;
+        consensus.read(|store| {
+            let (revision, sequence) = (store.revision(), store.sequence());
+            Ok(Written { outcome: store.dry_run(command)?, revision, sequence, repeated: false })
+        })
     }
 
     /// Proposes a command that was checked for `caller`.

@@ -10,6 +10,7 @@ mod bad_requests;
 mod bad_starts;
 mod commands;
 mod console;
+mod curl;
 mod dev;
 mod doctor;
 mod encryption;

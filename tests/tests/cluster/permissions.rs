@@ -134,6 +134,7 @@ fn document(id: &str) -> Value {
     match id {
         "txn" => json!({"success": [{"range": key}]}),
         "compact" => json!({"revision": "1"}),
+        "restoreKeys" => json!({"prefixes": [base64("none")], "revision": "1"}),
         "grantLease" => json!({"ttl_ms": 60_000}),
         "import" => json!({"forget": {"keys": []}}),
         "addMember" => json!({"peer_address": "127.0.0.1:1"}),

@@ -104,6 +104,34 @@ impl HandOvers {
         !self.by_fitness(cause).is_empty()
     }
 
+    /// The voter that would take over now. Only the leader knows how far the others lag, so a
+    /// follower checks the rest.
+    pub(crate) async fn dry_run(&self, to: Option<u64>, leader: u64) -> Result<u64, HandOverError> {
+        let peers = &self.0.context.peers;
+        let voters: Vec<_> = peers.membership.borrow().voter_ids().collect();
+        let check = |id| async move {
+            if id != peers.node_id {
+                self.health(id).map_err(|why| HandOverError::NotHealthy { id, why })?;
+                self.answers(id).await?;
+            }
+            Ok(id)
+        };
+        match (to, leader == peers.node_id) {
+            (Some(id), true) => check(self.check(id)?).await,
+            (None, true) => self.fittest_that_answers(ElectionCause::Operator).await,
+            (Some(id), false) if voters.contains(&id) => check(id).await,
+            (Some(id), false) => Err(HandOverError::NotAVoter { id }),
+            (None, false) => {
+                for id in voters.into_iter().filter(|id| *id != leader) {
+                    if check(id).await.is_ok() {
+                        return Ok(id);
+                    }
+                }
+                Err(HandOverError::NoCandidate)
+            }
+        }
+    }
+
     async fn try_run(
         &self,
         to: Option<u64>,

@@ -42,6 +42,9 @@ pub(crate) enum FrameError {
         /// The length in the frame.
         len: usize,
     },
+    /// The other side is a server of HTTP.
+    #[error("it speaks HTTP, so this is a client port; the peer port is 2380 by default")]
+    Http,
     /// A frame without a kind.
     #[error("an empty frame")]
     Empty,
@@ -103,7 +106,8 @@ impl FrameReader {
         let len = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
         let found = u32::from_le_bytes([c0, c1, c2, c3]);
         if len > FRAME_BYTES_MAX {
-            return Err(FrameError::TooLong { len });
+            let is_http = head.starts_with(b"HTTP");
+            return Err(if is_http { FrameError::Http } else { FrameError::TooLong { len } });
         }
         if len == 0 {
             return Err(FrameError::Empty);

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, collections::BTreeSet};
 
 use axum::{Extension, extract::State, handler::Handler, response::Sse};
-use http::{HeaderMap, HeaderName, Method, StatusCode, Uri};
+use http::{HeaderMap, Method, StatusCode, Uri};
 use schemars::{JsonSchema, Schema, SchemaGenerator, generate::SchemaSettings, json_schema};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
@@ -166,6 +166,14 @@ struct WriteHeaders {
     lowest_awaited: u64,
 }
 
+/// What every operation takes that may change something.
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct DryRun {
+    /// Only checks the request and reports what it would do; the response has "dry_run": true.
+    dry_run: bool,
+}
+
 impl<T> Describe for State<T> {}
 impl<T> Describe for Extension<T> {}
 impl Describe for Method {}
@@ -174,6 +182,10 @@ impl Describe for HeaderMap {}
 
 impl Describe for Context {
     fn describe(operation: &mut Description<'_>) {
+        if !operation.is_read {
+            operation.fields::<DryRun>("query");
+            operation.header("Mainstay-Dry-Run", "true if this was only a dry run.");
+        }
         operation.fields::<ContextHeaders>("header");
         operation.statuses.extend([400, 401, 403, 503, 504]);
     }
@@ -252,8 +264,6 @@ impl DescribeResponse for StatusCode {
         operation.statuses.insert(503);
     }
 }
-
-impl<const N: usize> DescribeResponse for [(HeaderName, &'static str); N] {}
 
 impl<T: DescribeResponse> DescribeResponse for Result<T, Problem> {
     fn describe(operation: &mut Description<'_>) {

@@ -33,7 +33,7 @@ pub(super) async fn page(
 ) -> Result<Response, Problem> {
     let node = &console.node;
     node.door.require(&context, "console_admin", Access::Administer).await?;
-    let is_confirmed = method == Method::POST;
+    let is_confirmed = method == Method::POST && !context.dry_run;
     if is_confirmed && !console.administers {
         let detail = "this console only reads, and nothing was done; use the command line, or start \
             the node with --console-access administer";

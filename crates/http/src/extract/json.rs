@@ -134,7 +134,7 @@ mod tests {
                 "line 1, column 11: invalid value: other text, expected a string of base64",
             ),
             ("{\"revision\": -1}", "line 1, column 15: "),
-            ("{\"revision\": \"x\"}", "as a decimal string (at revision)"),
+            ("{\"revision\": \"x\"}", "with or without quotes (at revision)"),
             ("{\"key\":", "line 1, column 7: EOF while parsing"),
             ("[] x", "line 1, column 4: trailing characters"),
             (" []", "line 1, column 1: a list, expected an object"),

@@ -8,7 +8,7 @@
 use std::{borrow::Cow, cell::Cell, fmt};
 
 use bytes::Bytes;
-use http::request::Parts;
+use http::{Method, Uri, request::Parts};
 use percent_encoding::percent_decode_str;
 use serde::{
     Deserialize, Deserializer,
@@ -17,17 +17,49 @@ use serde::{
 
 use crate::problem::Problem;
 
-/// Parses the query of a request.
+const DRY_RUN: &str = "dry_run";
+
+/// Parses the query of a request, apart from what [`dry_run`] reads.
 pub(crate) fn parse<'de, T: Deserialize<'de>>(head: &'de Parts) -> Result<T, Problem> {
+    let common = (!head.method.is_safe()).then_some(DRY_RUN);
+    deserialize(&head.uri, common, |name| Some(name) != common)
+}
+
+/// Whether a request asks for a dry run; all but reads can.
+pub(crate) fn dry_run(method: &Method, uri: &Uri) -> Result<bool, Problem> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct DryRun {
+        dry_run: bool,
+    }
+    if uri.query().is_none() || method.is_safe() {
+        return Ok(false);
+    }
+    deserialize(uri, None, |name| name == DRY_RUN).map(|DryRun { dry_run }| dry_run)
+}
+
+/// Deserializes some parameters. An error lists `common` among the known ones.
+fn deserialize<'de, T: Deserialize<'de>>(
+    uri: &'de Uri,
+    common: Option<&'static str>,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Result<T, Problem> {
     let current = Cell::new("");
-    let parts = head.uri.query().unwrap_or_default().split('&').filter(|part| !part.is_empty());
-    let parameters = parts.map(|part| {
+    let parts = uri.query().into_iter().flat_map(|query| query.split('&'));
+    let parameters = parts.filter(|part| !part.is_empty()).filter_map(|part| {
         let (name, value) = part.split_once('=').unwrap_or((part, ""));
-        current.set(name);
-        (name, Value(value))
+        is_wanted(name).then(|| current.set(name)).map(|()| (name, Value(value)))
     });
-    T::deserialize(MapDeserializer::new(parameters))
-        .map_err(|Invalid(why)| Problem::bad_parameter(current.get(), &why))
+    T::deserialize(MapDeserializer::new(parameters)).map_err(|invalid| {
+        let why = match invalid {
+            Invalid::Value(why) => why,
+            Invalid::Unknown(known) => match [known, common.as_slice()].concat().join(", ") {
+                known if known.is_empty() => "is not known: this route takes none".to_owned(),
+                known => format!("is not known here; the route takes {known}"),
+            },
+        };
+        Problem::bad_parameter(current.get(), &why)
+    })
 }
 
 /// Decodes percent-encoding; `None` if a `%` is not followed by two hex digits.
@@ -128,19 +160,24 @@ pub(crate) struct NewestQuery {
     pub(crate) limit: Bounded<0, 1_000, 20>,
 }
 
-/// What is wrong with a parameter, as the rest of a sentence that begins with its name.
+/// What is wrong with a parameter.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct Invalid(String);
+enum Invalid {
+    /// The rest of a sentence that begins with its name.
+    #[error("{0}")]
+    Value(String),
+    /// It is none of these.
+    #[error("is not known")]
+    Unknown(&'static [&'static str]),
+}
 
 impl de::Error for Invalid {
     fn custom<T: fmt::Display>(why: T) -> Self {
-        Self(why.to_string())
+        Self::Value(why.to_string())
     }
 
     fn unknown_field(_name: &str, known: &'static [&'static str]) -> Self {
-        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-        Self(format!("is not known here; the route takes {known}"))
+        Self::Unknown(known)
     }
 
     fn duplicate_field(_name: &'static str) -> Self {
@@ -194,7 +231,7 @@ impl<'de> Deserializer<'de> for Value<'de> {
         visitor: V,
     ) -> Result<V::Value, Invalid> {
         let word = words.iter().find(|word| self.0.is_empty() || self.0.eq_ignore_ascii_case(word));
-        let word = word.ok_or_else(|| Invalid(format!("is one of {}", words.join(", "))))?;
+        let word = word.ok_or_else(|| Invalid::Value(format!("is one of {}", words.join(", "))))?;
         visitor.visit_enum((*word).into_deserializer())
     }
 

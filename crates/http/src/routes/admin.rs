@@ -6,6 +6,7 @@ mod backup;
 mod capacity;
 mod cluster;
 mod detector;
+mod doctor;
 mod drills;
 mod key_use;
 mod leader;
@@ -15,6 +16,7 @@ mod protection;
 mod refusals;
 mod reliability;
 mod saved_state;
+mod settings;
 mod sites;
 
 use mainstay_disaster_recovery::Order;
@@ -39,6 +41,7 @@ pub(super) fn routes() -> ApiRouter {
     let refusals = get(refusals::get, "listRefusals", "Lists the requests that this node refused");
     let node = get(node::get, "node", "Reports on the disk, store and connections of this node");
     let capacity = get(capacity::get, "capacity", "Reports what this node uses of its resources");
+    let doctor = get(doctor::get, "doctor", "Diagnoses the cluster, and recommends actions");
     let protection = [
         get(protection::get, "protection", "Describes the limits of this node"),
         put(protection::put, "changeProtection", "Changes limits of this node until its restart"),
@@ -54,19 +57,28 @@ pub(super) fn routes() -> ApiRouter {
         .route("/v1/refusals", [refusals])
         .route("/v1/node", [node])
         .route("/v1/capacity", [capacity])
+        .route("/v1/doctor", [doctor])
         .route("/v1/protection", protection)
-        .route("/v1/snapshot", [save.with(Priority::Scan)])
+        .route("/v1/snapshot", [save.priority(Priority::Scan)])
         .route("/reliability/circuit-breaker/{name}/reset", [reset])
 }
 
 fn cluster_routes() -> ApiRouter {
-    let settings =
-        [put(cluster::put_settings, "changeSettings", "Changes some settings, and answers all")];
+    let settings = [
+        get(settings::get, "getSettings", "Reads the replicated settings"),
+        put(settings::put, "changeSettings", "Changes some settings, and answers all"),
+    ];
     let snapshot = post(cluster::take_snapshot, "takeSnapshot", "Takes a snapshot of this node");
     let leader = post(leader::transfer, "transferLeadership", "Transfers the leadership");
     let autopilot = get(autopilot::get, "getAutopilot", "Describes automatic membership changes");
-    let members = [post(members::add, "addMember", "Adds a node as a learner").or(&[404, 409])];
-    let remove = delete(members::remove, "removeMember", "Removes a member permanently");
+    let members = [
+        get(members::list, "listMembers", "Lists the members as this node knows them"),
+        post(members::add, "addMember", "Adds a node as a learner").or(&[404, 409]),
+    ];
+    let member = [
+        get(members::get, "getMember", "Describes a member"),
+        delete(members::remove, "removeMember", "Removes a member permanently").or(&[409]),
+    ];
     let promote = post(members::promote, "promoteMember", "Makes a learner a voter");
     ApiRouter::default()
         .route("/settings", settings)
@@ -74,7 +86,7 @@ fn cluster_routes() -> ApiRouter {
         .route("/leader", [leader.or(&[404, 409])])
         .route("/autopilot", [autopilot])
         .route("/members", members)
-        .route("/members/{id}", [remove.or(&[409])])
+        .route("/members/{id}", member)
         .route("/members/{id}/promote", [promote.or(&[409])])
 }
 

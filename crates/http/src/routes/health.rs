@@ -7,7 +7,7 @@
 //! The paths and names of checks of etcd's probes work, too.
 
 mod checks;
-mod metrics_page;
+pub(super) mod metrics_page;
 
 use std::convert::Infallible;
 

@@ -2,11 +2,12 @@
 
 use http::Method;
 use mainstay_api::{Deleted, OPENAPI, Problem, Written};
+use mainstay_service::Priority;
 use schemars::{JsonSchema, Schema, generate::SchemaSettings, transform::RecursiveTransform};
 use serde_json::{Map, Value, json};
 
 use super::{
-    health::{Document, ProbeQuery},
+    health::{Document, ProbeQuery, metrics_page::MetricsPage},
     store::watches::LastEventId,
 };
 use crate::{
@@ -92,6 +93,13 @@ impl Describe for ProbeQuery {
     }
 }
 
+impl DescribeResponse for MetricsPage {
+    fn describe(operation: &mut Description<'_>) {
+        let text = json!({"schema": {"type": "string"}});
+        operation.content = json!({"text/plain": text, "application/openmetrics-text": text});
+    }
+}
+
 impl DescribeResponse for Document {
     fn describe(operation: &mut Description<'_>) {
         operation.content = content("application/json", reference("schemas", "Document"));
@@ -107,13 +115,15 @@ fn key_declarations() -> [Declaration; 3] {
         Context::describe(operation);
         Revision::describe(operation);
     }
-    let declare = |method, id, summary, statuses, describe: fn(&mut Description<'_>)| Declaration {
-        method,
-        id,
-        summary,
-        statuses,
-        describe,
-    };
+    let declare =
+        |method: Method, id, summary, statuses, describe: fn(&mut Description<'_>)| Declaration {
+            priority: if method == Method::GET { Priority::Read } else { Priority::Write },
+            method,
+            id,
+            summary,
+            statuses,
+            describe,
+        };
     let get = "Reads a key; its revisions and lease are in the headers";
     let delete = "Deletes a key; a missing one is no error";
     [
@@ -176,7 +186,8 @@ fn document() -> Value {
 /// Replaces a parameter that many operations have by a reference to its one definition.
 fn share(parameter: &mut Value, shared: &mut Map<String, Value>) {
     let name = parameter["name"].as_str().expect("is text").to_owned();
-    let is_shared = ["consistency", "traceparent", "Idempotency-Key"].contains(&name.as_str());
+    let is_shared =
+        ["consistency", "dry_run", "traceparent", "Idempotency-Key"].contains(&name.as_str());
     if is_shared || name.starts_with("Mainstay-") {
         let definition = std::mem::replace(parameter, reference("parameters", &name));
         assert_eq!(*shared.entry(name).or_insert_with(|| definition.clone()), definition);

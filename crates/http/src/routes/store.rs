@@ -6,6 +6,7 @@ mod cursor;
 mod import;
 mod leases;
 mod listing;
+mod restore_keys;
 mod txn;
 pub(super) mod watches;
 
@@ -18,6 +19,8 @@ pub(super) fn routes() -> ApiRouter {
     let list = get(listing::get, "listKeys", "Lists keys in pages, all at the same revision");
     let txn = post(txn::post, "txn", "Compares, then runs one of two lists of operations");
     let compact = post(compaction::post, "compact", "Removes old versions of keys");
+    let restore =
+        post(restore_keys::post, "restoreKeys", "Puts keys back as they were at a revision");
     let watch = get(watches::get, "watch", "Streams changes as server-sent events");
     let session = post(leases::open_session, "openSession", "Opens a session of numbered writes");
     let import = [
@@ -25,23 +28,24 @@ pub(super) fn routes() -> ApiRouter {
         post(import::post, "import", "Runs one step of an import into an empty cluster"),
     ];
     ApiRouter::default()
-        .route("/kv", [list.with(Scan).or(&[410])])
-        .route("/txn", [txn.with(Write).or(&[404, 410])])
+        .route("/kv", [list.priority(Scan).or(&[410])])
+        .route("/txn", [txn.priority(Write).or(&[404, 410])])
         .route("/compact", [compact.or(&[410])])
-        .route("/watch", [watch.with(Scan)])
+        .route("/restore-keys", [restore.priority(Scan).or(&[410, 429])])
+        .route("/watch", [watch.priority(Scan)])
         .nest("/leases", lease_routes())
-        .route("/sessions", [session.with(Write)])
+        .route("/sessions", [session.priority(Write)])
         .route("/cluster/import", import)
 }
 
 /// Revocations and renewals are urgent: delaying them makes an overload worse.
 fn lease_routes() -> ApiRouter {
     let all = [
-        get(leases::list, "listLeases", "Lists the ids of all leases").with(Read),
-        post(leases::grant, "grantLease", "Grants a lease").with(Write),
+        get(leases::list, "listLeases", "Lists the ids of all leases").priority(Read),
+        post(leases::grant, "grantLease", "Grants a lease").priority(Write),
     ];
     let one = [
-        get(leases::get, "getLease", "Reads the state of a lease").with(Read),
+        get(leases::get, "getLease", "Reads the state of a lease").priority(Read),
         delete(leases::revoke, "revokeLease", "Ends a lease and deletes its keys"),
     ];
     let renew = post(leases::keep_alive, "keepLeaseAlive", "Renews a lease to its time to live");

@@ -1,9 +1,11 @@
 //! The HTTP API of a real node: one member, a real disk, real sockets on loopback.
 
+mod administration;
 mod bad_input;
 mod connections;
 mod console;
 mod disk;
+mod dry_runs;
 mod etcd;
 mod harness;
 mod health;

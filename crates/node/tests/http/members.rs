@@ -31,7 +31,7 @@ fn an_impossible_membership_change_is_refused_with_a_remedy() {
             ("DELETE", format!("{members}/n1"), "", 409, "last_voter", "add another node first"),
             ("DELETE", format!("{members}/{id}?force=true"), "", 409, "last_voter", "n1"),
             ("DELETE", format!("{members}/n1?dry_run=true"), "", 409, "last_voter", "n1"),
-            ("DELETE", format!("{members}/n9"), "", 404, "unknown_member", "member list"),
+            ("DELETE", format!("{members}/n9"), "", 404, "unknown_member", "GET /v1/cluster"),
             ("POST", format!("{members}/99/promote"), "", 404, "unknown_member", "99"),
             ("DELETE", format!("{members}/n1?dry_run=maybe"), "", 400, "bad_parameter", "dry_run"),
         ] {

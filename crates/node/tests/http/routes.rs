@@ -92,6 +92,7 @@ fn a_trailing_slash_is_part_of_a_key_and_leaves_the_query_of_other_routes_alone(
         node.put("/v1/kv/a/", "with").await;
         assert_eq!(node.get("/v1/kv/a").await.status, 404);
         assert_eq!(node.get("/v1/kv/a/").await.body, "with");
+        assert_eq!(node.get("/v1/kv/?prefix=a/").await.json()["count"], "1");
         assert_eq!(node.post("/v1/txn/", "{}").await.status, 200);
         assert_eq!(node.get("/v1/key-use/?key=a/").await.json()["authors"][0]["revision"], "2");
         node

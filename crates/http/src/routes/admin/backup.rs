@@ -3,6 +3,8 @@
 use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{Backup, BackupPoint};
+use mainstay_consensus::Consensus;
+use mainstay_disaster_recovery::Archiver;
 use mainstay_monitoring::archive_status::{point, report};
 use mainstay_service::Access;
 use mainstay_world::with_causes;
@@ -51,16 +53,33 @@ pub(super) async fn archive_base(
         return Err(failed(StatusCode::CONFLICT, trouble));
     }
     let entry = state.door.administer(&context, "backup", "archive a base".to_owned()).await?;
-    match archiver.write_base().await {
+    let base = if context.dry_run {
+        foresee_base(archiver, state.door.consensus()).await
+    } else {
+        archiver.write_base().await.map(|base| point(base.at)).map_err(|error| with_causes(&error))
+    };
+    match base {
         Ok(base) => {
             entry.done();
-            Ok(Json(point(base.at)))
+            Ok(Json(base))
         }
         Err(error) => {
             entry.refused(&error);
-            Err(failed(StatusCode::SERVICE_UNAVAILABLE, with_causes(&error)))
+            Err(failed(StatusCode::SERVICE_UNAVAILABLE, error))
         }
     }
+}
+
+/// The point that a base would have, if this site writes the archive and has no trouble with it.
+async fn foresee_base(archiver: &Archiver, consensus: &Consensus) -> Result<BackupPoint, String> {
+    consensus.primary_epoch().map_err(|closed| closed.to_string())?;
+    archiver.audit().await;
+    let log_index = consensus.status().applied_index;
+    let point = consensus.read(|store| {
+        let (revision, sequence) = (Some(store.revision()), store.sequence());
+        BackupPoint { time_ms: store.wall_ms(), revision, sequence, log_index }
+    });
+    archiver.status().trouble.map_or(Ok(point), Err)
 }
 
 pub(super) fn no_archive() -> Problem {

@@ -1,15 +1,14 @@
-//! `/v1/cluster...`: the cluster as known to this node, and the replicated settings.
+//! `/v1/cluster...`: the cluster as known to this node, and its snapshots.
 
 use axum::extract::State;
 use http::StatusCode;
-use mainstay_api::{AllSettings, Cluster, Member, NodeState, SettingsChange, SnapshotTaken};
+use mainstay_api::{AllSettings, Cluster, Member, NodeState, SnapshotTaken};
 use mainstay_consensus::{MemberStatus, Role, Status};
-use mainstay_service::{Access, QUOTA_BYTES_MIN, SnapshotError};
+use mainstay_service::{Access, SnapshotError};
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoBody, NoQuery, StoreResult},
+    extract::{Context, Json, JsonResult, NoBody, NoQuery},
     problem::Problem,
-    response::Revision,
     state::{AppState, SharedState},
 };
 
@@ -51,7 +50,7 @@ fn cluster(state: &AppState) -> Cluster<AllSettings> {
     }
 }
 
-fn member(member: &MemberStatus, status: &Status) -> Member {
+pub(super) fn member(member: &MemberStatus, status: &Status) -> Member {
     let record = member.record.clone();
     Member {
         id: member.id,
@@ -77,30 +76,6 @@ fn role(member: &MemberStatus, status: &Status) -> &'static str {
         _ if member.voter => "follower",
         _ => "learner",
     }
-}
-
-/// `PUT /v1/cluster/settings`.
-pub(super) async fn put_settings(
-    State(state): State<SharedState>,
-    Context(context): Context,
-    _: NoQuery,
-    Json(change): Json<SettingsChange>,
-) -> StoreResult<AllSettings> {
-    // Only a new quota is checked: older versions accepted smaller ones, and the other settings
-    // must remain changeable.
-    if let Some(quota_bytes) = change.quota_bytes
-        && quota_bytes < QUOTA_BYTES_MIN
-    {
-        let detail = format!(
-            "the setting quota_bytes cannot be {quota_bytes}: it is at least {QUOTA_BYTES_MIN}, what \
-             one full transaction takes; nothing was changed"
-        );
-        return Err(Problem::bad_request("bad_setting", detail));
-    }
-    let mut settings = state.door.store(|store| store.settings().clone());
-    change.apply(&mut settings);
-    let written = state.door.configure(&context, settings.clone()).await?;
-    Ok((Revision::of_write(&written), Json(AllSettings(settings))))
 }
 
 /// `POST /v1/cluster/snapshot`.

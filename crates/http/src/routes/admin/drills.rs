@@ -40,7 +40,7 @@ pub(super) async fn start(
 ) -> JsonResult<DrillStarted> {
     let entry =
         state.door.administer(&context, "backup", "start a restore drill".to_owned()).await?;
-    let requested = state.reliability.drills.request();
+    let requested = state.reliability.drills.request(context.dry_run);
     match requested {
         Some(_started) => entry.done(),
         None => entry.refused(&"this node has no archive"),

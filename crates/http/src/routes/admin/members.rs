@@ -1,24 +1,24 @@
-//! `/v1/cluster/members...`: changes the membership.
+//! `/v1/cluster/members...`: lists and changes the members.
 //!
-//! Any node accepts the request and forwards it to the leader. The answer says how many failures
-//! the cluster tolerates before and after. `?dry_run=true` only reports what would change. `GET
-//! /v1/cluster` lists the members.
+//! Any node accepts a change and forwards it to the leader. The response says how many failures
+//! the cluster tolerates before and after.
 
 use std::time::Duration;
 
 use axum::extract::State;
 use http::StatusCode;
-use mainstay_api::NewMember;
+use mainstay_api::{Member, Members, NewMember};
 use mainstay_consensus::{MemberChange, MemberRequest, MemberWish, MembershipError};
 use mainstay_kv::Origin;
 use mainstay_monitoring::MemberNames;
-use mainstay_service::{MembersError, RequestContext};
+use mainstay_service::{Access, MembersError, RequestContext};
 use mainstay_world::whole_ms;
 use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoBody, Path, Query},
+    extract::{Context, Json, JsonResult, NoBody, NoQuery, Path, Query},
     problem::Problem,
+    routes::admin::cluster,
     state::{AppState, SharedState},
 };
 
@@ -29,8 +29,6 @@ const ADDRESS_BYTES_MAX: usize = 512;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct ChangeQuery {
-    /// Only reports what would change.
-    dry_run: bool,
     /// Makes the change even if fewer failures are tolerated afterwards.
     force: bool,
 }
@@ -40,6 +38,32 @@ pub(super) struct ChangeQuery {
 pub(super) struct MemberPath {
     /// The name or id of a member.
     id: String,
+}
+
+/// `GET /v1/cluster/members`: the members as this node knows them.
+pub(super) async fn list(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<Members> {
+    state.door.require(&context, "members", Access::Status).await?;
+    let status = state.door.consensus().status();
+    let members = status.members.values().map(|known| cluster::member(known, &status));
+    Ok(Json(Members { members: members.collect() }))
+}
+
+/// `GET /v1/cluster/members/{id}`.
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Path(MemberPath { id }): Path<MemberPath>,
+) -> JsonResult<Member> {
+    state.door.require(&context, "members", Access::Status).await?;
+    let status = state.door.consensus().status();
+    let known = status.members.get(&member(&id, &MemberNames::of(&status))?);
+    let unknown = || membership_problem(&MembershipError::UnknownMember { word: id });
+    Ok(Json(cluster::member(known.ok_or_else(unknown)?, &status)))
 }
 
 /// `POST /v1/cluster/members`: adds the node at a peer address as a learner.
@@ -86,7 +110,7 @@ pub(super) async fn remove(
 async fn change(
     state: &AppState,
     context: &RequestContext,
-    ChangeQuery { dry_run, force }: ChangeQuery,
+    ChangeQuery { force }: ChangeQuery,
     wish: impl FnOnce(&MemberNames) -> Result<MemberWish, Problem>,
 ) -> JsonResult<mainstay_api::MemberChange> {
     if context.origin != Origin::Unnumbered {
@@ -98,7 +122,7 @@ async fn change(
     if names.is_empty() {
         return Err(membership_problem(&MembershipError::NotReady));
     }
-    let request = MemberRequest { wish: wish(&names)?, force, dry_run };
+    let request = MemberRequest { wish: wish(&names)?, force, dry_run: context.dry_run };
     match state.door.change_members(context, &request).await {
         Ok(change) => Ok(Json(response(change))),
         Err(MembersError::Membership(error)) => Err(membership_problem(&error)),

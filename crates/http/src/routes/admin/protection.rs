@@ -2,11 +2,13 @@
 //!
 //! They are not replicated, so they can be changed while the cluster is too overloaded to commit.
 
-use std::sync::PoisonError;
+use std::{collections::BTreeMap, sync::PoisonError};
 
 use axum::extract::State;
-use mainstay_api::{LimitReport, Protection, ProtectionChange};
+use mainstay_api::{LimitReport, Protection};
 use mainstay_service::{Access, Door, ProtectionError};
+use serde::Deserialize;
+use serde_json::Value;
 use tracing::info;
 
 use crate::{
@@ -22,7 +24,20 @@ pub(super) async fn get(
     _: NoQuery,
 ) -> JsonResult<Protection> {
     state.door.require(&context, "protection", Access::Administer).await?;
-    Ok(Json(report(&state.door)))
+    Ok(Json(report(&state.door, state.door.protection().entries())))
+}
+
+/// A change of the limits of a node, which lasts until its restart.
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ProtectionChange"))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ProtectionBody {
+    /// The settings to change; the value `default` resets one.
+    #[cfg_attr(test, schemars(extend("additionalProperties" = {"type": ["string", "integer"]})))]
+    settings: BTreeMap<String, Value>,
+    /// Ignored, so that a response can be sent back.
+    #[serde(rename = "limits")]
+    _limits: Value,
 }
 
 /// `PUT /v1/protection`.
@@ -30,34 +45,50 @@ pub(super) async fn put(
     State(state): State<SharedState>,
     Context(context): Context,
     _: NoQuery,
-    Json(change): Json<ProtectionChange>,
+    Json(body): Json<ProtectionBody>,
 ) -> JsonResult<Protection> {
-    let subject: Vec<_> = change.settings.iter().map(|(key, to)| format!("{key}={to}")).collect();
+    let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let change: Vec<_> = body.settings.into_iter().map(|(key, to)| (key, text(to))).collect();
+    let subject: Vec<_> = change.iter().map(|(key, to)| format!("{key}={to}")).collect();
     let entry = state.door.administer(&context, "change_protection", subject.join(" ")).await?;
-    if let Err(error) = apply(&state, &change) {
-        entry.refused(&error);
-        return Err(Problem::bad_request("bad_setting", error.to_string()));
+    match apply(&state, &change, context.dry_run) {
+        Ok(settings) => {
+            entry.done();
+            Ok(Json(report(&state.door, settings)))
+        }
+        Err(error) => {
+            entry.refused(&error);
+            Err(Problem::bad_request("bad_setting", error.to_string()))
+        }
     }
-    entry.done();
-    info!(settings = ?change.settings, "the limits of this node are changed until its restart");
-    Ok(Json(report(&state.door)))
 }
 
-fn apply(state: &AppState, change: &ProtectionChange) -> Result<(), ProtectionError> {
+/// Returns all settings after the change.
+fn apply(
+    state: &AppState,
+    change: &[(String, String)],
+    dry_run: bool,
+) -> Result<BTreeMap<String, String>, ProtectionError> {
     let _alone = state.port.changing_protection.lock().unwrap_or_else(PoisonError::into_inner);
     let mut protection = state.door.protection();
-    for (key, value) in &change.settings {
+    for (key, value) in change {
         protection.set(key, value)?;
     }
-    state.door.protect(protection)
+    protection.check()?;
+    let settings = protection.entries();
+    if !dry_run {
+        state.door.protect(protection)?;
+        info!(settings = ?change, "the limits of this node are changed until its restart");
+    }
+    Ok(settings)
 }
 
-fn report(door: &Door) -> Protection {
+fn report(door: &Door, settings: BTreeMap<String, String>) -> Protection {
     let limits = door.load().limits.into_iter().map(|counts| LimitReport {
         name: counts.limit.to_owned(),
         refused: counts.refused,
         delayed: counts.delayed,
         observed: counts.observed,
     });
-    Protection { settings: door.protection().entries(), limits: limits.collect() }
+    Protection { settings, limits: limits.collect() }
 }

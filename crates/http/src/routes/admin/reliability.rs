@@ -68,7 +68,9 @@ pub(super) async fn reset(
         Some(Hold::Closed) => (Switch::ForceClosed, ", held closed"),
     };
     let entry = state.door.administer(&context, "reset_breaker", format!("{name}{held}")).await?;
-    dependency.switch(switch);
+    if !context.dry_run {
+        dependency.switch(switch);
+    }
     entry.done();
     Ok(Json(dependency.report()))
 }

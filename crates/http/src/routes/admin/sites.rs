@@ -7,13 +7,22 @@ use mainstay_disaster_recovery::{Order, OrderError, Plan};
 use mainstay_monitoring::site_status;
 use mainstay_service::Access;
 use mainstay_world::{Instant, whole_ms};
+use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoQuery},
+    extract::{Context, Json, JsonResult, NoQuery, Query},
     problem::Problem,
     routes::admin::backup::no_archive,
     state::SharedState,
 };
+
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct OrderQuery {
+    /// Fails over whatever the witness says; only for a failover.
+    force: bool,
+}
 
 /// `GET /v1/dr`.
 pub(super) async fn get(
@@ -29,11 +38,13 @@ pub(super) async fn get(
 /// `POST /v1/dr/switchover`, `failover`, `failback` and `drill`.
 pub(super) async fn order(
     State(state): State<SharedState>,
-    Context(context): Context,
+    Context(mut context): Context,
     Extension(order): Extension<Order>,
-    _: NoQuery,
-    Json(SiteRequest { dry_run, force }): Json<SiteRequest>,
+    Query(query): Query<OrderQuery>,
+    Json(body): Json<SiteRequest>,
 ) -> JsonResult<SitePlan> {
+    context.dry_run |= body.dry_run;
+    let (dry_run, force) = (context.dry_run, query.force || body.force);
     let (order, operation) = match order {
         Order::Failover if !force => (order, "failover"),
         Order::Failover | Order::ForcedFailover => (Order::ForcedFailover, "forced_failover"),
@@ -59,7 +70,6 @@ pub(super) async fn order(
     }
     .await;
     match &outcome {
-        Ok(_plan) if dry_run => entry.dry_run(),
         Ok(_plan) => entry.done(),
         Err(OrderError::Unfinished) => {}
         Err(error) => entry.refused(error),

@@ -1,25 +1,37 @@
 //! `GET /metrics`: the metrics in Prometheus' text format, or as OpenMetrics for clients that
 //! prefer it. The query is ignored, as in etcd.
 
-use axum::extract::State;
+use axum::{
+    extract::State,
+    response::{IntoResponse, Response},
+};
 use http::{
-    HeaderMap, HeaderName, StatusCode,
+    HeaderMap, StatusCode,
     header::{ACCEPT, CONTENT_TYPE, VARY},
 };
 use mainstay_service::Access;
 
-use crate::{extract::Context, problem::Problem, response::Text, state::SharedState};
+use crate::{extract::Context, problem::Problem, state::SharedState};
 
 /// The content types of the two formats.
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// The metrics with their content type.
+pub(crate) struct MetricsPage(&'static str, String);
+
+impl IntoResponse for MetricsPage {
+    fn into_response(self) -> Response {
+        ([(CONTENT_TYPE, self.0), (VARY, "accept")], self.1).into_response()
+    }
+}
 
 /// `GET /metrics`.
 pub(super) async fn get(
     State(state): State<SharedState>,
     Context(context): Context,
     headers: HeaderMap,
-) -> Result<([(HeaderName, &'static str); 2], Text), Problem> {
+) -> Result<MetricsPage, Problem> {
     if !state.are_metrics_public {
         state.door.require(&context, "metrics", Access::Status).await?;
     }
@@ -27,12 +39,11 @@ pub(super) async fn get(
         let detail = "the metrics could not be written down";
         Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", "A bug", detail)
     })?;
-    let (content_type, text) = if prefers_open_metrics(&headers) {
-        (OPEN_METRICS, text)
+    Ok(if prefers_open_metrics(&headers) {
+        MetricsPage(OPEN_METRICS, text)
     } else {
-        (PROMETHEUS_TEXT, prometheus_text(&text))
-    };
-    Ok(([(CONTENT_TYPE, content_type), (VARY, "accept")], Text(text)))
+        MetricsPage(PROMETHEUS_TEXT, prometheus_text(&text))
+    })
 }
 
 /// Whether `Accept` names OpenMetrics with at least the weight of plain text.

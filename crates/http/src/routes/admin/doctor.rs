@@ -1,0 +1,29 @@
+//! `GET /v1/doctor`: the findings of `mainstay doctor`, from what this node learns from all members.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use mainstay_api::{Diagnosis, Finding};
+use mainstay_client::doctor::Verdict;
+
+use crate::{
+    console::Console,
+    extract::{Context, Json, JsonResult, NoQuery},
+};
+
+pub(super) async fn get(
+    Extension(console): Extension<Arc<Console>>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<Diagnosis> {
+    let findings = console.examined(&context).await?.findings();
+    let worst = findings.iter().map(|finding| finding.verdict).max().unwrap_or(Verdict::Ok);
+    let findings = findings.into_iter().map(|finding| Finding {
+        status: finding.verdict.as_str().to_owned(),
+        check: finding.check.to_owned(),
+        node: finding.subject,
+        found: finding.found,
+        remedy: finding.remedy,
+    });
+    Ok(Json(Diagnosis { status: worst.as_str().to_owned(), findings: findings.collect() }))
+}

@@ -1,0 +1,128 @@
+//! `/v1/cluster/settings`: the replicated settings, which can be sent back as they came.
+
+use std::fmt;
+
+use axum::extract::State;
+use mainstay_api::{AllSettings, As, Decimal, SettingsChange};
+use mainstay_service::QUOTA_BYTES_MIN;
+use serde::{
+    Deserialize, Deserializer,
+    de::value::MapAccessDeserializer,
+    de::{DeserializeSeed, IntoDeserializer as _, MapAccess, Visitor},
+};
+
+use crate::{
+    extract::{Context, Json, NoQuery, Query, StoreResult, query::ReadQuery},
+    problem::Problem,
+    response::Revision,
+    state::SharedState,
+};
+
+/// `GET /v1/cluster/settings`.
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(ReadQuery { consistency }): Query<ReadQuery>,
+) -> StoreResult<AllSettings> {
+    let read = state.door.read_settings(&context, consistency.into()).await?;
+    Ok((Revision::of_read(&read), Json(AllSettings(read.answer))))
+}
+
+/// `PUT /v1/cluster/settings`.
+pub(super) async fn put(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Json(SettingsBody { format, change }): Json<SettingsBody>,
+) -> StoreResult<AllSettings> {
+    let mut settings = state.door.store(|store| store.settings().clone());
+    // Settings that were saved before an upgrade have a lower one.
+    if format
+        .is_some_and(|format| format.0 > settings.format || change == SettingsChange::default())
+    {
+        let detail = "the field format cannot be changed: the cluster raises it when all members \
+            are upgraded; nothing was changed";
+        return Err(Problem::bad_request("malformed_json", detail));
+    }
+    // Only a new quota is checked: older versions accepted smaller ones, and the other settings
+    // must remain changeable.
+    if let Some(quota_bytes) = change.quota_bytes
+        && quota_bytes < QUOTA_BYTES_MIN
+        && quota_bytes != settings.quota_bytes
+    {
+        let detail = format!(
+            "the setting quota_bytes cannot be {quota_bytes}: it is at least {QUOTA_BYTES_MIN}, what \
+             one full transaction takes; nothing was changed"
+        );
+        return Err(Problem::bad_request("bad_setting", detail));
+    }
+    change.apply(&mut settings);
+    let written = state.door.configure(&context, settings.clone()).await?;
+    Ok((Revision::of_write(&written), Json(AllSettings(settings))))
+}
+
+/// A change of some settings.
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "SettingsChange", deny_unknown_fields)
+)]
+pub(super) struct SettingsBody {
+    /// Ignored beside other settings, unless it is above the format in force.
+    #[cfg_attr(test, schemars(with = "Option<Decimal>"))]
+    format: Option<Format>,
+    #[cfg_attr(test, schemars(flatten))]
+    change: SettingsChange,
+}
+
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Format(#[serde(with = "As::<Decimal>")] u64);
+
+/// Not derived: with `flatten`, errors would lose their field and position.
+impl<'de> Deserialize<'de> for SettingsBody {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        struct Object;
+        impl<'de> Visitor<'de> for Object {
+            type Value = SettingsBody;
+
+            fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+                formatter.write_str("an object")
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<SettingsBody, A::Error> {
+                let mut rest = WithoutFormat { fields, format: None };
+                let change = SettingsChange::deserialize(MapAccessDeserializer::new(&mut rest))?;
+                Ok(SettingsBody { format: rest.format, change })
+            }
+        }
+        from.deserialize_map(Object)
+    }
+}
+
+/// The fields of an object, from which `format` is set aside.
+struct WithoutFormat<A> {
+    fields: A,
+    format: Option<Format>,
+}
+
+impl<'de, A: MapAccess<'de>> MapAccess<'de> for WithoutFormat<A> {
+    type Error = A::Error;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, A::Error> {
+        while let Some(name) = self.fields.next_key::<String>()? {
+            if name != "format" {
+                return seed.deserialize(name.into_deserializer()).map(Some);
+            }
+            self.format = self.fields.next_value()?;
+        }
+        Ok(None)
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, A::Error> {
+        self.fields.next_value_seed(seed)
+    }
+}

@@ -1,0 +1,104 @@
+//! `POST /v1/restore-keys`: puts the keys of some prefixes back as they were at a revision.
+//!
+//! The difference is written with ordinary transactions, which never overwrite a key that was
+//! written meanwhile. Both states are held in memory, so they are limited; `mainstay restore-keys`
+//! has no limit, and also reads archives.
+
+use std::collections::BTreeMap;
+
+use axum::extract::State;
+use bytes::Bytes;
+use mainstay_api::{KeysRestored, RestoreKeysRequest};
+use mainstay_client::difference::{Difference, Outcome};
+use mainstay_kv::{KeyRange, KeyValue, Origin, RangeQuery};
+use mainstay_service::{Access, Consistency::Linearizable, Door, PageBounds, RequestContext};
+
+use crate::{
+    extract::{Context, Json, JsonResult, NoQuery},
+    problem::Problem,
+    state::SharedState,
+};
+
+/// The most keys of each state, and their bytes.
+const KEYS_MAX: usize = 50_000;
+const BYTES_MAX: usize = 32 * 1024 * 1024;
+
+const PAGE_KEYS: u64 = 1_000;
+const PAGE: PageBounds = PageBounds { bytes_max: 1024 * 1024, counted: false };
+
+pub(super) async fn post(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Json(request): Json<RestoreKeysRequest>,
+) -> JsonResult<KeysRestored> {
+    let (door, context) = (&state.door, &context);
+    door.require(context, "restore_keys", Access::Administer).await?;
+    if context.origin != Origin::Unnumbered {
+        let why = "and the session headers do not apply: this request takes several writes";
+        return Err(Problem::bad_header("Idempotency-Key", why));
+    }
+    if request.revision == 0 || request.prefixes.is_empty() {
+        let detail = "revision is at least 1, and prefixes has at least one; nothing was done";
+        return Err(Problem::bad_request("bad_request", detail));
+    }
+    let then = pairs(door, context, &request, request.revision).await?;
+    let difference = Difference::between(&then, &pairs(door, context, &request, 0).await?);
+    let mut outcome = Outcome::default();
+    let run = |txn| async move {
+        door.txn(context, Linearizable, txn).await.map(|it| it.outcome.succeeded)
+    };
+    if let Err(error) = difference.write(&mut outcome, run).await {
+        let (problem, written) = (Problem::from(error), outcome.written);
+        if written == 0 || context.dry_run {
+            return Err(problem);
+        }
+        let why = problem.detail();
+        let detail =
+            format!("{written} keys were put back; repeat the request for the rest: {why}");
+        return Err(Problem::outcome_unknown(detail));
+    }
+    Ok(Json(KeysRestored {
+        to_write: difference.writes() as u64,
+        to_delete: difference.deletions() as u64,
+        unchanged: difference.unchanged as u64,
+        leased: difference.leased as u64,
+        done: if context.dry_run { 0 } else { outcome.written as u64 },
+        skipped: outcome.skipped,
+    }))
+}
+
+/// The selected pairs at `revision`; with 0, each page is of the present.
+async fn pairs(
+    door: &Door,
+    context: &RequestContext,
+    request: &RestoreKeysRequest,
+    revision: u64,
+) -> Result<BTreeMap<Bytes, KeyValue>, Problem> {
+    let (mut pairs, mut bytes) = (BTreeMap::new(), 0);
+    for prefix in &request.prefixes {
+        let range = KeyRange::prefix(prefix.clone());
+        let mut query = RangeQuery { revision, limit: PAGE_KEYS, ..RangeQuery::new(range) };
+        let mut more = true;
+        while more {
+            let page = door.page(context, Linearizable, &query, PAGE).await?.answer;
+            more = page.more;
+            for pair in page.pairs {
+                query.range.start_after(&pair.key);
+                if !request.exclude.iter().any(|prefix| pair.key.starts_with(prefix)) {
+                    bytes += pair.key.len() + pair.value.len();
+                    pairs.insert(pair.key.clone(), pair);
+                }
+            }
+            if pairs.len() > KEYS_MAX || bytes > BYTES_MAX {
+                let detail = format!(
+                    "the prefixes have more than {KEYS_MAX} keys or {} MiB; nothing was done: \
+                     restore them in parts",
+                    BYTES_MAX >> 20
+                );
+                return Err(Problem::bad_request("answer_too_large", detail));
+            }
+        }
+    }
+    Ok(pairs)
+}
