@@ -6,6 +6,8 @@
 
 #[path = "tidy/imports.rs"]
 mod imports;
+#[path = "tidy/packages.rs"]
+mod packages;
 #[path = "tidy/tasks.rs"]
 mod tasks;
 
