@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     encoding::{As, Base64, Decimal, encoding_of_remote},
-    txn::{MalformedTxn, is_false, range, range_fields},
+    store::txn::{MalformedTxn, is_false, range, range_fields},
 };
 
 /// A password. Its `Debug` form does not contain it.

@@ -1,5 +1,10 @@
 //! The cluster as seen by one node.
 
+pub(crate) mod autopilot;
+pub(crate) mod failure_detector;
+pub(crate) mod membership;
+pub(crate) mod settings;
+
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::{As, Decimal};

@@ -3,6 +3,8 @@
 //!
 //! A field of a plain type names its encoding: `#[serde(with = "As::<Option<Decimal>>")]`.
 
+pub(crate) mod lenient_base64;
+
 use std::{fmt, marker::PhantomData};
 
 use base64::{display::Base64Display, engine::general_purpose::STANDARD};
@@ -11,8 +13,6 @@ use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{Error, Unexpected, Visitor},
 };
-
-use crate::base64_text;
 
 /// A way to write values of type `T`.
 pub trait Encoding<T> {
@@ -106,7 +106,7 @@ impl Encoding<Bytes> for Base64 {
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<Bytes, E> {
-                let bytes = base64_text::decode(text.as_bytes()).map(Bytes::from);
+                let bytes = lenient_base64::decode(text.as_bytes()).map(Bytes::from);
                 bytes.ok_or_else(|| E::invalid_value(Unexpected::Other("other text"), &self))
             }
         }

@@ -1,5 +1,11 @@
 //! The measurements of a node: disk, store and connections.
 
+pub(crate) mod capacity;
+pub(crate) mod health;
+pub(crate) mod protection;
+pub(crate) mod refusals;
+pub(crate) mod reliability;
+
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::{As, Decimal};

@@ -23,17 +23,17 @@ use mainstay_world::{BoxFuture, Instant};
 use tower::ServiceExt as _;
 
 use crate::{
-    body::Body,
     console::{self, Console},
     dry_run,
     extract::{Arrival, query},
     fast_path,
+    origin_policy::WebPages,
     problem::Problem,
     request_body::RequestBody,
     response::{self, Revision},
+    response_body::Body,
     routes,
     state::{AppState, Running},
-    web_pages::WebPages,
 };
 
 /// The routes whose spelling with a trailing slash has a label of its own in the metrics.

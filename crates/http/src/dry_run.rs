@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue, Response, header::CONTENT_LENGTH};
 use http_body_util::BodyExt as _;
 use serde_json::{Map, Value};
 
-use crate::{body::Body, json_writer};
+use crate::{json_writer, response_body::Body};
 
 const DRY_RUN: HeaderName = HeaderName::from_static("mainstay-dry-run");
 

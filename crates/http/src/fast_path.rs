@@ -23,7 +23,6 @@ use serde::Deserialize;
 
 use self::conditions::{Condition, KnownRevisions};
 use crate::{
-    body::Body,
     body_reader::SMALL_BODY_BYTES_MAX,
     extract::{
         Arrival,
@@ -32,6 +31,7 @@ use crate::{
     problem::Problem,
     request_body::RequestBody,
     response,
+    response_body::Body,
     state::AppState,
 };
 

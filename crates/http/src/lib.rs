@@ -17,7 +17,6 @@
 //! Start reading at `dispatch.rs`, then `routes.rs`.
 
 mod api_router;
-mod body;
 mod body_reader;
 mod console;
 mod dispatch;
@@ -25,20 +24,21 @@ mod dry_run;
 mod extract;
 mod fast_path;
 pub mod json_writer;
-mod probes;
+mod origin_policy;
+mod probe_listener;
 mod problem;
 mod request_body;
 mod response;
+mod response_body;
 mod response_headers;
 mod routes;
 mod server;
 mod site_drain;
 mod state;
-mod web_pages;
 
 pub use console::Console;
 pub use dispatch::Dispatcher;
-pub use probes::Probes;
+pub use origin_policy::WebPages;
+pub use probe_listener::Probes;
 pub use server::{Server, connection::Connections, starting::answer_meanwhile};
 pub use state::{AppState, ArchiveAccess, PortState};
-pub use web_pages::WebPages;

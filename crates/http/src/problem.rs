@@ -16,7 +16,7 @@ use mainstay_kv::{AuthRefusal, ImportRefusal, QueryError, Refusal};
 use mainstay_service::{Denied, DoorError, Limit};
 use mainstay_world::whole_ms;
 
-use crate::{body::Body, json_writer, response};
+use crate::{json_writer, response, response_body::Body};
 
 /// The response to a failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use http::{
 use mainstay_service::{Freshness, Read, Written};
 use serde::Serialize;
 
-use crate::{body::Body, json_writer};
+use crate::{json_writer, response_body::Body};
 
 const REPEATED: HeaderName = HeaderName::from_static("mainstay-repeated");
 

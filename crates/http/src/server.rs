@@ -4,18 +4,14 @@
 //! share a task, whose panic closes only that connection.
 
 mod authority;
-mod brief;
+mod coalescing_stream;
 pub(crate) mod connection;
-mod connection_task;
-mod gathered_stream;
-mod handshake;
 mod http1;
 mod http2;
-mod http2_answer;
-mod paced_stream;
+mod metered_stream;
+mod reject;
 mod responder;
 pub(crate) mod starting;
-mod watched_stream;
 
 use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -25,10 +21,10 @@ use tokio::sync::{Notify, watch};
 use tracing::{debug, warn};
 
 use self::{
-    brief::BriefAnswers,
     connection::{Connections, OpenConnection},
+    metered_stream::{Protocol, WatchedStream},
+    reject::BriefAnswers,
     responder::{Responder, ServedClient},
-    watched_stream::{Protocol, WatchedStream},
 };
 use crate::{dispatch::Dispatcher, state::AppState};
 

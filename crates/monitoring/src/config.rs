@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use mainstay_resilience::breaker::BreakerSettings;
 
-use crate::{outbound::HttpUrl, percent::Percent};
+use crate::{outbound::HttpUrl, slo::percent::Percent};
 
 /// The settings of health checks, objectives, circuit breakers, webhooks and traces.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,36 +1,49 @@
-//! How a node observes itself: metrics, error and latency budgets, alerts and their webhooks, traces,
-//! the circuit breakers of the systems that it calls, and the database of its local history.
+//! How a node observes itself.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `metrics` | the page that Prometheus scrapes |
+//! | `request_counters` | the atomics that every request updates |
+//! | `health` | the checks behind the health and readiness probes |
+//! | `slo` | error and latency budgets |
+//! | `alerts` | the state of alerts, and their webhooks |
+//! | `traces` | the export of spans over OTLP |
+//! | `outbound` | calls to other systems, behind circuit breakers |
+//! | `history` | the node's local history in sled |
+//! | `reliability` | the state of budgets, alerts and breakers, and its report |
+//! | `monitor` | the background loops that update that state, and the alert rules |
 //!
 //! Requests only leave counts here. Nothing in this crate needs a quorum or serves a route.
 //!
 //! Start reading at [`monitor::run`] and [`Metrics`].
 
-pub mod archive_status;
+mod alerts;
 mod config;
 mod drill_log;
+mod health;
 mod history;
 mod member_names;
 mod metrics;
+pub mod monitor;
 mod outbound;
-mod percent;
 pub mod process;
 mod reliability;
-mod requests;
-pub mod site_status;
-mod traffic;
+mod request_counters;
+mod slo;
+mod traces;
 
 use std::time::Duration;
 
 pub use config::{ReliabilityConfig, WebhookFormat};
 pub use drill_log::DrillLog;
+pub use health::{NodeHealth, archive_status, site_status};
 pub use history::SledHistory;
 pub use member_names::MemberNames;
 pub use metrics::{ConnectionCounts, Metrics};
 pub use outbound::{Dependency, HttpUrl, ReceiverError, Switch};
-pub use percent::Percent;
-pub use reliability::{Observed, Reliability, monitor, note_last_run};
-pub use requests::{RequestTotals, Requests, RouteCounts};
-pub use traffic::ClientTraffic;
+pub use reliability::{Observed, Reliability};
+pub use request_counters::{RequestTotals, Requests, RouteCounts, traffic::ClientTraffic};
+pub use slo::{ledger::note_last_run, percent::Percent};
 
 /// The program's version, as reported to peers and clients.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -7,15 +7,15 @@
 mod admission;
 mod archive;
 mod certificates;
-mod descriptors;
-mod detector;
+mod collector;
 mod drills;
+mod failure_detector;
+mod file_descriptors;
 mod grpc;
 mod network;
 mod page;
 mod reliability;
 mod sites;
-mod sources;
 mod tasks;
 
 use std::{fmt, sync::Arc, time::Duration};
@@ -24,9 +24,9 @@ use mainstay_api::CertificateReport;
 use mainstay_world::Instant;
 use prometheus_client::{encoding::text::encode, registry::Registry};
 
-pub use self::sources::ConnectionCounts;
-use self::sources::Sources;
-use crate::{reliability::Observed, requests::RequestTotals};
+pub use self::collector::ConnectionCounts;
+use self::collector::Sources;
+use crate::{reliability::Observed, request_counters::RequestTotals};
 
 /// The metrics of a node.
 pub struct Metrics {

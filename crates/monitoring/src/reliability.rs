@@ -1,20 +1,10 @@
-//! A node observes itself: health checks, error and latency budgets, the circuit breakers of its
-//! dependencies, alerts and their webhooks, and traces.
+//! The state of a node's budgets, alerts, circuit breakers and exporters, and the report of
+//! `GET /reliability`.
 //!
 //! Nothing here is on the path of a request, needs a quorum or changes what the node does. Once a
 //! second it collects what requests have left in counters and buffers.
 //!
-//! Start reading at [`monitor::run`].
-
-mod alerts;
-mod conditions;
-mod latency;
-mod ledger;
-pub mod monitor;
-mod otlp;
-mod outcomes;
-mod traces;
-mod webhooks;
+//! Start reading at [`crate::monitor::run`].
 
 use std::{
     io,
@@ -29,26 +19,23 @@ use mainstay_etcd::EtcdApi;
 use mainstay_service::Door;
 use mainstay_world::{History, TaskSupervisor, World, task_supervisor, wall_clock_ms};
 
-pub use self::ledger::note_last_run;
-use self::{
-    alerts::Alerts,
-    latency::WriteLatency,
-    ledger::Ledger,
-    outcomes::Intervals,
-    traces::Exporter,
-    webhooks::{SigningKey, Webhook},
-};
 use crate::{
+    alerts::{
+        Alerts,
+        webhooks::{self, SigningKey, Webhook},
+    },
     config::ReliabilityConfig,
     drill_log::DrillLog,
     outbound::{Dependency, Receiver, ReceiverError, guard, read_authorization},
-    requests::Requests,
+    request_counters::Requests,
+    slo::{availability::Intervals, ledger::Ledger, write_latency::WriteLatency},
+    traces::Exporter,
 };
 
 /// The budgets, alerts and dependencies of a node.
 pub struct Reliability {
-    node: String,
-    config: ReliabilityConfig,
+    pub(crate) node: String,
+    pub(crate) config: ReliabilityConfig,
     /// The restore drills.
     pub drills: Arc<DrillLog>,
     /// The node's local history.
@@ -56,8 +43,8 @@ pub struct Reliability {
     /// The background tasks.
     pub tasks: TaskSupervisor,
     archive: Option<Arc<Dependency>>,
-    webhooks: Vec<Webhook>,
-    exporter: Option<Exporter>,
+    pub(crate) webhooks: Vec<Webhook>,
+    pub(crate) exporter: Option<Exporter>,
     state: Mutex<State>,
 }
 
@@ -76,11 +63,12 @@ pub struct Observed<'a> {
     pub sites: Option<&'a Sites>,
 }
 
-struct State {
-    ledger: Ledger,
-    alerts: Alerts,
-    latency: WriteLatency,
-    intervals: Intervals,
+/// What the loops of the monitor update.
+pub(crate) struct State {
+    pub(crate) ledger: Ledger,
+    pub(crate) alerts: Alerts,
+    pub(crate) latency: WriteLatency,
+    pub(crate) intervals: Intervals,
 }
 
 impl Reliability {
@@ -159,7 +147,7 @@ impl Reliability {
         self.archive.as_deref().into_iter().chain(webhooks).chain(collector)
     }
 
-    fn breakers(&self) -> Vec<CircuitBreaker> {
+    pub(crate) fn breakers(&self) -> Vec<CircuitBreaker> {
         self.dependencies().map(Dependency::report).collect()
     }
 
@@ -169,7 +157,7 @@ impl Reliability {
         self.state().ledger.error_budgets(availability_objective, latency_objective, wall_clock())
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -188,6 +176,6 @@ fn secret<T>(
 }
 
 /// The time since 1970.
-fn wall_clock() -> Duration {
+pub(crate) fn wall_clock() -> Duration {
     Duration::from_millis(wall_clock_ms())
 }

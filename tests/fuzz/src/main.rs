@@ -19,7 +19,7 @@ mod txn;
 #[allow(unused_imports, reason = "the rest of the server is missing")]
 mod server {
     pub(crate) mod authority;
-    pub(crate) mod watched_stream {
+    pub(crate) mod metered_stream {
         pub(crate) const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
     }
 }

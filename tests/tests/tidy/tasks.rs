@@ -43,7 +43,7 @@ const UNSUPERVISED: &[(&str, usize, &str)] = &[
     ("etcd/src/snapshot_stream.rs", 1, "one request"),
     ("http/src/request_body.rs", 1, "one request"),
     ("http/src/server.rs", 1, "one connection"),
-    ("http/src/server/brief.rs", 1, "one connection"),
+    ("http/src/server/reject.rs", 1, "one connection"),
     ("service/src/keep_alive.rs", 1, "one batch of requests"),
     ("service/src/passwords.rs", 1, "one check of a password"),
     ("tls/src/turns.rs", 1, "one handshake"),

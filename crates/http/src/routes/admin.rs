@@ -15,9 +15,9 @@ mod node;
 mod protection;
 mod refusals;
 mod reliability;
-mod saved_state;
 mod settings;
 mod sites;
+mod snapshot_download;
 
 use mainstay_disaster_recovery::Order;
 use mainstay_service::Priority;
@@ -47,7 +47,7 @@ pub(super) fn routes() -> ApiRouter {
         put(protection::put, "changeProtection", "Changes limits of this node until its restart"),
     ];
     let reset = post(reliability::reset, "resetBreaker", "Closes a circuit breaker of this node");
-    let save = get(saved_state::get, "saveSnapshot", "Sends the whole state as one file");
+    let save = get(snapshot_download::get, "saveSnapshot", "Sends the whole state as one file");
     ApiRouter::default()
         .nest("/v1/cluster", cluster_routes())
         .nest("/v1/auth", auth_routes())

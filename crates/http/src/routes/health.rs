@@ -6,7 +6,6 @@
 //!
 //! The paths and names of checks of etcd's probes work, too.
 
-mod checks;
 pub(super) mod metrics_page;
 
 use std::convert::Infallible;
@@ -18,16 +17,15 @@ use axum::{
 use http::{StatusCode, Uri, header::CONTENT_TYPE, request::Parts};
 use mainstay_api::{AllVersions, OPENAPI, Version};
 use mainstay_etcd::{ETCD_VERSION, STORAGE_VERSION};
-use mainstay_monitoring::VERSION;
+use mainstay_monitoring::{NodeHealth, VERSION};
 use serde::Deserialize;
 
-use self::checks::Health;
 use crate::{
     api_router::{ApiRouter, get},
     extract::{Json, NoQuery, Path},
     problem::Problem,
     response::Text,
-    state::SharedState,
+    state::{AppState, SharedState},
 };
 
 pub(super) fn routes() -> ApiRouter {
@@ -95,13 +93,17 @@ impl IntoResponse for Document {
     }
 }
 
+fn checks(state: &AppState) -> NodeHealth {
+    NodeHealth::check(state.observed(), state.is_stopping())
+}
+
 async fn health(
     State(state): State<SharedState>,
     query: ProbeQuery,
 ) -> (StatusCode, Json<mainstay_api::Health>) {
     // As in etcd, `serializable` asks for reads without a quorum.
     let without = query.exclude.split(',').chain(query.serializable.then_some("leader"));
-    let health = Health::look(&state).without(without);
+    let health = checks(&state).without(without);
     (health.status_code(), Json(health.report()))
 }
 
@@ -122,7 +124,9 @@ async fn live_check(
 }
 
 async fn ready(State(state): State<SharedState>, query: ProbeQuery) -> (StatusCode, Text) {
-    Health::look(&state).without(query.exclude.split(',')).readiness(None, query.verbose)
+    let health = checks(&state).without(query.exclude.split(','));
+    let (status, text) = health.readiness(None, query.verbose);
+    (status, Text(text))
 }
 
 async fn ready_check(
@@ -131,9 +135,10 @@ async fn ready_check(
     query: ProbeQuery,
     uri: Uri,
 ) -> Result<(StatusCode, Text), Problem> {
-    let health = Health::look(&state).only(&check);
+    let health = checks(&state).only(&check);
     let health = health.ok_or_else(|| Problem::unknown_route(uri.path()))?;
-    Ok(health.readiness(Some(&check), query.verbose))
+    let (status, text) = health.readiness(Some(&check), query.verbose);
+    Ok((status, Text(text)))
 }
 
 async fn version(_: NoQuery) -> Json<AllVersions> {

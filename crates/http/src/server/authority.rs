@@ -34,7 +34,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 pub(crate) use self::frames::BLOCK_BYTES_MAX;
 use self::frames::Frames;
-use super::watched_stream::HTTP2_PREFACE as PREFACE;
+use super::metered_stream::HTTP2_PREFACE as PREFACE;
 
 /// A connection of HTTP/2 without authorities that h2 refuses.
 pub(crate) struct AuthorityStream<S> {

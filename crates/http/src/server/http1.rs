@@ -9,11 +9,12 @@ use mainstay_world::WhenWoken;
 
 use super::{
     connection::AnsweringBody,
-    gathered_stream::GatheredStream,
     responder::{HEAD_BYTES_MAX, ServedClient},
-    watched_stream::WatchedStream,
 };
-use crate::request_body::RequestBody;
+use crate::{
+    request_body::RequestBody,
+    server::{coalescing_stream::GatheredStream, metered_stream::WatchedStream},
+};
 
 /// Answers the requests of `client` until the connection ends. After `closing`, it is closed as
 /// soon as it is idle.

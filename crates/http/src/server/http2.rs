@@ -3,6 +3,10 @@
 //! h2 closes a connection, with all of its watches, when one of its limits is exceeded. They are
 //! set so that a client that follows the protocol and the announced settings does not reach them.
 
+mod connection_task;
+mod paced_stream;
+mod response;
+
 use std::{
     task::{Context, Poll, ready},
     time::Duration,
@@ -14,17 +18,19 @@ use h2::{Ping, PingPong, RecvStream, server::Builder};
 use http::{Request, Response, StatusCode};
 use mainstay_world::{self as world, Instant, WhenWoken};
 
+use self::{
+    connection_task::{ConnectionTask, RunningRequests},
+    paced_stream::{PacedStream, ReadTurn, TURN_BYTES},
+};
 use super::{
     authority::{self, AuthorityStream},
     connection::OpenConnection,
-    connection_task::{ConnectionTask, RunningRequests},
-    gathered_stream::GatheredStream,
-    http2_answer,
-    paced_stream::{PacedStream, ReadTurn, TURN_BYTES},
     responder::{HEAD_BYTES_MAX, ServedClient},
-    watched_stream::WatchedStream,
 };
-use crate::request_body::RequestBody;
+use crate::{
+    request_body::RequestBody,
+    server::{coalescing_stream::GatheredStream, metered_stream::WatchedStream},
+};
 
 /// The most concurrent requests on one connection.
 const STREAMS_MAX: u32 = 1_000;
@@ -141,7 +147,7 @@ fn accept<'a>(
         }
         let answering = client.answer(RequestBody::of_http2(request));
         // An error here concerns one stream, and its client has caused it or is told by h2.
-        requests.start(Box::pin(http2_answer::send(answering, stream).map(drop)));
+        requests.start(Box::pin(response::send(answering, stream).map(drop)));
     }
     Poll::Ready(Ok(()))
 }

@@ -12,8 +12,11 @@ use mainstay_tls::CertifiedClient;
 use mainstay_world::BoxFuture;
 use tokio::sync::Notify;
 
-use super::{brief::Refusal, connection::OpenConnection};
-use crate::{body::Body, dispatch::Dispatcher, request_body::RequestBody, site_drain::Drains};
+use super::connection::OpenConnection;
+use crate::{
+    dispatch::Dispatcher, request_body::RequestBody, response_body::Body, server::reject::Refusal,
+    site_drain::Drains,
+};
 
 /// The largest head of a request.
 pub(super) const HEAD_BYTES_MAX: u32 = 64 * 1024;

@@ -11,7 +11,7 @@ use mainstay_world::Listener;
 
 use crate::{
     problem::Problem,
-    server::{ACCEPT_PAUSE, brief::BriefAnswers},
+    server::{ACCEPT_PAUSE, reject::BriefAnswers},
 };
 
 /// The most concurrent connections; others wait to be accepted. It leaves file descriptors for
@@ -41,7 +41,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
-    use crate::server::watched_stream::HTTP2_PREFACE;
+    use crate::server::metered_stream::HTTP2_PREFACE;
 
     /// The answer of a starting node to one request.
     async fn asked(net: &RealNet, address: &str, path: &str) -> String {

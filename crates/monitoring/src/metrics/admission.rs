@@ -4,7 +4,7 @@ use std::fmt;
 
 use mainstay_service::{Compartment, LimitCounts};
 
-use super::{page::Page, sources::Sources};
+use super::{collector::Sources, page::Page};
 
 impl Sources {
     pub(super) fn admission(&self, page: &mut Page<'_>) -> fmt::Result {

@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use mainstay_disaster_recovery::Point;
 
-use super::{page::Page, sources::Sources};
+use super::{collector::Sources, page::Page};
 
 impl Sources {
     pub(super) fn archive(&self, page: &mut Page<'_>) -> fmt::Result {

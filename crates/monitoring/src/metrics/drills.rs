@@ -4,7 +4,7 @@ use std::fmt;
 
 use mainstay_api::Drill;
 
-use super::{page::Page, sources::Sources};
+use super::{collector::Sources, page::Page};
 
 impl Sources {
     pub(super) fn drills(&self, page: &mut Page<'_>) -> fmt::Result {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use mainstay_etcd::CallCounts;
 
-use super::{page::Page, sources::Sources};
+use super::{collector::Sources, page::Page};
 
 impl Sources {
     pub(super) fn calls(&self, page: &mut Page<'_>) -> fmt::Result {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{page::Page, sources::Sources};
+use super::{collector::Sources, page::Page};
 
 impl Sources {
     pub(super) fn clients(&self, page: &mut Page<'_>) -> fmt::Result {

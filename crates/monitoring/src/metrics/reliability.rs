@@ -4,7 +4,7 @@ use std::fmt;
 
 use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor, LatencyBudget};
 
-use super::{page::Page, sources::Sources};
+use super::{collector::Sources, page::Page};
 
 impl Sources {
     pub(super) fn reliability(&self, page: &mut Page<'_>) -> fmt::Result {

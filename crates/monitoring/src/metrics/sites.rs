@@ -2,8 +2,8 @@
 
 use std::{fmt, time::Duration};
 
-use super::{page::Page, sources::Sources};
-use crate::site_status;
+use super::page::Page;
+use crate::{health::site_status, metrics::collector::Sources};
 
 impl Sources {
     pub(super) fn site(&self, page: &mut Page<'_>) -> fmt::Result {

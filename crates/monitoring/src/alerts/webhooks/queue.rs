@@ -85,7 +85,7 @@ mod tests {
     use mainstay_world::MemoryHistory;
 
     use super::*;
-    use crate::reliability::webhooks::tests::notification;
+    use crate::alerts::webhooks::tests::notification;
 
     #[test]
     fn a_notification_survives_restarts_until_it_is_removed_or_displaced() {

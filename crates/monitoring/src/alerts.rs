@@ -4,6 +4,8 @@
 //! Firing alerts are kept in the node's history, because an alert that a restart cures must be
 //! resolved, too.
 
+pub(crate) mod webhooks;
+
 use std::{sync::Arc, time::Duration};
 
 use mainstay_api::Alert;
@@ -17,7 +19,7 @@ const HOLD: Duration = Duration::from_secs(5);
 
 /// Something that is wrong at this moment. Name and subject identify it.
 #[derive(Debug, Clone)]
-pub(super) struct Condition {
+pub(crate) struct Condition {
     name: &'static str,
     subject: String,
     summary: String,
@@ -25,25 +27,25 @@ pub(super) struct Condition {
 }
 
 impl Condition {
-    pub(super) fn new(name: &'static str, subject: &str, summary: String) -> Self {
+    pub(crate) fn new(name: &'static str, subject: &str, summary: String) -> Self {
         Self { name, subject: subject.to_owned(), summary, hold: HOLD }
     }
 
     /// Sets how long it must hold before its alert fires.
-    pub(super) fn after(self, hold: Duration) -> Self {
+    pub(crate) fn after(self, hold: Duration) -> Self {
         Self { hold, ..self }
     }
 }
 
 /// An alert begins to fire, or is resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Change {
-    pub(super) alert: Alert,
-    pub(super) fires: bool,
+pub(crate) struct Change {
+    pub(crate) alert: Alert,
+    pub(crate) fires: bool,
 }
 
 /// The alerts of a node.
-pub(super) struct Alerts {
+pub(crate) struct Alerts {
     history: Arc<dyn History>,
     tracked: Vec<Tracked>,
 }
@@ -64,7 +66,7 @@ enum Phase {
 }
 
 impl Alerts {
-    pub(super) fn load(history: Arc<dyn History>) -> Self {
+    pub(crate) fn load(history: Arc<dyn History>) -> Self {
         let record = history.newest(KIND, 1).pop();
         let alerts: Option<Vec<Alert>> =
             record.and_then(|it| serde_json::from_slice(&it.bytes).ok());
@@ -73,7 +75,7 @@ impl Alerts {
     }
 
     /// Takes all conditions that hold at `now_ms` since 1970.
-    pub(super) fn update(&mut self, mut conditions: Vec<Condition>, now_ms: u64) -> Vec<Change> {
+    pub(crate) fn update(&mut self, mut conditions: Vec<Condition>, now_ms: u64) -> Vec<Change> {
         let mut changes = Vec::new();
         self.tracked.retain_mut(|tracked| {
             let Some(at) = conditions.iter().position(|condition| tracked.is_of(condition)) else {
@@ -106,7 +108,7 @@ impl Alerts {
     }
 
     /// The alerts that fire, oldest first.
-    pub(super) fn firing(&self) -> Vec<Alert> {
+    pub(crate) fn firing(&self) -> Vec<Alert> {
         let firing = self.tracked.iter().filter(|tracked| tracked.phase != Phase::Pending);
         firing.map(|tracked| tracked.alert.clone()).collect()
     }

@@ -4,9 +4,11 @@
 //! whenever their client likes. A request that is shed counts as failed, or shedding would hide its
 //! cost. One that exceeds a configured rate does not count, so one client cannot spend the budget.
 
+use mainstay_etcd::EtcdApi;
 use mainstay_resilience::Counts;
+use mainstay_service::Door;
 
-use crate::reliability::Observed;
+use crate::request_counters::Requests;
 
 /// The beginnings of the routes that count.
 const ROUTES: [&str; 4] = ["/v1/kv", "/v1/txn", "/v1/leases", "/v1/sessions"];
@@ -16,7 +18,7 @@ const SERVICES: [&str; 2] = ["etcdserverpb.KV", "etcdserverpb.Lease"];
 
 /// The requests since the start of the node.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Outcomes {
+pub(crate) struct Outcomes {
     /// Includes requests that failed with a client error.
     served: u64,
     failed: u64,
@@ -27,17 +29,17 @@ pub(super) struct Outcomes {
 }
 
 impl Outcomes {
-    pub(super) fn of(node: Observed<'_>) -> Self {
+    pub(crate) fn of(requests: &Requests, etcd: &EtcdApi, door: &Door) -> Self {
         let mut outcomes = Self::default();
         let counts = |route: &str| ROUTES.iter().any(|prefix| route.starts_with(prefix));
-        for (status, count) in node.requests.statuses(counts) {
+        for (status, count) in requests.statuses(counts) {
             match status {
                 429 => outcomes.limited += count,
                 500.. => outcomes.failed += count,
                 _ => outcomes.served += count,
             }
         }
-        let calls = node.etcd.call_counts().into_iter();
+        let calls = etcd.call_counts().into_iter();
         let calls =
             calls.filter(|it| it.kind == "unary" && SERVICES.contains(&it.service.as_str()));
         for (code, count) in calls.flat_map(|call| call.handled) {
@@ -51,14 +53,14 @@ impl Outcomes {
                 _ => outcomes.served += count,
             }
         }
-        let rates = node.door.load().limits.into_iter().filter(|it| it.limit.ends_with("_rate"));
+        let rates = door.load().limits.into_iter().filter(|it| it.limit.ends_with("_rate"));
         Self { throttled: rates.map(|rate| rate.refused).sum(), ..outcomes }
     }
 }
 
 /// Turns the totals into the good and bad requests of each interval.
 #[derive(Debug, Default)]
-pub(super) struct Intervals {
+pub(crate) struct Intervals {
     last: Outcomes,
     /// Throttled requests whose answers are not counted yet. A rate limit counts a refusal before
     /// it is answered, so the answer may fall into the next interval. Carried over for one interval
@@ -68,7 +70,7 @@ pub(super) struct Intervals {
 
 impl Intervals {
     /// Ends an interval at these totals.
-    pub(super) fn end(&mut self, now: Outcomes) -> Counts {
+    pub(crate) fn end(&mut self, now: Outcomes) -> Counts {
         let last = std::mem::replace(&mut self.last, now);
         let limited = now.limited.saturating_sub(last.limited + self.unanswered);
         let throttled = now.throttled.saturating_sub(last.throttled);

@@ -22,7 +22,8 @@ use mainstay_world::{BoxFuture, Listener, Stream, restarted, sleep, timeout};
 use tokio::sync::Mutex;
 
 use crate::{
-    body::Body, dispatch::Dispatcher, problem::Problem, request_body::RequestBody, response,
+    dispatch::Dispatcher, problem::Problem, request_body::RequestBody, response,
+    response_body::Body,
 };
 
 /// The most open connections. A further one replaces the oldest, so that silent clients cannot

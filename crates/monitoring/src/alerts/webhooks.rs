@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 use tracing::warn;
 
 use self::queue::Queue;
-pub(super) use self::{queue::Notification, signature::SigningKey};
+pub(crate) use self::{queue::Notification, signature::SigningKey};
 use crate::{config::WebhookFormat, outbound::Receiver};
 
 /// The names of the webhooks in the order of their URLs, and the kinds of their queues in the history.
-pub(super) const NAMES: [&str; 8] = [
+pub(crate) const NAMES: [&str; 8] = [
     "webhook-1",
     "webhook-2",
     "webhook-3",
@@ -41,8 +41,8 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 const VALID_MS: u64 = 240_000;
 
 /// One webhook.
-pub(super) struct Webhook {
-    pub(super) receiver: Receiver,
+pub(crate) struct Webhook {
+    pub(crate) receiver: Receiver,
     format: WebhookFormat,
     key: Option<SigningKey>,
     waiting: Queue,
@@ -50,7 +50,7 @@ pub(super) struct Webhook {
 
 impl Notification {
     /// The notification that `alert` fires on `node` now, or is resolved.
-    pub(super) fn new(alert: Alert, fires: bool, cluster_id: u64, node: &str) -> Self {
+    pub(crate) fn new(alert: Alert, fires: bool, cluster_id: u64, node: &str) -> Self {
         let id = format!("msg_{:016x}{:016x}", random_u64(), random_u64());
         Self { id, at_ms: wall_clock_ms(), cluster_id, node: node.to_owned(), alert, fires }
     }
@@ -58,7 +58,7 @@ impl Notification {
 
 impl Webhook {
     /// Continues with the notifications that the webhook `name` did not get before the restart.
-    pub(super) fn new(
+    pub(crate) fn new(
         name: &'static str,
         receiver: Receiver,
         format: WebhookFormat,
@@ -69,14 +69,14 @@ impl Webhook {
     }
 
     /// Queues a notification.
-    pub(super) fn notify(&self, notification: Notification) {
+    pub(crate) fn notify(&self, notification: Notification) {
         if self.waiting.push(notification).is_some() {
             self.give_up();
         }
     }
 
     /// Sends what is queued, and repeats to Alertmanager what is `firing`. Never returns.
-    pub(super) async fn send(&self, firing: impl Fn() -> Vec<Notification>) -> Infallible {
+    pub(crate) async fn send(&self, firing: impl Fn() -> Vec<Notification>) -> Infallible {
         let mut repeat_at = Instant::now() + REPEAT_INTERVAL;
         loop {
             let oldest = self.waiting.oldest();

@@ -12,11 +12,16 @@ use mainstay_service::Door;
 use mainstay_world::Instant;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
 
-use super::{
-    descriptors,
-    page::{Histogram, Page},
+use crate::{
+    VERSION,
+    metrics::{
+        file_descriptors,
+        page::{Histogram, Page},
+    },
+    process,
+    reliability::Reliability,
+    request_counters::Requests,
 };
-use crate::{VERSION, process, reliability::Reliability, requests::Requests};
 
 /// The connections of clients.
 #[derive(Debug, Clone, Copy)]
@@ -69,7 +74,7 @@ impl Collector for Sources {
         self.reliability(&mut page)?;
         self.tasks(&mut page)?;
         self.certificates(&mut page)?;
-        descriptors::encode(&mut page)?;
+        file_descriptors::encode(&mut page)?;
         self.process(&mut page)
     }
 }

@@ -14,10 +14,7 @@ use serde::{
 };
 use serde_json::Value;
 
-use crate::{
-    base64_text,
-    encoding::{As, Base64, Decimal},
-};
+use crate::encoding::{As, Base64, Decimal, lenient_base64};
 
 /// A transaction: `success` runs if all compares hold, otherwise `failure`.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -339,7 +336,7 @@ impl TryFrom<CompareForm> for Compare {
             Target::Lease => Operand::Lease(number()?),
             Target::Value => {
                 let text = form.operand.as_str();
-                let value = text.and_then(|text| base64_text::decode(text.as_bytes()));
+                let value = text.and_then(|text| lenient_base64::decode(text.as_bytes()));
                 let value = value.ok_or(MalformedTxn("the operand of a value is base64"))?;
                 Operand::Value(Bytes::from(value))
             }

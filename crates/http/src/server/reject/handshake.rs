@@ -9,7 +9,7 @@ use std::io;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::watched_stream::{HTTP2_PREFACE, WatchedStream};
+use crate::server::metered_stream::{HTTP2_PREFACE, WatchedStream};
 
 /// The length of the header of a frame, and the type of the frame that begins a request.
 const HEAD_BYTES: usize = 9;

@@ -18,7 +18,7 @@ const STAGES: usize = WRITE_STAGES.len();
 const STEP: Duration = Duration::from_mins(5);
 
 /// See the module comment.
-pub(super) struct WriteLatency {
+pub(crate) struct WriteLatency {
     budget: Duration,
     older: Period,
     newer: Period,
@@ -45,13 +45,13 @@ impl Period {
 }
 
 impl WriteLatency {
-    pub(super) fn new(budget: Duration) -> Self {
+    pub(crate) fn new(budget: Duration) -> Self {
         let (older, newer) = (Period::new(budget), Period::new(budget));
         Self { budget, older, newer, counts: Counts::default() }
     }
 
     /// Adds the times that writes spent in each stage. To be called regularly, also without writes.
-    pub(super) fn record(&mut self, writes: &[[Duration; STAGES]]) {
+    pub(crate) fn record(&mut self, writes: &[[Duration; STAGES]]) {
         if self.newer.began.elapsed() >= STEP {
             self.older = mem::replace(&mut self.newer, Period::new(self.budget));
         }
@@ -66,11 +66,11 @@ impl WriteLatency {
     }
 
     /// The writes within and over the budget since the last call.
-    pub(super) fn take_counts(&mut self) -> Counts {
+    pub(crate) fn take_counts(&mut self) -> Counts {
         mem::take(&mut self.counts)
     }
 
-    pub(super) fn report(&self) -> mainstay_api::LatencyBudget {
+    pub(crate) fn report(&self) -> mainstay_api::LatencyBudget {
         let Period { samples, times, .. } = &self.older;
         let stage = |stage: &Stage| LatencyStage {
             name: stage.name().to_owned(),

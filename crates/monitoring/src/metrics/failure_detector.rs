@@ -5,8 +5,10 @@ use std::fmt;
 
 use mainstay_consensus::{Level, Reading};
 
-use super::{page::Page, sources::Sources};
-use crate::member_names::MemberNames;
+use crate::{
+    member_names::MemberNames,
+    metrics::{collector::Sources, page::Page},
+};
 
 /// The labels of a peer: its id, as in etcd's metrics of peers, and its name.
 type OfPeer = [(&'static str, String); 2];

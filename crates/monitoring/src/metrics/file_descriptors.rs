@@ -4,7 +4,7 @@
 
 use std::{fmt, fs};
 
-use super::page::Page;
+use crate::metrics::page::Page;
 
 pub(super) fn encode(page: &mut Page<'_>) -> fmt::Result {
     if let Some(open) = open() {

@@ -9,10 +9,10 @@ use mainstay_disaster_recovery::Sites;
 use mainstay_world::{TaskReport, wall_clock_ms};
 
 use crate::{
-    archive_status,
+    alerts::Condition,
+    health::{archive_status, site_status},
     member_names::MemberNames,
-    reliability::{Observed, alerts::Condition},
-    site_status,
+    reliability::Observed,
 };
 
 /// Longer than the restart of a member.

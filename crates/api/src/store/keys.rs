@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     encoding::{As, Base64, Decimal},
-    pair::Pair,
+    store::pair::Pair,
 };
 
 /// The result of a put.

@@ -2,6 +2,8 @@
 //!
 //! Spans that the collector does not take in time are dropped and counted; no request waits for it.
 
+mod otlp;
+
 use std::{convert::Infallible, time::Duration};
 
 use http::HeaderMap;
@@ -9,7 +11,7 @@ use mainstay_consensus::Consensus;
 use mainstay_service::Span;
 use mainstay_world::Instant;
 
-use super::otlp::{self, Source};
+use self::otlp::Source;
 use crate::{
     member_names::MemberNames,
     outbound::{Outbox, Receiver},
@@ -25,23 +27,23 @@ const BATCH_MAX: usize = 2_048;
 const DELIVERY_MAX: Duration = Duration::from_secs(30);
 
 /// See the module comment.
-pub(super) struct Exporter {
-    pub(super) receiver: Receiver,
+pub(crate) struct Exporter {
+    pub(crate) receiver: Receiver,
     waiting: Outbox<Span>,
 }
 
 impl Exporter {
-    pub(super) fn new(receiver: Receiver) -> Self {
+    pub(crate) fn new(receiver: Receiver) -> Self {
         Self { receiver: receiver.of_otlp(), waiting: Outbox::new(WAITING_MAX) }
     }
 
-    pub(super) fn queue(&self, spans: Vec<Span>) {
+    pub(crate) fn queue(&self, spans: Vec<Span>) {
         let dropped = spans.into_iter().filter_map(|span| self.waiting.push(span)).count();
         self.receiver.dependency.count_dropped(dropped);
     }
 
     /// Sends what is queued, as the spans of `node`. Never returns.
-    pub(super) async fn send(&self, node: &str, consensus: &Consensus) -> Infallible {
+    pub(crate) async fn send(&self, node: &str, consensus: &Consensus) -> Infallible {
         loop {
             let spans = self.waiting.take(BATCH_MAX).await;
             let status = consensus.status();

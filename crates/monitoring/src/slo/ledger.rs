@@ -19,7 +19,7 @@ use mainstay_resilience::{
 use mainstay_world::History;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{milliseconds, percent::Percent};
+use crate::{milliseconds, slo::percent::Percent};
 
 /// The kinds of records in the node's history.
 const ENTRIES: &str = "checks";
@@ -49,7 +49,7 @@ const BURN_WINDOWS: [(&str, u64); 5] =
     [("5m", 5), ("30m", 30), ("1h", 60), ("6h", 360), ("3d", 4_320)];
 
 /// See the module comment. Times are since 1970.
-pub(super) struct Ledger {
+pub(crate) struct Ledger {
     history: Arc<dyn History>,
     sums: Sums,
 }
@@ -66,17 +66,17 @@ struct Sums {
 
 /// The requests since the previous entry.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(super) struct Requests {
+pub(crate) struct Requests {
     /// Served and failed.
-    pub(super) availability: Counts,
+    pub(crate) availability: Counts,
     /// Within and over their latency budget.
-    pub(super) latency: Counts,
+    pub(crate) latency: Counts,
 }
 
 /// The event that an entry records.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Event {
+pub(crate) enum Event {
     /// A health check ended.
     Checked { took: Duration, failure: Option<String> },
     /// The node started. Since the previous entry, so many checks passed without being stored, and
@@ -104,7 +104,7 @@ pub fn note_last_run(history: &dyn History, at: Duration) {
 }
 
 impl Ledger {
-    pub(super) fn load(history: Arc<dyn History>) -> Self {
+    pub(crate) fn load(history: Arc<dyn History>) -> Self {
         let mut sums: Sums = newest(history.as_ref(), SUMS, 1).next().unwrap_or_default();
         for entry in newest::<Entry>(history.as_ref(), ENTRIES, ENTRIES_KEPT).rev() {
             if entry.number > sums.number {
@@ -116,7 +116,7 @@ impl Ledger {
 
     /// Counts the checks that were due since the last entry: as passed while the node ran, since a
     /// failure would have been stored, and as failed while it was down.
-    pub(super) fn note_start(&mut self, interval: Duration, now: Duration) {
+    pub(crate) fn note_start(&mut self, interval: Duration, now: Duration) {
         let history = self.history.as_ref();
         let last = newest::<Entry>(history, ENTRIES, 1).next();
         let has_crashed = last.is_some_and(|entry| !matches!(entry.event, Event::Stopped));
@@ -132,7 +132,7 @@ impl Ledger {
         self.record(Event::Started { passed, missed }, Requests::default(), now);
     }
 
-    pub(super) fn record(&mut self, event: Event, requests: Requests, now: Duration) {
+    pub(crate) fn record(&mut self, event: Event, requests: Requests, now: Duration) {
         let is_idle = matches!(event, Event::Checked { failure: None, .. })
             && [requests.availability, requests.latency] == [Counts::default(); 2];
         let entry = Entry { number: self.sums.number.saturating_add(1), at: now, event, requests };
@@ -148,7 +148,7 @@ impl Ledger {
     }
 
     /// The last checks, newest first. A downtime appears as one.
-    pub(super) fn checks(&self) -> Vec<MonitorCheck> {
+    pub(crate) fn checks(&self) -> Vec<MonitorCheck> {
         let checks =
             newest(self.history.as_ref(), ENTRIES, ENTRIES_KEPT).filter_map(|entry: Entry| {
                 let (took, failure) = match entry.event {
@@ -165,7 +165,7 @@ impl Ledger {
         checks.take(CHECKS_SHOWN).collect()
     }
 
-    pub(super) fn uptime(&self, now: Duration) -> Vec<Uptime> {
+    pub(crate) fn uptime(&self, now: Duration) -> Vec<Uptime> {
         let uptime = |(name, window): (&str, _)| Uptime {
             window: name.to_owned(),
             percent: self.sums.checks.uptime_percent(window, now),

@@ -1,5 +1,7 @@
 //! Request counters. They are plain atomics, because every request updates them.
 
+pub(crate) mod traffic;
+
 use std::{
     array,
     collections::BTreeMap,
@@ -12,7 +14,7 @@ use std::{
 
 use http::{Method, StatusCode};
 
-use crate::traffic::ClientTraffic;
+use self::traffic::ClientTraffic;
 
 /// Upper bounds of the duration buckets in milliseconds. One more bucket has no upper bound.
 const BOUNDS_MS: [f64; 13] =

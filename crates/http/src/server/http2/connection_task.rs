@@ -20,7 +20,7 @@ use std::{
 use mainstay_world::BoxFuture;
 use tokio::{io::AsyncWrite, task::coop};
 
-use crate::server::gathered_stream::GatheredStream;
+use crate::server::coalescing_stream::GatheredStream;
 
 /// Polls a connection and its requests.
 pub(crate) struct ConnectionTask<'a, S> {

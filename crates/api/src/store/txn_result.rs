@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     encoding::{As, Decimal, encoding_of_remote},
-    pair::Pair,
+    store::pair::Pair,
 };
 
 /// Which list of operations ran, and their results.

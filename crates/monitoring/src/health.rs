@@ -1,12 +1,15 @@
 //! The checks behind health and readiness, by our names and etcd's.
 
+pub mod archive_status;
+pub mod site_status;
+
 use http::StatusCode;
 use mainstay_api::HealthCheck;
 use mainstay_consensus::{ReadOnlyReason, Role, Status};
-use mainstay_monitoring::{archive_status, site_status};
+use mainstay_disaster_recovery::Sites;
 use mainstay_world::TaskReport;
 
-use crate::{response::Text, state::AppState};
+use crate::reliability::Observed;
 
 /// The number of checks.
 const CHECK_COUNT: usize = 10;
@@ -50,7 +53,7 @@ struct Look {
 
 /// The health of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Health {
+pub struct NodeHealth {
     checks: Vec<Check>,
     /// A check that only probes for etcd request; here, learners serve every call.
     voter: Check,
@@ -60,10 +63,11 @@ pub(super) struct Health {
     site_closed: bool,
 }
 
-impl Health {
-    pub(super) fn look(state: &AppState) -> Self {
-        let consensus = state.door.consensus();
-        let (quota_reached, operator) = state.door.store(|store| {
+impl NodeHealth {
+    /// Runs all checks; `stopping` says that the node is shutting down.
+    pub fn check(node: Observed<'_>, stopping: bool) -> Self {
+        let consensus = node.door.consensus();
+        let (quota_reached, operator) = node.door.store(|store| {
             let is_held = store.settings().read_only || store.import_source().is_some();
             (store.space().full, is_held)
         });
@@ -74,13 +78,10 @@ impl Health {
                 quota_reached,
                 operator,
                 failure,
-                stopping: state.is_stopping(),
-                tasks: failing_tasks(&state.reliability.tasks.reports()),
-                archive: state.archiver().and_then(archive_status::trouble),
-                site: state
-                    .sites
-                    .as_ref()
-                    .and_then(|sites| site_status::of(sites).alarms.into_iter().next()),
+                stopping,
+                tasks: failing_tasks(&node.reliability.tasks.reports()),
+                archive: node.sites.map(Sites::archiver).and_then(archive_status::trouble),
+                site: node.sites.and_then(|sites| site_status::of(sites).alarms.into_iter().next()),
                 site_closed: !consensus.is_site_open(),
             },
         )
@@ -169,7 +170,7 @@ impl Health {
     }
 
     /// Removes checks by name; unknown names are ignored.
-    pub(super) fn without<'a>(mut self, names: impl Iterator<Item = &'a str>) -> Self {
+    pub fn without<'a>(mut self, names: impl Iterator<Item = &'a str>) -> Self {
         for name in names {
             self.checks.retain(|check| !check.is_called(name));
         }
@@ -177,7 +178,7 @@ impl Health {
     }
 
     /// Keeps only the check with this name.
-    pub(super) fn only(mut self, name: &str) -> Option<Self> {
+    pub fn only(mut self, name: &str) -> Option<Self> {
         self.checks.extend([self.voter.clone(), self.primary.clone()]);
         self.checks.retain(|check| check.is_called(name));
         for check in &mut self.checks {
@@ -192,7 +193,7 @@ impl Health {
     }
 
     /// The result of the checks in etcd's format; `name` is that of a single requested check.
-    pub(super) fn readiness(&self, name: Option<&str>, verbose: bool) -> (StatusCode, Text) {
+    pub fn readiness(&self, name: Option<&str>, verbose: bool) -> (StatusCode, String) {
         let mut text = String::new();
         for check in self.checks.iter().filter(|check| check.needed_to_be_ready) {
             let name = name.unwrap_or(check.name);
@@ -203,8 +204,8 @@ impl Health {
             }
         }
         match self.not_ready().next() {
-            None => (StatusCode::OK, Text(text + "ok\n")),
-            Some(_check) => (StatusCode::SERVICE_UNAVAILABLE, Text(text + "not ready\n")),
+            None => (StatusCode::OK, text + "ok\n"),
+            Some(_check) => (StatusCode::SERVICE_UNAVAILABLE, text + "not ready\n"),
         }
     }
 
@@ -212,11 +213,13 @@ impl Health {
         !self.site_closed && self.checks.iter().all(|check| check.ok || !check.needed_to_write)
     }
 
-    pub(super) const fn status_code(&self) -> StatusCode {
+    /// The status of `GET /health`.
+    pub const fn status_code(&self) -> StatusCode {
         if self.serves { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
     }
 
-    pub(super) fn report(&self) -> mainstay_api::Health {
+    /// The body of `GET /health`.
+    pub fn report(&self) -> mainstay_api::Health {
         let status = match (self.serves, self.checks.iter().all(|check| check.ok)) {
             (false, _) => "unhealthy",
             (true, false) => "degraded",
@@ -292,7 +295,7 @@ mod tests {
         stopping: bool,
     ) -> (u16, String, String, bool) {
         let look = Look { quota_reached, stopping, ..Look::default() };
-        let health = Health::judge(status, &look);
+        let health = NodeHealth::judge(status, &look);
         let report = health.report();
         let ready = health.not_ready().next().is_none();
         (health.status_code().as_u16(), report.status, report.health, ready)
@@ -330,7 +333,7 @@ mod tests {
     fn failed_checks_are_reported() {
         let status = Status { read_only: Some(ReadOnlyReason::StorageFailed), ..status() };
         let failure = Some("entry 7 of the log cannot be applied".to_owned());
-        let health = Health::judge(&status, &Look { failure, ..Look::default() });
+        let health = NodeHealth::judge(&status, &Look { failure, ..Look::default() });
         let reason = health.report().reason;
         assert!(reason.contains("entry 7 of the log"), "{reason}");
     }
@@ -338,7 +341,7 @@ mod tests {
     #[test]
     fn a_probe_can_leave_checks_out() {
         let look = Look { quota_reached: true, operator: true, ..Look::default() };
-        let health = Health::judge(&Status { leader: None, ..status() }, &look);
+        let health = NodeHealth::judge(&Status { leader: None, ..status() }, &look);
         assert!(!health.can_write());
         let health = health.without(["leader", "NOSPACE", "operator", "nothing"].into_iter());
         assert!(health.can_write() && health.not_ready().next().is_none());
@@ -348,7 +351,7 @@ mod tests {
     fn one_check_can_be_asked_for_by_our_name_or_etcds() {
         let learner = Status { leader: None, role: Role::Learner, ..status() };
         let passes = |name: &str| {
-            let health = Health::judge(&learner, &Look::default()).only(name)?;
+            let health = NodeHealth::judge(&learner, &Look::default()).only(name)?;
             Some(health.not_ready().next().is_none())
         };
         for (name, wanted) in [
@@ -363,7 +366,7 @@ mod tests {
             assert_eq!(passes(name), wanted, "{name}");
         }
         let led = Status { leader: Some(2), ..learner.clone() };
-        let health = Health::judge(&led, &Look::default());
+        let health = NodeHealth::judge(&led, &Look::default());
         assert!(health.not_ready().next().is_none(), "a learner takes traffic");
     }
 }

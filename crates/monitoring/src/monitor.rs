@@ -1,6 +1,8 @@
 //! The loops by which a node observes itself. They share one future, and end when it is dropped;
 //! each is restarted by itself.
 
+mod alert_rules;
+
 use std::{convert::Infallible, time::Duration};
 
 use futures_util::future::{OptionFuture, join_all};
@@ -9,12 +11,13 @@ use mainstay_consensus::ReadOnlyReason;
 use mainstay_world::{Instant, restarted, sleep, sleep_until, wall_clock_ms};
 use tracing::{info, warn};
 
-use crate::reliability::{
-    Observed, conditions,
-    ledger::{Event, Requests},
-    outcomes::Outcomes,
-    wall_clock,
-    webhooks::Notification,
+use crate::{
+    alerts::webhooks::Notification,
+    reliability::{Observed, wall_clock},
+    slo::{
+        availability::Outcomes,
+        ledger::{Event, Requests},
+    },
 };
 
 const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
@@ -75,7 +78,7 @@ async fn failure(node: Observed<'_>, deadline: Instant) -> Option<String> {
 }
 
 fn record(node: Observed<'_>, event: Event) {
-    let outcomes = Outcomes::of(node);
+    let outcomes = Outcomes::of(node.requests, node.etcd, node.door);
     let mut state = node.reliability.state();
     let mut availability = state.intervals.end(outcomes);
     let consensus = node.door.consensus();
@@ -104,7 +107,7 @@ async fn collect(node: Observed<'_>) -> Infallible {
 
 /// Logs the alerts that begin or end, and queues them for the webhooks.
 fn announce(node: Observed<'_>) {
-    let (reliability, conditions) = (node.reliability, conditions::present(node));
+    let (reliability, conditions) = (node.reliability, alert_rules::present(node));
     let changes = reliability.state().alerts.update(conditions, wall_clock_ms());
     for change in changes {
         let Alert { name, subject, summary, .. } = &change.alert;

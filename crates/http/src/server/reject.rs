@@ -9,6 +9,8 @@
 //! closing it would leave the client in doubt whether its write took effect. gRPC clients are kept
 //! from sending one, see `handshake`.
 
+mod handshake;
+
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -20,11 +22,16 @@ use mainstay_etcd::EtcdApi;
 use mainstay_world::Stream;
 use tokio::sync::{Semaphore, watch};
 
-use super::{
-    Stage, connection::Connections, handshake, responder::Responder, serve,
-    watched_stream::WatchedStream,
+use crate::{
+    problem::Problem,
+    request_body::RequestBody,
+    response,
+    response_body::Body,
+    response_headers,
+    server::{
+        Stage, connection::Connections, metered_stream::WatchedStream, responder::Responder, serve,
+    },
 };
-use crate::{body::Body, problem::Problem, request_body::RequestBody, response, response_headers};
 
 /// The time for a client of HTTP/2 to begin a request while too many others wait for a handshake.
 /// One that does not wait for the handshake sends the request right after its preface.

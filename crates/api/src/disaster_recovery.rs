@@ -1,0 +1,5 @@
+//! The archive, its restore drills, and the primary and standby sites.
+
+pub(crate) mod backup;
+pub(crate) mod drills;
+pub(crate) mod sites;

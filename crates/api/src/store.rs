@@ -1,0 +1,10 @@
+//! The requests and responses of the store: keys, transactions, leases, watches and imports.
+
+pub(crate) mod import;
+pub(crate) mod key_use;
+pub(crate) mod keys;
+pub(crate) mod lease;
+pub(crate) mod pair;
+pub(crate) mod txn;
+pub(crate) mod txn_result;
+pub(crate) mod watch;
