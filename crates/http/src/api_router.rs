@@ -90,7 +90,7 @@ impl ApiRouter {
     }
 }
 
-/// Answers `OPTIONS`, and refuses the methods that `methods` lacks.
+/// Serves `OPTIONS`, and refuses the methods that `methods` lacks.
 pub(crate) fn allowing(
     methods: MethodRouter<SharedState>,
     allow: &str,

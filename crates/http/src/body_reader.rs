@@ -80,7 +80,7 @@ impl BodyReader {
             if body.is_end_stream() && first.len() <= limit {
                 return check(&first).map(|()| first);
             }
-            let mut arriving = Arriving { reader: self, bytes: 0 };
+            let mut reservation = BodyReservation { reader: self, bytes: 0 };
             let mut whole = Vec::new();
             let mut part = first;
             loop {
@@ -91,7 +91,7 @@ impl BodyReader {
                 check(&part)?;
                 if len > whole.capacity() {
                     let capacity = capacity_for(len, announced).min(limit);
-                    arriving.grow(capacity - whole.capacity())?;
+                    reservation.grow(capacity - whole.capacity())?;
                     whole.reserve_exact(capacity - whole.len());
                 }
                 whole.extend_from_slice(&part);
@@ -129,12 +129,12 @@ async fn next_data(body: &mut (impl Body<Data = Bytes> + Unpin)) -> Result<Optio
 }
 
 /// The bytes of an incomplete body, released when dropped.
-struct Arriving<'a> {
+struct BodyReservation<'a> {
     reader: &'a BodyReader,
     bytes: usize,
 }
 
-impl Arriving<'_> {
+impl BodyReservation<'_> {
     fn grow(&mut self, bytes: usize) -> Result<(), Problem> {
         self.bytes += bytes;
         let limit = self.reader.arriving_bytes_max;
@@ -149,7 +149,7 @@ impl Arriving<'_> {
     }
 }
 
-impl Drop for Arriving<'_> {
+impl Drop for BodyReservation<'_> {
     fn drop(&mut self) {
         self.reader.arriving_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }

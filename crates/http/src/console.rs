@@ -52,10 +52,10 @@ use crate::{
     state::{AppState, SharedState},
 };
 
-/// The timeout for the answer of one member.
+/// The timeout for the response of one member.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long the answers of the members are shown before they are asked again.
+/// How long the responses of the members are shown before they are asked again.
 const FRESH: Duration = Duration::from_millis(500);
 
 /// Nothing but the files of the console, no inline scripts or styles, and no other site as a frame.
@@ -112,10 +112,10 @@ impl Console {
 
     /// Takes a sample for the charts.
     pub fn sample(&self) {
-        self.samples.look(self.node.door.consensus(), &self.node.metrics);
+        self.samples.poll(self.node.door.consensus(), &self.node.metrics);
     }
 
-    /// The answers of all members, at most [`FRESH`] old. They are asked as the same user.
+    /// The responses of all members, at most [`FRESH`] old. They are asked as the same user.
     pub(crate) async fn examined(
         &self,
         context: &RequestContext,

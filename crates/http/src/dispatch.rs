@@ -25,7 +25,7 @@ use tower::ServiceExt as _;
 use crate::{
     console::{self, Console},
     dry_run,
-    extract::{Arrival, query},
+    extract::{RequestInfo, query},
     fast_path,
     origin_policy::WebPages,
     problem::Problem,
@@ -83,7 +83,7 @@ impl Dispatcher {
             state.etcd.answer(client, request).map(|it| Ok(it.map(Body::etcd))).left_future()
         } else {
             let (is_stopping, is_dry_run) = (state.is_stopping(), matches!(dry_run, Ok(true)));
-            let arrival = Arrival { client, started, is_stopping, dry_run: is_dry_run };
+            let arrival = RequestInfo { client, started, is_stopping, dry_run: is_dry_run };
             let mut native = if is_etcd || is_key {
                 let responding = dry_run.and_then(|_| fast_path::respond(state, &arrival, request));
                 responding.unwrap_or_else(|problem| Box::pin(ready(Err(problem))))
@@ -139,7 +139,7 @@ impl Dispatcher {
     /// `refusal` only gets its label there.
     fn route(
         &self,
-        arrival: Arrival,
+        arrival: RequestInfo,
         refusal: Option<Problem>,
         mut request: Request<RequestBody>,
     ) -> BoxFuture<'_, Result<Response<Body>, Problem>> {

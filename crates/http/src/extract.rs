@@ -36,7 +36,7 @@ pub(crate) type StoreResult<T> = Result<(Revision, Json<T>), Problem>;
 
 /// What is known about a request before it is routed; one of its extensions.
 #[derive(Debug, Clone)]
-pub(crate) struct Arrival {
+pub(crate) struct RequestInfo {
     pub(crate) client: SocketAddr,
     pub(crate) started: Instant,
     /// Whether the node was stopping then.
@@ -44,7 +44,7 @@ pub(crate) struct Arrival {
     pub(crate) dry_run: bool,
 }
 
-impl Arrival {
+impl RequestInfo {
     pub(crate) fn of(extensions: &http::Extensions) -> &Self {
         extensions.get().expect("the dispatcher adds it to every request")
     }
@@ -68,7 +68,7 @@ impl<S: Sync> FromRequestParts<S> for Context {
 
     async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
         let priority = head.extensions.get().copied().unwrap_or(Priority::Urgent);
-        Arrival::of(&head.extensions).context(priority, head).map(Self)
+        RequestInfo::of(&head.extensions).context(priority, head).map(Self)
     }
 }
 

@@ -25,7 +25,7 @@ use self::conditions::{Condition, KnownRevisions};
 use crate::{
     body_reader::SMALL_BODY_BYTES_MAX,
     extract::{
-        Arrival,
+        RequestInfo,
         query::{self, Base64Bytes, percent_decode},
     },
     problem::Problem,
@@ -99,7 +99,7 @@ pub(crate) fn matches(uri: &Uri) -> bool {
 /// when it is boxed, and stays in memory while the request waits for its batch.
 pub(crate) fn respond<'a>(
     state: &'a AppState,
-    arrival: &Arrival,
+    arrival: &RequestInfo,
     request: Request<RequestBody>,
 ) -> Result<BoxFuture<'a, HandlerResult>, Problem> {
     if arrival.is_stopping {

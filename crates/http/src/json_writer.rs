@@ -1,4 +1,4 @@
-//! Writes the JSON of answers, so that a terminal can show it safely.
+//! Writes the JSON of responses, so that a terminal can show it safely.
 
 use std::io;
 
@@ -6,19 +6,19 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::ser::{CharEscape, Formatter};
 
-/// The JSON of an answer.
-pub fn to_bytes(answer: &impl Serialize) -> Bytes {
+/// The JSON of a response.
+pub fn to_bytes(value: &impl Serialize) -> Bytes {
     let mut bytes = Vec::with_capacity(256);
-    let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, ForTerminals);
-    answer.serialize(&mut serializer).expect("answers have string keys and memory takes them");
+    let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, TerminalSafeFormatter);
+    value.serialize(&mut serializer).expect("answers have string keys and memory takes them");
     Bytes::from(bytes)
 }
 
 /// Compact JSON that can be printed: control characters are escaped, including those above ASCII,
 /// which some terminals execute, and fractions have at most three digits.
-struct ForTerminals;
+struct TerminalSafeFormatter;
 
-impl Formatter for ForTerminals {
+impl Formatter for TerminalSafeFormatter {
     fn write_f64<W: ?Sized + io::Write>(&mut self, writer: &mut W, number: f64) -> io::Result<()> {
         let thousandths = (number * 1_000.0).round() / 1_000.0;
         if thousandths.is_finite() {

@@ -12,6 +12,7 @@
 //! declarations in `routes` and the types of the handlers. `docs/http-api.md` specifies the API;
 //! its JSON is defined in `mainstay_api`.
 //!
+//! `server` has the listener and the connections, `probe_listener` the separate port for probes.
 //! This crate makes no decisions about the store: it calls `mainstay_service`.
 //!
 //! Start reading at `dispatch.rs`, then `routes.rs`.

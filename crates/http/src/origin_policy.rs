@@ -61,13 +61,13 @@ impl WebPages {
             return Err(foreign_host(address));
         }
         match origin {
-            Some(origin) if !self.is_at_home(origin, address) => Err(foreign_origin(origin)),
+            Some(origin) if !self.is_same_origin(origin, address) => Err(foreign_origin(origin)),
             _ => Ok(()),
         }
     }
 
     /// Whether a page of `origin` may write to `address`.
-    fn is_at_home(&self, origin: &str, address: &str) -> bool {
+    fn is_same_origin(&self, origin: &str, address: &str) -> bool {
         // `null`, the origin of a local file or of a sandboxed page, has no scheme.
         let Some((scheme, authority)) = origin.split_once("://") else { return self.allows("*") };
         let port = if scheme == "https" { ":443" } else { ":80" };

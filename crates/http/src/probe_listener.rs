@@ -1,7 +1,7 @@
 //! A listener in plain text for probes and metrics, whose clients cannot present a certificate.
 //!
 //! It passes reads of a fixed list of routes to the handlers of the client port, without their
-//! headers: it accepts no credentials and reaches no data. Each connection gets one answer.
+//! headers: it accepts no credentials and reaches no data. Each connection gets one response.
 
 use std::{
     collections::VecDeque,
@@ -30,7 +30,7 @@ use crate::{
 /// make a liveness probe fail.
 const CONNECTIONS_MAX: usize = 64;
 
-/// The longest time for a request and its answer.
+/// The longest time for a request and its response.
 const CONNECTION_MAX: Duration = Duration::from_secs(10);
 
 /// The largest head of a request.
@@ -45,7 +45,7 @@ const LIVENESS: [&str; 2] = ["/livez", "/health/live"];
 /// All routes but `/metrics`, with those below them.
 const STATUS: [&str; 4] = ["/livez", "/readyz", "/health", "/version"];
 
-/// See the module comment.
+/// The plain-text listener for probes and metrics.
 pub struct Probes {
     listener: Option<Mutex<Box<dyn Listener>>>,
     serves_metrics: bool,
@@ -99,7 +99,7 @@ impl Probes {
     }
 
     async fn serve_connection(&self, stream: Stream, client: SocketAddr) {
-        let service = service_fn(|request| self.answer(client, request).map(Ok::<_, Infallible>));
+        let service = service_fn(|request| self.respond(client, request).map(Ok::<_, Infallible>));
         let connection = Builder::new()
             .auto_date_header(false)
             .keep_alive(false)
@@ -108,7 +108,7 @@ impl Probes {
         let _concerns_the_client = timeout(CONNECTION_MAX, connection).await;
     }
 
-    async fn answer(&self, client: SocketAddr, mut request: Request<Incoming>) -> Response<Body> {
+    async fn respond(&self, client: SocketAddr, mut request: Request<Incoming>) -> Response<Body> {
         if let Err(problem) = self.admit(request.method(), request.uri().path()) {
             return problem.respond(HeaderMap::new());
         }
@@ -184,9 +184,12 @@ mod tests {
                     let mut stream = RealNet.connect(&address).await.expect("connects");
                     let request = format!("GET {path} HTTP/1.1\r\n\r\n");
                     stream.write_all(request.as_bytes()).await.expect("sends");
-                    let mut said = String::new();
-                    stream.read_to_string(&mut said).await.expect("answers and closes");
-                    assert!(said.starts_with(&format!("HTTP/1.1 {status}")), "{path}: {said}");
+                    let mut response = String::new();
+                    stream.read_to_string(&mut response).await.expect("answers and closes");
+                    assert!(
+                        response.starts_with(&format!("HTTP/1.1 {status}")),
+                        "{path}: {response}"
+                    );
                 }
                 assert!(silent[0].read_u8().await.is_err(), "the oldest is closed");
             };

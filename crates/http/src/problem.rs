@@ -20,10 +20,10 @@ use crate::{json_writer, response, response_body::Body};
 
 /// The response to a failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Problem(Box<Details>);
+pub(crate) struct Problem(Box<ProblemDetails>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Details {
+struct ProblemDetails {
     document: mainstay_api::Problem,
     allow: Option<HeaderValue>,
     /// Whether this repeats the response to an earlier request.
@@ -53,7 +53,7 @@ impl Problem {
             reason: None,
             compact_revision: None,
         };
-        Self(Box::new(Details { document, allow: None, repeated: false }))
+        Self(Box::new(ProblemDetails { document, allow: None, repeated: false }))
     }
 
     /// A malformed request.
@@ -124,7 +124,7 @@ impl Problem {
         problem
     }
 
-    /// The node cannot answer now, and did nothing.
+    /// The node cannot serve the request now, and did nothing.
     pub(crate) fn unavailable(code: &'static str, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, code, "Not available right now", detail)
             .retry_after(Duration::from_secs(1))
@@ -192,7 +192,7 @@ impl Problem {
     /// The response, with the common `headers`.
     pub(crate) fn respond(self, mut headers: HeaderMap) -> Response<Body> {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
-        let Details { document, allow, repeated } = *self.0;
+        let ProblemDetails { document, allow, repeated } = *self.0;
         if document.status == StatusCode::UNAUTHORIZED.as_u16() {
             // This header makes browsers prompt for a name and a password.
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"mainstay\""));

@@ -1,7 +1,7 @@
 //! The body of a request, which is drained after an early refusal.
 //!
 //! A request may be refused before its body has arrived. With HTTP/1.1, closing the connection
-//! while the client is still sending can lose the answer, so the rest of the body is read and
+//! while the client is still sending can lose the response, so the rest of the body is read and
 //! discarded, up to a limit. A client that sent `Expect: 100-continue` does not send the body then.
 //! HTTP/2 can cancel a single stream and needs none of this.
 

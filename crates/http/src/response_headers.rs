@@ -30,10 +30,10 @@ const ROOM: usize = 13;
 pub(crate) struct ResponseHeaders {
     consensus: Consensus,
     applied: watch::Receiver<AppliedPosition>,
-    formatted: Mutex<Formatted>,
+    formatted: Mutex<CachedHeaders>,
 }
 
-struct Formatted {
+struct CachedHeaders {
     /// Changes of the site since `identity` was made.
     site: watch::Receiver<Arc<Site>>,
     /// The term of `identity`; `None` while it must not be reused.
@@ -49,7 +49,7 @@ impl ResponseHeaders {
     pub(crate) fn new(consensus: Consensus) -> Self {
         let site = consensus.site_changes();
         let formatted =
-            Formatted { site, term: None, identity: Vec::new(), revision: None, date: None };
+            CachedHeaders { site, term: None, identity: Vec::new(), revision: None, date: None };
         Self { applied: consensus.applied(), consensus, formatted: Mutex::new(formatted) }
     }
 
@@ -59,7 +59,7 @@ impl ResponseHeaders {
         let mut headers = HeaderMap::with_capacity(ROOM);
         let mut formatted = self.formatted();
         headers.insert(DATE, formatted.date());
-        let Formatted { identity, revision: last, .. } = self.current(&mut formatted);
+        let CachedHeaders { identity, revision: last, .. } = self.current(&mut formatted);
         headers.extend(identity.iter().cloned());
         let last = match last.take() {
             Some(last) if last.0 == revision => last,
@@ -97,12 +97,12 @@ impl ResponseHeaders {
         self.formatted().date()
     }
 
-    fn formatted(&self) -> MutexGuard<'_, Formatted> {
+    fn formatted(&self) -> MutexGuard<'_, CachedHeaders> {
         self.formatted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Updates the cached headers to the present term and epoch.
-    fn current<'a>(&self, formatted: &'a mut Formatted) -> &'a mut Formatted {
+    fn current<'a>(&self, formatted: &'a mut CachedHeaders) -> &'a mut CachedHeaders {
         let term = self.consensus.term();
         if formatted.term != Some(term) || formatted.site.has_changed().unwrap_or(false) {
             formatted.site.mark_unchanged();
@@ -120,7 +120,7 @@ impl ResponseHeaders {
     }
 }
 
-impl Formatted {
+impl CachedHeaders {
     /// The present date.
     fn date(&mut self) -> HeaderValue {
         let now_ms = mainstay_world::wall_clock_ms();

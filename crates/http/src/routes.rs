@@ -14,7 +14,7 @@ use axum::{
 };
 
 use crate::{
-    api_router::ApiRouter, extract::Arrival, problem::Problem, site_drain::KeepsConnection,
+    api_router::ApiRouter, extract::RequestInfo, problem::Problem, site_drain::KeepsConnection,
     state::SharedState,
 };
 
@@ -33,7 +33,7 @@ pub(crate) fn routes(console: Router<SharedState>) -> ApiRouter {
 }
 
 async fn refuse_while_stopping(request: Request, next: Next) -> Result<Response, Problem> {
-    if Arrival::of(request.extensions()).is_stopping {
+    if RequestInfo::of(request.extensions()).is_stopping {
         return Err(Problem::shutting_down());
     }
     Ok(next.run(request).await)

@@ -22,9 +22,9 @@ use tracing::{debug, warn};
 
 use self::{
     connection::{Connections, OpenConnection},
-    metered_stream::{Protocol, WatchedStream},
-    reject::BriefAnswers,
-    responder::{Responder, ServedClient},
+    metered_stream::{MeteredStream, Protocol},
+    reject::Rejector,
+    responder::{ClientConnection, Responder},
 };
 use crate::{dispatch::Dispatcher, state::AppState};
 
@@ -32,31 +32,31 @@ use crate::{dispatch::Dispatcher, state::AppState};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The interval between log messages about such errors.
-const TELL_AGAIN: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The limits for clients that are refused because there are too many: their number, and the time
-/// to send a request and receive the answer.
-const SURPLUS_MAX: usize = 32;
-const SURPLUS_WITHIN: Duration = Duration::from_secs(1);
+/// to send a request and receive the response.
+const REJECTED_MAX: usize = 32;
+const REJECTED_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time for which idle persistent connections stay open when the node stops. A request that is
 /// already on its way gets an error then, instead of a closed connection.
-const LAST_WORD: Duration = Duration::from_millis(300);
+const IDLE_GRACE: Duration = Duration::from_millis(300);
 
 /// A running server.
 pub struct Server {
     state: Arc<AppState>,
     connections: Arc<Connections>,
-    stage: watch::Sender<Stage>,
+    stage: watch::Sender<ShutdownStage>,
 }
 
 /// The stages of a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Stage {
+enum ShutdownStage {
     /// Requests are accepted.
     Serving,
     /// New requests are refused, running ones complete, and clients are told to disconnect.
-    Leaving,
+    Draining,
     /// No connections are accepted, and idle ones are closed.
     Closing,
 }
@@ -69,8 +69,8 @@ impl Server {
         connections: Arc<Connections>,
     ) -> Self {
         let state = Arc::clone(&dispatcher.state);
-        let (stage, stages) = watch::channel(Stage::Serving);
-        let accepting = accept(dispatcher, Arc::clone(&connections), listener, stages);
+        let (stage, stages) = watch::channel(ShutdownStage::Serving);
+        let accepting = run(dispatcher, Arc::clone(&connections), listener, stages);
         mainstay_world::spawn_critical("client-listener", accepting);
         Self { state, connections, stage }
     }
@@ -80,42 +80,42 @@ impl Server {
     pub async fn stop(&self, within: Duration) -> usize {
         let Self { state, connections, .. } = self;
         state.refuse_work();
-        self.stage.send_replace(Stage::Leaving);
+        self.stage.send_replace(ShutdownStage::Draining);
         let stopped = async {
-            let _all_closed = mainstay_world::timeout(LAST_WORD, connections.closed()).await;
+            let _all_closed = mainstay_world::timeout(IDLE_GRACE, connections.closed()).await;
             state.finished().await;
-            self.stage.send_replace(Stage::Closing);
+            self.stage.send_replace(ShutdownStage::Closing);
             connections.closed().await;
         };
         let _in_time = mainstay_world::timeout(within, stopped).await;
-        self.stage.send_replace(Stage::Closing);
+        self.stage.send_replace(ShutdownStage::Closing);
         state.running()
     }
 }
 
-async fn accept(
+async fn run(
     dispatcher: Arc<Dispatcher>,
     connections: Arc<Connections>,
     listener: Box<dyn Listener>,
-    stages: watch::Receiver<Stage>,
+    stages: watch::Receiver<ShutdownStage>,
 ) {
     tokio::select! {
         biased;
-        () = reached(stages.clone(), Stage::Closing) => {}
-        () = connections.look_after() => {}
+        () = reached(stages.clone(), ShutdownStage::Closing) => {}
+        () = connections.close_idle() => {}
         () = dispatcher.state.port.site_drain.follow(dispatcher.state.door.consensus()) => {}
-        () = admit(&dispatcher, &connections, listener, stages) => {}
+        () = accept(&dispatcher, &connections, listener, stages) => {}
     }
 }
 
-async fn admit(
+async fn accept(
     dispatcher: &Arc<Dispatcher>,
     connections: &Arc<Connections>,
     mut listener: Box<dyn Listener>,
-    stages: watch::Receiver<Stage>,
+    stages: watch::Receiver<ShutdownStage>,
 ) {
-    let surplus = BriefAnswers::new(connections.no_place(), SURPLUS_MAX, SURPLUS_WITHIN);
-    let mut told: Option<Instant> = None;
+    let rejector = Rejector::new(connections.limit_problem(), REJECTED_MAX, REJECTED_TIMEOUT);
+    let mut logged_at: Option<Instant> = None;
     loop {
         match listener.accept().await {
             Ok((stream, client)) => match connections.open() {
@@ -124,13 +124,13 @@ async fn admit(
                     let serving = serve(responder, stream, client, open, stages.clone());
                     mainstay_world::spawn(serving);
                 }
-                None => surplus.take(stream, client).await,
+                None => rejector.reject(stream, client).await,
             },
             Err(error) => {
                 // Accept errors come in bursts, so their log messages are rate-limited.
-                if told.is_none_or(|told| told.elapsed() >= TELL_AGAIN) {
+                if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_INTERVAL) {
                     warn!(%error, "a connection could not be accepted; more may follow");
-                    told = Some(Instant::now());
+                    logged_at = Some(Instant::now());
                 }
                 mainstay_world::sleep(ACCEPT_PAUSE).await;
             }
@@ -144,18 +144,18 @@ async fn serve(
     stream: Stream,
     address: SocketAddr,
     open: OpenConnection,
-    stages: watch::Receiver<Stage>,
+    stages: watch::Receiver<ShutdownStage>,
 ) {
     let traffic = match &responder {
         Responder::Dispatcher(dispatcher) => Arc::clone(&dispatcher.state.requests.traffic),
-        Responder::Refusal(_) => Arc::default(),
+        Responder::Rejection(_) => Arc::default(),
     };
     let certified = certified_client(&stream);
-    let client = ServedClient { responder, address, certified, open, refused: Notify::new() };
-    let stream = WatchedStream::new(stream, Arc::clone(&client.open.state), traffic);
+    let client = ClientConnection { responder, address, certified, open, refused: Notify::new() };
+    let stream = MeteredStream::new(stream, Arc::clone(&client.open.state), traffic);
     tokio::select! {
         biased;
-        served = speak(stream, &client, stages) => {
+        served = serve_protocol(stream, &client, stages) => {
             if let Err(error) = served {
                 debug!(error, "a connection broke off");
             }
@@ -165,31 +165,35 @@ async fn serve(
 }
 
 /// Serves a connection in the version of HTTP that its client begins with.
-async fn speak(
-    mut stream: WatchedStream,
-    client: &ServedClient,
-    stages: watch::Receiver<Stage>,
+async fn serve_protocol(
+    mut stream: MeteredStream,
+    client: &ClientConnection,
+    stages: watch::Receiver<ShutdownStage>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let protocol = tokio::select! {
         biased;
         protocol = stream.detect_protocol() => protocol?,
-        () = reached(stages.clone(), Stage::Closing) => return Ok(()),
+        () = reached(stages.clone(), ShutdownStage::Closing) => return Ok(()),
     };
-    if let (Protocol::Http2, Responder::Refusal(refusal)) = (protocol, &client.responder)
-        && !refusal.hold_back(&mut stream).await?
+    if let (Protocol::Http2, Responder::Rejection(rejection)) = (protocol, &client.responder)
+        && !rejection.delay_handshake(&mut stream).await?
     {
         return Ok(());
     }
-    // HTTP/2 can announce the shutdown at any time. With HTTP/1.1 the next answer does, and
+    // HTTP/2 can announce the shutdown at any time. With HTTP/1.1 the next response does, and
     // connections without one are closed in the next stage.
     match protocol {
-        Protocol::Http1 => http1::serve(stream, client, reached(stages, Stage::Closing)).await?,
-        Protocol::Http2 => http2::serve(stream, client, reached(stages, Stage::Leaving)).await?,
+        Protocol::Http1 => {
+            http1::serve(stream, client, reached(stages, ShutdownStage::Closing)).await?
+        }
+        Protocol::Http2 => {
+            http2::serve(stream, client, reached(stages, ShutdownStage::Draining)).await?
+        }
     }
     Ok(())
 }
 
 /// Returns at `stage` of a shutdown, or when the server is dropped.
-async fn reached(mut stages: watch::Receiver<Stage>, stage: Stage) {
-    let _either = stages.wait_for(|present| *present >= stage).await;
+async fn reached(mut stages: watch::Receiver<ShutdownStage>, stage: ShutdownStage) {
+    let _either = stages.wait_for(|current| *current >= stage).await;
 }

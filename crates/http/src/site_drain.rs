@@ -39,7 +39,7 @@ const PRIMARY_STREAMS: [&str; 4] =
 /// gRPC's code `Unavailable`.
 const GRPC_UNAVAILABLE: &str = "14";
 
-/// See the module comment.
+/// Decides which connections are closed because this site is not the primary.
 #[derive(Default)]
 pub(crate) struct SiteDrain {
     /// Whether clients belong at the other site.
@@ -52,9 +52,9 @@ pub(crate) struct SiteDrain {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeepsConnection;
 
-/// When the answer to a request drains its connection.
+/// When the response to a request drains its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Drains {
+pub(crate) enum DrainRule {
     Never,
     IfUnavailable,
     Always,
@@ -75,7 +75,7 @@ enum SiteState {
 
 /// Decides from the states of the site when all connections are drained.
 #[derive(Debug, Default)]
-struct Schedule {
+struct DrainSchedule {
     gate_closed_since: Option<Instant>,
     was_primary: bool,
     next: Option<Instant>,
@@ -86,7 +86,7 @@ struct Schedule {
 impl SiteDrain {
     /// Follows the role of the site; never returns.
     pub(crate) async fn follow(&self, consensus: &Consensus) {
-        let (mut changes, mut schedule) = (consensus.site_changes(), Schedule::default());
+        let (mut changes, mut schedule) = (consensus.site_changes(), DrainSchedule::default());
         loop {
             let state = SiteState::of(consensus);
             let is_due = schedule.is_due(state, Instant::now());
@@ -110,12 +110,12 @@ impl SiteDrain {
     }
 
     /// Classifies a request that arrives now.
-    pub(crate) fn of_request(&self, path: &str) -> Drains {
-        if self.is_active.load(Ordering::Relaxed) { Drains::of(path) } else { Drains::Never }
+    pub(crate) fn of_request(&self, path: &str) -> DrainRule {
+        if self.is_active.load(Ordering::Relaxed) { DrainRule::of(path) } else { DrainRule::Never }
     }
 }
 
-impl Drains {
+impl DrainRule {
     fn of(path: &str) -> Self {
         if !path.starts_with("/v1/") && PRIMARY_STREAMS.iter().any(|end| path.ends_with(end)) {
             Self::Always
@@ -156,7 +156,7 @@ impl SiteState {
     }
 }
 
-impl Schedule {
+impl DrainSchedule {
     /// Takes the present state; returns whether all connections are drained now.
     fn is_due(&mut self, state: SiteState, now: Instant) -> bool {
         self.gate_closed_since =
@@ -182,7 +182,7 @@ mod tests {
 
     /// The seconds at which all connections are drained, for states with their durations.
     fn drained_at(states: &[(SiteState, usize)]) -> Vec<u64> {
-        let (start, mut schedule) = (Instant::now(), Schedule::default());
+        let (start, mut schedule) = (Instant::now(), DrainSchedule::default());
         let states = states.iter().flat_map(|(state, seconds)| vec![*state; *seconds]);
         (0..)
             .zip(states)
@@ -227,7 +227,7 @@ mod tests {
         };
         assert!(!drains("/v1/kv/a", 503, "") && !drains("/v3/lease/keepalive", 200, ""));
         drain.is_active.store(true, Ordering::Relaxed);
-        for (path, status, grpc_status, wanted) in [
+        for (path, status, grpc_status, expected) in [
             ("/v1/kv/a", 503, "", true),
             ("/v1/kv/a", 404, "", false),
             ("/v1/kv/lease/keepalive", 200, "", false),
@@ -238,7 +238,11 @@ mod tests {
             ("/etcdserverpb.Watch/Watch", 200, "", false),
             ("/etcdserverpb.Lease/LeaseKeepAlive", 200, "", true),
         ] {
-            assert_eq!(drains(path, status, grpc_status), wanted, "{path} {status} {grpc_status}");
+            assert_eq!(
+                drains(path, status, grpc_status),
+                expected,
+                "{path} {status} {grpc_status}"
+            );
         }
         let probe = Response::builder().status(503).extension(KeepsConnection).body(());
         assert!(!drain.of_request("/readyz/primary").applies_to(&probe.expect("is a response")));

@@ -39,7 +39,7 @@ impl Condition {
 
 /// An alert begins to fire, or is resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Change {
+pub(crate) struct AlertTransition {
     pub(crate) alert: Alert,
     pub(crate) fires: bool,
 }
@@ -47,18 +47,18 @@ pub(crate) struct Change {
 /// The alerts of a node.
 pub(crate) struct Alerts {
     history: Arc<dyn History>,
-    tracked: Vec<Tracked>,
+    tracked: Vec<TrackedAlert>,
 }
 
-struct Tracked {
+struct TrackedAlert {
     alert: Alert,
-    phase: Phase,
+    phase: AlertPhase,
     since: Instant,
     absent_since: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum AlertPhase {
     Pending,
     Firing,
     /// It fired before the restart. It is announced again, since its notification may be lost.
@@ -70,35 +70,40 @@ impl Alerts {
         let record = history.newest(KIND, 1).pop();
         let alerts: Option<Vec<Alert>> =
             record.and_then(|it| serde_json::from_slice(&it.bytes).ok());
-        let inherit = |alert| Tracked::new(alert, Phase::Inherited);
+        let inherit = |alert| TrackedAlert::new(alert, AlertPhase::Inherited);
         Self { history, tracked: alerts.into_iter().flatten().map(inherit).collect() }
     }
 
     /// Takes all conditions that hold at `now_ms` since 1970.
-    pub(crate) fn update(&mut self, mut conditions: Vec<Condition>, now_ms: u64) -> Vec<Change> {
+    pub(crate) fn update(
+        &mut self,
+        mut conditions: Vec<Condition>,
+        now_ms: u64,
+    ) -> Vec<AlertTransition> {
         let mut changes = Vec::new();
         self.tracked.retain_mut(|tracked| {
             let Some(at) = conditions.iter().position(|condition| tracked.is_of(condition)) else {
-                if tracked.phase == Phase::Pending {
+                if tracked.phase == AlertPhase::Pending {
                     return false;
                 }
                 let is_over =
                     tracked.absent_since.get_or_insert_with(Instant::now).elapsed() >= HOLD;
-                changes
-                    .extend(is_over.then(|| Change { alert: tracked.alert.clone(), fires: false }));
+                changes.extend(
+                    is_over.then(|| AlertTransition { alert: tracked.alert.clone(), fires: false }),
+                );
                 return !is_over;
             };
             let condition = conditions.remove(at);
             (tracked.alert.summary, tracked.absent_since) = (condition.summary, None);
-            if tracked.phase != Phase::Firing && tracked.since.elapsed() >= condition.hold {
-                tracked.phase = Phase::Firing;
-                changes.push(Change { alert: tracked.alert.clone(), fires: true });
+            if tracked.phase != AlertPhase::Firing && tracked.since.elapsed() >= condition.hold {
+                tracked.phase = AlertPhase::Firing;
+                changes.push(AlertTransition { alert: tracked.alert.clone(), fires: true });
             }
             true
         });
         for Condition { name, subject, summary, .. } in conditions {
             let alert = Alert { name: name.to_owned(), subject, summary, since_ms: now_ms };
-            self.tracked.push(Tracked::new(alert, Phase::Pending));
+            self.tracked.push(TrackedAlert::new(alert, AlertPhase::Pending));
         }
         if !changes.is_empty() {
             let record = serde_json::to_vec(&self.firing()).expect("alerts are plain data");
@@ -109,13 +114,13 @@ impl Alerts {
 
     /// The alerts that fire, oldest first.
     pub(crate) fn firing(&self) -> Vec<Alert> {
-        let firing = self.tracked.iter().filter(|tracked| tracked.phase != Phase::Pending);
+        let firing = self.tracked.iter().filter(|tracked| tracked.phase != AlertPhase::Pending);
         firing.map(|tracked| tracked.alert.clone()).collect()
     }
 }
 
-impl Tracked {
-    fn new(alert: Alert, phase: Phase) -> Self {
+impl TrackedAlert {
+    fn new(alert: Alert, phase: AlertPhase) -> Self {
         Self { alert, phase, since: Instant::now(), absent_since: None }
     }
 
@@ -134,23 +139,23 @@ mod tests {
     /// the alert fires and `R` where it is resolved.
     async fn play(history: &Arc<MemoryHistory>, seconds: &str) -> String {
         let mut alerts = Alerts::load(Arc::clone(history) as _);
-        let mut told = String::new();
+        let mut transitions = String::new();
         for second in seconds.chars() {
             let condition = (second == 'x').then(|| Condition::new("fire", "roof", String::new()));
-            told.push(match alerts.update(condition.into_iter().collect(), 0).pop() {
-                Some(Change { fires: true, .. }) => 'F',
-                Some(Change { fires: false, .. }) => 'R',
+            transitions.push(match alerts.update(condition.into_iter().collect(), 0).pop() {
+                Some(AlertTransition { fires: true, .. }) => 'F',
+                Some(AlertTransition { fires: false, .. }) => 'R',
                 None => '.',
             });
             tokio::time::advance(Duration::from_secs(1)).await;
         }
-        told
+        transitions
     }
 
     #[tokio::test(start_paused = true)]
     async fn short_disturbances_and_short_recoveries_are_not_announced() {
-        let told = play(&Arc::default(), "xxxxx.xxxxxxx.....xx.......").await;
-        assert_eq!(told, "...........F.............R.");
+        let transitions = play(&Arc::default(), "xxxxx.xxxxxxx.....xx.......").await;
+        assert_eq!(transitions, "...........F.............R.");
     }
 
     #[tokio::test(start_paused = true)]

@@ -49,7 +49,7 @@ impl DrillLog {
     }
 
     /// Requests a drill now; `None` if this node does none, false if one is running. A dry run
-    /// only gives that answer.
+    /// only gives that response.
     pub fn request(&self, dry_run: bool) -> Option<bool> {
         if !self.is_able.load(Ordering::Acquire) {
             return None;

@@ -35,9 +35,9 @@ struct Check {
     needed_to_write: bool,
 }
 
-/// The facts that the status of consensus does not have.
+/// The inputs of the checks beyond the [`Status`] of consensus.
 #[derive(Debug, Clone, Default)]
-struct Look {
+struct CheckInputs {
     quota_reached: bool,
     operator: bool,
     failure: Option<String>,
@@ -72,9 +72,9 @@ impl NodeHealth {
             (store.space().full, is_held)
         });
         let failure = consensus.storage_failure().borrow().clone();
-        Self::judge(
+        Self::evaluate(
             &consensus.status(),
-            &Look {
+            &CheckInputs {
                 quota_reached,
                 operator,
                 failure,
@@ -87,9 +87,17 @@ impl NodeHealth {
         )
     }
 
-    fn judge(status: &Status, look: &Look) -> Self {
-        let Look { quota_reached, operator, failure, stopping, tasks, archive, site, site_closed } =
-            look;
+    fn evaluate(status: &Status, inputs: &CheckInputs) -> Self {
+        let CheckInputs {
+            quota_reached,
+            operator,
+            failure,
+            stopping,
+            tasks,
+            archive,
+            site,
+            site_closed,
+        } = inputs;
         let failed = format!(
             "the node serves what it has in memory and must be restarted: {}",
             failure.as_deref().unwrap_or("its storage failed")
@@ -105,7 +113,7 @@ impl NodeHealth {
         let trouble = status.trouble.as_deref().unwrap_or("this node is not in a cluster yet");
         let is = |reason| status.read_only == Some(reason);
         let quorum = status.leader.is_some() && status.has_quorum;
-        let refuses_for_room = is(ReadOnlyReason::DiskReserve);
+        let is_disk_reserved = is(ReadOnlyReason::DiskReserve);
         let checks: [Check; CHECK_COUNT] = [
             check("member", member, trouble, true, true),
             check(
@@ -118,8 +126,8 @@ impl NodeHealth {
             check("storage", !is(ReadOnlyReason::StorageFailed), &failed, true, true),
             check(
                 "disk",
-                !refuses_for_room && !status.disk_nearly_full,
-                if refuses_for_room {
+                !is_disk_reserved && !status.disk_nearly_full,
+                if is_disk_reserved {
                     "the disks of too many nodes are nearly full: delete what is not needed, then \
                      compact, or make room on them"
                 } else {
@@ -127,7 +135,7 @@ impl NodeHealth {
                      the others"
                 },
                 false,
-                refuses_for_room,
+                is_disk_reserved,
             ),
             check(
                 "quota",
@@ -172,7 +180,7 @@ impl NodeHealth {
     /// Removes checks by name; unknown names are ignored.
     pub fn without<'a>(mut self, names: impl Iterator<Item = &'a str>) -> Self {
         for name in names {
-            self.checks.retain(|check| !check.is_called(name));
+            self.checks.retain(|check| !check.has_name(name));
         }
         self
     }
@@ -180,7 +188,7 @@ impl NodeHealth {
     /// Keeps only the check with this name.
     pub fn only(mut self, name: &str) -> Option<Self> {
         self.checks.extend([self.voter.clone(), self.primary.clone()]);
-        self.checks.retain(|check| check.is_called(name));
+        self.checks.retain(|check| check.has_name(name));
         for check in &mut self.checks {
             check.needed_to_be_ready = true;
         }
@@ -256,7 +264,7 @@ fn failing_tasks(reports: &[TaskReport]) -> Option<String> {
 
 impl Check {
     /// Whether this is its name, or etcd's name of it.
-    fn is_called(&self, name: &str) -> bool {
+    fn has_name(&self, name: &str) -> bool {
         self.name == name || ETCD_NAMES.contains(&(name, self.name))
     }
 }
@@ -294,54 +302,55 @@ mod tests {
         quota_reached: bool,
         stopping: bool,
     ) -> (u16, String, String, bool) {
-        let look = Look { quota_reached, stopping, ..Look::default() };
-        let health = NodeHealth::judge(status, &look);
+        let inputs = CheckInputs { quota_reached, stopping, ..CheckInputs::default() };
+        let health = NodeHealth::evaluate(status, &inputs);
         let report = health.report();
         let ready = health.not_ready().next().is_none();
         (health.status_code().as_u16(), report.status, report.health, ready)
     }
 
-    fn wanted(code: u16, status: &str, health: &str, ready: bool) -> (u16, String, String, bool) {
+    fn expected(code: u16, status: &str, health: &str, ready: bool) -> (u16, String, String, bool) {
         (code, status.to_owned(), health.to_owned(), ready)
     }
 
     #[test]
     fn a_node_says_what_it_can_serve() {
         let read_only = |reason| Status { read_only: Some(reason), ..status() };
-        assert_eq!(verdict(&status(), false, false), wanted(200, "healthy", "true", true));
-        assert_eq!(verdict(&status(), true, false), wanted(200, "degraded", "false", true));
+        assert_eq!(verdict(&status(), false, false), expected(200, "healthy", "true", true));
+        assert_eq!(verdict(&status(), true, false), expected(200, "degraded", "false", true));
         assert_eq!(
             verdict(&read_only(ReadOnlyReason::DiskReserve), false, false),
-            wanted(200, "degraded", "false", true)
+            expected(200, "degraded", "false", true)
         );
         let short_of_room = Status { disk_nearly_full: true, ..status() };
-        assert_eq!(verdict(&short_of_room, false, false), wanted(200, "degraded", "true", true));
+        assert_eq!(verdict(&short_of_room, false, false), expected(200, "degraded", "true", true));
         let alone = Status { has_quorum: false, ..status() };
-        assert_eq!(verdict(&alone, false, false), wanted(200, "degraded", "false", false));
+        assert_eq!(verdict(&alone, false, false), expected(200, "degraded", "false", false));
         assert_eq!(
             verdict(&read_only(ReadOnlyReason::StorageFailed), false, false),
-            wanted(200, "degraded", "false", false)
+            expected(200, "degraded", "false", false)
         );
         let leaderless = Status { leader: None, role: Role::Follower, ..status() };
-        assert_eq!(verdict(&leaderless, false, false), wanted(200, "degraded", "false", false));
+        assert_eq!(verdict(&leaderless, false, false), expected(200, "degraded", "false", false));
         let outsider = Status { cluster_id: 0, role: Role::Outsider, ..leaderless };
-        assert_eq!(verdict(&outsider, false, false), wanted(503, "unhealthy", "false", false));
-        assert_eq!(verdict(&status(), false, true), wanted(503, "unhealthy", "false", false));
+        assert_eq!(verdict(&outsider, false, false), expected(503, "unhealthy", "false", false));
+        assert_eq!(verdict(&status(), false, true), expected(503, "unhealthy", "false", false));
     }
 
     #[test]
     fn failed_checks_are_reported() {
         let status = Status { read_only: Some(ReadOnlyReason::StorageFailed), ..status() };
         let failure = Some("entry 7 of the log cannot be applied".to_owned());
-        let health = NodeHealth::judge(&status, &Look { failure, ..Look::default() });
+        let health =
+            NodeHealth::evaluate(&status, &CheckInputs { failure, ..CheckInputs::default() });
         let reason = health.report().reason;
         assert!(reason.contains("entry 7 of the log"), "{reason}");
     }
 
     #[test]
     fn a_probe_can_leave_checks_out() {
-        let look = Look { quota_reached: true, operator: true, ..Look::default() };
-        let health = NodeHealth::judge(&Status { leader: None, ..status() }, &look);
+        let inputs = CheckInputs { quota_reached: true, operator: true, ..CheckInputs::default() };
+        let health = NodeHealth::evaluate(&Status { leader: None, ..status() }, &inputs);
         assert!(!health.can_write());
         let health = health.without(["leader", "NOSPACE", "operator", "nothing"].into_iter());
         assert!(health.can_write() && health.not_ready().next().is_none());
@@ -351,10 +360,10 @@ mod tests {
     fn one_check_can_be_asked_for_by_our_name_or_etcds() {
         let learner = Status { leader: None, role: Role::Learner, ..status() };
         let passes = |name: &str| {
-            let health = NodeHealth::judge(&learner, &Look::default()).only(name)?;
+            let health = NodeHealth::evaluate(&learner, &CheckInputs::default()).only(name)?;
             Some(health.not_ready().next().is_none())
         };
-        for (name, wanted) in [
+        for (name, expected) in [
             ("member", Some(true)),
             ("serializable_read", Some(true)),
             ("leader", Some(false)),
@@ -363,10 +372,10 @@ mod tests {
             ("non_learner", Some(false)),
             ("nothing", None),
         ] {
-            assert_eq!(passes(name), wanted, "{name}");
+            assert_eq!(passes(name), expected, "{name}");
         }
         let led = Status { leader: Some(2), ..learner.clone() };
-        let health = NodeHealth::judge(&led, &Look::default());
+        let health = NodeHealth::evaluate(&led, &CheckInputs::default());
         assert!(health.not_ready().next().is_none(), "a learner takes traffic");
     }
 }

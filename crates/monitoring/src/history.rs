@@ -26,7 +26,7 @@ use mainstay_world::{
 use tokio::sync::{Notify, oneshot};
 use tracing::{info, warn};
 
-use self::{database::Kinds, directory::Directory};
+use self::{database::RecordsByKind, directory::Directory};
 
 /// The time limit for reading the history at a start.
 const LOAD_MAX: Duration = Duration::from_secs(10);
@@ -42,12 +42,12 @@ const CLOSE_MAX: Duration = Duration::from_secs(2);
 
 /// A [`History`] that survives restarts.
 pub struct SledHistory {
-    shared: Arc<Shared>,
+    shared: Arc<WriterShared>,
 }
 
 #[derive(Default)]
-struct Shared {
-    state: Mutex<State>,
+struct WriterShared {
+    state: Mutex<WriterState>,
     /// Wakes the thread for a write or for its end.
     changed: Condvar,
     /// Notified when nothing more will be written.
@@ -55,8 +55,8 @@ struct Shared {
 }
 
 #[derive(Default)]
-struct State {
-    kinds: Kinds,
+struct WriterState {
+    kinds: RecordsByKind,
     needs_write: bool,
     /// Whether a deferred record waits for a write.
     has_deferred: bool,
@@ -70,7 +70,7 @@ impl SledHistory {
     /// Reads or creates the history in `directory`. A damaged database is set aside. If the
     /// directory cannot be read, this run's history is kept in memory only.
     pub async fn open(directory: &Path) -> Self {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(WriterShared::default());
         if let Err(error) = start(directory, &shared).await {
             warn!(
                 %error,
@@ -92,7 +92,7 @@ impl SledHistory {
     }
 }
 
-async fn start(path: &Path, shared: &Arc<Shared>) -> io::Result<()> {
+async fn start(path: &Path, shared: &Arc<WriterShared>) -> io::Result<()> {
     let (path, (sender, loaded)) = (path.to_owned(), oneshot::channel());
     spawn_critical_thread("history-load", move || drop(sender.send(Directory::load(path))))?;
     let loaded = timeout(LOAD_MAX, loaded).await.or(Err(io::ErrorKind::TimedOut))?;
@@ -102,7 +102,7 @@ async fn start(path: &Path, shared: &Arc<Shared>) -> io::Result<()> {
     spawn_restarted_thread("history", move || write_until_closed(&mut directory, &shared))
 }
 
-fn write_until_closed(directory: &mut Directory, shared: &Shared) {
+fn write_until_closed(directory: &mut Directory, shared: &WriterShared) {
     let mut is_failing = false;
     while let Some(is_last) = shared.next_write(is_failing) {
         let written = directory.write(|stored| stored.missing(&shared.state().kinds));
@@ -124,11 +124,11 @@ fn write_until_closed(directory: &mut Directory, shared: &Shared) {
     shared.ended.notify_one();
 }
 
-impl Shared {
+impl WriterShared {
     /// Waits until a write is due, and returns whether it is the last. `None` if the history is
     /// closed and complete on disk.
     fn next_write(&self, is_retry: bool) -> Option<bool> {
-        let is_idle = |state: &mut State| !(is_retry || state.needs_write || state.is_closed);
+        let is_idle = |state: &mut WriterState| !(is_retry || state.needs_write || state.is_closed);
         let state = self.changed.wait_while(self.state(), is_idle);
         let mut state = state.unwrap_or_else(PoisonError::into_inner);
         let is_due = is_retry || state.needs_write || (state.has_deferred && state.is_used);
@@ -141,7 +141,7 @@ impl Shared {
         self.changed.notify_one();
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, WriterState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

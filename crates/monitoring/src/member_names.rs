@@ -19,7 +19,7 @@ impl MemberNames {
         self.0.get(&id).map(String::as_str)
     }
 
-    /// The same for an answer of the API.
+    /// The same for a response of the API.
     pub fn owned(&self, id: impl Into<Option<u64>>) -> Option<String> {
         self.name(id.into()?).map(str::to_owned)
     }

@@ -1,6 +1,6 @@
 //! The metrics of a node, in a registry of its own.
 //!
-//! Requests are counted when they are answered. All other values are read from the crates that own
+//! Requests are counted when they are served. All other values are read from the crates that own
 //! them at each scrape. Metrics with the same meaning as in etcd have etcd's names, so that
 //! existing dashboards work; all others start with `mainstay_`.
 
@@ -25,12 +25,12 @@ use mainstay_world::Instant;
 use prometheus_client::{encoding::text::encode, registry::Registry};
 
 pub use self::collector::ConnectionCounts;
-use self::collector::Sources;
+use self::collector::NodeCollector;
 use crate::{reliability::Observed, request_counters::RequestTotals};
 
 /// The metrics of a node.
 pub struct Metrics {
-    sources: Arc<Sources>,
+    sources: Arc<NodeCollector>,
     registry: Registry,
 }
 
@@ -43,7 +43,7 @@ impl Metrics {
         connections: impl Fn() -> ConnectionCounts + Send + Sync + 'static,
         certificates: impl Fn() -> Vec<CertificateReport> + Send + Sync + 'static,
     ) -> Self {
-        let sources = Arc::new(Sources {
+        let sources = Arc::new(NodeCollector {
             door: node.door.clone(),
             etcd: node.etcd.clone(),
             sites: node.sites.cloned(),
@@ -74,7 +74,7 @@ impl Metrics {
         (self.sources.certificates)()
     }
 
-    /// The answered requests by duration.
+    /// The served requests by duration.
     pub fn request_totals(&self) -> RequestTotals {
         self.sources.requests.totals()
     }

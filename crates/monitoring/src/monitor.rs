@@ -15,8 +15,8 @@ use crate::{
     alerts::webhooks::Notification,
     reliability::{Observed, wall_clock},
     slo::{
-        availability::Outcomes,
-        ledger::{Event, Requests},
+        availability::RequestOutcomes,
+        ledger::{LedgerEvent, RequestCounts},
     },
 };
 
@@ -50,7 +50,7 @@ pub async fn run(node: Observed<'_>) {
 
 /// Records the requests since the last check, at the end of the node.
 pub fn finish(node: Observed<'_>) {
-    record(node, Event::Stopped);
+    record(node, LedgerEvent::Stopped);
 }
 
 async fn check(node: Observed<'_>) -> Infallible {
@@ -61,7 +61,7 @@ async fn check(node: Observed<'_>) -> Infallible {
         sleep_until(started + interval).await;
         started = Instant::now();
         let failure = failure(node, started + CHECK_MAX.min(interval)).await;
-        record(node, Event::Checked { took: started.elapsed(), failure });
+        record(node, LedgerEvent::Checked { took: started.elapsed(), failure });
     }
 }
 
@@ -77,8 +77,8 @@ async fn failure(node: Observed<'_>, deadline: Instant) -> Option<String> {
     (!is_intended).then(|| format!("writes are refused: {}", reason.why()))
 }
 
-fn record(node: Observed<'_>, event: Event) {
-    let outcomes = Outcomes::of(node.requests, node.etcd, node.door);
+fn record(node: Observed<'_>, event: LedgerEvent) {
+    let outcomes = RequestOutcomes::of(node.requests, node.etcd, node.door);
     let mut state = node.reliability.state();
     let mut availability = state.intervals.end(outcomes);
     let consensus = node.door.consensus();
@@ -90,7 +90,7 @@ fn record(node: Observed<'_>, event: Event) {
         // The site was a standby in this interval, and so was meant to refuse requests.
         availability.bad = 0;
     }
-    let requests = Requests { availability, latency: state.latency.take_counts() };
+    let requests = RequestCounts { availability, latency: state.latency.take_counts() };
     state.ledger.record(event, requests, wall_clock());
 }
 
@@ -107,7 +107,7 @@ async fn collect(node: Observed<'_>) -> Infallible {
 
 /// Logs the alerts that begin or end, and queues them for the webhooks.
 fn announce(node: Observed<'_>) {
-    let (reliability, conditions) = (node.reliability, alert_rules::present(node));
+    let (reliability, conditions) = (node.reliability, alert_rules::evaluate(node));
     let changes = reliability.state().alerts.update(conditions, wall_clock_ms());
     for change in changes {
         let Alert { name, subject, summary, .. } = &change.alert;

@@ -28,8 +28,8 @@ use crate::{
     drill_log::DrillLog,
     outbound::{Dependency, Receiver, ReceiverError, guard, read_authorization},
     request_counters::Requests,
-    slo::{availability::Intervals, ledger::Ledger, write_latency::WriteLatency},
-    traces::Exporter,
+    slo::{availability::IntervalCounter, ledger::SloLedger, write_latency::WriteLatency},
+    traces::TraceExporter,
 };
 
 /// The budgets, alerts and dependencies of a node.
@@ -44,8 +44,8 @@ pub struct Reliability {
     pub tasks: TaskSupervisor,
     archive: Option<Arc<Dependency>>,
     pub(crate) webhooks: Vec<Webhook>,
-    pub(crate) exporter: Option<Exporter>,
-    state: Mutex<State>,
+    pub(crate) exporter: Option<TraceExporter>,
+    state: Mutex<MonitorState>,
 }
 
 /// The parts of a node that the monitor reads.
@@ -64,11 +64,11 @@ pub struct Observed<'a> {
 }
 
 /// What the loops of the monitor update.
-pub(crate) struct State {
-    pub(crate) ledger: Ledger,
+pub(crate) struct MonitorState {
+    pub(crate) ledger: SloLedger,
     pub(crate) alerts: Alerts,
     pub(crate) latency: WriteLatency,
-    pub(crate) intervals: Intervals,
+    pub(crate) intervals: IntervalCounter,
 }
 
 impl Reliability {
@@ -100,12 +100,12 @@ impl Reliability {
         let collector = config.trace_url.as_ref();
         let collector =
             collector.map(|url| Receiver::new("traces", url, authorization, config.breaker));
-        let exporter = collector.transpose()?.map(Exporter::new);
-        let state = Mutex::new(State {
-            ledger: Ledger::load(Arc::clone(&world.history)),
+        let exporter = collector.transpose()?.map(TraceExporter::new);
+        let state = Mutex::new(MonitorState {
+            ledger: SloLedger::load(Arc::clone(&world.history)),
             alerts: Alerts::load(Arc::clone(&world.history)),
             latency: WriteLatency::new(config.latency_budget),
-            intervals: Intervals::default(),
+            intervals: IntervalCounter::default(),
         });
         let drills = Arc::new(DrillLog::new(Arc::clone(&world.history)));
         let (history, tasks) = (Arc::clone(&world.history), task_supervisor());
@@ -157,7 +157,7 @@ impl Reliability {
         self.state().ledger.error_budgets(availability_objective, latency_objective, wall_clock())
     }
 
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, MonitorState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

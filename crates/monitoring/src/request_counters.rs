@@ -27,7 +27,7 @@ const METHODS: [&str; 6] = ["GET", "PUT", "POST", "DELETE", "HEAD", "other"];
 const STATUSES: [u16; 18] =
     [200, 204, 304, 400, 403, 404, 405, 408, 409, 410, 412, 413, 422, 429, 500, 503, 504, 0];
 
-/// How many requests were answered, by duration.
+/// How many requests were served, by duration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RequestTotals([u64; BOUNDS_MS.len() + 1]);
 
@@ -42,7 +42,7 @@ impl RequestTotals {
         self.0.iter().sum()
     }
 
-    /// The bound within which this share of the requests was answered, in milliseconds. `None`
+    /// The bound within which this share of the requests was served, in milliseconds. `None`
     /// without requests; infinite if it is above all bounds.
     #[expect(clippy::cast_precision_loss, reason = "a share of a count needs no more precision")]
     pub fn within_ms(&self, share: f64) -> Option<f64> {
@@ -70,19 +70,19 @@ pub struct Requests {
 /// The counters of one route.
 #[derive(Default)]
 pub struct RouteCounts {
-    answered: [[AtomicU64; STATUSES.len()]; METHODS.len()],
+    responses: [[AtomicU64; STATUSES.len()]; METHODS.len()],
     buckets: [AtomicU64; BOUNDS_MS.len() + 1],
     sum_us: AtomicU64,
 }
 
 impl RouteCounts {
-    /// Counts an answered request.
+    /// Counts a served request.
     pub fn count(&self, method: &Method, status: StatusCode, took: Duration) {
         let method = METHODS.iter().position(|name| *name == method.as_str());
         let status = STATUSES.iter().position(|number| *number == status.as_u16());
         let method = method.unwrap_or(METHODS.len() - 1);
         let status = status.unwrap_or(STATUSES.len() - 1);
-        self.answered[method][status].fetch_add(1, Ordering::Relaxed);
+        self.responses[method][status].fetch_add(1, Ordering::Relaxed);
         let took_ms = took.as_secs_f64() * 1_000.0;
         let bucket = BOUNDS_MS.iter().position(|bound| took_ms <= *bound);
         let bucket = bucket.unwrap_or(BOUNDS_MS.len());
@@ -91,9 +91,9 @@ impl RouteCounts {
         self.sum_us.fetch_add(took_us, Ordering::Relaxed);
     }
 
-    /// The number of answered requests by method and status, without zeros.
-    fn answered(&self) -> Vec<(&'static str, u16, u64)> {
-        let counts = METHODS.into_iter().zip(&self.answered).flat_map(|(method, counts)| {
+    /// The number of served requests by method and status, without zeros.
+    fn responses(&self) -> Vec<(&'static str, u16, u64)> {
+        let counts = METHODS.into_iter().zip(&self.responses).flat_map(|(method, counts)| {
             let counts = STATUSES.into_iter().zip(counts);
             counts.map(move |(status, count)| (method, status, count.load(Ordering::Relaxed)))
         });
@@ -113,24 +113,24 @@ impl Requests {
         self.routes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The number of answered requests by route, method and status, without zeros.
-    pub(crate) fn answered(&self) -> impl Iterator<Item = ([(&'static str, String); 3], u64)> {
+    /// The number of served requests by route, method and status, without zeros.
+    pub(crate) fn responses(&self) -> impl Iterator<Item = ([(&'static str, String); 3], u64)> {
         self.routes().into_iter().flat_map(|(route, counts)| {
-            counts.answered().into_iter().map(move |(method, status, count)| {
+            counts.responses().into_iter().map(move |(method, status, count)| {
                 let (method, status) = (method.to_owned(), status.to_string());
                 ([("route", route.clone()), ("method", method), ("status", status)], count)
             })
         })
     }
 
-    /// The status codes of the answers on some routes with their numbers, once for each method.
+    /// The status codes of the responses on some routes with their numbers, once for each method.
     pub(crate) fn statuses(
         &self,
         is_wanted: impl Fn(&str) -> bool,
     ) -> impl Iterator<Item = (u16, u64)> {
         let routes = self.routes().into_iter().filter(move |(route, _counts)| is_wanted(route));
-        let answered = routes.flat_map(|(_route, counts)| counts.answered());
-        answered.map(|(_method, status, count)| (status, count))
+        let responses = routes.flat_map(|(_route, counts)| counts.responses());
+        responses.map(|(_method, status, count)| (status, count))
     }
 
     /// All requests by duration.
@@ -170,13 +170,13 @@ mod tests {
         count(b"PUT", 200, 1);
         count(b"PUT", 200, 2);
         count(b"BREW", 418, 60_000);
-        let answered: Vec<_> = requests
-            .answered()
+        let responses: Vec<_> = requests
+            .responses()
             .map(|([_route, (_, method), (_, status)], count)| (method, status, count))
             .collect();
         let wanted = [("PUT", "200", 2), ("other", "0", 1)];
         let wanted = wanted.map(|(method, status, n)| (method.to_owned(), status.to_owned(), n));
-        assert_eq!(answered, wanted);
+        assert_eq!(responses, wanted);
         let totals = requests.totals();
         assert_eq!(totals.within_ms(0.6), Some(2.5));
         assert_eq!(totals.within_ms(0.99), Some(f64::INFINITY));

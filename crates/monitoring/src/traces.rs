@@ -26,13 +26,13 @@ const BATCH_MAX: usize = 2_048;
 /// How long a batch is retried.
 const DELIVERY_MAX: Duration = Duration::from_secs(30);
 
-/// See the module comment.
-pub(crate) struct Exporter {
+/// Queues spans and sends them to the collector in batches.
+pub(crate) struct TraceExporter {
     pub(crate) receiver: Receiver,
     waiting: Outbox<Span>,
 }
 
-impl Exporter {
+impl TraceExporter {
     pub(crate) fn new(receiver: Receiver) -> Self {
         Self { receiver: receiver.of_otlp(), waiting: Outbox::new(WAITING_MAX) }
     }

@@ -86,8 +86,8 @@ impl<'a> Description<'a> {
         }
     }
 
-    /// Adds the fields of `T` as parameters in `place`.
-    pub(crate) fn fields<T: JsonSchema>(&mut self, place: &str) {
+    /// Adds the fields of `T` as parameters in `location`.
+    pub(crate) fn fields<T: JsonSchema>(&mut self, location: &str) {
         let settings = SchemaSettings::draft2020_12().with(|it| it.inline_subschemas = true);
         let mut schema = settings.into_generator().into_root_schema_for::<T>();
         let Some(Value::Object(fields)) = schema.remove("properties") else { return };
@@ -106,9 +106,9 @@ impl<'a> Description<'a> {
             }
             self.parameters.push(json!({
                 "name": name,
-                "in": place,
+                "in": location,
                 "description": description.replace('\n', " "),
-                "required": place == "path",
+                "required": location == "path",
                 "schema": schema,
             }));
         }

@@ -37,7 +37,7 @@ impl Render for Chart {
         let values = self.lines.iter().flat_map(|line| line.values.iter().flatten());
         let highest = values.copied().filter(|value| value.is_finite()).fold(0.0, f64::max);
         let top = highest.max(self.limit.map_or(0.0, |(limit, _meaning)| limit)).max(1e-3) * 1.05;
-        let place = |value: f64| HEIGHT - (HEIGHT - HEAD) * value.min(top) / top;
+        let to_y = |value: f64| HEIGHT - (HEIGHT - HEAD) * value.min(top) / top;
         let lines = || self.lines.iter().zip(CLASSES.iter().cycle());
         html! {
             figure {
@@ -45,12 +45,12 @@ impl Render for Chart {
                 svg viewBox={ "0 0 " (WIDTH) " 115" } role="img"
                     aria-label={ (self.title) " over the last 15 minutes" } {
                     @if let Some((limit, meaning)) = self.limit {
-                        @let y = format!("{:.1}", place(limit));
+                        @let y = format!("{:.1}", to_y(limit));
                         line.limit x1="0" x2=(WIDTH) y1=(y) y2=(y) {}
-                        text x="0" y=(format!("{:.1}", place(limit) - 2.0)) { (meaning) }
+                        text x="0" y=(format!("{:.1}", to_y(limit) - 2.0)) { (meaning) }
                     }
                     @for (line, class) in lines() {
-                        @for points in pieces(&line.values, place) {
+                        @for points in segments(&line.values, to_y) {
                             polyline class=(class) points=(points) {}
                         }
                     }
@@ -73,20 +73,20 @@ impl Render for Chart {
 }
 
 /// The points of each stretch without gaps.
-fn pieces(values: &[Option<f64>], place: impl Fn(f64) -> f64) -> Vec<String> {
+fn segments(values: &[Option<f64>], to_y: impl Fn(f64) -> f64) -> Vec<String> {
     let first = SAMPLES.saturating_sub(values.len());
-    let mut pieces = vec![String::new()];
+    let mut segments = vec![String::new()];
     for (at, value) in values.iter().enumerate() {
-        match (value, pieces.last_mut()) {
-            (Some(value), Some(piece)) => {
-                write!(piece, "{},{:.1} ", (first + at) * 2 + 1, place(*value))
+        match (value, segments.last_mut()) {
+            (Some(value), Some(segment)) => {
+                write!(segment, "{},{:.1} ", (first + at) * 2 + 1, to_y(*value))
                     .expect("a string takes all that is written");
             }
-            _ => pieces.push(String::new()),
+            _ => segments.push(String::new()),
         }
     }
-    pieces.retain(|piece| !piece.is_empty());
-    pieces
+    segments.retain(|segment| !segment.is_empty());
+    segments
 }
 
 /// A number with two or three digits, as far as they matter.
@@ -107,8 +107,8 @@ mod tests {
     #[test]
     fn a_gap_breaks_the_line_and_the_newest_value_is_on_the_right() {
         let values = [Some(0.0), Some(1.0), None, Some(1.0)];
-        let pieces = pieces(&values, |value| value * 10.0);
-        assert_eq!(pieces, ["353,0.0 355,10.0 ", "359,10.0 "]);
+        let segments = segments(&values, |value| value * 10.0);
+        assert_eq!(segments, ["353,0.0 355,10.0 ", "359,10.0 "]);
     }
 
     #[test]
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn numbers_are_short() {
-        let told = [0.004, 2.26, 37.4, 999.9, 52_300.0, f64::INFINITY].map(short);
-        assert_eq!(told, ["0.00", "2.3", "37", "1000", "52k", "over 5000"]);
+        let labels = [0.004, 2.26, 37.4, 999.9, 52_300.0, f64::INFINITY].map(short);
+        assert_eq!(labels, ["0.00", "2.3", "37", "1000", "52k", "over 5000"]);
     }
 }

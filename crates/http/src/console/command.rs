@@ -14,7 +14,7 @@ use serde::Deserialize;
 use crate::problem::Problem;
 
 /// A sentence about the effect, or the reason for a refusal.
-type Effect = Result<String, Box<dyn Error + Send + Sync>>;
+type CommandResult = Result<String, Box<dyn Error + Send + Sync>>;
 
 /// A command; members are given by id, because a replacement has the name of its predecessor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl Command {
     }
 
     /// Says what the command would do, and changes nothing.
-    pub(super) async fn dry_run(self, door: &Door, context: &RequestContext) -> Effect {
+    pub(super) async fn dry_run(self, door: &Door, context: &RequestContext) -> CommandResult {
         match self {
             Self::Leader(id) => {
                 let status = door.consensus().status();
@@ -110,7 +110,7 @@ impl Command {
     }
 
     /// Carries the command out.
-    pub(super) async fn run(self, door: &Door, context: &RequestContext) -> Effect {
+    pub(super) async fn run(self, door: &Door, context: &RequestContext) -> CommandResult {
         match self {
             Self::Leader(id) => {
                 let done = door.transfer_leadership(context, Some(id)).await?;
@@ -134,7 +134,12 @@ impl Command {
     }
 }
 
-async fn change(door: &Door, context: &RequestContext, wish: MemberWish, dry_run: bool) -> Effect {
+async fn change(
+    door: &Door,
+    context: &RequestContext,
+    wish: MemberWish,
+    dry_run: bool,
+) -> CommandResult {
     let request = MemberRequest { wish, force: false, dry_run };
     let MemberChange { kind, name, failures_tolerated_before, failures_tolerated_after, .. } =
         door.change_members(context, &request).await?;

@@ -33,7 +33,7 @@ pub(super) fn page(state: Markup) -> Markup {
 /// The number of changes of leader that are shown.
 const ELECTIONS: usize = 8;
 
-/// Renders the answers of all members, and what this node, `own`, knows by itself.
+/// Renders the responses of all members, and what this node, `own`, knows by itself.
 pub(super) fn state(
     examined: &Examined,
     own: u64,
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_answer_the_page_names_the_endpoints_that_were_asked() {
+    fn without_a_response_the_page_names_the_endpoints_that_were_asked() {
         let told = Err("connection <refused>".to_owned());
         let asked = vec![Asked { endpoint: "http://a:1".to_owned(), told }];
         let (examined, backup) = (Examined { asked, now_ms: 0 }, Backup::default());

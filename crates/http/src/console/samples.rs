@@ -44,11 +44,11 @@ pub(super) const SAMPLES: usize = 180;
 pub(super) struct Sample {
     /// The highest phi of each peer.
     pub(super) phi: BTreeMap<u64, f64>,
-    /// Answered requests of clients in a second.
+    /// Served requests of clients in a second.
     pub(super) requests: f64,
     /// Applied writes of this node's clients in a second.
     pub(super) writes: f64,
-    /// 99 % of the requests were answered within this time, in milliseconds; `None` without any.
+    /// 99 % of the requests were served within this time, in milliseconds; `None` without any.
     pub(super) answered_ms: Option<f64>,
     /// The 99th percentile of the last 1,000 syncs, in milliseconds.
     pub(super) sync_ms: Option<f64>,
@@ -78,11 +78,11 @@ impl Samples {
     }
 
     /// Takes a reading of the node; called once a second.
-    pub(crate) fn look(&self, consensus: &Consensus, metrics: &Metrics) {
+    pub(crate) fn poll(&self, consensus: &Consensus, metrics: &Metrics) {
         let mut sampler = self.sampler.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(detection) = consensus.detection() {
             let phi = detection.peers.iter().filter_map(|peer| Some((peer.peer, peer.phi?)));
-            sampler.see(phi);
+            sampler.observe_phi(phi);
         }
         if sampler.is_complete() {
             let syncs = consensus.storage().map(|storage| storage.sync_stats());
@@ -125,7 +125,7 @@ impl Samples {
 }
 
 impl Sampler {
-    fn see(&mut self, phi: impl Iterator<Item = (u64, f64)>) {
+    fn observe_phi(&mut self, phi: impl Iterator<Item = (u64, f64)>) {
         for (peer, phi) in phi {
             let highest = self.open.phi.entry(peer).or_default();
             *highest = highest.max(phi);
@@ -178,9 +178,9 @@ mod tests {
     #[test]
     fn a_sample_keeps_its_worst_reading() {
         let mut sampler = Sampler::default();
-        for look in 0..5_u32 {
-            sampler.see([(7, if look == 2 { 9.5 } else { 0.5 })].into_iter());
-            assert_eq!(sampler.is_complete(), look == 4);
+        for poll in 0..5_u32 {
+            sampler.observe_phi([(7, if poll == 2 { 9.5 } else { 0.5 })].into_iter());
+            assert_eq!(sampler.is_complete(), poll == 4);
         }
         let sample = sampler.close(RequestTotals::default(), 50, Some(1.0));
         assert_eq!((sample.phi[&7], sample.writes, sample.answered_ms), (9.5, 10.0, None));

@@ -149,8 +149,8 @@ impl Idempotency<'_> {
 
 /// Stores the value of a header. A duplicate is refused, because one of the two values would be
 /// ignored silently.
-fn once<T>(place: &mut Option<T>, name: &str, value: T) -> Result<(), Problem> {
-    match place.replace(value) {
+fn once<T>(slot: &mut Option<T>, name: &str, value: T) -> Result<(), Problem> {
+    match slot.replace(value) {
         None => Ok(()),
         Some(_first) => Err(Problem::bad_header(name, "is given twice")),
     }
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_may_allow_a_stale_answer_among_other_directives() {
+    fn a_read_may_allow_a_stale_response_among_other_directives() {
         let allowed = |value| {
             read_as(&Method::GET, &[("cache-control", value)]).map(|read| read.stale_if_error)
         };

@@ -52,11 +52,13 @@ fn deserialize<'de, T: Deserialize<'de>>(
     });
     T::deserialize(MapDeserializer::new(parameters)).map_err(|invalid| {
         let why = match invalid {
-            Invalid::Value(why) => why,
-            Invalid::Unknown(known) => match [known, common.as_slice()].concat().join(", ") {
-                known if known.is_empty() => "is not known: this route takes none".to_owned(),
-                known => format!("is not known here; the route takes {known}"),
-            },
+            ParameterError::Value(why) => why,
+            ParameterError::Unknown(known) => {
+                match [known, common.as_slice()].concat().join(", ") {
+                    known if known.is_empty() => "is not known: this route takes none".to_owned(),
+                    known => format!("is not known here; the route takes {known}"),
+                }
+            }
         };
         Problem::bad_parameter(current.get(), &why)
     })
@@ -162,7 +164,7 @@ pub(crate) struct NewestQuery {
 
 /// What is wrong with a parameter.
 #[derive(Debug, thiserror::Error)]
-enum Invalid {
+enum ParameterError {
     /// The rest of a sentence that begins with its name.
     #[error("{0}")]
     Value(String),
@@ -171,7 +173,7 @@ enum Invalid {
     Unknown(&'static [&'static str]),
 }
 
-impl de::Error for Invalid {
+impl de::Error for ParameterError {
     fn custom<T: fmt::Display>(why: T) -> Self {
         Self::Value(why.to_string())
     }
@@ -188,7 +190,7 @@ impl de::Error for Invalid {
 /// The value of a parameter, still encoded.
 struct Value<'de>(&'de str);
 
-impl<'de> IntoDeserializer<'de, Invalid> for Value<'de> {
+impl<'de> IntoDeserializer<'de, ParameterError> for Value<'de> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -197,30 +199,33 @@ impl<'de> IntoDeserializer<'de, Invalid> for Value<'de> {
 }
 
 impl<'de> Deserializer<'de> for Value<'de> {
-    type Error = Invalid;
+    type Error = ParameterError;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
-        let stray = || Invalid::custom("has a % that is not followed by two hex digits");
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ParameterError> {
+        let stray = || ParameterError::custom("has a % that is not followed by two hex digits");
         visitor.visit_byte_buf(percent_decode(self.0).ok_or_else(stray)?)
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ParameterError> {
         if self.0.is_empty() { visitor.visit_none() } else { visitor.visit_some(self) }
     }
 
-    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ParameterError> {
         match &*self.0.to_ascii_lowercase() {
             "" | "true" | "1" => visitor.visit_bool(true),
             "false" | "0" => visitor.visit_bool(false),
-            _ => Err(Invalid::custom("is neither true nor false")),
+            _ => Err(ParameterError::custom("is neither true nor false")),
         }
     }
 
-    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
+    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ParameterError> {
         if self.0.is_empty() {
-            return Err(Invalid::custom("has no value; give a number, or leave the parameter out"));
+            return Err(ParameterError::custom(
+                "has no value; give a number, or leave the parameter out",
+            ));
         }
-        visitor.visit_u64(self.0.parse().map_err(|_| Invalid::custom("is not a whole number"))?)
+        visitor
+            .visit_u64(self.0.parse().map_err(|_| ParameterError::custom("is not a whole number"))?)
     }
 
     /// Ignores case; no value stands for the first variant.
@@ -229,9 +234,10 @@ impl<'de> Deserializer<'de> for Value<'de> {
         _name: &'static str,
         words: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Invalid> {
+    ) -> Result<V::Value, ParameterError> {
         let word = words.iter().find(|word| self.0.is_empty() || self.0.eq_ignore_ascii_case(word));
-        let word = word.ok_or_else(|| Invalid::Value(format!("is one of {}", words.join(", "))))?;
+        let word =
+            word.ok_or_else(|| ParameterError::Value(format!("is one of {}", words.join(", "))))?;
         visitor.visit_enum((*word).into_deserializer())
     }
 

@@ -44,7 +44,10 @@ pub(super) fn routes() -> ApiRouter {
             [get(version, "version", "The versions of the program and the etcd API")],
         )
         .route("/metrics", [get(metrics_page::get, "metrics", "Metrics for Prometheus")])
-        .route("/openapi.json", [get(async |_: NoQuery| Document, "openapi", "This document")])
+        .route(
+            "/openapi.json",
+            [get(async |_: NoQuery| OpenApiDocument, "openapi", "This document")],
+        )
 }
 
 /// The query of a probe. It is never refused, because a supervisor might restart a healthy node.
@@ -85,9 +88,9 @@ struct CheckPath {
 }
 
 /// The OpenAPI document as a response.
-pub(super) struct Document;
+pub(super) struct OpenApiDocument;
 
-impl IntoResponse for Document {
+impl IntoResponse for OpenApiDocument {
     fn into_response(self) -> Response {
         ([(CONTENT_TYPE, "application/json")], OPENAPI).into_response()
     }

@@ -33,31 +33,31 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 pub(crate) use self::frames::BLOCK_BYTES_MAX;
-use self::frames::Frames;
+use self::frames::FrameRewriter;
 use super::metered_stream::HTTP2_PREFACE as PREFACE;
 
 /// A connection of HTTP/2 without authorities that h2 refuses.
 pub(crate) struct AuthorityStream<S> {
     stream: S,
-    stage: Stage,
+    stage: StreamPhase,
 }
 
-enum Stage {
+enum StreamPhase {
     /// This many bytes of the preface have been read.
     Preface(usize),
     /// The frames are parsed.
-    Frames(Box<Frames>),
+    FrameRewriter(Box<FrameRewriter>),
     /// Everything passes unchanged.
     Passing,
 }
 
 impl<S> AuthorityStream<S> {
     pub(crate) const fn new(stream: S) -> Self {
-        Self { stream, stage: Stage::Preface(0) }
+        Self { stream, stage: StreamPhase::Preface(0) }
     }
 }
 
-impl Stage {
+impl StreamPhase {
     /// Counts the bytes of the preface; returns how many of those that `arrived` belong to it.
     fn begin(&mut self, read: usize, arrived: &[u8]) -> usize {
         let preface = &PREFACE[read..];
@@ -65,7 +65,7 @@ impl Stage {
         *self = if len < preface.len() {
             Self::Preface(read + len)
         } else {
-            Self::Frames(Box::new(Frames::new(&arrived[len..])))
+            Self::FrameRewriter(Box::new(FrameRewriter::new(&arrived[len..])))
         };
         len
     }
@@ -80,12 +80,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for AuthorityStream<S> {
         let Self { stream, stage } = &mut *self;
         let before = buffer.filled().len();
         loop {
-            if let Stage::Frames(frames) = stage {
-                if frames.hand_on(buffer) || buffer.remaining() == 0 {
+            if let StreamPhase::FrameRewriter(frames) = stage {
+                if frames.read_output(buffer) || buffer.remaining() == 0 {
                     return Poll::Ready(Ok(()));
                 }
                 if frames.is_finished() {
-                    *stage = Stage::Passing;
+                    *stage = StreamPhase::Passing;
                 }
             }
             // Reads into the caller's buffer, and takes the bytes out again if they have to be
@@ -93,14 +93,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for AuthorityStream<S> {
             ready!(Pin::new(&mut *stream).poll_read(context, buffer))?;
             let arrived = &buffer.filled()[before..];
             match stage {
-                Stage::Passing => return Poll::Ready(Ok(())),
-                Stage::Preface(read) => {
+                StreamPhase::Passing => return Poll::Ready(Ok(())),
+                StreamPhase::Preface(read) => {
                     let read = *read;
                     let passed = stage.begin(read, arrived);
                     buffer.set_filled(before + passed);
                     return Poll::Ready(Ok(()));
                 }
-                Stage::Frames(frames) => {
+                StreamPhase::FrameRewriter(frames) => {
                     frames.arrive(arrived);
                     buffer.set_filled(before);
                 }

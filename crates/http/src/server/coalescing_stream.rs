@@ -1,6 +1,6 @@
-//! A stream that gathers what a connection writes.
+//! A stream that coalesces the writes of a connection.
 //!
-//! h2 writes an answer with a value in two steps, and flushes between them: two system calls, and
+//! h2 writes a response with a value in two steps, and flushes between them: two system calls, and
 //! two packets that each wake the client. Here writes and flushes fill a buffer, and the task of the
 //! connection sends it when it has nothing else to do (see `connection_task`). So everything that is
 //! ready at the same time leaves together.
@@ -15,7 +15,7 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// With more than this in the buffer, a write waits until the client has received some of it.
-const WAITING_BYTES_MAX: usize = 64 * 1024;
+const PENDING_BYTES_MAX: usize = 64 * 1024;
 
 /// Larger writes are not copied into the buffer.
 const COPIED_BYTES_MAX: usize = 16 * 1024;
@@ -24,12 +24,12 @@ const COPIED_BYTES_MAX: usize = 16 * 1024;
 const KEPT_BYTES: usize = 1024;
 
 /// The stream of a connection; clones share it.
-pub(crate) struct GatheredStream<S>(Arc<Mutex<Gathered<S>>>);
+pub(crate) struct CoalescingStream<S>(Arc<Mutex<WriteBuffer<S>>>);
 
-struct Gathered<S> {
+struct WriteBuffer<S> {
     stream: S,
-    waiting: Vec<u8>,
-    /// How much of `waiting` was sent.
+    pending: Vec<u8>,
+    /// How much of `pending` was sent.
     sent: usize,
     /// Whether something was written to `stream` since it was flushed. TLS buffers the bytes that
     /// the socket did not accept.
@@ -38,57 +38,57 @@ struct Gathered<S> {
     failure: Option<io::Error>,
 }
 
-impl<S> Clone for GatheredStream<S> {
+impl<S> Clone for CoalescingStream<S> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
 }
 
-impl<S> GatheredStream<S> {
+impl<S> CoalescingStream<S> {
     pub(crate) fn new(stream: S) -> Self {
-        let (waiting, sent, is_unflushed, failure) = (Vec::new(), 0, false, None);
-        Self(Arc::new(Mutex::new(Gathered { stream, waiting, sent, is_unflushed, failure })))
+        let (pending, sent, is_unflushed, failure) = (Vec::new(), 0, false, None);
+        Self(Arc::new(Mutex::new(WriteBuffer { stream, pending, sent, is_unflushed, failure })))
     }
 
     /// Only the task of the connection locks it, so it never waits.
-    fn lock(&self) -> MutexGuard<'_, Gathered<S>> {
+    fn lock(&self) -> MutexGuard<'_, WriteBuffer<S>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<S: AsyncWrite + Unpin> GatheredStream<S> {
+impl<S: AsyncWrite + Unpin> CoalescingStream<S> {
     /// Sends as much as the client receives now. The rest is to be sent when `context` is woken.
     pub(crate) fn send(&self, context: &mut Context<'_>) {
-        let mut gathered = self.lock();
-        if let Poll::Ready(Err(failure)) = gathered.poll_send(context) {
-            gathered.waiting = Vec::new();
-            gathered.sent = 0;
-            gathered.failure = Some(failure);
+        let mut buffered = self.lock();
+        if let Poll::Ready(Err(failure)) = buffered.poll_send(context) {
+            buffered.pending = Vec::new();
+            buffered.sent = 0;
+            buffered.failure = Some(failure);
             context.waker().wake_by_ref();
         }
     }
 }
 
-impl<S> Gathered<S> {
+impl<S> WriteBuffer<S> {
     fn check(&mut self) -> io::Result<()> {
         self.failure.take().map_or(Ok(()), Err)
     }
 }
 
-impl<S: AsyncWrite + Unpin> Gathered<S> {
+impl<S: AsyncWrite + Unpin> WriteBuffer<S> {
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.sent < self.waiting.len() {
+        while self.sent < self.pending.len() {
             self.is_unflushed = true;
-            let rest = &self.waiting[self.sent..];
+            let rest = &self.pending[self.sent..];
             match ready!(Pin::new(&mut self.stream).poll_write(context, rest))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 sent => self.sent += sent,
             }
         }
         self.sent = 0;
-        self.waiting.clear();
-        if self.waiting.capacity() > KEPT_BYTES {
-            self.waiting = Vec::new();
+        self.pending.clear();
+        if self.pending.capacity() > KEPT_BYTES {
+            self.pending = Vec::new();
         }
         if self.is_unflushed {
             ready!(Pin::new(&mut self.stream).poll_flush(context))?;
@@ -105,31 +105,31 @@ impl<S: AsyncWrite + Unpin> Gathered<S> {
         self.check()?;
         let len = parts.iter().map(|part| part.len()).sum();
         let is_copied = len <= COPIED_BYTES_MAX;
-        if !is_copied || self.waiting.len() > WAITING_BYTES_MAX {
+        if !is_copied || self.pending.len() > PENDING_BYTES_MAX {
             ready!(self.poll_send(context))?;
         }
         if !is_copied {
             self.is_unflushed = true;
             return Pin::new(&mut self.stream).poll_write_vectored(context, parts);
         }
-        parts.iter().for_each(|part| self.waiting.extend_from_slice(part));
+        parts.iter().for_each(|part| self.pending.extend_from_slice(part));
         Poll::Ready(Ok(len))
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for GatheredStream<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for CoalescingStream<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let mut gathered = self.lock();
-        gathered.check()?;
-        Pin::new(&mut gathered.stream).poll_read(context, buffer)
+        let mut buffered = self.lock();
+        buffered.check()?;
+        Pin::new(&mut buffered.stream).poll_read(context, buffer)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for GatheredStream<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingStream<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -144,10 +144,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for GatheredStream<S> {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut gathered = self.lock();
-        gathered.check()?;
-        ready!(gathered.poll_send(context))?;
-        Pin::new(&mut gathered.stream).poll_shutdown(context)
+        let mut buffered = self.lock();
+        buffered.check()?;
+        ready!(buffered.poll_send(context))?;
+        Pin::new(&mut buffered.stream).poll_shutdown(context)
     }
 
     fn poll_write_vectored(
@@ -213,15 +213,15 @@ mod tests {
         }
     }
 
-    fn stream(room: usize) -> GatheredStream<Client> {
-        GatheredStream::new(Client { room, ..Client::default() })
+    fn stream(room: usize) -> CoalescingStream<Client> {
+        CoalescingStream::new(Client { room, ..Client::default() })
     }
 
-    fn send(stream: &GatheredStream<Client>) {
+    fn send(stream: &CoalescingStream<Client>) {
         stream.send(&mut Context::from_waker(Waker::noop()));
     }
 
-    fn received(stream: &GatheredStream<Client>) -> Vec<Vec<u8>> {
+    fn received(stream: &CoalescingStream<Client>) -> Vec<Vec<u8>> {
         std::mem::take(&mut stream.lock().stream.received)
     }
 
@@ -257,7 +257,7 @@ mod tests {
         let mut context = Context::from_waker(Waker::noop());
         while Pin::new(&mut stream).poll_write(&mut context, &part).is_ready() {
             written += part.len();
-            assert!(written <= WAITING_BYTES_MAX + part.len());
+            assert!(written <= PENDING_BYTES_MAX + part.len());
         }
         send(&stream);
         stream.lock().stream.room = usize::MAX;

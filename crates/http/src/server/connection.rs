@@ -8,9 +8,9 @@
 //! - a persistent connection has had no request for a long time;
 //! - the client does not receive what is sent, like a watcher that hangs.
 //!
-//! A connection is in use from the start of a request to the end of its answer, so an idle watch
+//! A connection is in use from the start of a request to the end of its response, so an idle watch
 //! counts as in use. An HTTP/2 connection is always in use, because gRPC clients connect long
-//! before they call. Dead peers are detected by HTTP/2 pings and TCP keep-alive. `Front::read_body`
+//! before they call. Dead peers are detected by HTTP/2 pings and TCP keep-alive. `BodyReader`
 //! has the timeout for the body of a request.
 
 use std::{
@@ -37,26 +37,26 @@ use crate::problem::Problem;
 const CONNECTIONS_MAX: usize = 20_000;
 
 /// The seconds after which a client that receives nothing is disconnected.
-const STUCK_SECONDS_MAX: u64 = 60;
+const BLOCKED_SECONDS_MAX: u64 = 60;
 
 /// The seconds between log messages about refused connections.
-const TELL_SECONDS: u64 = 60;
+const LOG_INTERVAL_SECONDS: u64 = 60;
 
 /// The interval of the clock.
 const TICK: Duration = Duration::from_secs(1);
 
 /// The timeouts of unused connections.
 #[derive(Debug, Clone, Copy)]
-struct Patience {
+struct IdleTimeouts {
     /// The seconds for the head of a request, from the start of the connection or of the head.
     head_seconds: u64,
     /// The seconds between two requests.
     idle_seconds: u64,
 }
 
-impl Patience {
+impl IdleTimeouts {
     /// While connections are available.
-    const USUAL: Self = Self { head_seconds: 30, idle_seconds: 900 };
+    const DEFAULT: Self = Self { head_seconds: 30, idle_seconds: 900 };
 
     /// While other clients are refused.
     const WHEN_FULL: Self = Self { head_seconds: 2, idle_seconds: 60 };
@@ -66,6 +66,7 @@ impl Patience {
 #[derive(Debug)]
 pub struct Connections {
     max: usize,
+    /// Never more than `max`.
     open: Mutex<BTreeMap<u64, Arc<ConnectionState>>>,
     clock: Arc<AtomicU64>,
     next_id: AtomicU64,
@@ -77,8 +78,8 @@ pub struct Connections {
 #[derive(Debug)]
 pub(crate) struct ConnectionState {
     clock: Arc<AtomicU64>,
-    /// Requests of HTTP/1.1 whose answers are not complete.
-    answering: AtomicU32,
+    /// Requests of HTTP/1.1 whose responses are not complete.
+    in_flight: AtomicU32,
     /// The client speaks HTTP/2.
     multiplexed: AtomicBool,
     /// The time of the last read or write.
@@ -86,7 +87,7 @@ pub(crate) struct ConnectionState {
     /// The time since which the head of a request is incomplete; 0 if none is.
     head_since: AtomicU64,
     /// The time since which the client receives nothing; 0 if it does.
-    stuck_since: AtomicU64,
+    blocked_since: AtomicU64,
     ended: Notify,
 }
 
@@ -123,9 +124,9 @@ impl Connections {
     }
 
     /// The error for a refused client.
-    pub(crate) fn no_place(&self) -> Problem {
+    pub(crate) fn limit_problem(&self) -> Problem {
         let max = self.max;
-        let way_out = if max < CONNECTIONS_MAX {
+        let advice = if max < CONNECTIONS_MAX {
             "ask another node, or raise the number of files that this process may have open \
              (ulimit -n, LimitNOFILE)"
         } else {
@@ -133,7 +134,7 @@ impl Connections {
         };
         let detail = format!(
             "this node has {max} connections to clients and takes no more; nothing was done, \
-             {way_out}"
+             {advice}"
         );
         let title = "Too many connections";
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", title, detail)
@@ -152,17 +153,17 @@ impl Connections {
     }
 
     /// Closes unused connections; never returns.
-    pub(crate) async fn look_after(&self) {
-        let (mut told, mut tell_at) = (0, 0);
+    pub(crate) async fn close_idle(&self) {
+        let (mut logged, mut log_at) = (0, 0);
         loop {
             mainstay_world::sleep(TICK).await;
             let now = self.tick();
             let refused = self.counts().refused;
             // At most one message per interval, because many clients are refused at once.
-            if refused > told && now >= tell_at {
-                let (more, max) = (refused - told, self.max);
+            if refused > logged && now >= log_at {
+                let (more, max) = (refused - logged, self.max);
                 warn!(refused = more, max, "clients were refused: there are too many connections");
-                (told, tell_at) = (refused, now + TELL_SECONDS);
+                (logged, log_at) = (refused, now + LOG_INTERVAL_SECONDS);
             }
         }
     }
@@ -170,8 +171,9 @@ impl Connections {
     fn tick(&self) -> u64 {
         let now = self.clock.fetch_add(1, Ordering::Relaxed) + 1;
         let open = self.lock();
-        let patience = if open.len() >= self.max { Patience::WHEN_FULL } else { Patience::USUAL };
-        for state in open.values().filter(|state| state.is_overdue(now, patience)) {
+        let timeouts =
+            if open.len() >= self.max { IdleTimeouts::WHEN_FULL } else { IdleTimeouts::DEFAULT };
+        for state in open.values().filter(|state| state.is_timed_out(now, timeouts)) {
             state.ended.notify_one();
         }
         now
@@ -193,7 +195,7 @@ pub(crate) struct OpenConnection {
 impl Drop for OpenConnection {
     fn drop(&mut self) {
         let mut open = self.connections.lock();
-        open.remove(&self.id);
+        assert!(open.remove(&self.id).is_some(), "an open connection is registered");
         if open.is_empty() {
             self.connections.all_closed.notify_waiters();
         }
@@ -205,20 +207,20 @@ impl ConnectionState {
         let now = clock.load(Ordering::Relaxed);
         Self {
             clock,
-            answering: AtomicU32::new(0),
+            in_flight: AtomicU32::new(0),
             multiplexed: AtomicBool::new(false),
             active: AtomicU64::new(now),
             head_since: AtomicU64::new(now.max(1)),
-            stuck_since: AtomicU64::new(0),
+            blocked_since: AtomicU64::new(0),
             ended: Notify::new(),
         }
     }
 
     /// Records a request, until the returned value is dropped.
-    pub(crate) fn answer(self: Arc<Self>) -> Answering {
+    pub(crate) fn begin_request(self: Arc<Self>) -> RequestGuard {
         self.head_since.store(0, Ordering::Relaxed);
-        self.answering.fetch_add(1, Ordering::Relaxed);
-        Answering(self)
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
+        RequestGuard(self)
     }
 
     /// Records that the client speaks HTTP/2.
@@ -244,7 +246,7 @@ impl ConnectionState {
     pub(crate) fn read(&self) {
         let now = self.now();
         self.active.store(now, Ordering::Relaxed);
-        if self.answering.load(Ordering::Relaxed) == 0 {
+        if self.in_flight.load(Ordering::Relaxed) == 0 {
             // At least 1, because 0 means that no head is expected; one second does not matter.
             let began = now.max(1);
             let _kept =
@@ -255,54 +257,55 @@ impl ConnectionState {
     /// Records a write.
     pub(crate) fn wrote(&self) {
         self.active.store(self.now(), Ordering::Relaxed);
-        self.stuck_since.store(0, Ordering::Relaxed);
+        self.blocked_since.store(0, Ordering::Relaxed);
     }
 
     /// Records that a write is blocked by the client.
-    pub(crate) fn stuck(&self) {
+    pub(crate) fn write_blocked(&self) {
         let since = self.now().max(1);
         let _kept =
-            self.stuck_since.compare_exchange(0, since, Ordering::Relaxed, Ordering::Relaxed);
+            self.blocked_since.compare_exchange(0, since, Ordering::Relaxed, Ordering::Relaxed);
     }
 
-    fn is_overdue(&self, now: u64, patience: Patience) -> bool {
+    fn is_timed_out(&self, now: u64, timeouts: IdleTimeouts) -> bool {
         let older = |since: &AtomicU64, max: u64| {
             let since = since.load(Ordering::Relaxed);
             since != 0 && now.saturating_sub(since) > max
         };
-        if older(&self.stuck_since, STUCK_SECONDS_MAX) {
+        if older(&self.blocked_since, BLOCKED_SECONDS_MAX) {
             return true;
         }
         let is_used =
-            self.multiplexed.load(Ordering::Relaxed) || self.answering.load(Ordering::Relaxed) > 0;
+            self.multiplexed.load(Ordering::Relaxed) || self.in_flight.load(Ordering::Relaxed) > 0;
         let idle = self.idle_for().as_secs();
-        !is_used && (older(&self.head_since, patience.head_seconds) || idle > patience.idle_seconds)
+        !is_used && (older(&self.head_since, timeouts.head_seconds) || idle > timeouts.idle_seconds)
     }
 }
 
-/// A request that is being answered.
+/// A request that is being served.
 #[derive(Debug)]
-pub(crate) struct Answering(Arc<ConnectionState>);
+pub(crate) struct RequestGuard(Arc<ConnectionState>);
 
-impl Drop for Answering {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
-        self.0.answering.fetch_sub(1, Ordering::Relaxed);
+        let before = self.0.in_flight.fetch_sub(1, Ordering::Relaxed);
+        assert!(before > 0, "every guard has counted its request");
     }
 }
 
-/// The body of an answer, which keeps its request recorded until it is sent or dropped.
-pub(crate) struct AnsweringBody<B> {
+/// The body of a response, which keeps its request recorded until it is sent or dropped.
+pub(crate) struct GuardedBody<B> {
     body: B,
-    _answering: Answering,
+    _guard: RequestGuard,
 }
 
-impl<B> AnsweringBody<B> {
-    pub(crate) const fn new(body: B, answering: Answering) -> Self {
-        Self { body, _answering: answering }
+impl<B> GuardedBody<B> {
+    pub(crate) const fn new(body: B, guard: RequestGuard) -> Self {
+        Self { body, _guard: guard }
     }
 }
 
-impl<B: Body + Unpin> Body for AnsweringBody<B> {
+impl<B: Body + Unpin> Body for GuardedBody<B> {
     type Data = B::Data;
     type Error = B::Error;
 
@@ -347,12 +350,12 @@ mod tests {
     /// Runs a request.
     fn ask(state: &Arc<ConnectionState>) {
         state.read();
-        drop(Arc::clone(state).answer());
+        drop(Arc::clone(state).begin_request());
         state.wrote();
     }
 
-    const HEAD: u64 = Patience::USUAL.head_seconds;
-    const IDLE: u64 = Patience::USUAL.idle_seconds;
+    const HEAD: u64 = IdleTimeouts::DEFAULT.head_seconds;
+    const IDLE: u64 = IdleTimeouts::DEFAULT.idle_seconds;
 
     #[test]
     fn a_connection_without_a_complete_request_is_closed_after_30_seconds() {
@@ -366,12 +369,12 @@ mod tests {
     }
 
     #[test]
-    fn a_request_stays_in_use_until_its_answer_is_sent() {
+    fn a_request_stays_in_use_until_its_response_is_sent() {
         assert!(!ended_after(IDLE * 2, |state| {
             state.read();
-            let answering = Arc::clone(state).answer();
+            let guard = Arc::clone(state).begin_request();
             // Like a watch without changes.
-            std::mem::forget(AnsweringBody::new(http_body_util::Empty::<&[u8]>::new(), answering));
+            std::mem::forget(GuardedBody::new(http_body_util::Empty::<&[u8]>::new(), guard));
         }));
     }
 
@@ -392,13 +395,13 @@ mod tests {
     #[test]
     fn a_client_that_does_not_read_is_disconnected_with_any_protocol() {
         for speak in [ask, |state: &Arc<ConnectionState>| state.multiplex()] {
-            assert!(ended_after(STUCK_SECONDS_MAX + 1, |state| {
+            assert!(ended_after(BLOCKED_SECONDS_MAX + 1, |state| {
                 speak(state);
-                state.stuck();
+                state.write_blocked();
             }));
-            assert!(!ended_after(STUCK_SECONDS_MAX + 1, |state| {
+            assert!(!ended_after(BLOCKED_SECONDS_MAX + 1, |state| {
                 speak(state);
-                state.stuck();
+                state.write_blocked();
                 state.wrote();
             }));
         }
@@ -406,7 +409,7 @@ mod tests {
 
     #[test]
     fn at_the_limit_silent_and_idle_connections_are_closed_early() {
-        let Patience { head_seconds, idle_seconds } = Patience::WHEN_FULL;
+        let IdleTimeouts { head_seconds, idle_seconds } = IdleTimeouts::WHEN_FULL;
         assert!(!ended_among(1, head_seconds, |_silent| {}));
         assert!(ended_among(1, head_seconds + 1, |_silent| {}));
         assert!(!ended_among(1, idle_seconds, ask));
@@ -427,8 +430,8 @@ mod tests {
 
     #[test]
     fn a_refused_client_learns_the_limit_and_how_to_raise_it() {
-        let told = |max| Connections::new(max).no_place().detail().to_owned();
-        assert!(told(150).contains("150 connections") && told(150).contains("ulimit -n"));
-        assert!(!told(CONNECTIONS_MAX).contains("ulimit"), "more files would not help");
+        let detail = |max| Connections::new(max).limit_problem().detail().to_owned();
+        assert!(detail(150).contains("150 connections") && detail(150).contains("ulimit -n"));
+        assert!(!detail(CONNECTIONS_MAX).contains("ulimit"), "more files would not help");
     }
 }

@@ -8,30 +8,30 @@ use hyper_util::rt::TokioIo;
 use mainstay_world::WhenWoken;
 
 use super::{
-    connection::AnsweringBody,
-    responder::{HEAD_BYTES_MAX, ServedClient},
+    connection::GuardedBody,
+    responder::{ClientConnection, HEAD_BYTES_MAX},
 };
 use crate::{
     request_body::RequestBody,
-    server::{coalescing_stream::GatheredStream, metered_stream::WatchedStream},
+    server::{coalescing_stream::CoalescingStream, metered_stream::MeteredStream},
 };
 
-/// Answers the requests of `client` until the connection ends. After `closing`, it is closed as
+/// Serves the requests of `client` until the connection ends. After `closing`, it is closed as
 /// soon as it is idle.
 pub(super) async fn serve(
-    stream: WatchedStream,
-    client: &ServedClient,
+    stream: MeteredStream,
+    client: &ClientConnection,
     closing: impl Future<Output = ()> + Send,
 ) -> hyper::Result<()> {
     let service = service_fn(|request| {
-        let answering = Arc::clone(&client.open.state).answer();
-        client.answer(RequestBody::of_http1(request)).map(|response| {
-            Ok::<_, Infallible>(response.map(|body| AnsweringBody::new(body, answering)))
-        })
+        let guard = Arc::clone(&client.open.state).begin_request();
+        client
+            .respond(RequestBody::of_http1(request))
+            .map(|response| Ok::<_, Infallible>(response.map(|body| GuardedBody::new(body, guard))))
     });
-    let stream = GatheredStream::new(stream);
+    let stream = CoalescingStream::new(stream);
     // `response_headers` writes the date, since hyper would read the clock of the OS instead of the node's.
-    // `pipeline_flush` must stay off. It delays answers while input is pending, so the errors for
+    // `pipeline_flush` must stay off. It delays responses while input is pending, so the errors for
     // malformed input and for too large heads would never be sent.
     let connection = Builder::new()
         .auto_date_header(false)
@@ -41,7 +41,7 @@ pub(super) async fn serve(
     let mut closing = WhenWoken::new(closing).fuse();
     poll_fn(|context| {
         let mut served = connection.as_mut().poll(context);
-        // After the poll, so that a request that has already arrived is answered.
+        // After the poll, so that a request that has already arrived is served.
         if served.is_pending() && closing.poll_unpin(context).is_ready() {
             connection.as_mut().graceful_shutdown();
             served = connection.as_mut().poll(context);

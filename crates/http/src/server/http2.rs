@@ -20,16 +20,16 @@ use mainstay_world::{self as world, Instant, WhenWoken};
 
 use self::{
     connection_task::{ConnectionTask, RunningRequests},
-    paced_stream::{PacedStream, ReadTurn, TURN_BYTES},
+    paced_stream::{PacedStream, READ_BUDGET_BYTES, ReadBudget},
 };
 use super::{
     authority::{self, AuthorityStream},
     connection::OpenConnection,
-    responder::{HEAD_BYTES_MAX, ServedClient},
+    responder::{ClientConnection, HEAD_BYTES_MAX},
 };
 use crate::{
     request_body::RequestBody,
-    server::{coalescing_stream::GatheredStream, metered_stream::WatchedStream},
+    server::{coalescing_stream::CoalescingStream, metered_stream::MeteredStream},
 };
 
 /// The most concurrent requests on one connection.
@@ -38,10 +38,10 @@ const STREAMS_MAX: u32 = 1_000;
 /// The flow-control window for requests, of the connection and of each stream.
 const WINDOW_BYTES: u32 = 1024 * 1024;
 
-/// The most requests that are cancelled before they are accepted. Each turn accepts all that were
+/// The most requests that are cancelled before they are accepted. Each poll accepts all that were
 /// read, and a request with its cancellation has two frames: at least 22 bytes. h2 may still hold
-/// unparsed bytes of the turn before.
-const CANCELLED_UNACCEPTED_MAX: usize = 2 * TURN_BYTES / 22;
+/// unparsed bytes of the poll before.
+const CANCELLED_UNACCEPTED_MAX: usize = 2 * READ_BUDGET_BYTES / 22;
 
 /// The limit on h2's memory for unread DATA frames, of which it counts each as 256 bytes. It
 /// suffices for a whole window of the smallest requests of a stream, which have 7 bytes.
@@ -58,10 +58,10 @@ const DECODED_HEAD_BYTES_MAX: u32 = 1024 * 1024;
 
 const _: () = assert!(authority::BLOCK_BYTES_MAX >= HEAD_BYTES_MAX as usize);
 
-/// With this much of an answer unsent, its body is not read further.
+/// With this much of a response unsent, its body is not read further.
 const UNSENT_BYTES_MAX: usize = 400 * 1024;
 
-/// The idle time after which a client is pinged, and the time in which it has to answer.
+/// The idle time after which a client is pinged, and the time in which it has to respond.
 const PING_AFTER: Duration = Duration::from_secs(300);
 const PING_MAX: Duration = Duration::from_secs(20);
 
@@ -73,18 +73,20 @@ const DRAIN_AGE_MIN: Duration = Duration::from_secs(1);
 /// resume their watches on another one.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
-type Connection<'a> =
-    h2::server::Connection<PacedStream<'a, GatheredStream<AuthorityStream<WatchedStream>>>, Bytes>;
+type Connection<'a> = h2::server::Connection<
+    PacedStream<'a, CoalescingStream<AuthorityStream<MeteredStream>>>,
+    Bytes,
+>;
 
-/// Answers the requests of `client` until the connection ends or the client has vanished. After
-/// `leaving`, or when it belongs at another site, the client is told to send no new ones.
+/// Serves the requests of `client` until the connection ends or the client has vanished. After
+/// `shutdown`, or when it belongs at another site, the client is told to send no new ones.
 pub(super) async fn serve(
-    stream: WatchedStream,
-    client: &ServedClient,
-    leaving: impl Future<Output = ()> + Send,
+    stream: MeteredStream,
+    client: &ClientConnection,
+    shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), h2::Error> {
-    let stream = GatheredStream::new(AuthorityStream::new(stream));
-    let turn = ReadTurn::default();
+    let stream = CoalescingStream::new(AuthorityStream::new(stream));
+    let budget = ReadBudget::default();
     // This never waits: the preface has arrived, and the settings go into the stream's buffer.
     let mut connection: Connection<'_> = Builder::new()
         .max_concurrent_streams(STREAMS_MAX)
@@ -97,14 +99,14 @@ pub(super) async fn serve(
         .initial_connection_window_size(WINDOW_BYTES)
         .initial_window_size(WINDOW_BYTES)
         .max_send_buffer_size(UNSENT_BYTES_MAX)
-        .handshake(PacedStream::new(stream.clone(), &turn))
+        .handshake(PacedStream::new(stream.clone(), &budget))
         .await?;
     let pings = connection.ping_pong().expect("they are taken only here");
-    let mut vanished = WhenWoken::new(vanished(pings, &client.open));
-    let mut leaving = WhenWoken::new(leaving).fuse();
-    let (opened, belongs_elsewhere) = (Instant::now(), client.belongs_elsewhere());
+    let mut ping_timeout = WhenWoken::new(ping_timeout(pings, &client.open));
+    let mut shutdown = WhenWoken::new(shutdown).fuse();
+    let (opened, drain_requested) = (Instant::now(), client.drain_requested());
     let draining = WhenWoken::new(async move {
-        belongs_elsewhere.await;
+        drain_requested.await;
         world::sleep_until(opened + DRAIN_AGE_MIN).await;
     });
     let mut draining = draining.fuse();
@@ -112,15 +114,15 @@ pub(super) async fn serve(
     let mut task = ConnectionTask::new(stream);
     loop {
         let serving = task.run(|requests, context| {
-            turn.begin();
+            budget.reset();
             accept(&mut connection, client, requests, context)
         });
         tokio::select! {
             biased;
             served = serving => return served,
-            () = &mut vanished => return Ok(()),
+            () = &mut ping_timeout => return Ok(()),
             () = &mut drained => return Ok(()),
-            () = &mut leaving => {}
+            () = &mut shutdown => {}
             () = &mut draining => drained = Box::pin(world::sleep(DRAIN_MAX)).fuse(),
         }
         connection.graceful_shutdown();
@@ -130,7 +132,7 @@ pub(super) async fn serve(
 /// Reads and writes frames, and starts the requests that have arrived.
 fn accept<'a>(
     connection: &mut Connection<'_>,
-    client: &'a ServedClient,
+    client: &'a ClientConnection,
     requests: &mut RunningRequests<'a>,
     context: &mut Context<'_>,
 ) -> Poll<Result<(), h2::Error>> {
@@ -145,9 +147,9 @@ fn accept<'a>(
             let _unless_reset = stream.send_response(response, true);
             continue;
         }
-        let answering = client.answer(RequestBody::of_http2(request));
+        let responding = client.respond(RequestBody::of_http2(request));
         // An error here concerns one stream, and its client has caused it or is told by h2.
-        requests.start(Box::pin(response::send(answering, stream).map(drop)));
+        requests.start(Box::pin(response::send(responding, stream).map(drop)));
     }
     Poll::Ready(Ok(()))
 }
@@ -165,8 +167,8 @@ fn head_bytes(request: &Request<RecvStream>) -> usize {
     target.map(str::len).into_iter().chain(fields).map(|len| len + FIELD_BYTES).sum()
 }
 
-/// Returns when an idle client does not answer a ping.
-async fn vanished(mut pings: PingPong, open: &OpenConnection) {
+/// Returns when an idle client does not respond to a ping.
+async fn ping_timeout(mut pings: PingPong, open: &OpenConnection) {
     loop {
         world::sleep(PING_AFTER.saturating_sub(open.state.idle_for())).await;
         if open.state.idle_for() >= PING_AFTER

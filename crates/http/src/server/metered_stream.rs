@@ -26,7 +26,7 @@ pub(crate) enum Protocol {
 }
 
 /// The stream of a client.
-pub(crate) struct WatchedStream {
+pub(crate) struct MeteredStream {
     stream: Stream,
     state: Arc<ConnectionState>,
     traffic: Arc<ClientTraffic>,
@@ -34,7 +34,7 @@ pub(crate) struct WatchedStream {
     first: Bytes,
 }
 
-impl WatchedStream {
+impl MeteredStream {
     pub(crate) const fn new(
         stream: Stream,
         state: Arc<ConnectionState>,
@@ -72,13 +72,13 @@ impl WatchedStream {
                 self.state.wrote();
                 self.traffic.count_sent(*result.as_ref().unwrap_or(&0));
             }
-            Poll::Pending => self.state.stuck(),
+            Poll::Pending => self.state.write_blocked(),
         }
         written
     }
 }
 
-impl AsyncRead for WatchedStream {
+impl AsyncRead for MeteredStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -101,7 +101,7 @@ impl AsyncRead for WatchedStream {
     }
 }
 
-impl AsyncWrite for WatchedStream {
+impl AsyncWrite for MeteredStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -142,7 +142,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_protocol_is_detected_however_the_bytes_arrive_and_none_of_them_is_lost() {
-        for (sent, wanted) in [
+        for (sent, expected) in [
             (HTTP2_PREFACE.to_vec(), Protocol::Http2),
             ([HTTP2_PREFACE, b"frames"].concat(), Protocol::Http2),
             (HTTP2_PREFACE[..23].to_vec(), Protocol::Http1),
@@ -153,13 +153,13 @@ mod tests {
                 let open = Arc::new(Connections::new(1)).open().expect("there is room");
                 let (mut client, server) = tokio::io::duplex(bytes_at_once);
                 let mut stream =
-                    WatchedStream::new(Box::new(server), Arc::clone(&open.state), Arc::default());
+                    MeteredStream::new(Box::new(server), Arc::clone(&open.state), Arc::default());
                 let sending = async {
                     client.write_all(&sent).await.expect("is sent");
                     drop(client);
                 };
                 let reading = async {
-                    assert_eq!(stream.detect_protocol().await.expect("is read"), wanted);
+                    assert_eq!(stream.detect_protocol().await.expect("is read"), expected);
                     let mut read = Vec::new();
                     stream.read_to_end(&mut read).await.expect("is read");
                     assert_eq!(read, sent);

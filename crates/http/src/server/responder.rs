@@ -1,4 +1,4 @@
-//! Answers the requests of a connection, whichever version of HTTP it speaks.
+//! Serves the requests of a connection, whichever version of HTTP it speaks.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -14,8 +14,8 @@ use tokio::sync::Notify;
 
 use super::connection::OpenConnection;
 use crate::{
-    dispatch::Dispatcher, request_body::RequestBody, response_body::Body, server::reject::Refusal,
-    site_drain::Drains,
+    dispatch::Dispatcher, request_body::RequestBody, response_body::Body,
+    server::reject::Rejection, site_drain::DrainRule,
 };
 
 /// The largest head of a request.
@@ -23,15 +23,15 @@ pub(super) const HEAD_BYTES_MAX: u32 = 64 * 1024;
 
 const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 
-/// The source of the answers on a connection. Both variants share one type, because the generic
+/// The source of the responses on a connection. Both variants share one type, because the generic
 /// code of hyper and h2 is compiled for each type.
 pub(super) enum Responder {
     Dispatcher(Arc<Dispatcher>),
-    Refusal(Refusal),
+    Rejection(Rejection),
 }
 
-/// The client of a connection, and who answers it.
-pub(super) struct ServedClient {
+/// The client of a connection, and who serves it.
+pub(super) struct ClientConnection {
     pub(super) responder: Responder,
     pub(super) address: SocketAddr,
     pub(super) certified: Option<CertifiedClient>,
@@ -40,9 +40,9 @@ pub(super) struct ServedClient {
     pub(super) refused: Notify,
 }
 
-impl ServedClient {
-    /// Answers one request. Not `async`, for the reason given at [`Dispatcher::respond`].
-    pub(super) fn answer(
+impl ClientConnection {
+    /// Serves one request. Not `async`, for the reason given at [`Dispatcher::respond`].
+    pub(super) fn respond(
         &self,
         mut request: Request<RequestBody>,
     ) -> impl Future<Output = Response<Body>> {
@@ -51,20 +51,20 @@ impl ServedClient {
             Responder::Dispatcher(dispatcher) => {
                 dispatcher.state.port.site_drain.of_request(request.uri().path())
             }
-            Responder::Refusal(_) => Drains::Never,
+            Responder::Rejection(_) => DrainRule::Never,
         };
         if let Some(name) = self.certified.as_ref().and_then(CertifiedClient::name) {
             request.extensions_mut().insert(CertificateUser(Arc::clone(name)));
         }
         // Boxed: refusals are rare, and it keeps the futures of other requests small.
         let refused = |response| (Box::pin(ready(response)) as BoxFuture<'_, _>).left_future();
-        let answering = match &self.responder {
-            Responder::Refusal(refusal) => refused(refusal.respond(&request)),
+        let responding = match &self.responder {
+            Responder::Rejection(rejection) => refused(rejection.respond(&request)),
             Responder::Dispatcher(dispatcher) => {
                 dispatcher.respond(self.address, request).right_future()
             }
         };
-        answering.map(move |mut response| {
+        responding.map(move |mut response| {
             // Keeps browsers from sniffing a stored value and rendering it as a page.
             if !is_grpc {
                 response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
@@ -81,11 +81,11 @@ impl ServedClient {
     }
 
     /// Returns when the client should connect anew, to reach the primary site.
-    pub(super) fn belongs_elsewhere(&self) -> impl Future<Output = ()> {
+    pub(super) fn drain_requested(&self) -> impl Future<Output = ()> {
         // Subscribes now, so that no change of role is missed before the first poll.
         let drain_all = match &self.responder {
             Responder::Dispatcher(dispatcher) => Some(dispatcher.state.port.site_drain.subscribe()),
-            Responder::Refusal(_) => None,
+            Responder::Rejection(_) => None,
         };
         async move {
             let Some(mut drain_all) = drain_all else { return std::future::pending().await };

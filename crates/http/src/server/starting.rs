@@ -1,7 +1,7 @@
-//! Answers clients while the node starts and reads its log.
+//! Serves clients while the node starts and reads its log.
 //!
 //! Liveness probes succeed, and all other requests are refused with an error that makes clients use
-//! another node or retry. Otherwise connections would be accepted by the OS and not answered until
+//! another node or retry. Otherwise connections would be accepted by the OS and not served until
 //! the node has started, which looks like a hanging node. gRPC clients get no handshake, so they
 //! send their calls to other nodes.
 
@@ -11,25 +11,25 @@ use mainstay_world::Listener;
 
 use crate::{
     problem::Problem,
-    server::{ACCEPT_PAUSE, reject::BriefAnswers},
+    server::{ACCEPT_PAUSE, reject::Rejector},
 };
 
 /// The most concurrent connections; others wait to be accepted. It leaves file descriptors for
 /// opening the log.
 const CONNECTIONS_MAX: usize = 64;
 
-/// The longest time for a request and its answer.
+/// The longest time for a request and its response.
 const CONNECTION_MAX: Duration = Duration::from_secs(5);
 
-/// Answers clients until it is dropped; connections that were accepted before still get an answer.
+/// Serves clients until it is dropped; connections that were accepted before still get a response.
 pub async fn answer_meanwhile(listener: &mut dyn Listener) -> Infallible {
     let detail = "this node is starting and reads its log; nothing was done, ask another node or \
                   again in a moment";
-    let why = Problem::unavailable("not_ready", detail);
-    let answers = BriefAnswers::new(why, CONNECTIONS_MAX, CONNECTION_MAX);
+    let problem = Problem::unavailable("not_ready", detail);
+    let rejector = Rejector::new(problem, CONNECTIONS_MAX, CONNECTION_MAX);
     loop {
         match listener.accept().await {
-            Ok((stream, client)) => answers.take(stream, client).await,
+            Ok((stream, client)) => rejector.reject(stream, client).await,
             Err(_of_one_connection) => mainstay_world::sleep(ACCEPT_PAUSE).await,
         }
     }
@@ -43,14 +43,14 @@ mod tests {
     use super::*;
     use crate::server::metered_stream::HTTP2_PREFACE;
 
-    /// The answer of a starting node to one request.
-    async fn asked(net: &RealNet, address: &str, path: &str) -> String {
+    /// The response of a starting node to one request.
+    async fn response_to(net: &RealNet, address: &str, path: &str) -> String {
         let mut stream = net.connect(address).await.expect("connects");
         let request = format!("GET {path} HTTP/1.1\r\nhost: node\r\n\r\n");
         stream.write_all(request.as_bytes()).await.expect("sends");
-        let mut said = String::new();
-        stream.read_to_string(&mut said).await.expect("answers and closes");
-        said
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.expect("answers and closes");
+        response
     }
 
     #[tokio::test]
@@ -60,35 +60,38 @@ mod tests {
                 let net = RealNet;
                 let mut listener = net.bind("127.0.0.1:0").await.expect("binds");
                 let address = listener.local_addr().expect("is bound").to_string();
-                let asking = async {
-                    let live = asked(&net, &address, "/livez").await;
+                let requests = async {
+                    let live = response_to(&net, &address, "/livez").await;
                     assert!(live.starts_with("HTTP/1.1 200") && live.ends_with("ok\n"), "{live}");
                     for path in ["/readyz", "/health", "/v1/kv/a"] {
-                        let said = asked(&net, &address, path).await;
-                        assert!(said.starts_with("HTTP/1.1 503"), "{path}: {said}");
-                        assert!(said.contains("\"code\":\"not_ready\""), "{path}: {said}");
-                        assert!(said.contains("\"took_effect\":\"no\""), "{path}: {said}");
-                        assert!(said.to_lowercase().contains("retry-after: 1"), "{path}: {said}");
+                        let response = response_to(&net, &address, path).await;
+                        assert!(response.starts_with("HTTP/1.1 503"), "{path}: {response}");
+                        assert!(response.contains("\"code\":\"not_ready\""), "{path}: {response}");
+                        assert!(response.contains("\"took_effect\":\"no\""), "{path}: {response}");
+                        assert!(
+                            response.to_lowercase().contains("retry-after: 1"),
+                            "{path}: {response}"
+                        );
                     }
                     // etcd's clients use another node after this error.
-                    let said = asked(&net, &address, "/v3/kv/range").await;
-                    assert!(said.starts_with("HTTP/1.1 503"), "{said}");
-                    assert!(said.contains("\"code\":14"), "{said}");
+                    let response = response_to(&net, &address, "/v3/kv/range").await;
+                    assert!(response.starts_with("HTTP/1.1 503"), "{response}");
+                    assert!(response.contains("\"code\":14"), "{response}");
                     // Its request arrives when the node has started.
                     let mut late = net.connect(&address).await.expect("connects");
-                    let live = asked(&net, &address, "/livez").await;
+                    let live = response_to(&net, &address, "/livez").await;
                     assert!(live.starts_with("HTTP/1.1 200"), "accepted in order: {live}");
                     late.write_all(b"PUT /v1/kv/a HTTP/1.1\r\n").await.expect("sends");
                     late
                 };
                 let mut late = tokio::select! {
-                    late = asking => late,
+                    late = requests => late,
                     never = answer_meanwhile(listener.as_mut()) => match never {},
                 };
                 late.write_all(b"host: node\r\n\r\n").await.expect("sends the rest");
-                let mut said = String::new();
-                late.read_to_string(&mut said).await.expect("is answered");
-                assert!(said.contains("\"took_effect\":\"no\""), "{said}");
+                let mut response = String::new();
+                late.read_to_string(&mut response).await.expect("is answered");
+                assert!(response.contains("\"took_effect\":\"no\""), "{response}");
             }))
             .await;
     }
@@ -113,9 +116,9 @@ mod tests {
         let (mut client, connection) = h2::client::handshake(stream).await.expect("begins");
         let request =
             http::Request::get(format!("http://node{path}")).body(()).expect("is a request");
-        let (answer, _body) = client.send_request(request, true).expect("is sent");
+        let (response, _body) = client.send_request(request, true).expect("is sent");
         mainstay_world::spawn(connection);
-        answer.await.expect("is answered").status().as_u16()
+        response.await.expect("is answered").status().as_u16()
     }
 
     #[tokio::test]
@@ -124,7 +127,7 @@ mod tests {
             .run(Box::pin(async {
                 let mut listener = RealNet.bind("127.0.0.1:0").await.expect("binds");
                 let address = listener.local_addr().expect("is bound").to_string();
-                let asking = async {
+                let requests = async {
                     let first = waiting_client(&address).await;
                     let mut others = Vec::new();
                     for _ in 0..CONNECTIONS_MAX {
@@ -137,7 +140,7 @@ mod tests {
                     first
                 };
                 let first = tokio::select! {
-                    first = asking => first,
+                    first = requests => first,
                     never = answer_meanwhile(listener.as_mut()) => match never {},
                 };
                 let (mut client, connection) = {

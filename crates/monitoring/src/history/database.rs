@@ -21,36 +21,36 @@ const FLUSH_RECORDS: usize = 100;
 pub(super) const LOADED_MAX: usize = 20_000;
 
 /// The records that are kept, by kind.
-pub(super) type Kinds = BTreeMap<String, Records>;
+pub(super) type RecordsByKind = BTreeMap<String, Records>;
 
 /// An open database.
 pub(super) struct Database {
     sled: sled::Db,
     path: PathBuf,
-    pub(super) stored: Stored,
+    pub(super) stored: StoredSequences,
 }
 
 /// The sequence of the newest record of each kind in a database.
 #[derive(Default)]
-pub(super) struct Stored(BTreeMap<String, u64>);
+pub(super) struct StoredSequences(BTreeMap<String, u64>);
 
 /// The records of one kind that a database lacks.
-pub(super) struct Missing {
+pub(super) struct MissingRecords {
     kind: String,
     records: Vec<HistoryRecord>,
     /// The sequence of the oldest record that is kept.
     oldest: u64,
 }
 
-impl Stored {
+impl StoredSequences {
     /// What the database lacks of `kinds`.
-    pub(super) fn missing(&self, kinds: &Kinds) -> Vec<Missing> {
+    pub(super) fn missing(&self, kinds: &RecordsByKind) -> Vec<MissingRecords> {
         let missing = kinds.iter().filter_map(|(kind, kept)| {
             let newest = self.0.get(kind).copied();
             let records: Vec<_> =
                 kept.iter().filter(|record| Some(record.sequence) > newest).cloned().collect();
             let oldest = kept.iter().next()?.sequence;
-            (!records.is_empty()).then(|| Missing { kind: kind.clone(), records, oldest })
+            (!records.is_empty()).then(|| MissingRecords { kind: kind.clone(), records, oldest })
         });
         missing.collect()
     }
@@ -59,7 +59,11 @@ impl Stored {
 impl Database {
     /// Opens or creates the database in the directory `path`, and reads its records into `kinds`.
     /// After an error `kinds` has those that could be read.
-    pub(super) fn open(path: &Path, segment_bytes: usize, kinds: &mut Kinds) -> io::Result<Self> {
+    pub(super) fn open(
+        path: &Path,
+        segment_bytes: usize,
+        kinds: &mut RecordsByKind,
+    ) -> io::Result<Self> {
         // A crash or a full disk can leave a partial snapshot, which sled would take for the newest.
         for entry in fs::read_dir(path)? {
             let file = entry?.path();
@@ -70,7 +74,7 @@ impl Database {
         caught(|| {
             let config = sled::Config::new().path(path).cache_capacity(CACHE_BYTES);
             let sled = config.segment_size(segment_bytes).flush_every_ms(None).open()?;
-            let (mut stored, mut outcome) = (Stored::default(), Ok(()));
+            let (mut stored, mut outcome) = (StoredSequences::default(), Ok(()));
             for name in sled.tree_names().into_iter().filter(|name| *name != sled.name()) {
                 let kind = String::from_utf8_lossy(&name).into_owned();
                 let records = kinds.entry(kind.clone()).or_default();
@@ -83,9 +87,9 @@ impl Database {
 
     /// Adds records, removes those that are no longer kept, and syncs. Returns the size on disk.
     /// After an error sled refuses all writes until it is opened again.
-    pub(super) fn write(&mut self, missing: Vec<Missing>) -> io::Result<u64> {
+    pub(super) fn write(&mut self, missing: Vec<MissingRecords>) -> io::Result<u64> {
         let size = caught(|| {
-            for Missing { kind, records, oldest } in missing {
+            for MissingRecords { kind, records, oldest } in missing {
                 let tree = self.sled.open_tree(&kind)?;
                 for batch in records.chunks(FLUSH_RECORDS) {
                     for record in batch {

@@ -17,7 +17,9 @@ use mainstay_world::Records;
 use tracing::warn;
 
 use super::{
-    database::{Database, Kinds, LOADED_MAX, Missing, Stored, is_damage, sync},
+    database::{
+        Database, LOADED_MAX, MissingRecords, RecordsByKind, StoredSequences, is_damage, sync,
+    },
     records_file,
 };
 
@@ -52,7 +54,7 @@ pub(super) struct Directory {
 
 impl Directory {
     /// Reads the current database, and after its records those of earlier releases.
-    pub(super) fn load(path: PathBuf) -> io::Result<(Self, Kinds)> {
+    pub(super) fn load(path: PathBuf) -> io::Result<(Self, RecordsByKind)> {
         let names = names(&path)?;
         let generations = names.iter().filter_map(|name| name.strip_prefix(GENERATION));
         let generation = generations.filter_map(|number| number.parse::<u32>().ok()).min();
@@ -64,7 +66,7 @@ impl Directory {
             first_bytes: 0,
             imported: Vec::new(),
         };
-        let mut kinds = Kinds::new();
+        let mut kinds = RecordsByKind::new();
         if directory.can_reopen {
             let current = directory.path_of(directory.generation);
             remove(&directory.path_of(directory.generation + 1))?;
@@ -87,9 +89,9 @@ impl Directory {
 
     /// Reads the sled database that the first release kept in the directory itself, and the
     /// `.records` files of the second.
-    fn import(&mut self, names: &BTreeSet<String>, kinds: &mut Kinds) -> io::Result<()> {
+    fn import(&mut self, names: &BTreeSet<String>, kinds: &mut RecordsByKind) -> io::Result<()> {
         if names.contains("db") {
-            let mut earlier = Kinds::new();
+            let mut earlier = RecordsByKind::new();
             match read(&self.path, FIRST_RELEASE_SEGMENT_BYTES, &mut earlier) {
                 Ok(database) => database.into_iter().for_each(Database::close),
                 Err(error) if is_damage(&error) => {
@@ -128,7 +130,10 @@ impl Directory {
     }
 
     /// Brings the database up to date. `missing` names the records that a database lacks.
-    pub(super) fn write(&mut self, missing: impl Fn(&Stored) -> Vec<Missing>) -> io::Result<()> {
+    pub(super) fn write(
+        &mut self,
+        missing: impl Fn(&StoredSequences) -> Vec<MissingRecords>,
+    ) -> io::Result<()> {
         if self.can_reopen {
             match self.update(&missing) {
                 Ok(bytes) if bytes <= BYTES_MAX.max(self.first_bytes / 4 * 5) => {
@@ -145,23 +150,28 @@ impl Directory {
                 }
             }
         }
-        self.replace(missing(&Stored::default()))?;
+        self.replace(missing(&StoredSequences::default()))?;
         self.remove_imported()
     }
 
-    fn update(&mut self, missing: impl Fn(&Stored) -> Vec<Missing>) -> io::Result<u64> {
+    fn update(
+        &mut self,
+        missing: impl Fn(&StoredSequences) -> Vec<MissingRecords>,
+    ) -> io::Result<u64> {
         let database = match self.database.take() {
             Some(database) => database,
-            None => {
-                Database::open(&self.path_of(self.generation), SEGMENT_BYTES, &mut Kinds::new())?
-            }
+            None => Database::open(
+                &self.path_of(self.generation),
+                SEGMENT_BYTES,
+                &mut RecordsByKind::new(),
+            )?,
         };
         let database = self.database.insert(database);
         database.write(missing(&database.stored))
     }
 
     /// Writes the next generation and makes it the current one.
-    fn replace(&mut self, records: Vec<Missing>) -> io::Result<()> {
+    fn replace(&mut self, records: Vec<MissingRecords>) -> io::Result<()> {
         let next = self.path_of(self.generation + 1);
         if let Err(error) = self.switch_to(&next, records) {
             self.close();
@@ -171,13 +181,13 @@ impl Directory {
         remove(&self.path.join(REPLACED))
     }
 
-    fn switch_to(&mut self, next: &Path, records: Vec<Missing>) -> io::Result<()> {
+    fn switch_to(&mut self, next: &Path, records: Vec<MissingRecords>) -> io::Result<()> {
         let replaced = self.path.join(REPLACED);
         remove(&replaced)?;
         remove(next)?;
         create_private(next)?;
         let database =
-            self.database.insert(Database::open(next, SEGMENT_BYTES, &mut Kinds::new())?);
+            self.database.insert(Database::open(next, SEGMENT_BYTES, &mut RecordsByKind::new())?);
         let bytes = database.write(records)?;
         for path in [&next.join("conf"), next, &self.path] {
             sync(path)?;
@@ -205,7 +215,11 @@ impl Directory {
 
 /// Reads the database at `path` into `kinds`. sled writes when it opens a database, so on a full disk
 /// a temporary copy is read, and no open database is returned.
-fn read(path: &Path, segment_bytes: usize, kinds: &mut Kinds) -> io::Result<Option<Database>> {
+fn read(
+    path: &Path,
+    segment_bytes: usize,
+    kinds: &mut RecordsByKind,
+) -> io::Result<Option<Database>> {
     match Database::open(path, segment_bytes, kinds) {
         Err(error) if !is_damage(&error) => {
             let parent = tempfile::tempdir_in("/dev/shm").or_else(|_none| tempfile::tempdir())?;

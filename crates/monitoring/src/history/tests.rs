@@ -13,7 +13,7 @@ const KEEP: usize = 10_000;
 /// The directory's blocking calls, without the thread.
 struct Opened {
     directory: Directory,
-    kinds: Kinds,
+    kinds: RecordsByKind,
 }
 
 impl Opened {

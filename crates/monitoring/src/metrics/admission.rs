@@ -4,10 +4,10 @@ use std::fmt;
 
 use mainstay_service::{Compartment, LimitCounts};
 
-use super::{collector::Sources, page::Page};
+use super::{collector::NodeCollector, page::MetricsEncoder};
 
-impl Sources {
-    pub(super) fn admission(&self, page: &mut Page<'_>) -> fmt::Result {
+impl NodeCollector {
+    pub(super) fn admission(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let load = self.door.load();
         page.counters(&[
             ("mainstay_admission_admitted", "Requests that were admitted", load.admitted),

@@ -4,10 +4,10 @@ use std::{fmt, time::Duration};
 
 use mainstay_disaster_recovery::Point;
 
-use super::{collector::Sources, page::Page};
+use super::{collector::NodeCollector, page::MetricsEncoder};
 
-impl Sources {
-    pub(super) fn archive(&self, page: &mut Page<'_>) -> fmt::Result {
+impl NodeCollector {
+    pub(super) fn archive(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let Some(sites) = &self.sites else { return Ok(()) };
         let status = sites.archiver().status();
         let seconds = |point: Option<Point>| {

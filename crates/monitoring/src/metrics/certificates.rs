@@ -2,10 +2,10 @@
 
 use std::{fmt, time::Duration};
 
-use super::{collector::Sources, page::Page};
+use super::{collector::NodeCollector, page::MetricsEncoder};
 
-impl Sources {
-    pub(super) fn certificates(&self, page: &mut Page<'_>) -> fmt::Result {
+impl NodeCollector {
+    pub(super) fn certificates(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let certificates = (self.certificates)();
         let expiry = ["client", "peer"].into_iter().filter_map(|listener| {
             let of_listener = certificates.iter().filter(|it| it.listener == listener);

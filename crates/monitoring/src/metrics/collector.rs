@@ -16,7 +16,7 @@ use crate::{
     VERSION,
     metrics::{
         file_descriptors,
-        page::{Histogram, Page},
+        page::{Histogram, MetricsEncoder},
     },
     process,
     reliability::Reliability,
@@ -35,7 +35,7 @@ pub struct ConnectionCounts {
 }
 
 /// The sources of all metrics.
-pub(super) struct Sources {
+pub(super) struct NodeCollector {
     pub(super) door: Door,
     pub(super) etcd: EtcdApi,
     pub(super) sites: Option<Sites>,
@@ -47,15 +47,15 @@ pub(super) struct Sources {
     pub(super) certificates: Box<dyn Fn() -> Vec<CertificateReport> + Send + Sync>,
 }
 
-impl fmt::Debug for Sources {
+impl fmt::Debug for NodeCollector {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Sources").finish_non_exhaustive()
     }
 }
 
-impl Collector for Sources {
+impl Collector for NodeCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut page = Page(encoder);
+        let mut page = MetricsEncoder(encoder);
         self.consensus(&mut page)?;
         self.proposals(&mut page)?;
         self.peers(&mut page)?;
@@ -79,8 +79,8 @@ impl Collector for Sources {
     }
 }
 
-impl Sources {
-    fn consensus(&self, page: &mut Page<'_>) -> fmt::Result {
+impl NodeCollector {
+    fn consensus(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let status = self.door.consensus().status();
         // As in etcd: a leader without a quorum counts as no leader, which is what alerts are based
         // on.
@@ -142,7 +142,7 @@ impl Sources {
         ])
     }
 
-    fn members(&self, page: &mut Page<'_>) -> fmt::Result {
+    fn members(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let status = self.door.consensus().status();
         let voters = status.members.values().filter(|member| member.voter).count();
         let healthy = status.members.values().filter(|member| member.healthy).count();
@@ -159,7 +159,7 @@ impl Sources {
         page.labelled_counter(("mainstay_autopilot_actions", help), actions)
     }
 
-    fn proposals(&self, page: &mut Page<'_>) -> fmt::Result {
+    fn proposals(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let counters = self.door.consensus().counters();
         page.gauges(&[(
             "etcd_server_proposals_pending",
@@ -192,7 +192,7 @@ impl Sources {
         ])
     }
 
-    fn store(&self, page: &mut Page<'_>) -> fmt::Result {
+    fn store(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let numbers = self.door.store(|store: &Store| {
             let space = store.space();
             [
@@ -250,7 +250,7 @@ impl Sources {
         )])
     }
 
-    fn disk(&self, page: &mut Page<'_>) -> fmt::Result {
+    fn disk(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let Some(storage) = self.door.consensus().storage() else { return Ok(()) };
         let stats = storage.sync_stats();
         // The buckets of the storage are cumulative, those of `Histogram` are not.
@@ -285,7 +285,7 @@ impl Sources {
         )])
     }
 
-    fn requests(&self, page: &mut Page<'_>) -> fmt::Result {
+    fn requests(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let connections = (self.connections)();
         let running = self.requests.running.load(std::sync::atomic::Ordering::Relaxed);
         page.gauges(&[
@@ -303,7 +303,7 @@ impl Sources {
             connections.refused,
         )])?;
         let name = ("mainstay_http_requests", "Answered requests");
-        page.labelled_counter(name, self.requests.answered())?;
+        page.labelled_counter(name, self.requests.responses())?;
         let name = (
             "mainstay_http_request_duration_seconds",
             "Time from a request's head to the head of its answer",
@@ -314,7 +314,7 @@ impl Sources {
         page.labelled_histogram(name, durations)
     }
 
-    fn process(&self, page: &mut Page<'_>) -> fmt::Result {
+    fn process(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let name = ("mainstay_build_info", "The program's version");
         page.labelled_gauge(name, [([("version", VERSION.to_owned())], 1.0)])?;
         let name = ("etcd_server_version", "The version of etcd whose API this node serves");

@@ -4,10 +4,10 @@ use std::fmt;
 
 use mainstay_api::Drill;
 
-use super::{collector::Sources, page::Page};
+use super::{collector::NodeCollector, page::MetricsEncoder};
 
-impl Sources {
-    pub(super) fn drills(&self, page: &mut Page<'_>) -> fmt::Result {
+impl NodeCollector {
+    pub(super) fn drills(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let drills = self.reliability.drills.newest(usize::MAX);
         let Some(latest) = drills.first() else { return Ok(()) };
         let failed = latest.error.is_some();

@@ -7,11 +7,11 @@ use mainstay_consensus::{Level, Reading};
 
 use crate::{
     member_names::MemberNames,
-    metrics::{collector::Sources, page::Page},
+    metrics::{collector::NodeCollector, page::MetricsEncoder},
 };
 
 /// The labels of a peer: its id, as in etcd's metrics of peers, and its name.
-type OfPeer = [(&'static str, String); 2];
+type PeerLabels = [(&'static str, String); 2];
 
 /// A gauge for each peer: name, description, and value.
 type PeerGauge = (&'static str, &'static str, fn(&Reading) -> Option<f64>);
@@ -51,9 +51,9 @@ const PEER_COUNTERS: [PeerCounter; 3] = [
     ),
 ];
 
-impl Sources {
+impl NodeCollector {
     /// The state of the failure detector. Without output until the node is in a cluster.
-    pub(super) fn detector(&self, page: &mut Page<'_>) -> fmt::Result {
+    pub(super) fn detector(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let consensus = self.door.consensus();
         let Some(detection) = consensus.detection() else { return Ok(()) };
         page.gauges(&[
@@ -100,7 +100,7 @@ impl Sources {
         self.heartbeats(page, &names)
     }
 
-    fn heartbeats(&self, page: &mut Page<'_>, names: &MemberNames) -> fmt::Result {
+    fn heartbeats(&self, page: &mut MetricsEncoder<'_>, names: &MemberNames) -> fmt::Result {
         let counters = self.door.consensus().counters();
         let name = "mainstay_heartbeats_sent";
         page.counters(&[(name, "Heartbeats sent to all peers", counters.heartbeats_sent)])?;
@@ -121,7 +121,7 @@ impl Sources {
     }
 
     /// Elections by cause.
-    pub(super) fn elections(&self, page: &mut Page<'_>) -> fmt::Result {
+    pub(super) fn elections(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let counters = self.door.consensus().counters();
         // Every cause is present from the start, because `rate()` needs the zero before the first
         // increment.
@@ -142,7 +142,7 @@ impl Sources {
     }
 }
 
-fn labels(peer: u64, names: &MemberNames) -> OfPeer {
+fn labels(peer: u64, names: &MemberNames) -> PeerLabels {
     [("To", peer.to_string()), ("name", names.name(peer).unwrap_or_default().to_owned())]
 }
 

@@ -4,9 +4,9 @@
 
 use std::{fmt, fs};
 
-use crate::metrics::page::Page;
+use crate::metrics::page::MetricsEncoder;
 
-pub(super) fn encode(page: &mut Page<'_>) -> fmt::Result {
+pub(super) fn encode(page: &mut MetricsEncoder<'_>) -> fmt::Result {
     if let Some(open) = open() {
         page.gauges(&[("process_open_fds", "Open file descriptors", open)])?;
     }

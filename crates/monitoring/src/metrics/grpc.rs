@@ -4,10 +4,10 @@ use std::fmt;
 
 use mainstay_etcd::CallCounts;
 
-use super::{collector::Sources, page::Page};
+use super::{collector::NodeCollector, page::MetricsEncoder};
 
-impl Sources {
-    pub(super) fn calls(&self, page: &mut Page<'_>) -> fmt::Result {
+impl NodeCollector {
+    pub(super) fn calls(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let requests = self.etcd.client_request_counts().into_iter().map(|of| {
             ([("client_api_version", of.api_version), ("type", of.kind.to_owned())], of.count)
         });

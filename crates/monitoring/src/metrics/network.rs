@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use super::{collector::Sources, page::Page};
+use super::{collector::NodeCollector, page::MetricsEncoder};
 
-impl Sources {
-    pub(super) fn clients(&self, page: &mut Page<'_>) -> fmt::Result {
+impl NodeCollector {
+    pub(super) fn clients(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let (received, sent) = self.requests.traffic.totals();
         page.counters(&[
             (
@@ -21,7 +21,7 @@ impl Sources {
         ])
     }
 
-    pub(super) fn peers(&self, page: &mut Page<'_>) -> fmt::Result {
+    pub(super) fn peers(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let counters = self.door.consensus().counters();
         let failures =
             counters.peer_failures.iter().map(|(id, count)| ([("To", id.to_string())], *count));

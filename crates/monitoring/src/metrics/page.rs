@@ -16,9 +16,9 @@ type NoLabels = [(&'static str, &'static str); 0];
 pub(super) type Number<'a> = (&'a str, &'a str, u64);
 
 /// The page of one scrape.
-pub(super) struct Page<'a>(pub(super) DescriptorEncoder<'a>);
+pub(super) struct MetricsEncoder<'a>(pub(super) DescriptorEncoder<'a>);
 
-impl Page<'_> {
+impl MetricsEncoder<'_> {
     pub(super) fn gauges(&mut self, numbers: &[Number<'_>]) -> fmt::Result {
         for (name, help, value) in numbers {
             let metric = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;

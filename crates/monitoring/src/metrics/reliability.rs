@@ -4,10 +4,10 @@ use std::fmt;
 
 use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor, LatencyBudget};
 
-use super::{collector::Sources, page::Page};
+use super::{collector::NodeCollector, page::MetricsEncoder};
 
-impl Sources {
-    pub(super) fn reliability(&self, page: &mut Page<'_>) -> fmt::Result {
+impl NodeCollector {
+    pub(super) fn reliability(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let report = self.reliability.report();
         let firing = report.alerts.len() as u64;
         page.gauges(&[("mainstay_alerts_firing", "Alerts that this node raises", firing)])?;
@@ -18,7 +18,7 @@ impl Sources {
     }
 }
 
-fn checks(page: &mut Page<'_>, monitor: &HealthMonitor) -> fmt::Result {
+fn checks(page: &mut MetricsEncoder<'_>, monitor: &HealthMonitor) -> fmt::Result {
     let uptime = monitor.uptime.iter();
     page.labelled_gauge(
         ("mainstay_uptime_ratio", "Share of the health checks that passed"),
@@ -35,7 +35,7 @@ fn checks(page: &mut Page<'_>, monitor: &HealthMonitor) -> fmt::Result {
     ])
 }
 
-fn error_budgets(page: &mut Page<'_>, budgets: &[ErrorBudget]) -> fmt::Result {
+fn error_budgets(page: &mut MetricsEncoder<'_>, budgets: &[ErrorBudget]) -> fmt::Result {
     let label = |budget: &ErrorBudget| ("budget", budget.name.clone());
     page.labelled_gauge(
         ("mainstay_error_budget_objective_ratio", "Share of the requests that should be good"),
@@ -63,7 +63,7 @@ fn error_budgets(page: &mut Page<'_>, budgets: &[ErrorBudget]) -> fmt::Result {
     )
 }
 
-fn latency_budgets(page: &mut Page<'_>, budgets: &[LatencyBudget]) -> fmt::Result {
+fn latency_budgets(page: &mut MetricsEncoder<'_>, budgets: &[LatencyBudget]) -> fmt::Result {
     let label = |budget: &LatencyBudget| ("kind", budget.name.clone());
     page.labelled_gauge(
         ("mainstay_latency_budget_seconds", "The time that a request may take"),
@@ -82,7 +82,7 @@ fn latency_budgets(page: &mut Page<'_>, budgets: &[LatencyBudget]) -> fmt::Resul
     )
 }
 
-fn breakers(page: &mut Page<'_>, breakers: &[CircuitBreaker]) -> fmt::Result {
+fn breakers(page: &mut MetricsEncoder<'_>, breakers: &[CircuitBreaker]) -> fmt::Result {
     let label = |breaker: &CircuitBreaker| ("dependency", breaker.name.clone());
     page.labelled_gauge(
         ("mainstay_circuit_breaker_open", "Whether calls to a dependency are suspended"),

@@ -2,11 +2,11 @@
 
 use std::{fmt, time::Duration};
 
-use super::page::Page;
-use crate::{health::site_status, metrics::collector::Sources};
+use super::page::MetricsEncoder;
+use crate::{health::site_status, metrics::collector::NodeCollector};
 
-impl Sources {
-    pub(super) fn site(&self, page: &mut Page<'_>) -> fmt::Result {
+impl NodeCollector {
+    pub(super) fn site(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let Some(status) = self.sites.as_ref().map(site_status::of) else { return Ok(()) };
         let seconds = |ms: Option<u64>| Duration::from_millis(ms.unwrap_or(0)).as_secs_f64();
         let rto_ms = status.history.iter().rev().find_map(|event| event.rto_ms);

@@ -4,10 +4,10 @@ use std::fmt;
 
 use mainstay_world::TaskReport;
 
-use super::{collector::Sources, page::Page};
+use super::{collector::NodeCollector, page::MetricsEncoder};
 
-impl Sources {
-    pub(super) fn tasks(&self, page: &mut Page<'_>) -> fmt::Result {
+impl NodeCollector {
+    pub(super) fn tasks(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let reports = self.reliability.tasks.reports();
         let label = |report: &TaskReport| [("task", report.name.to_owned())];
         page.labelled_gauge(

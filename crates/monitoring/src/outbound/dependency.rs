@@ -22,7 +22,7 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(1);
 /// How often a waiting caller asks again, so that it notices a reset.
 const ASK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// See the module comment.
+/// A system that the node calls, with its circuit breaker and bulkhead.
 pub struct Dependency {
     name: String,
     /// The origin of the breaker's times.
@@ -30,10 +30,10 @@ pub struct Dependency {
     breaker: Breaker,
     bulkhead: Bulkhead,
     /// Locked while the breaker opens or closes, so that both agree.
-    record: Mutex<Record>,
+    record: Mutex<CallStats>,
 }
 
-struct Record {
+struct CallStats {
     /// The fields that are not computed for each report.
     report: CircuitBreaker,
     open_since: Option<Instant>,
@@ -41,7 +41,7 @@ struct Record {
 
 /// Why a call was not made.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum NotCalled {
+pub(crate) enum CallRejection {
     #[error("the circuit breaker is open, so the call was not made; the last error was: {0}")]
     Open(String),
     #[error("an operator holds the circuit breaker open; mainstay reliability reset {0} ends that")]
@@ -83,14 +83,19 @@ pub(crate) struct Call<'a> {
 
 impl Dependency {
     /// `target` says where it is, and must not contain credentials.
-    pub(crate) fn new(name: String, target: String, breaker: BreakerSettings, places: u32) -> Self {
-        let report = CircuitBreaker { target, running_max: places, ..CircuitBreaker::default() };
+    pub(crate) fn new(
+        name: String,
+        target: String,
+        breaker: BreakerSettings,
+        permits: u32,
+    ) -> Self {
+        let report = CircuitBreaker { target, running_max: permits, ..CircuitBreaker::default() };
         Self {
             name,
             origin: Instant::now(),
             breaker: Breaker::new(breaker),
-            bulkhead: Bulkhead::new(places),
-            record: Mutex::new(Record { report, open_since: None }),
+            bulkhead: Bulkhead::new(permits),
+            record: Mutex::new(CallStats { report, open_since: None }),
         }
     }
 
@@ -100,7 +105,7 @@ impl Dependency {
     }
 
     /// Requests permission for a call now.
-    pub(crate) fn enter(&self) -> Result<Call<'_>, NotCalled> {
+    pub(crate) fn enter(&self) -> Result<Call<'_>, CallRejection> {
         self.try_enter().inspect_err(|_why| self.record().report.rejected += 1)
     }
 
@@ -114,11 +119,11 @@ impl Dependency {
         }
     }
 
-    fn try_enter(&self) -> Result<Call<'_>, NotCalled> {
+    fn try_enter(&self) -> Result<Call<'_>, CallRejection> {
         let record = self.record();
         // The bulkhead is checked first, or a call that it rejects could use up the breaker's
         // probe.
-        let full = |_full| NotCalled::Full(record.report.running_max);
+        let full = |_full| CallRejection::Full(record.report.running_max);
         let place = self.bulkhead.enter().map_err(full)?;
         match (self.breaker.enter(self.origin.elapsed()), self.breaker.state()) {
             (Ok(permit), state) => Ok(Call {
@@ -128,9 +133,11 @@ impl Dependency {
                 started: Instant::now(),
                 _place: place,
             }),
-            (Err(_rejected), State::ForcedOpen) => Err(NotCalled::ForcedOpen(self.name.clone())),
+            (Err(_rejected), State::ForcedOpen) => {
+                Err(CallRejection::ForcedOpen(self.name.clone()))
+            }
             (Err(_rejected), _) => {
-                Err(NotCalled::Open(record.report.last_error.clone().unwrap_or_default()))
+                Err(CallRejection::Open(record.report.last_error.clone().unwrap_or_default()))
             }
         }
     }
@@ -172,7 +179,7 @@ impl Dependency {
     }
 
     /// Records and logs the beginning and the end of an outage. Failed probes are part of it.
-    fn follow_breaker(&self, record: &mut Record) {
+    fn follow_breaker(&self, record: &mut CallStats) {
         let is_closed = matches!(self.breaker.state(), State::Closed | State::ForcedClosed);
         if is_closed && record.open_since.take().is_some() {
             info!(breaker = self.name, "the circuit breaker is closed again");
@@ -184,7 +191,7 @@ impl Dependency {
         }
     }
 
-    fn record(&self) -> MutexGuard<'_, Record> {
+    fn record(&self) -> MutexGuard<'_, CallStats> {
         self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -252,7 +259,7 @@ mod tests {
     async fn failed_probes_belong_to_one_outage() {
         let dependency = dependency();
         fail(&dependency);
-        assert_eq!(dependency.enter().err(), Some(NotCalled::Open("it broke".to_owned())));
+        assert_eq!(dependency.enter().err(), Some(CallRejection::Open("it broke".to_owned())));
         advance(OPEN_FOR).await;
         fail(&dependency);
         let report = dependency.report();
@@ -278,7 +285,7 @@ mod tests {
         drop(dependency.enter());
         assert_eq!(dependency.report().failed, 0, "an early cancellation says nothing");
         let hanging = [dependency.enter(), dependency.enter()];
-        assert_eq!(dependency.enter().err(), Some(NotCalled::Full(2)));
+        assert_eq!(dependency.enter().err(), Some(CallRejection::Full(2)));
         advance(ABANDONED_AFTER).await;
         drop(hanging);
         let report = dependency.report();
@@ -290,7 +297,7 @@ mod tests {
         let dependency = dependency();
         dependency.switch(Switch::ForceOpen);
         advance(10 * OPEN_FOR).await;
-        assert_eq!(dependency.enter().err(), Some(NotCalled::ForcedOpen("store".to_owned())));
+        assert_eq!(dependency.enter().err(), Some(CallRejection::ForcedOpen("store".to_owned())));
         dependency.switch(Switch::ForceClosed);
         fail(&dependency);
         assert_eq!(dependency.report().state, "forced_closed");

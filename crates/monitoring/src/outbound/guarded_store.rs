@@ -1,7 +1,7 @@
 //! An object store behind a circuit breaker and a bulkhead.
 //!
 //! Only a store that is unreachable, overloaded or silent opens the breaker. "Already exists" and
-//! "not found" are answers, and so is a refusal: a missing permission to delete must not stop the
+//! "not found" are responses, and so is a refusal: a missing permission to delete must not stop the
 //! archiving. Deadlines and retries stay with the callers.
 
 use std::{sync::Arc, time::Duration};
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn answers_of_the_store_leave_the_breaker_closed() {
+    async fn responses_of_the_store_leave_the_breaker_closed() {
         let mut store: Arc<dyn ObjectStore> = Arc::new(MemoryObjects::default());
         let dependency = guard(&mut store, 1);
         assert_eq!(kind(store.get("a", 9).await), Some(ObjectErrorKind::NotFound));

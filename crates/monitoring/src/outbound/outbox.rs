@@ -8,7 +8,7 @@ use std::{
 
 use tokio::sync::Notify;
 
-/// See the module comment.
+/// A bounded queue that drops its oldest message when it is full.
 pub(crate) struct Outbox<T> {
     messages: Mutex<VecDeque<T>>,
     len_max: usize,

@@ -15,7 +15,7 @@ use super::{
     transport::{Reqwest, Transport},
 };
 
-/// The time limit of one attempt, from connecting to the head of the answer.
+/// The time limit of one attempt, from connecting to the head of the response.
 const ATTEMPT_MAX: Duration = Duration::from_secs(15);
 
 /// The pauses between attempts grow from the first to the second.
@@ -50,14 +50,14 @@ pub enum ReceiverError {
 /// A server that gets messages, one at a time.
 pub(crate) struct Receiver {
     transport: Arc<dyn Transport>,
-    /// Whether an answer with this status is worth another attempt.
+    /// Whether a response with this status is worth another attempt.
     is_temporary: fn(StatusCode) -> bool,
     pub(crate) dependency: Dependency,
 }
 
 /// An attempt that failed.
 #[derive(Debug)]
-struct Failure {
+struct AttemptFailure {
     why: String,
     /// The least pause before the next attempt; `None` if it would fail again.
     retry_after: Option<Duration>,
@@ -82,7 +82,7 @@ impl Receiver {
         Self { transport, is_temporary, dependency }
     }
 
-    /// Retries only the answers that OTLP permits to be retried.
+    /// Retries only the responses that OTLP permits to be retried.
     pub(crate) fn of_otlp(self) -> Self {
         Self { is_temporary: |status| matches!(status.as_u16(), 429 | 502..=504), ..self }
     }
@@ -111,13 +111,13 @@ impl Receiver {
         !left.is_zero() && timeout(left, attempts).await.unwrap_or(false)
     }
 
-    async fn attempt(&self, (headers, body): (HeaderMap, Bytes)) -> Result<(), Failure> {
+    async fn attempt(&self, (headers, body): (HeaderMap, Bytes)) -> Result<(), AttemptFailure> {
         let why = match timeout(ATTEMPT_MAX, self.transport.post(headers, body)).await {
             Ok(Ok((status, headers))) => return judge(status, &headers, self.is_temporary),
             Ok(Err(why)) => why,
             Err(_elapsed) => format!("there was no answer within {} s", ATTEMPT_MAX.as_secs()),
         };
-        Err(Failure { why, retry_after: Some(Duration::ZERO) })
+        Err(AttemptFailure { why, retry_after: Some(Duration::ZERO) })
     }
 }
 
@@ -125,20 +125,20 @@ fn judge(
     status: StatusCode,
     headers: &HeaderMap,
     is_temporary: fn(StatusCode) -> bool,
-) -> Result<(), Failure> {
+) -> Result<(), AttemptFailure> {
     if status.is_success() {
         return Ok(());
     }
-    let said = headers.get(RETRY_AFTER).and_then(|it| it.to_str().ok());
-    let pause = said.and_then(|said| requested_pause(said, wall_clock_ms())).unwrap_or_default();
+    let value = headers.get(RETRY_AFTER).and_then(|it| it.to_str().ok());
+    let pause = value.and_then(|value| requested_pause(value, wall_clock_ms())).unwrap_or_default();
     let retry_after = is_temporary(status).then_some(pause.min(RETRY_AFTER_MAX));
-    Err(Failure { why: format!("it answered {status}"), retry_after })
+    Err(AttemptFailure { why: format!("it answered {status}"), retry_after })
 }
 
 /// The value of `Retry-After`: a number of seconds, or a date.
-fn requested_pause(said: &str, now_ms: u64) -> Option<Duration> {
-    said.parse().ok().map(Duration::from_secs).or_else(|| {
-        let at_ms = u64::try_from(DateTime::parse_from_rfc2822(said).ok()?.timestamp_millis());
+fn requested_pause(value: &str, now_ms: u64) -> Option<Duration> {
+    value.parse().ok().map(Duration::from_secs).or_else(|| {
+        let at_ms = u64::try_from(DateTime::parse_from_rfc2822(value).ok()?.timestamp_millis());
         Some(Duration::from_millis(at_ms.ok()?.saturating_sub(now_ms)))
     })
 }
@@ -150,7 +150,7 @@ pub(super) mod tests {
     use mainstay_world::BoxFuture;
 
     use super::*;
-    use crate::outbound::transport::Posted;
+    use crate::outbound::transport::PostResult;
 
     const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -178,7 +178,7 @@ pub(super) mod tests {
     }
 
     impl Transport for Scripted {
-        fn post(&self, _headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Posted> {
+        fn post(&self, _headers: HeaderMap, body: Bytes) -> BoxFuture<'_, PostResult> {
             let response = self.responses.get(self.bodies().len()).copied();
             self.bodies.lock().unwrap().push(body);
             Box::pin(async move {
@@ -192,15 +192,15 @@ pub(super) mod tests {
     }
 
     /// Whether a message is accepted, after how many failures, and when.
-    async fn delivery(answers: &'static [&'static str]) -> (bool, u64, Duration) {
-        delivery_by(|receiver| receiver, answers).await
+    async fn delivery(responses: &'static [&'static str]) -> (bool, u64, Duration) {
+        delivery_by(|receiver| receiver, responses).await
     }
 
     async fn delivery_by(
         adapt: fn(Receiver) -> Receiver,
-        answers: &'static [&'static str],
+        responses: &'static [&'static str],
     ) -> (bool, u64, Duration) {
-        let receiver = adapt(Scripted::new(answers).receiver());
+        let receiver = adapt(Scripted::new(responses).receiver());
         let started = Instant::now();
         let accepted = receiver.deliver(Default::default, started + HOUR).await;
         (accepted, receiver.dependency.report().failed, started.elapsed())
@@ -208,23 +208,23 @@ pub(super) mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn temporary_failures_are_retried_after_the_pause_that_the_server_requests() {
-        let answers = &["503", "broken", "429 30", "204"];
-        let (accepted, failures, took) = delivery(answers).await;
+        let responses = &["503", "broken", "429 30", "204"];
+        let (accepted, failures, took) = delivery(responses).await;
         assert_eq!((accepted, failures), (true, 3));
         assert!((31..=33).contains(&took.as_secs()), "{took:?}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_collector_is_called_again_only_after_the_answers_that_otlp_names() {
-        let answers = &["502", "504", "500", "200"];
-        assert!(delivery(answers).await.0);
-        let (accepted, failures, _took) = delivery_by(Receiver::of_otlp, answers).await;
+    async fn a_collector_is_called_again_only_after_the_responses_that_otlp_names() {
+        let responses = &["502", "504", "500", "200"];
+        assert!(delivery(responses).await.0);
+        let (accepted, failures, _took) = delivery_by(Receiver::of_otlp, responses).await;
         assert_eq!((accepted, failures), (false, 3));
     }
 
     #[test]
     fn a_pause_is_requested_in_seconds_or_as_a_date() {
-        let pause = |said| requested_pause(said, 1_767_225_600_000).map(|pause| pause.as_secs());
+        let pause = |value| requested_pause(value, 1_767_225_600_000).map(|pause| pause.as_secs());
         assert_eq!(pause("7"), Some(7));
         assert_eq!(pause("Thu, 01 Jan 2026 00:00:20 GMT"), Some(20));
         assert_eq!(pause("Wed, 31 Dec 2025 23:00:00 GMT"), Some(0));
@@ -233,8 +233,8 @@ pub(super) mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn refusals_and_redirects_are_final() {
-        for answers in [&["401", "200"], &["302", "200"]] {
-            assert_eq!(delivery(answers).await, (false, 1, Duration::ZERO));
+        for responses in [&["401", "200"], &["302", "200"]] {
+            assert_eq!(delivery(responses).await, (false, 1, Duration::ZERO));
         }
     }
 

@@ -27,11 +27,11 @@ const AGENT: &str = concat!("mainstay/", env!("CARGO_PKG_VERSION"));
 const AUTHORIZATION_BYTES_MAX: usize = 16 * 1024;
 
 /// The status and the headers of a response, or why there is none.
-pub(super) type Posted = Result<(StatusCode, HeaderMap), String>;
+pub(super) type PostResult = Result<(StatusCode, HeaderMap), String>;
 
 /// Posts JSON to one URL. Tests of retries replace it, because they run on a paused clock.
 pub(super) trait Transport: Send + Sync {
-    fn post(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Posted>;
+    fn post(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, PostResult>;
 }
 
 /// The transport of a production node.
@@ -61,7 +61,7 @@ impl Reqwest {
 }
 
 impl Transport for Reqwest {
-    fn post(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Posted> {
+    fn post(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, PostResult> {
         let request = self.client.post(self.url.0.clone()).headers(headers).body(body);
         Box::pin(async {
             // The path of the URL may be a secret.

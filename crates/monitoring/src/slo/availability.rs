@@ -18,7 +18,7 @@ const SERVICES: [&str; 2] = ["etcdserverpb.KV", "etcdserverpb.Lease"];
 
 /// The requests since the start of the node.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Outcomes {
+pub(crate) struct RequestOutcomes {
     /// Includes requests that failed with a client error.
     served: u64,
     failed: u64,
@@ -28,7 +28,7 @@ pub(crate) struct Outcomes {
     throttled: u64,
 }
 
-impl Outcomes {
+impl RequestOutcomes {
     pub(crate) fn of(requests: &Requests, etcd: &EtcdApi, door: &Door) -> Self {
         let mut outcomes = Self::default();
         let counts = |route: &str| ROUTES.iter().any(|prefix| route.starts_with(prefix));
@@ -60,21 +60,21 @@ impl Outcomes {
 
 /// Turns the totals into the good and bad requests of each interval.
 #[derive(Debug, Default)]
-pub(crate) struct Intervals {
-    last: Outcomes,
-    /// Throttled requests whose answers are not counted yet. A rate limit counts a refusal before
-    /// it is answered, so the answer may fall into the next interval. Carried over for one interval
-    /// only, because some answers, such as those of watches, are never counted.
-    unanswered: u64,
+pub(crate) struct IntervalCounter {
+    last: RequestOutcomes,
+    /// Throttled requests whose responses are not counted yet. A rate limit counts a refusal before
+    /// it is served, so the response may fall into the next interval. Carried over for one interval
+    /// only, because some responses, such as those of watches, are never counted.
+    uncounted: u64,
 }
 
-impl Intervals {
+impl IntervalCounter {
     /// Ends an interval at these totals.
-    pub(crate) fn end(&mut self, now: Outcomes) -> Counts {
+    pub(crate) fn end(&mut self, now: RequestOutcomes) -> Counts {
         let last = std::mem::replace(&mut self.last, now);
-        let limited = now.limited.saturating_sub(last.limited + self.unanswered);
+        let limited = now.limited.saturating_sub(last.limited + self.uncounted);
         let throttled = now.throttled.saturating_sub(last.throttled);
-        self.unanswered = throttled.saturating_sub(limited);
+        self.uncounted = throttled.saturating_sub(limited);
         Counts {
             good: now.served.saturating_sub(last.served),
             bad: now.failed.saturating_sub(last.failed) + limited.saturating_sub(throttled),
@@ -88,14 +88,14 @@ mod tests {
 
     #[test]
     fn shed_requests_are_bad_and_throttled_ones_are_not() {
-        let mut intervals = Intervals::default();
+        let mut intervals = IntervalCounter::default();
         for (failed, limited, throttled, bad, case) in [
             (2, 30, 20, 12, "ten were shed"),
             (3, 30, 90, 1, "throttling hides no failure"),
             (3, 80, 90, 0, "the answers came an interval later"),
             (3, 85, 90, 5, "those that never came hide nothing"),
         ] {
-            let counts = intervals.end(Outcomes { served: 0, failed, limited, throttled });
+            let counts = intervals.end(RequestOutcomes { served: 0, failed, limited, throttled });
             assert_eq!(counts.bad, bad, "{case}");
         }
     }

@@ -48,14 +48,14 @@ const UPTIME_WINDOWS: [(&str, Duration); 3] =
 const BURN_WINDOWS: [(&str, u64); 5] =
     [("5m", 5), ("30m", 30), ("1h", 60), ("6h", 360), ("3d", 4_320)];
 
-/// See the module comment. Times are since 1970.
-pub(crate) struct Ledger {
+/// The checks and request counts from which the budgets follow. Times are since 1970.
+pub(crate) struct SloLedger {
     history: Arc<dyn History>,
-    sums: Sums,
+    sums: LedgerTotals,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-struct Sums {
+struct LedgerTotals {
     /// The number and the time of the last entry that the sums include.
     number: u64,
     at: Duration,
@@ -66,7 +66,7 @@ struct Sums {
 
 /// The requests since the previous entry.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(crate) struct Requests {
+pub(crate) struct RequestCounts {
     /// Served and failed.
     pub(crate) availability: Counts,
     /// Within and over their latency budget.
@@ -76,7 +76,7 @@ pub(crate) struct Requests {
 /// The event that an entry records.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Event {
+pub(crate) enum LedgerEvent {
     /// A health check ended.
     Checked { took: Duration, failure: Option<String> },
     /// The node started. Since the previous entry, so many checks passed without being stored, and
@@ -91,11 +91,11 @@ pub(crate) enum Event {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Entry {
+struct LedgerEntry {
     number: u64,
     at: Duration,
-    event: Event,
-    requests: Requests,
+    event: LedgerEvent,
+    requests: RequestCounts,
 }
 
 /// Records when the previous process of this node was last known to run, as time since 1970.
@@ -103,10 +103,10 @@ pub fn note_last_run(history: &dyn History, at: Duration) {
     history.append_deferred(LAST_RUN, json(&at), 1);
 }
 
-impl Ledger {
+impl SloLedger {
     pub(crate) fn load(history: Arc<dyn History>) -> Self {
-        let mut sums: Sums = newest(history.as_ref(), SUMS, 1).next().unwrap_or_default();
-        for entry in newest::<Entry>(history.as_ref(), ENTRIES, ENTRIES_KEPT).rev() {
+        let mut sums: LedgerTotals = newest(history.as_ref(), SUMS, 1).next().unwrap_or_default();
+        for entry in newest::<LedgerEntry>(history.as_ref(), ENTRIES, ENTRIES_KEPT).rev() {
             if entry.number > sums.number {
                 sums.add(&entry);
             }
@@ -118,8 +118,8 @@ impl Ledger {
     /// failure would have been stored, and as failed while it was down.
     pub(crate) fn note_start(&mut self, interval: Duration, now: Duration) {
         let history = self.history.as_ref();
-        let last = newest::<Entry>(history, ENTRIES, 1).next();
-        let has_crashed = last.is_some_and(|entry| !matches!(entry.event, Event::Stopped));
+        let last = newest::<LedgerEntry>(history, ENTRIES, 1).next();
+        let has_crashed = last.is_some_and(|entry| !matches!(entry.event, LedgerEvent::Stopped));
         let last_run = newest::<Duration>(history, LAST_RUN, 1).next().filter(|_at| has_crashed);
         let since = self.sums.at.max(now.saturating_sub(PERIOD));
         let down_since = last_run.unwrap_or_default().min(now).max(since);
@@ -129,13 +129,14 @@ impl Ledger {
         let (passed, missed) = (checks(down_since - since), checks(now.saturating_sub(down_since)));
         let (passed, missed) = if self.sums.number > 0 { (passed, missed) } else { (0, 0) };
         // Also without any, because the entry tells the next start that this run has not stopped.
-        self.record(Event::Started { passed, missed }, Requests::default(), now);
+        self.record(LedgerEvent::Started { passed, missed }, RequestCounts::default(), now);
     }
 
-    pub(crate) fn record(&mut self, event: Event, requests: Requests, now: Duration) {
-        let is_idle = matches!(event, Event::Checked { failure: None, .. })
+    pub(crate) fn record(&mut self, event: LedgerEvent, requests: RequestCounts, now: Duration) {
+        let is_idle = matches!(event, LedgerEvent::Checked { failure: None, .. })
             && [requests.availability, requests.latency] == [Counts::default(); 2];
-        let entry = Entry { number: self.sums.number.saturating_add(1), at: now, event, requests };
+        let entry =
+            LedgerEntry { number: self.sums.number.saturating_add(1), at: now, event, requests };
         self.sums.add(&entry);
         if entry.number.is_multiple_of(CHECKPOINT_ENTRIES) {
             self.history.append_deferred(SUMS, json(&self.sums), 1);
@@ -149,19 +150,20 @@ impl Ledger {
 
     /// The last checks, newest first. A downtime appears as one.
     pub(crate) fn checks(&self) -> Vec<MonitorCheck> {
-        let checks =
-            newest(self.history.as_ref(), ENTRIES, ENTRIES_KEPT).filter_map(|entry: Entry| {
+        let checks = newest(self.history.as_ref(), ENTRIES, ENTRIES_KEPT).filter_map(
+            |entry: LedgerEntry| {
                 let (took, failure) = match entry.event {
-                    Event::Checked { took, failure } => (took, failure),
-                    Event::Started { missed: 0, .. } | Event::Stopped => return None,
-                    Event::Started { missed, .. } => (
+                    LedgerEvent::Checked { took, failure } => (took, failure),
+                    LedgerEvent::Started { missed: 0, .. } | LedgerEvent::Stopped => return None,
+                    LedgerEvent::Started { missed, .. } => (
                         Duration::ZERO,
                         Some(format!("the node was down; missed checks: {missed}")),
                     ),
                 };
                 let at_ms = u64::try_from(entry.at.as_millis()).ok()?;
                 Some(MonitorCheck { at_ms, took_ms: milliseconds(took), failure })
-            });
+            },
+        );
         checks.take(CHECKS_SHOWN).collect()
     }
 
@@ -186,14 +188,14 @@ impl Ledger {
     }
 }
 
-impl Sums {
-    fn add(&mut self, entry: &Entry) {
+impl LedgerTotals {
+    fn add(&mut self, entry: &LedgerEntry) {
         let at = entry.at;
         match entry.event {
-            Event::Checked { took, ref failure } => {
+            LedgerEvent::Checked { took, ref failure } => {
                 self.checks.record(Check { at, took, healthy: failure.is_none() });
             }
-            Event::Started { passed, missed } => {
+            LedgerEvent::Started { passed, missed } => {
                 // Spread over the time since the last entry, so that each window gets its part.
                 let gap = at.saturating_sub(self.at).min(PERIOD);
                 let all = passed.saturating_add(missed);
@@ -205,7 +207,7 @@ impl Sums {
                     self.checks.record(Check { at, took: Duration::ZERO, healthy });
                 }
             }
-            Event::Stopped => {}
+            LedgerEvent::Stopped => {}
         }
         self.availability.record(entry.requests.availability, at);
         self.latency.record(entry.requests.latency, at);
@@ -261,20 +263,20 @@ mod tests {
     const START: Duration = Duration::from_hours(500_000);
 
     /// A ledger after checks that passed, each with 1,000 requests of which `bad` failed.
-    fn after(checks: u32, bad: u64) -> Ledger {
-        let mut ledger = Ledger::load(Arc::new(MemoryHistory::default()));
+    fn after(checks: u32, bad: u64) -> SloLedger {
+        let mut ledger = SloLedger::load(Arc::new(MemoryHistory::default()));
         ledger.note_start(INTERVAL, START);
         let availability = Counts { good: 1_000 - bad, bad };
         for check in 1..=checks {
-            let event = Event::Checked { took: Duration::from_millis(1), failure: None };
-            let requests = Requests { availability, latency: Counts::GOOD };
+            let event = LedgerEvent::Checked { took: Duration::from_millis(1), failure: None };
+            let requests = RequestCounts { availability, latency: Counts::GOOD };
             ledger.record(event, requests, START + INTERVAL * check);
         }
         ledger
     }
 
-    fn restarted(ledger: &Ledger) -> Ledger {
-        Ledger::load(Arc::clone(&ledger.history))
+    fn restarted(ledger: &SloLedger) -> SloLedger {
+        SloLedger::load(Arc::clone(&ledger.history))
     }
 
     #[test]
@@ -302,7 +304,7 @@ mod tests {
         for (has_stopped, uptime) in [(false, 75.0), (true, 0.0)] {
             let mut ledger = after(0, 0);
             if has_stopped {
-                ledger.record(Event::Stopped, Requests::default(), START);
+                ledger.record(LedgerEvent::Stopped, RequestCounts::default(), START);
             }
             note_last_run(ledger.history.as_ref(), ran_until);
             restarted(&ledger).note_start(INTERVAL, now);

@@ -17,7 +17,7 @@ const STAGES: usize = WRITE_STAGES.len();
 /// The time between the beginnings of two periods; each lasts twice as long.
 const STEP: Duration = Duration::from_mins(5);
 
-/// See the module comment.
+/// The latencies of recent writes, by stage.
 pub(crate) struct WriteLatency {
     budget: Duration,
     older: Period,

@@ -1,6 +1,6 @@
 //! `GET /v1/failure-detector`: this node's view of its peers, and the last elections.
 //!
-//! The answer is local, so two nodes may disagree about a third one.
+//! The response is local, so two nodes may disagree about a third one.
 
 use axum::extract::State;
 use mainstay_api::{FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading};

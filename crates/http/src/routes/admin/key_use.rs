@@ -1,6 +1,6 @@
 //! `GET /v1/key-use`: who wrote a key, and who watches it on this node.
 //!
-//! The answer names other users and their addresses, so it needs the role `root`.
+//! The response names other users and their addresses, so it needs the role `root`.
 
 use axum::extract::State;
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! `POST /v1/cluster/leader`: transfers the leadership.
 //!
-//! Any node accepts the request and forwards it to the leader. The answer is sent once the new
+//! Any node accepts the request and forwards it to the leader. The response is sent once the new
 //! leader is known.
 
 use std::time::Duration;

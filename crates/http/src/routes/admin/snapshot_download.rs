@@ -1,7 +1,7 @@
 //! `GET /v1/snapshot`: the whole state of the store as one file.
 //!
 //! The node takes a snapshot, as it does for its log, and sends its content while it reads it back.
-//! So a slow client occupies disk space and no memory. If reading fails halfway, the answer ends
+//! So a slow client occupies disk space and no memory. If reading fails halfway, the response ends
 //! early, which readers notice because the file lacks its end.
 
 use std::convert::Infallible;
@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// A file that is being sent.
-struct Sending {
+struct Download {
     reader: SnapshotReader,
     writer: SnapshotFileWriter,
     /// The head, until it is sent.
@@ -51,11 +51,11 @@ pub(super) async fn get(
         return Ok((at, headers, Body::empty()));
     }
     state.door.snapshot(&context).await.map_err(snapshot_problem)?;
-    let pieces = stream::unfold(Some(Sending::begin(&state).await?), next_piece);
+    let pieces = stream::unfold(Some(Download::begin(&state).await?), next_piece);
     Ok((at, headers, Body::from_stream(pieces.map(Ok::<_, Infallible>))))
 }
 
-impl Sending {
+impl Download {
     /// Opens the newest snapshot.
     async fn begin(state: &AppState) -> Result<Self, Problem> {
         let failed = |why: String| {
@@ -80,17 +80,17 @@ impl Sending {
 }
 
 /// The next part of the file.
-async fn next_piece(sending: Option<Sending>) -> Option<(Bytes, Option<Sending>)> {
-    let mut sending = sending?;
-    if let Some(head) = sending.head.take() {
-        return Some((head, Some(sending)));
+async fn next_piece(download: Option<Download>) -> Option<(Bytes, Option<Download>)> {
+    let mut download = download?;
+    if let Some(head) = download.head.take() {
+        return Some((head, Some(download)));
     }
-    match sending.reader.next().await {
+    match download.reader.next().await {
         Ok(Some(chunk)) => {
-            let piece = sending.writer.chunk(&chunk);
-            Some((piece, Some(sending)))
+            let piece = download.writer.chunk(&chunk);
+            Some((piece, Some(download)))
         }
-        Ok(None) => Some((sending.writer.finish(), None)),
+        Ok(None) => Some((download.writer.finish(), None)),
         Err(error) => {
             warn!(%error, "a snapshot could not be sent completely");
             None

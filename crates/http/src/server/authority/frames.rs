@@ -6,7 +6,7 @@
 use bytes::{Buf as _, BufMut as _, BytesMut};
 use tokio::io::ReadBuf;
 
-use super::hpack::Rewriter;
+use super::hpack::HpackRewriter;
 
 /// The largest header block that is encoded again; requests with larger heads are refused anyway.
 pub(crate) const BLOCK_BYTES_MAX: usize = 64 * 1024;
@@ -34,18 +34,18 @@ const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 
 /// The bytes that the client has sent and h2 has not read.
-pub(super) struct Frames {
+pub(super) struct FrameRewriter {
     arrived: BytesMut,
     /// Output that h2 may read.
     ready: BytesMut,
     /// The rest of a payload that passes unchanged.
     payload_left: usize,
-    rewriter: Rewriter,
-    mode: Mode,
+    rewriter: HpackRewriter,
+    mode: RewriteMode,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
+enum RewriteMode {
     /// There was no request yet.
     First,
     /// The first request had an authority that h2 refuses: all header blocks are encoded again.
@@ -55,7 +55,7 @@ enum Mode {
 }
 
 /// The header of a frame.
-struct Head {
+struct FrameHeader {
     len: usize,
     kind: u8,
     flags: u8,
@@ -63,7 +63,7 @@ struct Head {
 }
 
 /// A header block with the frames that contained it.
-struct Headers {
+struct HeaderBlock {
     frames_bytes: usize,
     flags: u8,
     stream: [u8; 4],
@@ -71,17 +71,17 @@ struct Headers {
 }
 
 /// The frames do not form a valid header block, or there are too many of them.
-struct Unreadable;
+struct InvalidBlock;
 
-impl Frames {
+impl FrameRewriter {
     /// Starts with the first bytes of a connection.
     pub(super) fn new(arrived: &[u8]) -> Self {
         Self {
             arrived: BytesMut::from(arrived),
             ready: BytesMut::new(),
             payload_left: 0,
-            rewriter: Rewriter::default(),
-            mode: Mode::First,
+            rewriter: HpackRewriter::default(),
+            mode: RewriteMode::First,
         }
     }
 
@@ -89,12 +89,12 @@ impl Frames {
     pub(super) fn arrive(&mut self, bytes: &[u8]) {
         self.arrived.extend_from_slice(bytes);
         if bytes.is_empty() {
-            self.mode = Mode::Passing;
+            self.mode = RewriteMode::Passing;
         }
     }
 
     /// Copies output to `buffer`; returns whether there was any.
-    pub(super) fn hand_on(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
+    pub(super) fn read_output(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
         while self.ready.len() < READY_BYTES_MAX && self.advance() {}
         let len = self.ready.len().min(buffer.remaining());
         buffer.put_slice(&self.ready[..len]);
@@ -104,7 +104,7 @@ impl Frames {
 
     /// Whether all output was read and the rest of the connection can pass unchanged.
     pub(super) fn is_finished(&self) -> bool {
-        self.mode == Mode::Passing && self.ready.is_empty() && self.arrived.is_empty()
+        self.mode == RewriteMode::Passing && self.ready.is_empty() && self.arrived.is_empty()
     }
 
     /// Produces the next output, if enough bytes were received.
@@ -112,7 +112,7 @@ impl Frames {
         if self.arrived.is_empty() {
             return false;
         }
-        if self.mode == Mode::Passing {
+        if self.mode == RewriteMode::Passing {
             self.pass(self.arrived.len());
             return true;
         }
@@ -122,28 +122,28 @@ impl Frames {
             self.pass(len);
             return true;
         }
-        let Some(head) = Head::read(&self.arrived) else { return false };
+        let Some(head) = FrameHeader::read(&self.arrived) else { return false };
         if head.kind != HEADERS {
             self.payload_left = head.len;
             self.pass(HEAD_BYTES);
             return true;
         }
-        match Headers::read(&self.arrived) {
+        match HeaderBlock::read(&self.arrived) {
             Ok(None) => return false,
-            Ok(Some(headers)) => self.look_at(&headers),
-            Err(Unreadable) => self.mode = Mode::Passing,
+            Ok(Some(headers)) => self.inspect(&headers),
+            Err(InvalidBlock) => self.mode = RewriteMode::Passing,
         }
         true
     }
 
-    fn look_at(&mut self, headers: &Headers) {
+    fn inspect(&mut self, headers: &HeaderBlock) {
         match self.rewriter.rewrite(&headers.block) {
-            Some(rewritten) if rewritten.left_out || self.mode == Mode::Rewriting => {
-                self.mode = Mode::Rewriting;
+            Some(rewritten) if rewritten.left_out || self.mode == RewriteMode::Rewriting => {
+                self.mode = RewriteMode::Rewriting;
                 self.arrived.advance(headers.frames_bytes);
                 headers.write(&rewritten.block, &mut self.ready);
             }
-            _ => self.mode = Mode::Passing,
+            _ => self.mode = RewriteMode::Passing,
         }
     }
 
@@ -153,7 +153,7 @@ impl Frames {
     }
 }
 
-impl Head {
+impl FrameHeader {
     fn read(bytes: &[u8]) -> Option<Self> {
         let [a, b, c, kind, flags, stream @ ..] = *bytes.first_chunk::<HEAD_BYTES>()?;
         let len = usize::try_from(u32::from_be_bytes([0, a, b, c])).ok()?;
@@ -161,28 +161,28 @@ impl Head {
     }
 }
 
-impl Headers {
+impl HeaderBlock {
     /// Parses the header block at the start of `bytes`; `None` if it is incomplete.
-    fn read(bytes: &[u8]) -> Result<Option<Self>, Unreadable> {
-        let Some(first) = Head::read(bytes) else { return Ok(None) };
+    fn read(bytes: &[u8]) -> Result<Option<Self>, InvalidBlock> {
+        let Some(first) = FrameHeader::read(bytes) else { return Ok(None) };
         let (mut fragments, mut frames_bytes) = (Vec::new(), 0);
         for nth in 0..BLOCK_FRAMES_MAX {
-            let Some(head) = Head::read(&bytes[frames_bytes..]) else { return Ok(None) };
+            let Some(head) = FrameHeader::read(&bytes[frames_bytes..]) else { return Ok(None) };
             let is_next = nth == 0 || (head.kind == CONTINUATION && head.stream == first.stream);
             let payload_begin = frames_bytes + HEAD_BYTES;
             frames_bytes = payload_begin + head.len;
             if !is_next || head.len > PAYLOAD_BYTES_MAX {
-                return Err(Unreadable);
+                return Err(InvalidBlock);
             }
             let Some(payload) = bytes.get(payload_begin..frames_bytes) else { return Ok(None) };
             let fragment = if nth == 0 { fragment(first.flags, payload) } else { Some(payload) };
-            fragments.push(fragment.ok_or(Unreadable)?);
+            fragments.push(fragment.ok_or(InvalidBlock)?);
             if head.flags & END_HEADERS != 0 {
                 let (flags, stream, block) = (first.flags, first.stream, fragments.concat());
                 return Ok(Some(Self { frames_bytes, flags, stream, block }));
             }
         }
-        Err(Unreadable)
+        Err(InvalidBlock)
     }
 
     /// Writes the same frames with another block, without padding and priorities, which h2 ignores.

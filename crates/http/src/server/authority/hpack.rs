@@ -29,19 +29,19 @@ const AUTHORITY: usize = 1;
 
 /// Re-encodes the header blocks of one connection.
 #[derive(Default)]
-pub(super) struct Rewriter {
-    table: Table,
+pub(super) struct HpackRewriter {
+    table: DynamicTable,
 }
 
 /// A header block that does not use the dynamic table.
-pub(super) struct Rewritten {
+pub(super) struct RewrittenBlock {
     pub(super) block: Vec<u8>,
     /// Whether the original had an authority that h2 refuses.
     pub(super) left_out: bool,
 }
 
 /// The client's dynamic table.
-struct Table {
+struct DynamicTable {
     /// The fields, newest first.
     fields: VecDeque<Field>,
     bytes: usize,
@@ -61,21 +61,21 @@ enum Name {
     Text(Bytes),
 }
 
-impl Rewriter {
+impl HpackRewriter {
     /// Converts the next block; `None` if it is malformed. One that is too large is still decoded to
     /// its end, because later blocks refer to the fields that it adds to the table.
-    pub(super) fn rewrite(&mut self, mut rest: &[u8]) -> Option<Rewritten> {
+    pub(super) fn rewrite(&mut self, mut rest: &[u8]) -> Option<RewrittenBlock> {
         let mut block = Vec::with_capacity(rest.len() * 2);
         let mut left_out = false;
         while let Some(first) = rest.first() {
             let field = match first {
                 0x80.. => {
-                    let place = read_integer(&mut rest, 7)?;
-                    if (AUTHORITY + 1..=NAME_BYTES.len()).contains(&place) {
-                        write_integer(&mut block, 0x80, 7, place);
+                    let index = read_integer(&mut rest, 7)?;
+                    if (AUTHORITY + 1..=NAME_BYTES.len()).contains(&index) {
+                        write_integer(&mut block, 0x80, 7, index);
                         continue;
                     }
-                    self.table.field(place)?
+                    self.table.field(index)?
                 }
                 0x40.. => {
                     let field = self.read_field(&mut rest, 6)?;
@@ -100,39 +100,39 @@ impl Rewriter {
         if block.len() > BLOCK_BYTES_MAX {
             block = too_large();
         }
-        Some(Rewritten { block, left_out })
+        Some(RewrittenBlock { block, left_out })
     }
 
     /// Decodes a literal field, whose name may be an index.
     fn read_field(&self, rest: &mut &[u8], prefix_bits: u32) -> Option<Field> {
         let name = match read_integer(rest, prefix_bits)? {
             0 => Name::Text(read_string(rest)?),
-            place => self.table.name(place)?,
+            index => self.table.name(index)?,
         };
         Some(Field { name, value: read_string(rest)? })
     }
 }
 
-impl Default for Table {
+impl Default for DynamicTable {
     fn default() -> Self {
         Self { fields: VecDeque::new(), bytes: 0, bytes_max: TABLE_BYTES_MAX }
     }
 }
 
-impl Table {
+impl DynamicTable {
     /// Looks up an indexed field that is in the dynamic table, or the authority of the static one.
-    fn field(&self, place: usize) -> Option<Field> {
-        if place == AUTHORITY {
+    fn field(&self, index: usize) -> Option<Field> {
+        if index == AUTHORITY {
             return Some(Field { name: Name::Listed(AUTHORITY), value: Bytes::new() });
         }
-        self.fields.get(place.checked_sub(NAME_BYTES.len() + 1)?).cloned()
+        self.fields.get(index.checked_sub(NAME_BYTES.len() + 1)?).cloned()
     }
 
-    fn name(&self, place: usize) -> Option<Name> {
-        if place <= NAME_BYTES.len() {
-            return Some(Name::Listed(place));
+    fn name(&self, index: usize) -> Option<Name> {
+        if index <= NAME_BYTES.len() {
+            return Some(Name::Listed(index));
         }
-        self.field(place).map(|field| field.name)
+        self.field(index).map(|field| field.name)
     }
 
     fn insert(&mut self, field: Field) {
@@ -161,7 +161,7 @@ impl Table {
 impl Field {
     fn table_bytes(&self) -> usize {
         let name_bytes = match &self.name {
-            Name::Listed(place) => usize::from(NAME_BYTES[place - 1]),
+            Name::Listed(index) => usize::from(NAME_BYTES[index - 1]),
             Name::Text(name) => name.len(),
         };
         FIELD_BYTES + name_bytes + self.value.len()
@@ -170,7 +170,7 @@ impl Field {
     /// Whether h2 accepts the field. h2 validates authorities with the same function.
     fn is_taken(&self) -> bool {
         let is_authority = match &self.name {
-            Name::Listed(place) => *place == AUTHORITY,
+            Name::Listed(index) => *index == AUTHORITY,
             Name::Text(name) => &name[..] == b":authority",
         };
         !is_authority || Authority::try_from(&self.value[..]).is_ok()
@@ -178,7 +178,7 @@ impl Field {
 
     fn write(&self, block: &mut Vec<u8>) {
         match &self.name {
-            Name::Listed(place) => write_integer(block, 0, 4, *place),
+            Name::Listed(index) => write_integer(block, 0, 4, *index),
             Name::Text(name) => {
                 block.push(0);
                 write_string(block, name);

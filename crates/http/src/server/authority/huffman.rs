@@ -34,31 +34,31 @@ struct Code {
     /// All bytes, sorted by their codes.
     bytes: [u8; 256],
     /// The codes by length.
-    lengths: [Length; BITS_MAX + 1],
+    lengths: [CodeLength; BITS_MAX + 1],
 }
 
 /// The codes of one length.
 #[derive(Clone, Copy)]
-struct Length {
+struct CodeLength {
     first_code: u32,
     codes: u32,
     /// The index of the first byte.
-    place: u32,
+    index: u32,
 }
 
 impl Code {
     const fn new() -> Self {
         let mut bytes = [0; 256];
-        let mut lengths = [Length { first_code: 0, codes: 0, place: 0 }; BITS_MAX + 1];
-        let (mut bits, mut next_code, mut place) = (1, 0, 0);
+        let mut lengths = [CodeLength { first_code: 0, codes: 0, index: 0 }; BITS_MAX + 1];
+        let (mut bits, mut next_code, mut index) = (1, 0, 0);
         while bits <= BITS_MAX {
             next_code *= 2;
-            lengths[bits] = Length { first_code: next_code, codes: 0, place };
+            lengths[bits] = CodeLength { first_code: next_code, codes: 0, index };
             let mut byte: u8 = 0;
             loop {
                 if CODE_BITS[byte as usize] as usize == bits {
-                    bytes[place as usize] = byte;
-                    place += 1;
+                    bytes[index as usize] = byte;
+                    index += 1;
                     next_code += 1;
                     lengths[bits].codes += 1;
                 }
@@ -85,7 +85,7 @@ pub(super) fn decode(coded: &[u8]) -> Option<Vec<u8>> {
             if let Some(nth) = code.checked_sub(length.first_code)
                 && nth < length.codes
             {
-                text.push(CODE.bytes[(length.place + nth) as usize]);
+                text.push(CODE.bytes[(length.index + nth) as usize]);
                 (code, bits) = (0, 0);
             }
         }
@@ -100,9 +100,9 @@ pub(super) fn encode(text: &[u8]) -> Vec<u8> {
     let mut bits = String::new();
     for byte in text {
         let width = usize::from(CODE_BITS[usize::from(*byte)]);
-        let place = CODE.bytes.iter().position(|other| other == byte).expect("every byte has one");
-        let Length { first_code, place: first, .. } = CODE.lengths[width];
-        let code = first_code + u32::try_from(place).expect("is small") - first;
+        let index = CODE.bytes.iter().position(|other| other == byte).expect("every byte has one");
+        let CodeLength { first_code, index: first, .. } = CODE.lengths[width];
+        let code = first_code + u32::try_from(index).expect("is small") - first;
         bits += &format!("{code:0width$b}");
     }
     bits += &"1".repeat(bits.len().next_multiple_of(8) - bits.len());

@@ -139,20 +139,20 @@ impl Client {
 
     /// Writes a field in one of HPACK's representations, chosen by the bits of a number.
     fn write(&mut self, block: &mut Vec<u8>, name: &str, value: &[u8], form: u8) {
-        let places = LISTED.map(|(place, name, value)| (place, name, value.to_vec()));
+        let entries = LISTED.map(|(position, name, value)| (position, name, value.to_vec()));
         let own = self.table.iter().enumerate();
         let own = own.map(|(nth, (name, value))| (nth + 62, &name[..], value.clone()));
-        let places: Vec<_> = places.into_iter().chain(own).collect();
-        let whole = places.iter().find(|(_, other, same)| *other == name && same == value);
-        let named = places.iter().rfind(|(_, other, _)| *other == name);
-        if let (Some((place, ..)), true) = (whole, form & 1 == 0) {
-            write_integer(block, 0x80, 7, *place);
+        let entries: Vec<_> = entries.into_iter().chain(own).collect();
+        let whole = entries.iter().find(|(_, other, same)| *other == name && same == value);
+        let named = entries.iter().rfind(|(_, other, _)| *other == name);
+        if let (Some((position, ..)), true) = (whole, form & 1 == 0) {
+            write_integer(block, 0x80, 7, *position);
             return;
         }
         let (pattern, prefix_bits) =
             [(0x40, 6), (0x40, 6), (0, 4), (0x10, 4)][usize::from(form >> 1 & 3)];
-        if let (Some((place, ..)), true) = (named, form & 8 == 0) {
-            write_integer(block, pattern, prefix_bits, *place);
+        if let (Some((position, ..)), true) = (named, form & 8 == 0) {
+            write_integer(block, pattern, prefix_bits, *position);
         } else {
             block.push(pattern);
             write_string(block, name.as_bytes(), form & 16 == 0);
@@ -361,9 +361,9 @@ proptest! {
         lens in prop::collection::vec(1..500_usize, 1..6),
     ) {
         let mut bytes = Client::connection(b"http://127.0.0.1:2379", &requests);
-        for (place, byte) in damage {
-            let place = PREFACE.len() + place.index(bytes.len() - PREFACE.len());
-            bytes[place] = byte;
+        for (position, byte) in damage {
+            let position = PREFACE.len() + position.index(bytes.len() - PREFACE.len());
+            bytes[position] = byte;
         }
         // The output is unspecified, but reading must end without a panic.
         let read = read_through(bytes, &lens);

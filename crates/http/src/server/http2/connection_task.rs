@@ -1,7 +1,7 @@
 //! Runs the requests of an HTTP/2 connection in the task of the connection.
 //!
 //! In a task of its own, a small request costs more in the scheduler than in the handler: it may
-//! move to another thread, and its answer has to wake the connection. Here one task polls the
+//! move to another thread, and its response has to wake the connection. Here one task polls the
 //! connection and all of its requests, each only when it was woken. When none is left to poll, it
 //! sends what they have written.
 //!
@@ -20,58 +20,58 @@ use std::{
 use mainstay_world::BoxFuture;
 use tokio::{io::AsyncWrite, task::coop};
 
-use crate::server::coalescing_stream::GatheredStream;
+use crate::server::coalescing_stream::CoalescingStream;
 
 /// Polls a connection and its requests.
 pub(crate) struct ConnectionTask<'a, S> {
-    stream: GatheredStream<S>,
+    stream: CoalescingStream<S>,
     requests: RunningRequests<'a>,
     /// The children that are being polled; a field, so that its allocation is reused.
-    turn: Vec<usize>,
-    connection: Arc<Child>,
+    batch: Vec<usize>,
+    connection: Arc<ChildWaker>,
     connection_waker: Waker,
 }
 
 /// The running requests of a connection.
 #[derive(Default)]
 pub(crate) struct RunningRequests<'a> {
-    /// Places and their wakers are reused, so a request only allocates its future.
-    places: Vec<Place<'a>>,
+    /// Slots and their wakers are reused, so a request only allocates its future.
+    slots: Vec<RequestSlot<'a>>,
     free: Vec<usize>,
-    woken: Arc<Woken>,
+    woken: Arc<ReadyQueue>,
 }
 
-struct Place<'a> {
+struct RequestSlot<'a> {
     request: Option<BoxFuture<'a, ()>>,
-    child: Arc<Child>,
+    child: Arc<ChildWaker>,
     waker: Waker,
 }
 
-/// Turns after which answers are sent even if more requests can go on.
+/// Turns after which responses are sent even if more requests can go on.
 const UNSENT_MAX: u32 = 16;
 
 /// The number of the connection among the children; those of requests follow.
 const CONNECTION: usize = 0;
 
 /// The waker state of a connection or a request.
-struct Child {
+struct ChildWaker {
     number: usize,
     is_woken: AtomicBool,
-    woken: Arc<Woken>,
+    woken: Arc<ReadyQueue>,
 }
 
 /// The children to poll next.
 #[derive(Default)]
-struct Woken(Mutex<WokenChildren>);
+struct ReadyQueue(Mutex<ReadyChildren>);
 
 #[derive(Default)]
-struct WokenChildren {
+struct ReadyChildren {
     numbers: Vec<usize>,
     /// Wakes the task. `None` while the task runs, or once it has been woken.
     task: Option<Waker>,
 }
 
-impl Wake for Child {
+impl Wake for ChildWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -91,19 +91,19 @@ impl Wake for Child {
     }
 }
 
-impl Child {
-    fn new(number: usize, woken: &Arc<Woken>) -> Arc<Self> {
+impl ChildWaker {
+    fn new(number: usize, woken: &Arc<ReadyQueue>) -> Arc<Self> {
         Arc::new(Self { number, is_woken: AtomicBool::new(false), woken: Arc::clone(woken) })
     }
 }
 
 impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
     /// A task that sends what is written to `stream`.
-    pub(crate) fn new(stream: GatheredStream<S>) -> Self {
+    pub(crate) fn new(stream: CoalescingStream<S>) -> Self {
         let requests = RunningRequests::default();
-        let connection = Child::new(CONNECTION, &requests.woken);
+        let connection = ChildWaker::new(CONNECTION, &requests.woken);
         let connection_waker = Waker::from(Arc::clone(&connection));
-        Self { stream, requests, turn: Vec::new(), connection, connection_waker }
+        Self { stream, requests, batch: Vec::new(), connection, connection_waker }
     }
 
     /// Polls the connection and the requests that it starts, until the connection ends. May be
@@ -135,19 +135,19 @@ impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
                 }
                 if unsent < UNSENT_MAX {
                     woken.task = None;
-                    std::mem::swap(&mut woken.numbers, &mut self.turn);
+                    std::mem::swap(&mut woken.numbers, &mut self.batch);
                 }
             }
-            if self.turn.is_empty() {
+            if self.batch.is_empty() {
                 self.stream.send(&mut Context::from_waker(&self.connection_waker));
                 unsent = 0;
                 continue;
             }
             budget.made_progress();
             let mut is_connection_woken = false;
-            for child in self.turn.drain(..) {
+            for child in self.batch.drain(..) {
                 match child.checked_sub(1) {
-                    Some(place) => self.requests.poll(place),
+                    Some(slot) => self.requests.poll(slot),
                     None => is_connection_woken = true,
                 }
             }
@@ -170,17 +170,17 @@ impl<'a> RunningRequests<'a> {
     /// Adds a request and polls it for the first time.
     pub(crate) fn start(&mut self, request: BoxFuture<'a, ()>) {
         let number = self.free.pop().unwrap_or_else(|| {
-            let child = Child::new(self.places.len() + 1, &self.woken);
+            let child = ChildWaker::new(self.slots.len() + 1, &self.woken);
             let waker = Waker::from(Arc::clone(&child));
-            self.places.push(Place { request: None, child, waker });
-            self.places.len() - 1
+            self.slots.push(RequestSlot { request: None, child, waker });
+            self.slots.len() - 1
         });
-        self.places[number].request = Some(request);
+        self.slots[number].request = Some(request);
         self.poll(number);
     }
 
     fn poll(&mut self, number: usize) {
-        let Place { request, child, waker } = &mut self.places[number];
+        let RequestSlot { request, child, waker } = &mut self.slots[number];
         child.is_woken.store(false, Ordering::Release);
         // A waker may outlive its request.
         let Some(running) = request else { return };
@@ -204,7 +204,7 @@ mod tests {
     type Request = BoxFuture<'static, ()>;
 
     /// Runs a connection that starts `requests` when it is first polled, and ends when `ends` says
-    /// so. Like h2, a request wakes the connection when it has an answer. Returns how often the
+    /// so. Like h2, a request wakes the connection when it has a response. Returns how often the
     /// connection was polled.
     async fn polls_of_connection(
         mut requests: Vec<Request>,
@@ -212,7 +212,7 @@ mod tests {
         meanwhile: impl Future<Output = ()>,
     ) -> u32 {
         let mut polls = 0;
-        let mut task = ConnectionTask::new(GatheredStream::new(tokio::io::sink()));
+        let mut task = ConnectionTask::new(CoalescingStream::new(tokio::io::sink()));
         let running = task.run(|running, context| {
             polls += 1;
             for request in requests.drain(..) {
@@ -229,27 +229,27 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_that_are_ready_together_need_one_poll_of_the_connection() {
-        let answered = Arc::new(AtomicBool::new(false));
+    async fn responses_that_are_ready_together_need_one_poll_of_the_connection() {
+        let responded = Arc::new(AtomicBool::new(false));
         let (senders, receivers): (Vec<_>, Vec<_>) = (0..20).map(|_| oneshot::channel()).unzip();
         let left = Arc::new(Mutex::new(receivers.len()));
         let requests = receivers.into_iter().map(|receiver: oneshot::Receiver<()>| {
-            let (left, answered) = (Arc::clone(&left), Arc::clone(&answered));
+            let (left, responded) = (Arc::clone(&left), Arc::clone(&responded));
             Box::pin(async move {
                 receiver.await.expect("is answered");
                 *lock(&left) -= 1;
-                answered.store(*lock(&left) == 0, Ordering::Relaxed);
+                responded.store(*lock(&left) == 0, Ordering::Relaxed);
             }) as Request
         });
-        let answering = async {
+        let responding = async {
             tokio::task::yield_now().await;
             for sender in senders {
                 sender.send(()).expect("the request runs");
             }
         };
-        let ends = || answered.load(Ordering::Relaxed);
+        let ends = || responded.load(Ordering::Relaxed);
         // The first poll starts the requests.
-        assert_eq!(polls_of_connection(requests.collect(), ends, answering).await, 2);
+        assert_eq!(polls_of_connection(requests.collect(), ends, responding).await, 2);
     }
 
     #[tokio::test]

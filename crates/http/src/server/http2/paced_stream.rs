@@ -1,8 +1,8 @@
-//! A stream of which a connection reads only a limited amount in one turn.
+//! A stream that limits how much is read in one poll of a connection.
 //!
 //! h2 reads for as long as bytes are available, and only then lets requests run. After a pause of
 //! the node, it would decode the whole backlog of a client at once, and close the connection
-//! because too much of it is waiting. Here reading is interrupted after [`TURN_BYTES`], so the
+//! because too much of it is waiting. Here reading is interrupted after [`READ_BUDGET_BYTES`], so the
 //! backlog stays in the socket, where TCP slows the client down. Writes are not limited.
 
 use std::{
@@ -14,29 +14,29 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The most bytes that are read in one turn.
-pub(super) const TURN_BYTES: usize = 32 * 1024;
+/// The most bytes that are read in one poll of the connection.
+pub(super) const READ_BUDGET_BYTES: usize = 32 * 1024;
 
-/// The bytes that were read in the present turn.
+/// The bytes that were read since the last reset; at most [`READ_BUDGET_BYTES`].
 #[derive(Default)]
-pub(super) struct ReadTurn(AtomicUsize);
+pub(super) struct ReadBudget(AtomicUsize);
 
-impl ReadTurn {
-    /// Begins the next turn.
-    pub(super) fn begin(&self) {
+impl ReadBudget {
+    /// Grants the whole budget again.
+    pub(super) fn reset(&self) {
         self.0.store(0, Ordering::Relaxed);
     }
 }
 
-/// See the module comment.
+/// A stream whose reads yield once the [`ReadBudget`] is spent.
 pub(super) struct PacedStream<'a, S> {
     stream: S,
-    turn: &'a ReadTurn,
+    budget: &'a ReadBudget,
 }
 
 impl<'a, S> PacedStream<'a, S> {
-    pub(super) const fn new(stream: S, turn: &'a ReadTurn) -> Self {
-        Self { stream, turn }
+    pub(super) const fn new(stream: S, budget: &'a ReadBudget) -> Self {
+        Self { stream, budget }
     }
 }
 
@@ -46,8 +46,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for PacedStream<'_, S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let read = self.turn.0.load(Ordering::Relaxed);
-        let left = TURN_BYTES - read;
+        let read = self.budget.0.load(Ordering::Relaxed);
+        let left = READ_BUDGET_BYTES - read;
         if left == 0 {
             context.waker().wake_by_ref();
             return Poll::Pending;
@@ -61,7 +61,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for PacedStream<'_, S> {
             let len = part.filled().len();
             buffer.advance(len);
         }
-        self.turn.0.store(read + buffer.filled().len() - before, Ordering::Relaxed);
+        self.budget.0.store(read + buffer.filled().len() - before, Ordering::Relaxed);
         Poll::Ready(Ok(()))
     }
 }
@@ -105,17 +105,17 @@ mod tests {
 
     #[test]
     fn a_backlog_is_read_in_turns_of_limited_size_and_nothing_is_lost() {
-        let sent: Vec<u8> = (0..=250).cycle().take(3 * TURN_BYTES + 5).collect();
-        for buffer_bytes in [1_000, TURN_BYTES, 2 * TURN_BYTES] {
-            let turn = ReadTurn::default();
-            let mut stream = PacedStream::new(&sent[..], &turn);
+        let sent: Vec<u8> = (0..=250).cycle().take(3 * READ_BUDGET_BYTES + 5).collect();
+        for buffer_bytes in [1_000, READ_BUDGET_BYTES, 2 * READ_BUDGET_BYTES] {
+            let budget = ReadBudget::default();
+            let mut stream = PacedStream::new(&sent[..], &budget);
             let (mut read, mut buffer) = (Vec::new(), vec![0; buffer_bytes]);
             for turns in 1..=4 {
-                turn.begin();
+                budget.reset();
                 while let Some(Ok(len @ 1..)) = stream.read(&mut buffer).now_or_never() {
                     read.extend_from_slice(&buffer[..len]);
                 }
-                assert_eq!(read.len(), sent.len().min(turns * TURN_BYTES));
+                assert_eq!(read.len(), sent.len().min(turns * READ_BUDGET_BYTES));
             }
             assert_eq!(read, sent);
         }

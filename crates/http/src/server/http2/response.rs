@@ -1,4 +1,4 @@
-//! Sends an answer on a stream of HTTP/2.
+//! Sends a response on a stream of HTTP/2.
 //!
 //! The body is read only as fast as the client receives it. When the client resets the stream, the
 //! handler or the body is dropped, which cancels the request.
@@ -16,17 +16,17 @@ use http_body::Body as _;
 
 use crate::response_body::Body;
 
-/// Waits for the answer and sends it.
+/// Waits for the response and sends it.
 pub(super) async fn send(
-    answering: impl Future<Output = Response<Body>>,
+    responding: impl Future<Output = Response<Body>>,
     mut stream: SendResponse<Bytes>,
 ) -> Result<(), h2::Error> {
-    let mut answering = pin!(answering);
-    let answered = poll_fn(|context| {
-        let answer = answering.as_mut().poll(context);
-        unless_reset(answer, || stream.poll_reset(context))
+    let mut responding = pin!(responding);
+    let responded = poll_fn(|context| {
+        let response = responding.as_mut().poll(context);
+        unless_reset(response, || stream.poll_reset(context))
     });
-    let (mut head, body) = answered.await?.into_parts();
+    let (mut head, body) = responded.await?.into_parts();
     if body.is_end_stream() {
         return stream.send_response(Response::from_parts(head, ()), true).map(drop);
     }
@@ -109,10 +109,10 @@ mod tests {
     /// The default flow-control window of a client.
     const WINDOW_BYTES: usize = 65_535;
 
-    /// Makes one request to a server that answers it with `answering`. Returns the client's future
-    /// of the answer, and the task that sends it.
+    /// Makes one request to a server that serves it with `responding`. Returns the client's future
+    /// of the response, and the task that sends it.
     async fn ask(
-        answering: impl Future<Output = Response<Body>> + Send + 'static,
+        responding: impl Future<Output = Response<Body>> + Send + 'static,
     ) -> (ResponseFuture, JoinHandle<Result<(), h2::Error>>) {
         let (near, far) = tokio::io::duplex(1024);
         let (client, server) =
@@ -120,10 +120,10 @@ mod tests {
         let ((mut client, connection), mut server) = (client.unwrap(), server.unwrap());
         spawn(connection);
         let request = Request::get("http://node/").body(()).unwrap();
-        let (answer, _body) = client.send_request(request, true).unwrap();
+        let (response, _body) = client.send_request(request, true).unwrap();
         let (_request, stream) = server.accept().await.expect("arrives").unwrap();
         spawn(async move { (server.accept().await.is_some(), client) });
-        (answer, spawn(send(answering, stream)))
+        (response, spawn(send(responding, stream)))
     }
 
     fn streamed(parts: impl futures_util::Stream<Item = Bytes> + Send + 'static) -> Body {
@@ -138,8 +138,8 @@ mod tests {
     #[tokio::test]
     async fn a_body_of_known_size_is_announced_and_may_exceed_the_window() {
         let value = Bytes::from(vec![7; 3 * WINDOW_BYTES]);
-        let (answer, sending) = ask(ready(Response::new(Body::full(value.clone())))).await;
-        let (head, mut body) = answer.await.unwrap().into_parts();
+        let (response, sending) = ask(ready(Response::new(Body::full(value.clone())))).await;
+        let (head, mut body) = response.await.unwrap().into_parts();
         assert_eq!(head.headers[CONTENT_LENGTH], value.len().to_string());
         let mut received = Vec::new();
         while let Some(part) = body.data().await.transpose().unwrap() {
@@ -160,8 +160,8 @@ mod tests {
             counted.fetch_add(part.len(), Ordering::Relaxed);
             Bytes::from_static(part)
         });
-        let (answer, _sending) = ask(ready(Response::new(streamed(parts)))).await;
-        let mut body = answer.await.unwrap().into_body();
+        let (response, _sending) = ask(ready(Response::new(streamed(parts)))).await;
+        let mut body = response.await.unwrap().into_body();
         settle().await;
         assert!(read.load(Ordering::Relaxed) <= WINDOW_BYTES + 2 * PART.len(), "{read:?}");
         let mut received = 0;
@@ -177,7 +177,7 @@ mod tests {
         let idle = streamed(stream::pending());
         let endless = streamed(stream::repeat(Bytes::from_static(&[7; 1_000])));
         for body in [None, Some(idle), Some(endless)] {
-            let (answer, sending) = ask(async {
+            let (response, sending) = ask(async {
                 match body {
                     Some(body) => Response::new(body),
                     None => pending().await,
@@ -186,7 +186,7 @@ mod tests {
             .await;
             settle().await;
             assert!(!sending.is_finished());
-            drop(answer);
+            drop(response);
             settle().await;
             assert!(sending.is_finished());
             assert_eq!(sending.await.unwrap().unwrap_err().reason(), Some(Reason::CANCEL));

@@ -9,7 +9,7 @@ use std::io;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::server::metered_stream::{HTTP2_PREFACE, WatchedStream};
+use crate::server::metered_stream::{HTTP2_PREFACE, MeteredStream};
 
 /// The length of the header of a frame, and the type of the frame that begins a request.
 const HEAD_BYTES: usize = 9;
@@ -25,7 +25,7 @@ const SETTINGS_AND_GOAWAY: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x07\0\0\0\0\0\
 ///
 /// # Errors
 /// The connection ended, or the client sent too much that is not a request.
-pub(super) async fn first_request(stream: &mut WatchedStream) -> io::Result<()> {
+pub(super) async fn first_request(stream: &mut MeteredStream) -> io::Result<()> {
     let (mut read, mut frame) = (Vec::new(), HTTP2_PREFACE.len());
     while frame <= BEFORE_REQUEST_BYTES_MAX {
         let from = read.len();
@@ -43,7 +43,7 @@ pub(super) async fn first_request(stream: &mut WatchedStream) -> io::Result<()> 
 
 /// Tells a waiting client to connect again. It does so at once, whereas it would back off after a
 /// connection that was closed without a handshake.
-pub(super) async fn ask_to_reconnect(stream: &mut WatchedStream) -> io::Result<()> {
+pub(super) async fn ask_to_reconnect(stream: &mut MeteredStream) -> io::Result<()> {
     stream.write_all(SETTINGS_AND_GOAWAY).await?;
     stream.shutdown().await?;
     // Closing a socket with unread bytes resets the connection, which can lose the frames.
