@@ -1,8 +1,8 @@
-//! The requests and answers of the native HTTP API, shared by the node and the client.
+//! The requests and responses of the native HTTP API, shared by the node and the client.
 //!
 //! Every JSON form is defined here once; `docs/http-api.md` describes the API. The types have plain
 //! fields (`u64`, `Bytes`, the types of `mainstay_kv`), and [`As`] selects how a field is written.
-//! Requests refuse unknown fields, because a misspelt condition must not be ignored. Answers may
+//! Requests refuse unknown fields, because a misspelt condition must not be ignored. Responses may
 //! have more fields than a client knows.
 //!
 //! [`OPENAPI`] describes the operations. `scripts/generate-openapi.sh` generates it from the node's
@@ -60,6 +60,7 @@ pub use node::{
     StoreReport,
     capacity::Capacity,
     health::{AllVersions, Health, HealthCheck, Version},
+    key_use::{KeyAuthor, KeyUse, KeyWatcher},
     protection::{LimitReport, Protection, ProtectionChange},
     refusals::{Refusals, RefusedRequest},
     reliability::{
@@ -72,7 +73,6 @@ pub use problem::{Problem, ReadOnly, TookEffect};
 pub use released_routes::{Content, Kind, Operation, Parameter, ROUTES, Route};
 pub use store::{
     import::{ImportProgress, ImportRequest, ImportState},
-    key_use::{KeyAuthor, KeyUse, KeyWatcher},
     keys::{CompactRequest, Compacted, Deleted, KeysRestored, Page, RestoreKeysRequest, Written},
     lease::{AtRevision, GrantRequest, Lease, LeaseGranted, Leases, SessionOpened},
     pair::Pair,

@@ -1,7 +1,6 @@
 //! The requests and responses of the store: keys, transactions, leases, watches and imports.
 
 pub(crate) mod import;
-pub(crate) mod key_use;
 pub(crate) mod keys;
 pub(crate) mod lease;
 pub(crate) mod pair;

@@ -7,7 +7,7 @@ use schemars::{JsonSchema, Schema, generate::SchemaSettings, transform::Recursiv
 use serde_json::{Map, Value, json};
 
 use super::{
-    health::{Document, ProbeQuery, metrics_page::MetricsPage},
+    health::{OpenApiDocument, ProbeQuery, metrics_page::MetricsPage},
     store::watches::LastEventId,
 };
 use crate::{
@@ -100,7 +100,7 @@ impl DescribeResponse for MetricsPage {
     }
 }
 
-impl DescribeResponse for Document {
+impl DescribeResponse for OpenApiDocument {
     fn describe(operation: &mut Description<'_>) {
         operation.content = content("application/json", reference("schemas", "Document"));
     }
