@@ -21,8 +21,8 @@ use openraft::{
 };
 
 use crate::{
+    raft::type_config::{EntryPayload, StoredMembership, TypeConfig},
     status::MemberRecord,
-    type_config::{EntryPayload, StoredMembership, TypeConfig},
 };
 
 // Identity

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use mainstay_failure_detector::IgnoredCounts;
 use serde::{Deserialize, Serialize};
 
-use crate::{durations::DurationCounts, versions::PeerVersions};
+use crate::{histogram::DurationCounts, versions::PeerVersions};
 
 /// The record of a member, as stored in the log and in snapshots.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@
 //! that both support, and cannot talk without a common one. The *format* is the replicated number
 //! of the rules by which the store applies entries. All members must follow the same rules, so the
 //! number is part of the state and is raised by an entry. The leader proposes it when every member
-//! has announced support (`log::format`), which is when the last one was upgraded; from then on an
+//! has announced support (`propose::format_upgrade`), which is when the last one was upgraded; from then on an
 //! older program can neither join nor return.
 //!
 //! A release supports the protocol and the format of the release before it, so a cluster is

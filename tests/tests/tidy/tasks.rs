@@ -24,13 +24,13 @@ const MECHANISM: &[&str] = &["world/src/scope.rs", "world/src/supervision.rs"];
 
 /// The files that start tasks or threads without supervision: how many, and what they serve.
 const UNSUPERVISED: &[(&str, usize, &str)] = &[
+    ("consensus/src/apply/applier.rs", 1, "freeing one store"),
     ("consensus/src/leadership/heartbeats.rs", 1, "one call"),
     ("consensus/src/members/autopilot.rs", 2, "one call each"),
     ("consensus/src/members/changes.rs", 1, "one call"),
+    ("consensus/src/node/peer_server.rs", 2, "one connection, one call"),
     ("consensus/src/peer/log_stream.rs", 1, "one connection"),
     ("consensus/src/sabotage.rs", 1, "a planted bug"),
-    ("consensus/src/server.rs", 2, "one connection, one call"),
-    ("consensus/src/state_machine/applying.rs", 1, "freeing one store"),
     (
         "disaster-recovery/src/housekeeping.rs",
         3,

@@ -27,17 +27,17 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::{
+    apply::{RaftHandle, SharedStore},
     leader::Leadership,
     leadership::{
-        detection::Detector, election::Elections, fitness::Fitness, handover::HandOvers,
-        phases::PhaseTimes,
+        election_history::Elections, election_timing::PhaseTimes, failure_detection::Detector,
+        local_health::Fitness, transfer::HandOvers,
     },
     peer::{
         message::{Election, ElectionCause, ElectionPhases, HandOverError},
         peers::Peers,
     },
     sabotage,
-    state_machine::{RaftHandle, SharedStore},
     status::Role,
 };
 

@@ -14,15 +14,15 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 
 use crate::{
+    apply::RaftHandle,
     leader::Leadership,
-    leadership::{detection::Detector, election::Elections},
+    leadership::{election_history::Elections, failure_detection::Detector},
     log::disk_space::DiskSpace,
     peer::{
         message::{Answer, Beat, Call, Election, Shortage, Troubles},
         peers::Peers,
     },
     quorum::has_quorum,
-    state_machine::RaftHandle,
     versions::TROUBLES_SINCE,
 };
 

@@ -30,10 +30,10 @@ use tokio::sync::Mutex;
 use tracing::{info, warn};
 
 use crate::{
+    apply::{RaftHandle, SharedStore},
     log::{archive_floor::ArchiveFloor, disk_space::DiskSpace},
     peer::link::Links,
     sabotage,
-    state_machine::{RaftHandle, SharedStore},
 };
 
 /// How often the policy is checked.

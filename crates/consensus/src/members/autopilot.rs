@@ -7,7 +7,7 @@
 //! what it would do otherwise. Its decisions are kept in the node's local history.
 //!
 //! The time for which a voter has been silent is counted across changes of leader: see
-//! [`silence`](crate::members::silence).
+//! [`downtime`](crate::members::downtime).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,11 +21,12 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 
 use crate::{
+    apply::{RaftHandle, SharedStore},
     leader::Leadership,
-    leadership::detection::{Detector, Said, stall_budget},
+    leadership::failure_detection::{Detector, Said, stall_budget},
     members::{
-        advice::advise, autopilot_record::AutopilotRecord, changes::MemberChanges,
-        readiness::LearnerLook,
+        autopilot_history::AutopilotRecord, changes::MemberChanges, learner_readiness::LearnerLook,
+        recommendations::advise,
     },
     peer::{
         message::{Advice, AutopilotAction, Call, MemberRequest, MemberWish, SilenceReport},
@@ -33,7 +34,6 @@ use crate::{
     },
     quorum::has_quorum,
     sabotage,
-    state_machine::{RaftHandle, SharedStore},
 };
 
 /// How often learners are checked.

@@ -26,10 +26,11 @@ use tokio::sync::{Mutex as AsyncMutex, MutexGuard as AsyncMutexGuard, watch};
 use tracing::{info, warn};
 
 use crate::{
+    apply::{RaftHandle, SharedStore},
     leader::Leadership,
-    leadership::handover::HandOvers,
+    leadership::transfer::HandOvers,
     members::{
-        readiness::Readiness,
+        learner_readiness::Readiness,
         rules::{Candidate, ClusterView, Decision, MemberView, Plan, Wish, decide},
     },
     peer::{
@@ -41,10 +42,9 @@ use crate::{
         },
         peers::Peers,
     },
+    raft::type_config::{StoredMembership, TypeConfig},
     sabotage,
-    state_machine::{RaftHandle, SharedStore},
     status::MemberRecord,
-    type_config::{StoredMembership, TypeConfig},
 };
 
 /// The time limit for a member's answer to a ping.

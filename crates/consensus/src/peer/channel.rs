@@ -20,10 +20,10 @@ use tracing::{debug, warn};
 
 use crate::{
     peer::{
+        authentication,
         frame::{Frame, FrameError, FrameReader, FrameWriter, split},
         handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, Introduction, greet},
         message::{ANSWER, Answer, CALL, Call},
-        proof,
         traffic::Traffic,
     },
     versions::Announced,
@@ -94,9 +94,9 @@ impl Route {
             let (mut reader, mut writer) = split(stream);
             let hello = self.introduction.hello(self.kind);
             let theirs = greet(&mut reader, &mut writer, &hello).await?;
-            if proof::is_due(theirs.1.protocol, hello.cluster_id, theirs.0.cluster_id) {
+            if authentication::is_due(theirs.1.protocol, hello.cluster_id, theirs.0.cluster_id) {
                 let ours = &self.introduction;
-                proof::prove(&mut reader, &mut writer, ours, self.kind, &theirs.0).await?;
+                authentication::prove(&mut reader, &mut writer, ours, self.kind, &theirs.0).await?;
             }
             Ok::<_, HandshakeError>((reader, writer, theirs))
         });
@@ -423,7 +423,7 @@ mod tests {
         let theirs = handshake::listen(&mut reader, ours.versions).await?;
         let verdict = handshake::judge(&ours, &theirs);
         handshake::answer(&mut writer, ours.hello(theirs.kind), verdict).await?;
-        proof::demand(&mut reader, &mut writer, &ours, &theirs).await?;
+        authentication::demand(&mut reader, &mut writer, &ours, &theirs).await?;
         loop {
             let mut body = reader.next().await?.body;
             let number = body.get_u64_le();

@@ -14,12 +14,12 @@ use mainstay_world::{Instant, Net};
 use tokio::sync::watch;
 
 use crate::{
-    durations::{DurationCounts, Durations},
+    histogram::{DurationCounts, Durations},
     peer::{
         channel::{Channel, Route},
-        contact::Contact,
         handshake::{ConnectionKind, Introduction},
         message::Pong,
+        read_acks::Contact,
         traffic::Traffic,
     },
     status::MemberRecord,

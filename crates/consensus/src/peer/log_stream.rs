@@ -22,7 +22,7 @@ use crate::{
         frame::{FrameReader, FrameWriter},
         message::{APPEND, APPEND_ANSWER, AppendOutcome, put_append, take_append_outcome},
     },
-    type_config::TypeConfig,
+    raft::type_config::TypeConfig,
 };
 
 /// Unanswered bytes of one stream, in KiB.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::{peer::link::Links, type_config::StoredMembership};
+use crate::{peer::link::Links, raft::type_config::StoredMembership};
 
 /// The membership, and the links to the other members; cheap to clone.
 #[derive(Clone)]

@@ -16,14 +16,16 @@ use openraft::raft::SnapshotResponse;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    layout,
+    apply::SnapshotMark,
     peer::{
         channel::Route,
         frame::{Frame, FrameError, FrameReader, FrameWriter},
         message::{SNAPSHOT_ANSWER, SNAPSHOT_BEGIN, SNAPSHOT_CHUNK, SNAPSHOT_END},
     },
-    state_machine::SnapshotMark,
-    type_config::{SnapshotMeta, TypeConfig, Vote},
+    raft::{
+        encoding,
+        type_config::{SnapshotMeta, TypeConfig, Vote},
+    },
 };
 
 /// Chunks in flight before the sender waits for an answer.
@@ -53,7 +55,7 @@ const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotBegin {
     /// The leader's vote.
-    pub(crate) vote: layout::Vote,
+    pub(crate) vote: encoding::Vote,
     /// The last log id in the snapshot.
     pub(crate) mark: SnapshotMark,
 }
@@ -64,7 +66,7 @@ pub(crate) enum SnapshotAnswer {
     /// Continue.
     Taken,
     /// The snapshot is installed, or the vote was too old for it; with the receiver's vote.
-    Done(layout::Vote),
+    Done(encoding::Vote),
     /// The snapshot cannot be received now.
     Failed(String),
     /// The receiver is still processing what it got; an answer will follow.
@@ -271,7 +273,7 @@ mod tests {
     use super::*;
     use crate::{
         peer::{frame::split, message::tests::assert_golden},
-        type_config::StoredMembership,
+        raft::type_config::StoredMembership,
     };
 
     /// Both ends of a connection that holds so many bytes.

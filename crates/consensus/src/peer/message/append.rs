@@ -15,7 +15,7 @@ use bytes::{Buf, BufMut, Bytes};
 use mainstay_storage::{LogEntry, LogPosition};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError};
 
-use crate::{
+use crate::raft::{
     entry::{entry_of, stored_entry},
     type_config::{LogId, TypeConfig, Vote, log_id, position},
 };

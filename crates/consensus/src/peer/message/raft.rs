@@ -7,8 +7,8 @@ use bytes::Bytes;
 use openraft::{entry::RaftEntry as _, raft};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    layout::{LogId, Membership, Vote},
+use crate::raft::{
+    encoding::{LogId, Membership, Vote},
     type_config::{self, EncodedEnvelope, EntryPayload, TypeConfig},
 };
 

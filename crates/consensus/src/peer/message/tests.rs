@@ -12,10 +12,10 @@ use serde::de::DeserializeOwned;
 
 use super::*;
 use crate::{
-    status::MemberRecord,
-    type_config::{
+    raft::type_config::{
         EncodedEnvelope, Entry, EntryPayload, LogId, Membership, TypeConfig, Vote, log_id,
     },
+    status::MemberRecord,
 };
 
 /// The bytes of [`record`]: name, id, peer address, and four empty fields.

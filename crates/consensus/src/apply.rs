@@ -1,0 +1,312 @@
+//! The store as openraft's state machine.
+//!
+//! [`shared_store`] is the store that readers and the applying task share, [`applier`] applies
+//! entries, [`feed`] notifies subscribers, [`snapshot`] writes and reads snapshots, [`replay`]
+//! restores the store at a start. A received snapshot is complete and its hash is checked before it
+//! is installed, so installing replaces the store in one step.
+//!
+//! This module knows neither peers nor leadership.
+
+mod applier;
+pub(crate) mod auth_revision;
+pub(crate) mod feed;
+pub(crate) mod pinned_history;
+mod replay;
+pub(crate) mod revision_authors;
+mod sabotage;
+mod scan_throttle;
+mod shared_store;
+mod snapshot;
+
+use std::{collections::VecDeque, io};
+
+use futures_util::{Stream, StreamExt};
+use mainstay_kv::{Command, Envelope, EnvelopeError};
+use mainstay_storage::Storage;
+use mainstay_world::{Buggify, with_causes};
+use openraft::{
+    OptionalSend, Raft, StoredMembership as OpenraftMembership, storage::RaftStateMachine,
+};
+use tokio::sync::watch;
+use tracing::{error, info};
+
+use self::{
+    applier::{Applier, Committed, Responder, TurnLimits, split},
+    sabotage::Sabotage,
+};
+use crate::{
+    raft::{
+        entry::{entry_note, stored_entry},
+        type_config::{
+            Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig, position,
+        },
+    },
+    versions::{UnknownRules, Versions},
+};
+
+pub(crate) use self::{
+    shared_store::SharedStore,
+    snapshot::{
+        SNAPSHOT_CHUNK_BYTES, SnapshotBuilder, SnapshotData, SnapshotMark, SnapshotWork, restore,
+    },
+};
+
+/// Entries that are read at a time.
+const APPLY_BATCH_MAX: usize = 1024;
+
+/// openraft, with the store as its state machine.
+pub(crate) type RaftHandle = Raft<TypeConfig, StateMachine>;
+
+/// openraft's view of the shared store.
+pub(crate) struct StateMachine {
+    store: SharedStore,
+    storage: Storage,
+    buggify: Buggify,
+    versions: Versions,
+    /// Set when a committed entry or a snapshot cannot be applied: openraft then ends for good, and
+    /// the node must report why.
+    failure: watch::Sender<Option<String>>,
+    last_applied: Option<LogId>,
+    membership: StoredMembership,
+    applier: Applier,
+    sabotage: Sabotage,
+    /// Whether the stored snapshot and log have been applied.
+    is_replayed: bool,
+}
+
+/// A committed entry that this program cannot apply. It stops there: continuing would make this
+/// replica differ from the others.
+#[derive(Debug, thiserror::Error)]
+enum ApplyError {
+    /// It switches on rules that this program does not support.
+    #[error("entry {index} of the log cannot be applied")]
+    Rules {
+        /// The entry.
+        index: u64,
+        /// What it switches on.
+        #[source]
+        source: UnknownRules,
+    },
+    /// It cannot be read.
+    #[error(
+        "entry {index} of the log cannot be read by this program; start this node with the version \
+         of mainstay that the other members run, the data is safe"
+    )]
+    Envelope {
+        /// The entry.
+        index: u64,
+        /// What is wrong with it.
+        #[source]
+        source: EnvelopeError,
+    },
+}
+
+impl StateMachine {
+    pub(crate) fn new(
+        store: SharedStore,
+        storage: Storage,
+        buggify: Buggify,
+        versions: Versions,
+        failure: watch::Sender<Option<String>>,
+    ) -> Self {
+        let sabotage = Sabotage::new(buggify.clone());
+        let applier = Applier {
+            store: store.clone(),
+            buggify: buggify.clone(),
+            limits: sabotage.turn_limits(TurnLimits::default()),
+        };
+        Self {
+            store,
+            storage,
+            buggify,
+            versions,
+            failure,
+            last_applied: None,
+            membership: OpenraftMembership::default(),
+            applier,
+            sabotage,
+            is_replayed: false,
+        }
+    }
+
+    /// Pins the store for a snapshot of everything applied so far.
+    pub(crate) fn begin_snapshot(&self) -> io::Result<SnapshotWork> {
+        if self.store.read(|store| store.fill_progress().is_some()) {
+            return Err(io::Error::other(
+                "this standby is being filled; try again when it is done",
+            ));
+        }
+        let mark = SnapshotMark::new(self.last_applied, &self.membership, self.store.removed());
+        Ok(SnapshotWork::begin(
+            self.store.clone(),
+            self.storage.clone(),
+            self.buggify.clone(),
+            mark,
+        ))
+    }
+
+    /// Applies a membership entry. Nodes that were members before it and are not after it are
+    /// removed for ever; every replica derives the same from the same entries.
+    fn take_membership(&mut self, next: StoredMembership) {
+        let gone: Vec<u64> = self
+            .membership
+            .nodes()
+            .map(|(id, _record)| *id)
+            .filter(|id| next.get_node(id).is_none())
+            .collect();
+        let gone = self.sabotage.removed(gone);
+        if !gone.is_empty() {
+            self.store.note_removed(gone);
+        }
+        self.membership = next;
+    }
+
+    async fn apply_batch(&mut self, batch: Vec<(Entry, Option<Responder>)>) -> io::Result<()> {
+        let mut commands = VecDeque::with_capacity(batch.len());
+        // Entries before one that cannot be applied are applied: this node continues to serve that
+        // state.
+        let mut failed = None;
+        for (entry, responder) in batch {
+            let next = self.last_applied.as_ref().map_or(0, |last| last.index + 1);
+            assert_eq!(entry.log_id.index, next, "openraft applies each entry once and in order");
+            let mark = self.mark_of(&entry)?;
+            let envelope = match entry.payload {
+                EntryPayload::Blank => None,
+                EntryPayload::Normal(encoded) => match self.read(&encoded.0, entry.log_id.index) {
+                    Ok(envelope) => Some(envelope),
+                    Err(error) => {
+                        failed = Some(io::Error::other(error));
+                        break;
+                    }
+                },
+                EntryPayload::Membership(membership) => {
+                    self.take_membership(StoredMembership::new(Some(entry.log_id), membership));
+                    None
+                }
+            };
+            self.last_applied = Some(entry.log_id);
+            commands.push_back(Committed { log_id: entry.log_id, envelope, responder, mark });
+        }
+        self.sabotage.entries(&mut commands);
+        self.applier.apply(commands).await;
+        failed.map_or(Ok(()), Err)
+    }
+
+    /// Decodes the envelope of a committed entry and checks that this program supports it.
+    fn read(&self, bytes: &[u8], index: u64) -> Result<Envelope, ApplyError> {
+        let envelope =
+            Envelope::from_bytes(bytes).map_err(|source| ApplyError::Envelope { index, source })?;
+        let is_empty = || self.store.read(|store| store.sequence() == 0);
+        let command = &envelope.proposal.command;
+        self.versions
+            .check_command(command, is_empty)
+            .map_err(|source| ApplyError::Rules { index, source })?;
+        if matches!(command, Command::RaiseFormat { .. }) {
+            self.store.note_old_format(index);
+        }
+        Ok(envelope)
+    }
+
+    /// Reports an error as the node's failure, and returns it.
+    fn tell(&self, what: &str, error: io::Error) -> io::Error {
+        let why = format!("{what}: {}", with_causes(&error));
+        error!(failure = %why, "this node cannot go on applying the log");
+        self.failure.send_replace(Some(why));
+        error
+    }
+
+    /// Identifies the entry in a simulation; `None` if nothing is recorded.
+    fn mark_of(&self, entry: &Entry) -> io::Result<Option<[u64; 3]>> {
+        if !self.buggify.is_watched() {
+            return Ok(None);
+        }
+        Ok(Some(entry_note(&stored_entry(entry.clone())?)))
+    }
+}
+
+impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = SnapshotData;
+    type SnapshotBuilder = SnapshotBuilder;
+
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
+        if !std::mem::replace(&mut self.is_replayed, true) {
+            self.replay().await?;
+        }
+        Ok((self.last_applied, self.membership.clone()))
+    }
+
+    async fn apply<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>
+    where
+        Strm: Stream<Item = Result<openraft::storage::EntryResponder<TypeConfig>, io::Error>>
+            + Unpin
+            + OptionalSend,
+    {
+        let mut batches = entries.ready_chunks(APPLY_BATCH_MAX);
+        while let Some(batch) = batches.next().await {
+            self.buggify.pause("consensus.before-apply").await;
+            let batch = batch.into_iter().collect::<io::Result<_>>()?;
+            self.apply_batch(batch).await.map_err(|error| self.tell("a committed entry", error))?;
+        }
+        Ok(())
+    }
+
+    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<SnapshotBuilder> {
+        Some(self.get_snapshot_builder().await)
+    }
+
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        SnapshotBuilder::new(self.storage.clone())
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        received: SnapshotData,
+    ) -> Result<(), io::Error> {
+        let (store, removed) = match received {
+            // At start: storage has already brought log and snapshot into line.
+            SnapshotData::Stored(reader) => {
+                let restored = snapshot::restore_marked(reader, self.versions).await;
+                let restored = restored.map_err(|error| self.tell("the newest snapshot", error))?;
+                // The format may have been raised before this snapshot; the entries that it covers
+                // can be purged.
+                if restored.0.settings().format > self.versions.formats.0
+                    && let Some(last) = &meta.last_log_id
+                {
+                    self.store.note_old_format(last.index);
+                }
+                self.sabotage.snapshot_restored();
+                restored
+            }
+            SnapshotData::Received { store, removed } => {
+                self.sabotage.snapshot_received();
+                if let Some(last) = &meta.last_log_id {
+                    self.storage.install_mark(position(last)).await.map_err(io::Error::other)?;
+                }
+                (*store, removed)
+            }
+        };
+        self.applier.replace(store);
+        self.last_applied = meta.last_log_id;
+        self.membership = meta.last_membership.clone();
+        self.store.replace_removed(removed);
+        if let Some(last) = &self.last_applied {
+            let (sequence, revision, hash) =
+                self.store.read(|store| (store.sequence(), store.revision(), split(store.hash())));
+            // Notes the last index in the snapshot, the store's position and its hash.
+            self.buggify
+                .note("snapshot.installed", || [last.index, sequence, revision, hash[0], hash[1]]);
+            let turn = self.store.publish(last, true);
+            self.store.feed().publish(turn);
+        }
+        info!(snapshot = %meta, "a snapshot was installed");
+        Ok(())
+    }
+
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> Result<Option<openraft::alias::SmSnapshotOf<TypeConfig, Self>>, io::Error> {
+        let reader = self.storage.snapshot_reader().await.map_err(io::Error::other)?;
+        reader.map(snapshot::stored_snapshot).transpose()
+    }
+}

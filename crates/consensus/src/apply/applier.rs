@@ -1,0 +1,371 @@
+//! Applies committed entries in turns, so that readers never wait long.
+//!
+//! Applying holds the store's write lock, and readers that wait for it block threads that
+//! heartbeats and votes need too. So a turn ends after a bounded number of changes, and before an
+//! entry that deletes many keys: such a deletion is prepared first, while others read (see
+//! [`Preparation`]). Between two turns the store is in the state after some entry; only then is it
+//! published and are proposers answered, so nobody sees half an entry.
+
+use std::{collections::VecDeque, time::Duration};
+
+use mainstay_kv::{
+    Command, Envelope, Preparation, Store,
+    outcome::{Applied, Outcome},
+};
+use mainstay_world::{Buggify, Instant};
+use openraft::storage::ApplyResponder;
+
+use crate::{
+    apply::{feed::AppliedTurn, shared_store::SharedStore},
+    raft::type_config::{LogId, TypeConfig},
+};
+
+/// A turn that holds the lock for longer than this counts as slow.
+const SLOW_APPLY: Duration = Duration::from_millis(100);
+
+/// By what factor preparation speeds up a change.
+const PREPARED_IS_FASTER: u64 = 10;
+
+/// Keys processed in one step of a preparation: about a millisecond of work.
+const STEP_KEYS: usize = 4 * 1_024;
+
+/// The handle through which openraft answers the proposer once an entry is applied.
+pub(super) type Responder = ApplyResponder<TypeConfig>;
+
+/// Applies committed entries; nothing else changes the store.
+pub(super) struct Applier {
+    pub(super) store: SharedStore,
+    pub(super) buggify: Buggify,
+    pub(super) limits: TurnLimits,
+}
+
+/// The bounds of one turn.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TurnLimits {
+    /// Versions written and freed after which it ends: a few milliseconds of work.
+    pub(super) changes: u64,
+    /// Keys that an entry may delete without preparation.
+    pub(super) unprepared_keys: usize,
+}
+
+impl Default for TurnLimits {
+    fn default() -> Self {
+        Self { changes: 8 * 1_024, unprepared_keys: 1_024 }
+    }
+}
+
+/// A decoded committed entry.
+pub(super) struct Committed {
+    pub(super) log_id: LogId,
+    /// `None` for Raft's own entries.
+    pub(super) envelope: Option<Envelope>,
+    /// Receives the outcome, if the proposer waits on this node.
+    pub(super) responder: Option<Responder>,
+    /// Identifies the entry in a simulation.
+    pub(super) mark: Option<[u64; 3]>,
+}
+
+impl Committed {
+    fn term(&self) -> u64 {
+        *self.log_id.leader_id
+    }
+}
+
+/// The result of a turn.
+#[derive(Default)]
+struct Turn {
+    last: Option<LogId>,
+    answers: Vec<(Responder, Applied)>,
+    /// For the entry before which the turn ended.
+    preparation: Option<Preparation>,
+    /// Whether the last entry replaced the store by a base of the primary.
+    has_replaced: bool,
+}
+
+impl Applier {
+    /// Applies the decoded entries.
+    pub(super) async fn apply(&self, mut commands: VecDeque<Committed>) {
+        let mut preparation = None;
+        while !commands.is_empty() {
+            let turn = self.apply_turn(&mut commands, preparation.take());
+            let published = turn.last.map(|last| self.store.publish(&last, turn.has_replaced));
+            for (responder, applied) in turn.answers {
+                responder.send(applied);
+            }
+            match published {
+                Some(published) if turn.has_replaced => self.store.feed().publish(published),
+                Some(published) => self.tell_followers(published).await,
+                None => {}
+            }
+            self.tidy().await;
+            if let Some(begun) = turn.preparation {
+                preparation = Some(self.prepare(begun).await);
+            } else if !commands.is_empty() {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    /// Publishes a turn in the feed; the changes of many keys are collected while others read.
+    async fn tell_followers(&self, turn: AppliedTurn) {
+        let feed = self.store.feed();
+        while feed.wants_changes() && self.store.read(|store| feed.collect(store)) {
+            self.note_work(STEP_KEYS as u64);
+            tokio::task::yield_now().await;
+        }
+        feed.publish(turn);
+    }
+
+    /// Applies some entries under one hold of the lock.
+    fn apply_turn(
+        &self,
+        commands: &mut VecDeque<Committed>,
+        mut preparation: Option<Preparation>,
+    ) -> Turn {
+        let started = Instant::now();
+        let mut turn = Turn::default();
+        let mut store = self.store.lock_mut();
+        let mut authors = self.store.authors();
+        let envelopes = commands.iter().filter_map(|command| command.envelope.as_ref());
+        store.read_ahead(envelopes.map(|envelope| &envelope.proposal.command));
+        let changes_before = store.changes_made();
+        let changes = |store: &Store| store.changes_made().saturating_sub(changes_before);
+        let mut prepared = 0;
+        while changes(&store) < self.limits.changes && !turn.has_replaced {
+            let Some(command) = commands.pop_front() else { break };
+            if let Some(envelope) = &command.envelope {
+                // At a standby, the primary's envelope says what happens and who asked for it.
+                let replicated = store.next_replicated(&envelope.proposal.command);
+                let source = replicated.as_ref().map_or(envelope, |(source, _term)| source);
+                if preparation.is_none() {
+                    let few_keys = self.limits.unprepared_keys;
+                    turn.preparation = store.prepare(envelope, command.term(), few_keys);
+                    // A compaction may free changes of this turn, so these are collected first.
+                    let frees_changes = turn.last.is_some()
+                        && matches!(source.proposal.command, Command::Compact { .. })
+                        && self.store.feed().wants_changes();
+                    if turn.preparation.is_some() || frees_changes {
+                        commands.push_front(command);
+                        break;
+                    }
+                }
+                authors.note(store.revision(), &source.proposal.principal, source.wall_ms);
+            }
+            let term = command.term();
+            let applied = match command.envelope {
+                Some(envelope) => match preparation.take() {
+                    Some(preparation) => {
+                        let before = changes(&store);
+                        let applied = store.apply_prepared(envelope, term, preparation);
+                        prepared += changes(&store) - before;
+                        applied
+                    }
+                    None => store.apply(envelope, term),
+                },
+                None => Applied {
+                    sequence: store.sequence(),
+                    revision: store.revision(),
+                    repeated: false,
+                    result: Ok(Outcome::Ticked),
+                },
+            };
+            store.note_entry(command.log_id.index, term);
+            if let Some(old) = store.take_replaced() {
+                turn.has_replaced = true;
+                authors.clear();
+                free_in_steps(*old);
+            }
+            if let Some([index, term, checksum]) = command.mark {
+                let (sequence, revision, hash) =
+                    (store.sequence(), store.revision(), split(store.hash()));
+                // Notes the entry, the store's position after it and its hash.
+                self.buggify.note("store.applied", || {
+                    [index, term, checksum, sequence, revision, hash[0], hash[1]]
+                });
+            }
+            turn.last = Some(command.log_id);
+            if let Some(responder) = command.responder {
+                turn.answers.push((responder, applied));
+            }
+        }
+        // Prepared changes take a tenth of the time.
+        self.note_work(changes(&store).saturating_sub(prepared) + prepared / PREPARED_IS_FASTER);
+        drop((authors, store));
+        let took = started.elapsed();
+        self.store.note_apply(took);
+        if took > SLOW_APPLY {
+            self.store.note_slow_apply();
+        }
+        turn
+    }
+
+    /// Replaces the store, and frees the old one in steps.
+    pub(super) fn replace(&self, next: Store) {
+        self.store.authors().clear();
+        let old = std::mem::replace(&mut *self.store.lock_mut(), next);
+        if old.sequence() > 0 {
+            free_in_steps(old);
+        }
+    }
+
+    /// Prepares a deletion in steps; others read and write between them.
+    async fn prepare(&self, mut preparation: Preparation) -> Preparation {
+        while self.store.read(|store| store.prepare_next(&mut preparation, STEP_KEYS)) {
+            self.note_work(STEP_KEYS as u64);
+            tokio::task::yield_now().await;
+        }
+        preparation
+    }
+
+    /// Finishes the work that large deletions postponed, also in steps.
+    async fn tidy(&self) {
+        while self.store.read(Store::is_untidy) {
+            self.store.lock_mut().tidy(STEP_KEYS);
+            self.note_work(STEP_KEYS as u64);
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Reports the amount of work since the last turn: a simulation, in which computing takes no
+    /// time, derives a duration from it.
+    fn note_work(&self, changes: u64) {
+        self.buggify.note("store.worked", || [changes]);
+    }
+}
+
+fn free_in_steps(store: Store) {
+    let mut remains = store.dismantle();
+    mainstay_world::spawn(async move {
+        while remains.free_next(STEP_KEYS) {
+            tokio::task::yield_now().await;
+        }
+    });
+}
+
+/// A hash as two numbers, the lower half first.
+#[expect(clippy::cast_possible_truncation, reason = "the two halves are what is wanted")]
+pub(super) const fn split(hash: u128) -> [u64; 2] {
+    [hash as u64, (hash >> 64) as u64]
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use bytes::Bytes;
+    use mainstay_kv::{
+        Delete, ENVELOPE_FORMAT, KeyRange, Operation, Proposal, Put, Stamp, Txn, command::RangeEnd,
+    };
+    use mainstay_storage::LogPosition;
+
+    use super::*;
+    use crate::raft::type_config::log_id;
+
+    const KEYS: u64 = 20_000;
+
+    /// Entries with these commands, the first at `index`.
+    fn entries(index: u64, commands: impl Iterator<Item = Command>) -> VecDeque<Committed> {
+        let entry = |(at, command)| Committed {
+            log_id: log_id(LogPosition { term: 1, index: index + at }),
+            envelope: Some(Envelope {
+                format: ENVELOPE_FORMAT,
+                epoch: 1,
+                stamp: Stamp { term: 1, time_ms: 1 },
+                wall_ms: 1,
+                proposal: Proposal::unattributed(command),
+            }),
+            responder: None,
+            mark: None,
+        };
+        (0..).zip(commands).map(entry).collect()
+    }
+
+    fn put(number: u64) -> Put {
+        let key = Bytes::from(format!("key{number:06}"));
+        Put { key, value: Some(Bytes::new()), lease: Some(0), want_previous: false }
+    }
+
+    /// Applies entries while a concurrent reader reads at every yield; returns the values that it
+    /// read.
+    async fn apply_beside_a_reader<T>(
+        applier: &Applier,
+        entries: VecDeque<Committed>,
+        read: impl Fn(&Store) -> T,
+    ) -> Vec<T> {
+        let (store, is_done) = (applier.store.clone(), Cell::new(false));
+        let reader = async {
+            let mut found = Vec::new();
+            while !is_done.get() {
+                found.push(store.read(&read));
+                tokio::task::yield_now().await;
+            }
+            found
+        };
+        let apply = async {
+            applier.apply(entries).await;
+            is_done.set(true);
+        };
+        // `join` always polls the two in the same order.
+        futures_util::future::join(apply, reader).await.1
+    }
+
+    fn applier() -> Applier {
+        let (store, buggify) = (SharedStore::new(), Buggify::none());
+        Applier { store, buggify, limits: TurnLimits::default() }
+    }
+
+    #[tokio::test]
+    async fn readers_run_during_a_large_deletion_and_see_all_keys_or_none() {
+        let applier = applier();
+        applier.apply(entries(1, (0..KEYS).map(|number| Command::Put(put(number))))).await;
+        assert_eq!(applier.store.read(Store::key_count), KEYS);
+        let range = KeyRange { start: Bytes::from("key"), end: RangeEnd::Unbounded };
+        let delete = Command::Delete(Delete { range, want_previous: false });
+        let entries = entries(KEYS + 1, std::iter::once(delete));
+        let counts = apply_beside_a_reader(&applier, entries, Store::key_count).await;
+        assert!(counts.iter().all(|count| [0, KEYS].contains(count)), "{counts:?}");
+        assert!(counts.len() as u64 > KEYS / STEP_KEYS as u64, "{} turns", counts.len());
+        assert_eq!(applier.store.read(Store::key_count), 0);
+        assert_eq!(*applier.store.applied_index().borrow(), KEYS + 1);
+    }
+
+    #[tokio::test]
+    async fn readers_run_while_many_large_transactions_are_applied() {
+        const WRITES: u64 = 100;
+        let applier = applier();
+        let success = || (0..WRITES).map(|number| Operation::Put(put(number))).collect();
+        let txn = |_| Command::Txn(Txn { compares: vec![], success: success(), failure: vec![] });
+        let entries = entries(1, (0..1_000).map(txn));
+        let changes = apply_beside_a_reader(&applier, entries, Store::changes_made).await;
+        let longest = changes.windows(2).map(|two| two[1] - two[0]).max();
+        assert!(
+            longest.is_some_and(|longest| longest <= applier.limits.changes + WRITES),
+            "{longest:?}"
+        );
+        assert_eq!(applier.store.read(Store::changes_made), 1_000 * WRITES);
+    }
+
+    #[tokio::test]
+    async fn followers_receive_changes_that_the_same_batch_compacts_and_large_ones_as_a_whole() {
+        let applier = applier();
+        let turns = applier.store.read(|store| applier.store.feed().follow_changes(store));
+        let compact = |revision| Command::Compact { revision };
+        let puts = (0..KEYS).map(|number| Command::Put(put(number)));
+        let range = KeyRange { start: Bytes::from("key"), end: RangeEnd::Unbounded };
+        let delete = Command::Delete(Delete { range, want_previous: false });
+        let tail = [compact(KEYS + 1), delete, Command::Put(put(0)), compact(KEYS + 3)];
+        // What is compacted is freed with the entries that follow.
+        let ticks = std::iter::repeat_n(Command::Tick, 100);
+        applier.apply(entries(1, puts.chain(tail).chain(ticks))).await;
+        assert!(applier.store.read(|store| store.changes(KEYS + 2, 1)).is_err());
+        let (mut next_revision, mut events) = (turns.changes_from(), Vec::new());
+        while let Some(turn) = turns.take() {
+            assert_eq!(turn.changes_from, next_revision);
+            next_revision = turn.revision + 1;
+            events.extend(turn.changes.iter().map(|changes| changes.events.len() as u64));
+        }
+        assert_eq!(next_revision, KEYS + 4);
+        let singles = (0..KEYS).map(|_put| 1);
+        assert_eq!(events, singles.chain([KEYS, 1]).collect::<Vec<_>>());
+    }
+}

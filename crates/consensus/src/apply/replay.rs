@@ -1,0 +1,141 @@
+//! Restores the store at a start: the newest snapshot, then the log up to the saved commit index.
+//!
+//! openraft would do the same, but reads 64 entries at a time. A frame of the log holds up to
+//! thousands of them and is read and checked as a whole, so most of a start would be spent on
+//! reading the same frames again. Here each frame is read once, before openraft asks for the
+//! applied state. Entries that cannot be read here are left to openraft, which reports the error.
+
+use std::io;
+
+use futures_util::stream;
+use mainstay_storage::LogEntry;
+use openraft::storage::RaftStateMachine;
+use tracing::info;
+
+use crate::{
+    apply::{StateMachine, snapshot::stored_snapshot},
+    raft::entry::entry_of,
+};
+
+/// Bytes of entries that are read at a time.
+const READ_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+impl StateMachine {
+    /// Applies the stored snapshot and log, up to the saved commit index.
+    ///
+    /// # Errors
+    /// A committed entry cannot be applied; that has been reported.
+    pub(super) async fn replay(&mut self) -> io::Result<()> {
+        let reader = self.storage.snapshot_reader().await.map_err(io::Error::other)?;
+        if let Some(stored) = reader.map(stored_snapshot).transpose()? {
+            self.install_snapshot(&stored.meta, stored.snapshot).await?;
+        }
+        let Some(committed) = self.storage.committed() else { return Ok(()) };
+        let first = self.last_applied.as_ref().map_or(0, |last| last.index + 1);
+        let mut next = first;
+        while next <= committed.index {
+            let entries = self.storage.read(next..committed.index + 1, READ_BYTES_MAX).await;
+            let Some(entries) = entries.ok().filter(|read| starts_at(read, next)) else { break };
+            next += entries.len() as u64;
+            let entries = entries.into_iter().map(|stored| Ok((entry_of(stored)?, None)));
+            self.apply(stream::iter(entries)).await?;
+        }
+        if next > first {
+            info!(
+                entries = next - first,
+                "the log was applied up to what is known to be committed"
+            );
+        }
+        Ok(())
+    }
+}
+
+fn starts_at(entries: &[LogEntry], index: u64) -> bool {
+    entries.first().is_some_and(|first| first.index == index)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    };
+
+    use mainstay_kv::{ENVELOPE_FORMAT, Envelope, Proposal, Stamp, Store, command::Command};
+    use mainstay_storage::{Identity, LogPosition, Storage, StorageOptions};
+    use mainstay_world::{
+        Buggify, Disk, DiskCall, InterposedDisk, Interposer, Intervention, RealDisk, Scope,
+    };
+    use tokio::sync::{oneshot, watch};
+
+    use super::*;
+    use crate::{apply::SharedStore, versions::Versions};
+
+    const ENTRIES: u64 = 20_000;
+    /// Entries of one batch, which is one frame of the log.
+    const BATCH: usize = 5_000;
+
+    /// Counts reads.
+    #[derive(Clone, Default)]
+    struct Reads(Arc<AtomicUsize>);
+
+    impl Interposer for Reads {
+        fn intervene(&self, call: DiskCall) -> Intervention {
+            self.0.fetch_add(usize::from(call == DiskCall::Read), Ordering::Relaxed);
+            Intervention::Pass
+        }
+    }
+
+    async fn open(disk: &Arc<dyn Disk>) -> Storage {
+        let identity = Identity { cluster_id: 1, node_id: 1, epoch: 1 };
+        // No entries are cached, as with a log that is larger than the cache.
+        let options = StorageOptions { cache_bytes: 0, copy_bytes_max: 0, ..Default::default() };
+        let (log, side) = (Arc::clone(disk), Arc::clone(disk));
+        let opened = Storage::open(log, side, identity, options, Buggify::none());
+        Scope::production().run(opened).await.expect("it opens").0
+    }
+
+    fn tick(index: u64) -> LogEntry {
+        let envelope = Envelope {
+            format: ENVELOPE_FORMAT,
+            epoch: 1,
+            stamp: Stamp { term: 1, time_ms: 1 },
+            wall_ms: 1,
+            proposal: Proposal::unattributed(Command::Tick),
+        };
+        let payload = envelope.to_bytes().expect("encodes");
+        LogEntry { index, term: 1, payload }
+    }
+
+    #[tokio::test]
+    async fn a_start_reads_each_frame_of_the_log_once_to_apply_it() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let reads = Reads::default();
+        let disk: Arc<dyn Disk> =
+            Arc::new(RealDisk::start(folder.path(), "log").expect("a thread"));
+        let disk: Arc<dyn Disk> = Arc::new(InterposedDisk::new(disk, reads.clone()));
+        let storage = open(&disk).await;
+        for first in (0..ENTRIES).step_by(BATCH) {
+            let end = first + BATCH as u64;
+            storage.save_committed(LogPosition { term: 1, index: end - 1 });
+            let (told, synced) = oneshot::channel();
+            let tell = |outcome: Result<(), _>| told.send(outcome.is_ok()).expect("it is awaited");
+            storage.append((first..end).map(tick).collect(), Box::new(tell));
+            assert!(synced.await.expect("it is told"), "the batch is on disk");
+        }
+        storage.shutdown().await;
+        let storage = open(&disk).await;
+        let committed = storage.committed().expect("it was noted").index;
+        let reads_before = reads.0.load(Ordering::Relaxed);
+        let (store, failure) = (SharedStore::new(), watch::Sender::new(None));
+        let versions = Versions::default();
+        let mut machine =
+            StateMachine::new(store.clone(), storage, Buggify::none(), versions, failure);
+        let (applied, _members) = machine.applied_state().await.expect("it can be applied");
+        assert_eq!(applied.map(|last| last.index), Some(committed));
+        assert_eq!(store.read(Store::sequence), committed + 1);
+        let frames = ENTRIES / BATCH as u64;
+        let reads = (reads.0.load(Ordering::Relaxed) - reads_before) as u64;
+        assert!(reads <= frames, "{reads} reads of {frames} frames");
+    }
+}

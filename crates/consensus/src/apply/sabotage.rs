@@ -1,0 +1,85 @@
+//! The planted bugs of applying, which show that a simulation detects them. In production, every
+//! method returns or keeps its argument.
+
+use std::collections::VecDeque;
+
+use mainstay_kv::{Command, Envelope, Operation};
+use mainstay_world::Buggify;
+
+use crate::apply::applier::{Committed, TurnLimits};
+
+/// Corrupts what is applied.
+pub(super) struct Sabotage {
+    buggify: Buggify,
+    /// The store came from this node's own snapshot, and nothing was applied since.
+    is_just_restored: bool,
+    received_snapshots: u64,
+}
+
+impl Sabotage {
+    pub(super) const fn new(buggify: Buggify) -> Self {
+        Self { buggify, is_just_restored: false, received_snapshots: 0 }
+    }
+
+    /// Entries that are about to be applied.
+    pub(super) fn entries(&mut self, entries: &mut VecDeque<Committed>) {
+        if !self.buggify.is_watched() {
+            return;
+        }
+        if self.buggify.is_planted("apply-out-of-order") && entries.len() > 1 {
+            entries.swap(0, 1);
+        }
+        if self.buggify.is_planted("forgive-compacted-read") {
+            let followed = entries.iter_mut().filter(|entry| entry.responder.is_none());
+            followed.filter_map(|entry| entry.envelope.as_mut()).for_each(forgive_reads);
+        }
+        let first = entries.iter().position(|entry| entry.envelope.is_some());
+        if let Some(first) = first
+            && std::mem::take(&mut self.is_just_restored)
+        {
+            if self.buggify.is_planted("apply-again-after-start") {
+                let (log_id, envelope) = (entries[first].log_id, entries[first].envelope.clone());
+                let again = Committed { log_id, envelope, responder: None, mark: None };
+                entries.insert(first, again);
+            }
+            if self.buggify.is_planted("skip-after-start") {
+                entries[first].envelope = None;
+            }
+        }
+    }
+
+    /// The bounds of a turn of applying.
+    pub(super) fn turn_limits(&self, limits: TurnLimits) -> TurnLimits {
+        if self.buggify.is_planted("apply-in-one-slice") {
+            return TurnLimits { changes: u64::MAX, unprepared_keys: usize::MAX };
+        }
+        limits
+    }
+
+    /// Members that were removed.
+    pub(super) fn removed(&self, members: Vec<u64>) -> Vec<u64> {
+        if self.buggify.is_planted("forget-removed") { Vec::new() } else { members }
+    }
+
+    /// This node's own snapshot was read.
+    pub(super) const fn snapshot_restored(&mut self) {
+        self.is_just_restored = true;
+    }
+
+    /// A snapshot of the leader was received.
+    pub(super) fn snapshot_received(&mut self) {
+        self.is_just_restored = false;
+        self.received_snapshots += 1;
+        assert!(
+            self.received_snapshots < 2 || !self.buggify.is_planted("one-snapshot-only"),
+            "a snapshot came while another one was being dealt with"
+        );
+    }
+}
+
+/// A transaction that reads what was compacted succeeds.
+fn forgive_reads(envelope: &mut Envelope) {
+    if let Command::Txn(txn) = &mut envelope.proposal.command {
+        txn.success.retain(|operation| !matches!(operation, Operation::Range(_)));
+    }
+}

@@ -1,0 +1,251 @@
+//! The store, shared between the applying task and readers.
+//!
+//! Applying takes the write lock for one turn, a reader takes the read lock for one query, and
+//! neither goes through openraft. Beside the store are values derived from applying: its position,
+//! the term of the newest entry, the format in force, the removed nodes.
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use mainstay_kv::{HistoryWalk, Settings, Site, Store};
+use tokio::sync::watch;
+
+use crate::{
+    apply::{
+        auth_revision::AuthInForce,
+        feed::{AppliedTurn, Feed},
+        revision_authors::Authors,
+    },
+    histogram::{DurationCounts, Durations},
+    raft::type_config::LogId,
+    status::AppliedPosition,
+    versions::FormatInForce,
+};
+
+/// The store, shared between the applying task and readers; cheap to clone.
+#[derive(Clone)]
+pub(crate) struct SharedStore {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    store: RwLock<Store>,
+    position: watch::Sender<AppliedPosition>,
+    applied_index: watch::Sender<u64>,
+    /// Term of the newest applied entry; a leader stamps only after an entry of its own term.
+    applied_term: AtomicU64,
+    slow_applies: AtomicU64,
+    apply_times: Durations,
+    format: FormatInForce,
+    auth: AuthInForce,
+    /// A copy of the store's settings, which every request reads.
+    settings: watch::Sender<Arc<Settings>>,
+    /// The same for the site.
+    site: watch::Sender<Arc<Site>>,
+    /// Up to which index the log may hold entries of an older format, as far as is known.
+    old_format_upto: AtomicU64,
+    /// Nodes that were members and are not any more.
+    removed: watch::Sender<BTreeSet<u64>>,
+    /// Locked after `store`, if both are.
+    feed: Feed,
+    /// Locked after `store`, if both are.
+    authors: Mutex<Authors>,
+}
+
+impl SharedStore {
+    pub(crate) fn new() -> Self {
+        let store = Store::new();
+        // An empty store has a revision already, and answers may contain it.
+        let position = AppliedPosition { revision: store.revision(), ..AppliedPosition::default() };
+        Self {
+            inner: Arc::new(Inner {
+                store: RwLock::new(store),
+                position: watch::Sender::new(position),
+                applied_index: watch::Sender::new(0),
+                applied_term: AtomicU64::new(0),
+                slow_applies: AtomicU64::new(0),
+                apply_times: Durations::default(),
+                format: FormatInForce::default(),
+                auth: AuthInForce::default(),
+                settings: watch::Sender::new(Arc::new(Settings::default())),
+                site: watch::Sender::default(),
+                old_format_upto: AtomicU64::new(0),
+                removed: watch::Sender::new(BTreeSet::new()),
+                feed: Feed::default(),
+                authors: Mutex::default(),
+            }),
+        }
+    }
+
+    /// Runs `read` on the store. Applying waits meanwhile, so keep it short.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
+        read(&self.lock())
+    }
+
+    /// Pins the store for a walk over its whole history as of now.
+    pub(crate) fn begin_history(&self) -> HistoryWalk {
+        self.lock_mut().history_begin()
+    }
+
+    /// Ends such a walk.
+    pub(crate) fn end_history(&self, walk: HistoryWalk) {
+        let released = self.lock_mut().history_end(walk);
+        // Freed outside the lock, because it may be large.
+        drop(released);
+    }
+
+    /// The store's position, changed after each applied batch.
+    pub(crate) fn position(&self) -> watch::Receiver<AppliedPosition> {
+        self.inner.position.subscribe()
+    }
+
+    /// The newest applied log index.
+    pub(crate) fn applied_index(&self) -> watch::Receiver<u64> {
+        self.inner.applied_index.subscribe()
+    }
+
+    /// The term of the newest applied entry, 0 before the first.
+    pub(crate) fn applied_term(&self) -> u64 {
+        self.inner.applied_term.load(Ordering::Acquire)
+    }
+
+    /// Whether the node was a member once and is not any more, as far as this node has applied.
+    pub(crate) fn is_removed(&self, node_id: u64) -> bool {
+        self.inner.removed.borrow().contains(&node_id)
+    }
+
+    /// Nodes that were members once and are not any more.
+    pub(crate) fn removed(&self) -> BTreeSet<u64> {
+        self.inner.removed.borrow().clone()
+    }
+
+    /// Changed whenever a member was removed.
+    pub(crate) fn removals(&self) -> watch::Receiver<BTreeSet<u64>> {
+        self.inner.removed.subscribe()
+    }
+
+    /// The last index at which the log may hold an entry of an older format than the one in force;
+    /// 0 if it holds none. The next release cannot follow those.
+    pub(crate) fn old_format_upto(&self) -> u64 {
+        self.inner.old_format_upto.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn note_old_format(&self, upto: u64) {
+        self.inner.old_format_upto.fetch_max(upto, Ordering::Relaxed);
+    }
+
+    /// Notes that nodes are members no more.
+    pub(super) fn note_removed(&self, gone: impl IntoIterator<Item = u64>) {
+        self.inner.removed.send_modify(|removed| removed.extend(gone));
+    }
+
+    /// Replaces the removed nodes by those of a snapshot.
+    pub(super) fn replace_removed(&self, removed: BTreeSet<u64>) {
+        self.inner.removed.send_replace(removed);
+    }
+
+    /// The store's settings, without waiting for a turn of applying.
+    pub(crate) fn settings(&self) -> Arc<Settings> {
+        Arc::clone(&self.inner.settings.borrow())
+    }
+
+    /// The role of the cluster, without waiting for a turn of applying.
+    pub(crate) fn site(&self) -> Arc<Site> {
+        Arc::clone(&self.inner.site.borrow())
+    }
+
+    pub(crate) fn site_changes(&self) -> watch::Receiver<Arc<Site>> {
+        self.inner.site.subscribe()
+    }
+
+    /// The format that the store follows.
+    pub(crate) fn format(&self) -> FormatInForce {
+        self.inner.format.clone()
+    }
+
+    /// Whether permissions are checked, and at which auth revision.
+    pub(crate) fn auth(&self) -> &AuthInForce {
+        &self.inner.auth
+    }
+
+    pub(crate) fn slow_applies(&self) -> u64 {
+        self.inner.slow_applies.load(Ordering::Relaxed)
+    }
+
+    /// How long the turns of applying took.
+    pub(crate) fn apply_times(&self) -> DurationCounts {
+        self.inner.apply_times.counts()
+    }
+
+    pub(super) fn note_apply(&self, took: Duration) {
+        self.inner.apply_times.record(took);
+    }
+
+    pub(super) fn note_slow_apply(&self) {
+        self.inner.slow_applies.fetch_add(1, Ordering::Relaxed);
+    }
+
+    // A panic inside `apply` ends the state machine's task. Readers then see the state before the
+    // entry at worst, so a poisoned lock is used as it is.
+    pub(super) fn lock(&self) -> RwLockReadGuard<'_, Store> {
+        self.inner.store.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn lock_mut(&self) -> RwLockWriteGuard<'_, Store> {
+        self.inner.store.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Who wrote the recent revisions.
+    pub(crate) fn authors(&self) -> MutexGuard<'_, Authors> {
+        self.inner.authors.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The feed of applied entries.
+    pub(crate) fn feed(&self) -> &Feed {
+        &self.inner.feed
+    }
+
+    /// Publishes that everything up to `log_id` is applied; `replaced` means by a snapshot. Returns
+    /// the turn for the feed to publish.
+    pub(super) fn publish(&self, log_id: &LogId, replaced: bool) -> AppliedTurn {
+        let mut turn = self.read(|store| {
+            self.inner.format.note(store);
+            self.inner.auth.note(store);
+            if **self.inner.settings.borrow() != *store.settings() {
+                self.inner.settings.send_replace(Arc::new(store.settings().clone()));
+            }
+            if !Arc::ptr_eq(&self.inner.site.borrow(), store.site()) {
+                self.inner.site.send_replace(Arc::clone(store.site()));
+            }
+            AppliedTurn::new(store, *log_id.leader_id, log_id.index)
+        });
+        self.inner.applied_term.store(*log_id.leader_id, Ordering::Release);
+        self.inner.position.send_if_modified(|position| {
+            turn.generation = position.generation + u64::from(replaced);
+            let AppliedTurn { sequence, revision, generation, .. } = turn;
+            let next = AppliedPosition { sequence, revision, generation };
+            std::mem::replace(position, next) != next
+        });
+        self.inner.applied_index.send_replace(log_id.index);
+        turn
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn before_anything_is_applied_the_position_is_that_of_an_empty_store() {
+        let store = SharedStore::new();
+        let position = *store.position().borrow();
+        assert_eq!(position.revision, store.read(Store::revision));
+        assert_eq!(position.sequence, 0);
+    }
+}

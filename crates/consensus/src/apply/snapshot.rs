@@ -1,0 +1,273 @@
+//! Writes and reads snapshots of the store, with their metadata.
+//!
+//! A snapshot pins the store's position, then walks the store in slices; entries are applied
+//! between them. The file is written outside openraft, which would end for good on the first full
+//! disk; openraft is told when the file is in place.
+
+use std::{collections::BTreeSet, io};
+
+use bytes::Bytes;
+use mainstay_kv::{Store, StoreRestore};
+use mainstay_storage::{LogPosition, SnapshotReader, Storage};
+use mainstay_world::Buggify;
+use openraft::RaftSnapshotBuilder;
+use serde::{Deserialize, Serialize};
+use tracing::debug;
+
+use crate::{
+    apply::{scan_throttle::Pace, shared_store::SharedStore},
+    raft::{
+        encoding,
+        type_config::{LogId, SnapshotMeta, StoredMembership, TypeConfig},
+    },
+    versions::Versions,
+};
+
+/// Bytes of one chunk of a snapshot: a quarter of a millisecond's work if the keys are small.
+pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 64 * 1024;
+
+/// The largest meta record of a snapshot in bytes.
+const SNAPSHOT_META_BYTES_MAX: usize = 1024 * 1024;
+
+/// The format of a snapshot's metadata.
+const SNAPSHOT_MARK_FORMAT: u16 = 1;
+
+/// The content of a snapshot.
+pub(crate) enum SnapshotData {
+    /// A file of this node.
+    Stored(SnapshotReader),
+    /// Received from the leader, restored and checked; its file is in place already.
+    Received {
+        /// The store.
+        store: Box<Store>,
+        /// Nodes that were members once and are not any more.
+        removed: BTreeSet<u64>,
+    },
+}
+
+/// A snapshot's metadata: openraft's, and the removed nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SnapshotMark {
+    /// [`SNAPSHOT_MARK_FORMAT`].
+    format: u16,
+    /// The last entry in it.
+    last: Option<encoding::LogId>,
+    /// The last entry up to there that changed the members.
+    membership_entry: Option<encoding::LogId>,
+    /// The members since that entry.
+    membership: encoding::Membership,
+    /// Nodes that were members once and are not any more.
+    pub(crate) removed: BTreeSet<u64>,
+}
+
+impl SnapshotMark {
+    pub(crate) fn new(
+        last: Option<LogId>,
+        membership: &StoredMembership,
+        removed: BTreeSet<u64>,
+    ) -> Self {
+        Self {
+            format: SNAPSHOT_MARK_FORMAT,
+            last: last.map(Into::into),
+            membership_entry: membership.log_id().map(Into::into),
+            membership: encoding::Membership(membership.membership().clone()),
+            removed,
+        }
+    }
+
+    /// The position of the last entry in the snapshot.
+    pub(crate) fn last_position(&self) -> Option<LogPosition> {
+        self.last.map(|encoding::LogId { term, index }| LogPosition { term, index })
+    }
+
+    /// The members as of that entry.
+    pub(crate) fn membership(&self) -> StoredMembership {
+        StoredMembership::new(self.membership_entry.map(Into::into), self.membership.0.clone())
+    }
+
+    pub(crate) fn from_bytes(bytes: &[u8]) -> io::Result<Self> {
+        let mark: Self =
+            mainstay_codec::decode(bytes, SNAPSHOT_META_BYTES_MAX).map_err(io::Error::other)?;
+        if mark.format == SNAPSHOT_MARK_FORMAT {
+            Ok(mark)
+        } else {
+            let format = mark.format;
+            Err(io::Error::other(format!(
+                "the snapshot's members are written in format {format}, this version knows \
+                 {SNAPSHOT_MARK_FORMAT}; run a newer version of mainstay"
+            )))
+        }
+    }
+
+    pub(crate) fn to_bytes(&self) -> io::Result<Bytes> {
+        mainstay_codec::encode(self).map(Bytes::from).map_err(io::Error::other)
+    }
+
+    pub(crate) fn into_meta(self) -> SnapshotMeta {
+        SnapshotMeta { last_log_id: self.last.map(Into::into), last_membership: self.membership() }
+    }
+}
+
+/// A snapshot that is being written: the store's position is pinned, its content is yet to be
+/// walked.
+pub(crate) struct SnapshotWork {
+    store: SharedStore,
+    storage: Storage,
+    buggify: Buggify,
+    walk: Option<mainstay_kv::SnapshotWalk>,
+    mark: SnapshotMark,
+}
+
+impl SnapshotWork {
+    /// Pins the store as it is.
+    pub(super) fn begin(
+        store: SharedStore,
+        storage: Storage,
+        buggify: Buggify,
+        mark: SnapshotMark,
+    ) -> Self {
+        let walk = Some(store.lock_mut().snapshot_begin());
+        Self { store, storage, buggify, walk, mark }
+    }
+
+    /// Writes the snapshot file; its last log index.
+    ///
+    /// # Errors
+    /// The error of the disk. Nothing is left behind but a file that the next start removes.
+    pub(crate) async fn write(mut self) -> io::Result<u64> {
+        let last = self.mark.last_position();
+        let mut writer = self.storage.snapshot_writer(last, self.mark.to_bytes()?).await?;
+        let mut bytes = 0;
+        let mut pace = Pace::default();
+        loop {
+            let chunk = pace.work(|| match &mut self.walk {
+                Some(walk) => self.store.lock().snapshot_next(walk, SNAPSHOT_CHUNK_BYTES),
+                None => None,
+            });
+            let Some(chunk) = chunk else { break };
+            bytes += chunk.len();
+            writer.write(chunk).await?;
+            self.buggify.pause("consensus.snapshot-chunk").await;
+            pace.pause().await;
+        }
+        if !self.walk.as_ref().is_some_and(mainstay_kv::SnapshotWalk::is_finished) {
+            return Err(io::Error::other("the store was replaced while its snapshot was taken"));
+        }
+        writer.finish().await?;
+        debug!(bytes, "a snapshot was taken");
+        let index = last.map_or(0, |last| last.index);
+        // Notes the last index in it.
+        self.buggify.note("snapshot.saved", || [index]);
+        Ok(index)
+    }
+}
+
+impl Drop for SnapshotWork {
+    fn drop(&mut self) {
+        if let Some(walk) = self.walk.take() {
+            let released = self.store.lock_mut().snapshot_end(walk);
+            // Freed outside the lock, because it may be large.
+            drop(released);
+        }
+    }
+}
+
+/// Tells openraft of the newest snapshot file.
+pub(crate) struct SnapshotBuilder {
+    storage: Storage,
+}
+
+impl SnapshotBuilder {
+    pub(super) const fn new(storage: Storage) -> Self {
+        Self { storage }
+    }
+}
+
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
+    type SnapshotData = SnapshotData;
+
+    async fn build_snapshot(
+        &mut self,
+    ) -> Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>, io::Error> {
+        let reader = self.storage.snapshot_reader().await.map_err(io::Error::other)?;
+        let reader = reader.ok_or_else(|| io::Error::other("there is no snapshot yet"))?;
+        stored_snapshot(reader)
+    }
+}
+
+/// A snapshot file in openraft's form.
+pub(super) fn stored_snapshot(
+    reader: SnapshotReader,
+) -> io::Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>> {
+    let mark = SnapshotMark::from_bytes(&reader.info().meta)?;
+    Ok(openraft::Snapshot { meta: mark.into_meta(), snapshot: SnapshotData::Stored(reader) })
+}
+
+/// Reads a snapshot file of this node into a store, with the nodes that were removed.
+pub(super) async fn restore_marked(
+    reader: SnapshotReader,
+    versions: Versions,
+) -> io::Result<(Store, BTreeSet<u64>)> {
+    let mark = SnapshotMark::from_bytes(&reader.info().meta)?;
+    Ok((restore(reader, versions).await?, mark.removed))
+}
+
+/// Reads a whole snapshot file into a store.
+pub(crate) async fn restore(mut reader: SnapshotReader, versions: Versions) -> io::Result<Store> {
+    let mut restore = StoreRestore::new();
+    while let Some(chunk) = reader.next().await.map_err(io::Error::other)? {
+        restore.push(&chunk).map_err(io::Error::other)?;
+    }
+    let store = restore.finish().map_err(io::Error::other)?;
+    versions.check_store(&store).map_err(io::Error::other)?;
+    Ok(store)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::{raft::type_config::log_id, status::MemberRecord};
+
+    fn mark() -> SnapshotMark {
+        let record = MemberRecord {
+            name: "a".to_owned(),
+            folder_id: 7,
+            peer_address: "h:1".to_owned(),
+            ..MemberRecord::default()
+        };
+        let at = |index| Some(log_id(LogPosition { term: 3, index }));
+        let voters = vec![BTreeSet::from([7])];
+        let members = openraft::Membership::new(voters, BTreeMap::from([(7, record)]))
+            .expect("every voter has a record");
+        SnapshotMark::new(at(9), &StoredMembership::new(at(2), members), BTreeSet::from([5]))
+    }
+
+    #[test]
+    fn snapshot_metadata_has_golden_bytes_and_round_trips() {
+        let bytes = mark().to_bytes().expect("encodes");
+        // Format; the last entry's term and index; the entry of the members, a set of one voter,
+        // and one record of id, name, folder, address and four empty texts; the removed nodes.
+        let golden = [
+            &[1][..],
+            &[1, 3, 9],
+            &[1, 3, 2, 1, 1, 7, 1, 7, 1, b'a', 7, 3, b'h', b':', b'1', 0, 0, 0, 0],
+            &[1, 5],
+        ]
+        .concat();
+        assert_eq!(&bytes[..], golden);
+        assert_eq!(SnapshotMark::from_bytes(&golden).expect("reads"), mark());
+    }
+
+    #[test]
+    fn metadata_that_is_truncated_or_of_a_later_format_is_refused_with_an_explanation() {
+        let later = SnapshotMark { format: SNAPSHOT_MARK_FORMAT + 1, ..mark() };
+        let bytes = later.to_bytes().expect("encodes");
+        let refusal = SnapshotMark::from_bytes(&bytes).expect_err("unknown").to_string();
+        assert!(refusal.contains("run a newer version of mainstay"), "{refusal}");
+        for len in 0..bytes.len() {
+            assert!(SnapshotMark::from_bytes(&bytes[..len]).is_err(), "{len} bytes");
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Lets a batch wait briefly for more requests while many clients are active.
+//!
+//! The messages and syncs of a batch cost as much as dozens of requests in it. The clients of a
+//! large batch come back one by one, and without a wait the first ones would each get a batch of
+//! their own. So after a large batch, the next ones wait until they have half its size. With few
+//! clients there is no large batch, and nothing waits.
+
+use std::time::Duration;
+
+use mainstay_world::{self as world, Instant};
+use tokio::sync::mpsc;
+
+/// The size from which a batch is large, and for how long it is remembered.
+const LARGE: usize = 32;
+const REMEMBERED_FOR: Duration = Duration::from_millis(50);
+
+/// The longest wait, and the most requests that are waited for.
+const LINGER_MAX: Duration = Duration::from_millis(2);
+const WANTED_MAX: usize = 128;
+
+/// The size of the largest recent batch of one queue.
+#[derive(Debug, Default)]
+pub(crate) struct Linger {
+    largest: Option<(usize, Instant)>,
+}
+
+impl Linger {
+    /// Starts a batch with `first`. The wait ends with a request for which `may_wait` is false. The
+    /// caller adds what is left in `queue`.
+    pub(crate) async fn start<T>(
+        &mut self,
+        first: T,
+        queue: &mut mpsc::Receiver<T>,
+        may_wait: fn(&T) -> bool,
+    ) -> Vec<T> {
+        self.largest.take_if(|(_size, at)| at.elapsed() > REMEMBERED_FOR);
+        let largest = self.largest.map_or(0, |(size, _at)| size);
+        let (mut batch, wanted) = (vec![first], WANTED_MAX.min(largest / 2));
+        if 1 + queue.len() < wanted {
+            let filling = async {
+                while batch.len() < wanted
+                    && batch.last().is_some_and(may_wait)
+                    && let Some(next) = queue.recv().await
+                {
+                    batch.push(next);
+                }
+            };
+            let _filled = world::timeout(LINGER_MAX, filling).await;
+        }
+        // Yields, so that requests that have already arrived at a socket can join the batch.
+        tokio::task::yield_now().await;
+        let size = batch.len() + queue.len();
+        if size >= LARGE.max(largest) {
+            self.largest = Some((size, Instant::now()));
+        }
+        batch
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How long the next batch waits if `size` requests are queued and no more arrive.
+    async fn wait_of(linger: &mut Linger, size: usize, may_wait: bool) -> Duration {
+        let (sender, mut queue) = mpsc::channel(size);
+        (1..size).for_each(|_| sender.try_send(may_wait).expect("has room"));
+        let began = Instant::now();
+        let batch = linger.start(may_wait, &mut queue, |may_wait| *may_wait).await;
+        assert_eq!(batch.len() + queue.len(), size);
+        began.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_small_batch_soon_after_a_large_one_waits() {
+        let linger = &mut Linger::default();
+        for size in [1, LARGE - 1, 1, LARGE, LARGE / 2] {
+            assert_eq!(wait_of(linger, size, true).await, Duration::ZERO, "{size}");
+        }
+        assert_eq!(wait_of(linger, 3, true).await, LINGER_MAX);
+        assert_eq!(wait_of(linger, 3, false).await, Duration::ZERO);
+        world::sleep(REMEMBERED_FOR).await;
+        assert_eq!(wait_of(linger, 3, true).await, Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_leaves_as_soon_as_enough_requests_have_come() {
+        let (mut linger, began) = (Linger::default(), Instant::now());
+        wait_of(&mut linger, LARGE, true).await;
+        let (sender, mut queue) = mpsc::channel(LARGE);
+        let arriving = async {
+            world::sleep(LINGER_MAX / 2).await;
+            (1..LARGE / 2).for_each(|number| sender.try_send(number).expect("has room"));
+        };
+        let (batch, ()) = tokio::join!(linger.start(0, &mut queue, |_any| true), arriving);
+        assert_eq!((batch, began.elapsed()), ((0..LARGE / 2).collect(), LINGER_MAX / 2));
+    }
+}

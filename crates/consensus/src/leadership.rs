@@ -1,0 +1,19 @@
+//! Decides when to request an election, and when and to whom to hand leadership over.
+//!
+//! [`heartbeats`] reports this node's health to the others, [`failure_detection`] judges what they
+//! report, [`local_health`] and [`partial_partition`] judge this node, and [`campaign`] acts on
+//! both. [`transfer`] hands leadership to another voter, [`election_timing`] times a campaign,
+//! [`election_history`] records past elections, and [`raft_observer`] follows openraft's metrics.
+//!
+//! It does not decide who wins: openraft and the voters do, and no decision made here can make an
+//! election unsafe.
+
+pub(crate) mod campaign;
+pub(crate) mod election_history;
+mod election_timing;
+pub(crate) mod failure_detection;
+pub(crate) mod heartbeats;
+pub(crate) mod local_health;
+mod partial_partition;
+pub(crate) mod raft_observer;
+pub(crate) mod transfer;

@@ -1,0 +1,355 @@
+//! Judges the health of the other nodes from their heartbeats.
+//!
+//! Every node sends heartbeats to every other node on the control connection, whoever leads, with
+//! the state of its disk and timers; `mainstay_failure_detector` judges their rhythm. Appends also
+//! prove that the leader is alive, but their timing is not sampled, because it depends on the load.
+//!
+//! This module does not act: `campaign` decides when to request an election, `transfer` to whom
+//! leadership is transferred.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use mainstay_failure_detector::{
+    FailureDetector, Heartbeat, Ignored, IgnoredCounts, Level, OwnHealth, OwnReading, Reading,
+    Settings,
+};
+use mainstay_storage::Storage;
+use mainstay_world::{self as world, Instant};
+use tokio::sync::watch;
+use tracing::info;
+
+use crate::peer::message::{Beat, Troubles};
+
+/// The smallest stall budget: syncs faster than this have no consequence.
+pub(crate) const STALL_BUDGET_MIN: Duration = Duration::from_millis(300);
+
+/// The largest stall budget, however slow recent syncs were.
+const STALL_BUDGET_MAX: Duration = Duration::from_secs(1);
+
+/// A sync is stalled when it takes this many times the 99th percentile of recent syncs.
+const STALL_FACTOR: u32 = 10;
+
+/// The maximum age of a heartbeat from which the state of its sender's disk and links is used.
+const SAID_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// After this many consecutive heartbeats from an older incarnation, that one is accepted as the
+/// living one: a new process has a smaller number if the wall clock was set back.
+const OLD_INCARNATIONS_MAX: u32 = 20;
+
+/// How this node judges the others, and its own health.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Detection {
+    /// The state of the detector.
+    pub own: OwnReading,
+    /// The health of this node.
+    pub own_health: OwnHealth,
+    /// The age of the oldest unfinished sync from which on a leader hands over.
+    pub stall_budget: Duration,
+    /// Every peer, in the order of their ids.
+    pub peers: Vec<Reading>,
+}
+
+/// The parts of a peer's newest heartbeat that decisions use.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Said {
+    pub(crate) at: Instant,
+    pub(crate) term: u64,
+    pub(crate) leads: bool,
+    pub(crate) last: (u64, u64),
+    pub(crate) oldest_sync: Duration,
+    pub(crate) troubles: Troubles,
+}
+
+impl Said {
+    /// Whether it is recent enough to judge the peer's disk and links.
+    pub(crate) fn is_recent(&self) -> bool {
+        self.at.elapsed() < SAID_AGE_MAX
+    }
+}
+
+/// The detector of a node, shared by its tasks.
+#[derive(Clone)]
+pub(crate) struct Detector(Arc<Shared>);
+
+/// The newest leader that claimed leadership in its own heartbeat.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Claim {
+    pub(crate) term: u64,
+    pub(crate) leader: u64,
+}
+
+struct Shared {
+    origin: Instant,
+    claims: watch::Sender<Claim>,
+    incarnation: u64,
+    sent: AtomicU64,
+    state: Mutex<State>,
+}
+
+struct State {
+    detector: FailureDetector,
+    own: OwnHealth,
+    said: BTreeMap<u64, Said>,
+    old_incarnations: BTreeMap<u64, u32>,
+    last_append: Option<Instant>,
+}
+
+impl Detector {
+    pub(crate) fn new() -> Self {
+        let detector = FailureDetector::new(Settings::default(), Duration::ZERO)
+            .expect("the defaults do not contradict themselves");
+        Self(Arc::new(Shared {
+            origin: Instant::now(),
+            claims: watch::Sender::new(Claim::default()),
+            incarnation: world::wall_clock_ms(),
+            sent: AtomicU64::new(0),
+            state: Mutex::new(State {
+                detector,
+                own: OwnHealth::default(),
+                said: BTreeMap::new(),
+                old_incarnations: BTreeMap::new(),
+                last_append: None,
+            }),
+        }))
+    }
+
+    /// Watches exactly these peers.
+    pub(crate) fn watch_only(&self, peers: impl Iterator<Item = u64>) {
+        let now = self.now();
+        let peers: Vec<u64> = peers.collect();
+        let mut state = self.lock();
+        let watched: Vec<u64> = state.detector.readings(now).map(|reading| reading.peer).collect();
+        for gone in watched.into_iter().filter(|id| !peers.contains(id)) {
+            state.detector.forget(gone);
+            state.said.remove(&gone);
+            state.old_incarnations.remove(&gone);
+        }
+        for peer in peers {
+            if let Err(error) = state.detector.watch(peer, now) {
+                tracing::warn!(%error, "the failure detector cannot watch a member");
+            }
+        }
+    }
+
+    /// Processes a heartbeat of `peer` that has just arrived.
+    pub(crate) fn hear(&self, peer: u64, beat: &Beat, troubles: Troubles) {
+        let now = self.now();
+        let heartbeat = Heartbeat {
+            incarnation: beat.incarnation,
+            sequence: beat.sequence,
+            period: Duration::from_millis(beat.period_ms),
+            oldest_sync_age: Duration::from_millis(beat.oldest_sync_ms),
+            scheduling_lag: Duration::from_millis(beat.lag_ms),
+        };
+        let mut state = self.lock();
+        let mut heard = state.detector.heartbeat(peer, &heartbeat, now);
+        if matches!(heard, Err(Ignored::OldIncarnation { .. })) {
+            let times = state.old_incarnations.entry(peer).or_default();
+            *times += 1;
+            if *times >= OLD_INCARNATIONS_MAX {
+                state.detector.forget(peer);
+                let _room = state.detector.watch(peer, now);
+                heard = state.detector.heartbeat(peer, &heartbeat, now);
+            }
+        }
+        if let Ok(heard) = heard {
+            state.old_incarnations.remove(&peer);
+            let said = Said {
+                at: Instant::now(),
+                term: beat.term,
+                leads: beat.leads,
+                last: beat.last,
+                oldest_sync: heartbeat.oldest_sync_age,
+                troubles,
+            };
+            state.said.insert(peer, said);
+            if beat.leads {
+                let claim = Claim { term: beat.term, leader: peer };
+                self.0.claims.send_if_modified(|newest| {
+                    let newer = claim.term > newest.term;
+                    if newer {
+                        *newest = claim;
+                    }
+                    newer
+                });
+            }
+            if heard.was > Level::Alive {
+                let silence_ms = heard.silence.as_millis();
+                info!(peer, silence_ms, "a peer is heard again");
+            }
+        }
+    }
+
+    /// The newest leader that claimed leadership in its own heartbeat, of any term.
+    pub(crate) fn claims(&self) -> watch::Receiver<Claim> {
+        self.0.claims.subscribe()
+    }
+
+    /// Records an append of the leader `peer`.
+    pub(crate) fn append_arrived(&self, peer: u64) {
+        let now = self.now();
+        let mut state = self.lock();
+        state.last_append = Some(Instant::now());
+        state.detector.contact(peer, now);
+    }
+
+    /// When the last append arrived.
+    pub(crate) fn last_append(&self) -> Option<Instant> {
+        self.lock().last_append
+    }
+
+    /// Updates this node's own health and logs changes of the others' state; returns the time until
+    /// the next call.
+    pub(crate) fn look(&self, own: OwnHealth) -> Duration {
+        let now = self.now();
+        let mut state = self.lock();
+        state.own = own;
+        state.detector.own_health(own, now);
+        loop {
+            let poll = state.detector.poll(now);
+            let Some(change) = poll.change else {
+                return poll.ask_again_at.saturating_sub(now);
+            };
+            let silence_ms = change.silence.as_millis();
+            info!(peer = change.peer, from = ?change.from,
+                to = ?change.to, phi = change.phi, silence_ms,
+                "the failure detector changed its judgement of a peer");
+        }
+    }
+
+    /// The state of a peer; `None` if it is not watched.
+    pub(crate) fn level(&self, peer: u64) -> Option<Level> {
+        self.lock().detector.level(peer, self.now())
+    }
+
+    /// All facts about a peer.
+    pub(crate) fn reading(&self, peer: u64) -> Option<Reading> {
+        self.lock().detector.reading(peer, self.now())
+    }
+
+    /// The newest heartbeat of a peer.
+    pub(crate) fn said(&self, peer: u64) -> Option<Said> {
+        self.lock().said.get(&peer).copied()
+    }
+
+    /// The newest heartbeats of all peers.
+    pub(crate) fn all_said(&self) -> Vec<(u64, Said)> {
+        self.lock().said.iter().map(|(peer, said)| (*peer, *said)).collect()
+    }
+
+    /// The health of this node.
+    pub(crate) fn own_health(&self) -> OwnHealth {
+        self.lock().own
+    }
+
+    /// A snapshot of the detector's state, for display.
+    pub(crate) fn tell(&self, stall_budget: Duration) -> Detection {
+        let state = self.lock();
+        Detection {
+            own: state.detector.own_reading(),
+            own_health: state.own,
+            stall_budget,
+            peers: state.detector.readings(self.now()).collect(),
+        }
+    }
+
+    /// Heartbeats that were counted but not used, by peer.
+    pub(crate) fn ignored(&self) -> BTreeMap<u64, IgnoredCounts> {
+        let state = self.lock();
+        state.detector.readings(self.now()).map(|reading| (reading.peer, reading.ignored)).collect()
+    }
+
+    /// Heartbeats sent so far, to all peers in total.
+    pub(crate) fn sent(&self) -> u64 {
+        self.0.sent.load(Ordering::Relaxed)
+    }
+
+    /// Counts a heartbeat to this number of peers.
+    pub(crate) fn count_sent(&self, peers: usize) {
+        self.0.sent.fetch_add(peers as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn incarnation(&self) -> u64 {
+        self.0.incarnation
+    }
+
+    fn now(&self) -> Duration {
+        self.0.origin.elapsed()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The age of the oldest unfinished sync from which on a leader is considered unable to write.
+pub(crate) fn stall_budget(storage: &Storage) -> Duration {
+    budget_of(storage.sync_stats().recent_p99)
+}
+
+fn budget_of(recent_p99: Option<Duration>) -> Duration {
+    recent_p99
+        .map_or(STALL_BUDGET_MIN, |p99| p99 * STALL_FACTOR)
+        .clamp(STALL_BUDGET_MIN, STALL_BUDGET_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn beat(incarnation: u64, sequence: u64) -> Beat {
+        Beat {
+            incarnation,
+            sequence,
+            period_ms: 50,
+            oldest_sync_ms: 0,
+            lag_ms: 0,
+            term: 3,
+            leads: true,
+            last: (3, 9),
+            election: None,
+        }
+    }
+
+    #[test]
+    fn the_stall_budget_follows_the_disk_within_bounds() {
+        let ms = Duration::from_millis;
+        for (p99, budget) in [(None, 300), (Some(1), 300), (Some(40), 400), (Some(500), 1_000)] {
+            assert_eq!(budget_of(p99.map(ms)), ms(budget), "{p99:?}");
+        }
+    }
+
+    #[test]
+    fn only_members_are_watched_and_their_newest_heartbeat_is_kept() {
+        let detector = Detector::new();
+        detector.watch_only([2, 3].into_iter());
+        detector.hear(2, &beat(7, 1), Troubles::default());
+        detector.hear(9, &beat(7, 1), Troubles::default());
+        assert_eq!(detector.level(2), Some(Level::Alive));
+        assert_eq!(detector.level(3), Some(Level::Unheard));
+        assert_eq!(detector.level(9), None);
+        let said = detector.said(2).expect("it was heard");
+        assert_eq!((said.term, said.leads, said.last), (3, true, (3, 9)));
+        detector.watch_only([3].into_iter());
+        assert!(detector.said(2).is_none() && detector.level(2).is_none());
+    }
+
+    #[test]
+    fn a_new_process_is_accepted_even_if_its_wall_clock_was_set_back() {
+        let detector = Detector::new();
+        detector.watch_only([2].into_iter());
+        detector.hear(2, &beat(100, 1), Troubles::default());
+        for sequence in 1..=u64::from(OLD_INCARNATIONS_MAX) {
+            detector.hear(2, &beat(50, sequence), Troubles::default());
+        }
+        let reading = detector.reading(2).expect("it is watched");
+        assert_eq!((reading.incarnation, reading.heartbeats), (50, 1));
+    }
+}

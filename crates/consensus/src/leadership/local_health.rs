@@ -1,0 +1,173 @@
+//! Whether this node can lead: the state of its disk and timers, and who answers it.
+//!
+//! A node with problems does not campaign, and a leader that cannot write hands over; `campaign`
+//! acts on the results of this module.
+
+use std::{sync::Arc, time::Duration};
+
+use mainstay_failure_detector::OwnHealth;
+use mainstay_storage::Storage;
+use mainstay_world::{Instant, whole_ms};
+use openraft::async_runtime::WatchReceiver as _;
+
+use crate::{
+    apply::RaftHandle,
+    leadership::{
+        failure_detection::{Detector, STALL_BUDGET_MIN, stall_budget},
+        partial_partition::Reach,
+    },
+    log::disk_space::DiskSpace,
+    peer::{message::ElectionCause, peers::Peers},
+    versions::TROUBLES_SINCE,
+};
+
+/// A node whose timers are delayed by more than this does not campaign.
+const LAG_UNWELL: Duration = Duration::from_millis(100);
+
+/// A leader whose timers are delayed by more than this, on average over about a second, hands over.
+const LAG_MEAN_MAX: Duration = Duration::from_millis(150);
+
+/// The facts about this node's own state.
+pub(crate) struct Fitness {
+    peers: Peers,
+    raft: RaftHandle,
+    storage: Storage,
+    disk_space: DiskSpace,
+    detector: Detector,
+    lease: Duration,
+    lag: Lag,
+    origin: Instant,
+    reach: Reach,
+}
+
+impl Fitness {
+    pub(crate) fn new(
+        peers: Peers,
+        raft: RaftHandle,
+        storage: Storage,
+        disk_space: DiskSpace,
+        detector: Detector,
+        lease: Duration,
+    ) -> Self {
+        let (lag, origin, reach) = (Lag::default(), Instant::now(), Reach::new(lease));
+        Self { peers, raft, storage, disk_space, detector, lease, lag, origin, reach }
+    }
+
+    /// Whether this node's disk is nearly full.
+    pub(crate) fn is_short_of_space(&self) -> bool {
+        self.disk_space.is_short()
+    }
+
+    /// Records the delay of a timer.
+    pub(crate) fn timer_fired(&mut self, late: Duration) {
+        self.lag.record(late);
+    }
+
+    /// The health of this node, for the detector.
+    pub(crate) fn own_health(&self) -> OwnHealth {
+        OwnHealth { scheduling_lag: self.lag.recent, oldest_sync_age: self.oldest_sync() }
+    }
+
+    /// Whether it may campaign.
+    pub(crate) fn is_well(&self) -> bool {
+        let oldest = self.oldest_sync();
+        // Compared with the minimum first, since the budget itself is costly to compute.
+        let slow = oldest * 2 >= STALL_BUDGET_MIN && oldest * 2 >= stall_budget(&self.storage);
+        !slow && self.lag.recent < LAG_UNWELL
+    }
+
+    /// The reason why this node should not continue to lead, if there is one.
+    pub(crate) fn trouble(&mut self, storage_failed: bool, alone: bool) -> Option<ElectionCause> {
+        if storage_failed {
+            return Some(ElectionCause::StorageFailed);
+        }
+        let oldest = self.oldest_sync();
+        if oldest >= STALL_BUDGET_MIN {
+            let budget = stall_budget(&self.storage);
+            if oldest >= budget {
+                return Some(ElectionCause::Stall {
+                    oldest_sync_ms: whole_ms(oldest),
+                    budget_ms: whole_ms(budget),
+                });
+            }
+        }
+        if self.lag.mean >= LAG_MEAN_MAX {
+            return Some(ElectionCause::Lag { lag_ms: whole_ms(self.lag.mean) });
+        }
+        // Followers may still hear it and not replace it, while their answers arrive too late for
+        // it to commit anything.
+        let metrics = self.raft.data_metrics();
+        let acked = metrics.borrow_watched().last_quorum_acked.map(|acked| acked.0);
+        let quorum_age = acked.map_or(Duration::ZERO, |acked| acked.elapsed());
+        if !alone && quorum_age >= 2 * self.lease {
+            return Some(ElectionCause::NoQuorum { quorum_age_ms: whole_ms(quorum_age) });
+        }
+        if self.disk_space.is_short() {
+            return Some(ElectionCause::DiskFull);
+        }
+        let voters = self.peers.unheard_voters();
+        let others = self.detector.all_said();
+        let membership = Arc::clone(&self.peers.membership.borrow());
+        // Older versions do not report whom they hear.
+        let says = |id| {
+            membership.voter_ids().any(|voter| voter == id)
+                && self.peers.links.announced().speaks(id, TROUBLES_SINCE)
+        };
+        let by_others = others
+            .iter()
+            .filter(|(id, said)| said.is_recent() && says(*id))
+            .map(|(_id, said)| said.troubles.unheard);
+        let is_outdone = self.reach.look(self.origin.elapsed(), voters, by_others);
+        is_outdone.then_some(ElectionCause::Unheard { voters })
+    }
+
+    fn oldest_sync(&self) -> Duration {
+        self.storage.progress().oldest_unfinished.unwrap_or_default()
+    }
+}
+
+/// The delay of this node's timers.
+#[derive(Debug, Default)]
+struct Lag {
+    /// The newest delay, decaying by an eighth at each check.
+    recent: Duration,
+    /// The mean over about a second.
+    mean: Duration,
+}
+
+impl Lag {
+    fn record(&mut self, late: Duration) {
+        self.recent = late.max(self.recent * 7 / 8);
+        self.mean = (self.mean * 31 + late) / 32;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_single_late_timer_counts_briefly_and_hardly_changes_the_mean() {
+        let mut lag = Lag::default();
+        lag.record(Duration::from_millis(200));
+        assert_eq!(lag.recent, Duration::from_millis(200));
+        assert!(lag.mean < Duration::from_millis(10));
+        for _ in 0..16 {
+            lag.record(Duration::ZERO);
+        }
+        assert!(lag.recent < Duration::from_millis(25));
+    }
+
+    #[test]
+    fn a_leader_hands_over_if_its_timers_stay_late() {
+        let mut lag = Lag::default();
+        for _ in 0..32 {
+            assert!(lag.mean < LAG_MEAN_MAX);
+            lag.record(Duration::from_millis(220));
+        }
+        for _ in 0..32 {
+            lag.record(Duration::from_millis(220));
+        }
+        assert!(lag.mean >= LAG_MEAN_MAX);
+    }
+}

@@ -1,0 +1,111 @@
+//! Publishes leadership and membership from openraft's metrics.
+
+use std::sync::Arc;
+
+use openraft::{ServerState, async_runtime::WatchReceiver as _};
+use tokio::sync::watch;
+use tracing::{error, info};
+
+use crate::{
+    apply::RaftHandle, leader::Leadership, leadership::failure_detection::Detector,
+    peer::link::Links, raft::type_config::StoredMembership, status::Role,
+};
+
+/// Follows openraft's metrics for as long as it runs.
+///
+/// openraft reports a new leader only once its vote is written. A node whose disk hangs would keep
+/// naming the old leader, or itself; so a peer's own claim to lead counts as soon as its term is
+/// later. Safety does not depend on it: a node that is wrongly asked refuses.
+pub(crate) async fn follow(
+    raft: RaftHandle,
+    node_id: u64,
+    leadership: watch::Sender<Leadership>,
+    membership: watch::Sender<Arc<StoredMembership>>,
+    links: Arc<Links>,
+    detector: Detector,
+) {
+    let mut metrics = raft.server_metrics();
+    let mut claims = detector.claims();
+    loop {
+        let claim = *claims.borrow_and_update();
+        let (next, members) = {
+            let metrics = metrics.borrow_watched();
+            let members = Arc::clone(&metrics.membership_config);
+            let before = *leadership.borrow();
+            let (mut term, mut leader) = (metrics.vote.leader_id.term, metrics.current_leader);
+            let mut role = role(metrics.state, &members, node_id);
+            if claim.term > term && members.get_node(&claim.leader).is_some() {
+                (term, leader) = (claim.term, Some(claim.leader));
+                if matches!(role, Role::Leader | Role::Candidate) {
+                    role = Role::Follower;
+                }
+            }
+            let changed = leader != before.leader;
+            let next = Leadership {
+                term,
+                leader,
+                changed_at: before.changed_at_when_next_is(leader),
+                leads: role == Role::Leader,
+                alone: members.voter_ids().all(|id| id == node_id),
+                role,
+                changes: before.changes + u64::from(changed && leader.is_some()),
+            };
+            (next, members)
+        };
+        if **membership.borrow() != *members {
+            for (id, record) in members.nodes().filter(|(id, _record)| **id != node_id) {
+                links.to(*id, record);
+            }
+            links.retain(|id| members.get_node(&id).is_some());
+            links.announced().retain(
+                |id| members.get_node(&id).is_some(),
+                |address| members.nodes().any(|(_id, record)| record.peer_address == address),
+            );
+            let peers = members.nodes().map(|(id, _record)| *id);
+            detector.watch_only(peers.filter(|id| *id != node_id));
+            membership.send_replace(members);
+        }
+        let before = leadership.send_replace(next);
+        if before.leader != next.leader {
+            note_change(next);
+        }
+        tokio::select! {
+            changed = metrics.changed() => if changed.is_err() { return },
+            // The detector lives as long as this task.
+            _changed = claims.changed() => {}
+        }
+    }
+}
+
+/// openraft has ended although nobody stopped it: the node must report that.
+pub(crate) fn note_end(raft: &RaftHandle, failure: &watch::Sender<Option<String>>) {
+    let metrics = raft.metrics();
+    let Err(fatal) = &metrics.borrow_watched().running_state else { return };
+    failure.send_if_modified(|failure| {
+        let is_news = failure.is_none();
+        if is_news {
+            error!(error = %fatal, "consensus has stopped");
+            *failure = Some(format!("consensus has stopped and needs a restart: {fatal}"));
+        }
+        is_news
+    });
+}
+
+fn note_change(now: Leadership) {
+    match now.leader {
+        Some(leader) => {
+            info!(term = now.term, leader, "there is a leader");
+        }
+        None => info!(term = now.term, "there is no leader now"),
+    }
+}
+
+fn role(state: ServerState, members: &StoredMembership, node_id: u64) -> Role {
+    match state {
+        ServerState::Leader => Role::Leader,
+        ServerState::Candidate => Role::Candidate,
+        ServerState::Follower => Role::Follower,
+        ServerState::Learner if members.get_node(&node_id).is_some() => Role::Learner,
+        ServerState::Learner | ServerState::Shutdown => Role::Outsider,
+    }
+}

@@ -1,0 +1,303 @@
+//! Transfers leadership to another voter.
+//!
+//! In openraft the trigger cannot be undone: after it the leader neither appends nor sends
+//! heartbeats in its term. So everything is checked before: the target is a voter, it answers, its
+//! disk works, and it has the whole log. For the last check proposals are held for at most
+//! [`HELD_MAX`]. When a check fails they are released and the leader continues as if nothing had
+//! happened. After the trigger a new leader follows soon: the target, or, if it died, the winner of
+//! an ordinary election. None of this needs the leader's own disk.
+
+use std::{
+    sync::{
+        Arc, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use mainstay_failure_detector::Level;
+use mainstay_storage::Storage;
+use mainstay_world::{self as world, Buggify, Instant};
+use openraft::async_runtime::WatchReceiver as _;
+use tokio::sync::{Mutex as AsyncMutex, watch};
+use tracing::{info, warn};
+
+use crate::{
+    apply::RaftHandle,
+    leader::Leadership,
+    leadership::failure_detection::{Detector, Said, stall_budget},
+    log::disk_space::DiskSpace,
+    peer::{
+        message::{Answer, Call, ElectionCause, HandOver, HandOverError},
+        peers::Peers,
+        raft_network::TransferCause,
+    },
+    propose::batcher::Proposals,
+    sabotage,
+};
+
+/// The longest time for which proposals are held while the target catches up.
+pub(crate) const HELD_MAX: Duration = Duration::from_millis(100);
+
+/// A voter that is behind by more entries than this is refused without waiting.
+const LAG_ENTRIES_MAX: u64 = 10_000;
+
+/// Transfers leadership; shared by all tasks that may need to.
+#[derive(Clone)]
+pub(crate) struct HandOvers(Arc<Shared>);
+
+/// The dependencies of a hand-over.
+pub(crate) struct HandOverContext {
+    pub(crate) peers: Peers,
+    pub(crate) raft: RaftHandle,
+    pub(crate) storage: Storage,
+    pub(crate) disk_space: DiskSpace,
+    pub(crate) detector: Detector,
+    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) proposals: Proposals,
+    pub(crate) cause: TransferCause,
+    pub(crate) buggify: Buggify,
+}
+
+struct Shared {
+    context: HandOverContext,
+    turn: AsyncMutex<()>,
+    refused: AtomicU64,
+}
+
+impl HandOvers {
+    pub(crate) fn new(context: HandOverContext) -> Self {
+        let (turn, refused) = (AsyncMutex::default(), AtomicU64::new(0));
+        Self(Arc::new(Shared { context, turn, refused }))
+    }
+
+    /// Hands over from this node to `to`, or to the most suitable voter.
+    pub(crate) async fn run(
+        &self,
+        to: Option<u64>,
+        cause: ElectionCause,
+        deadline: Instant,
+    ) -> Result<HandOver, HandOverError> {
+        let outcome = self.try_run(to, cause, deadline).await;
+        match &outcome {
+            Ok(done) => {
+                info!(%cause, leader = done.leader, term = done.term,
+                    took_ms = done.took.as_millis(), "leadership was handed over");
+            }
+            Err(HandOverError::OutcomeUnknown) => {
+                warn!(%cause, "leadership was given away and no new leader was seen in time");
+            }
+            Err(refusal) => {
+                self.0.refused.fetch_add(1, Ordering::Relaxed);
+                info!(%cause, %refusal, "leadership was not handed over");
+            }
+        }
+        outcome
+    }
+
+    /// The number of refused hand-overs.
+    pub(crate) fn refused(&self) -> u64 {
+        self.0.refused.load(Ordering::Relaxed)
+    }
+
+    /// Whether a voter could take over right now, judged by its heartbeats.
+    pub(crate) fn has_candidate(&self, cause: ElectionCause) -> bool {
+        !self.by_fitness(cause).is_empty()
+    }
+
+    /// The voter that would take over now. Only the leader knows how far the others lag, so a
+    /// follower checks the rest.
+    pub(crate) async fn dry_run(&self, to: Option<u64>, leader: u64) -> Result<u64, HandOverError> {
+        let peers = &self.0.context.peers;
+        let voters: Vec<_> = peers.membership.borrow().voter_ids().collect();
+        let check = |id| async move {
+            if id != peers.node_id {
+                self.health(id).map_err(|why| HandOverError::NotHealthy { id, why })?;
+                self.answers(id).await?;
+            }
+            Ok(id)
+        };
+        match (to, leader == peers.node_id) {
+            (Some(id), true) => check(self.check(id)?).await,
+            (None, true) => self.fittest_that_answers(ElectionCause::Operator).await,
+            (Some(id), false) if voters.contains(&id) => check(id).await,
+            (Some(id), false) => Err(HandOverError::NotAVoter { id }),
+            (None, false) => {
+                for id in voters.into_iter().filter(|id| *id != leader) {
+                    if check(id).await.is_ok() {
+                        return Ok(id);
+                    }
+                }
+                Err(HandOverError::NoCandidate)
+            }
+        }
+    }
+
+    async fn try_run(
+        &self,
+        to: Option<u64>,
+        cause: ElectionCause,
+        deadline: Instant,
+    ) -> Result<HandOver, HandOverError> {
+        let context = &self.0.context;
+        let _turn = self.0.turn.try_lock().map_err(|_taken| HandOverError::Busy)?;
+        let start = Instant::now();
+        let before = *context.leadership.borrow();
+        if !before.leads {
+            return Err(HandOverError::NoLeader);
+        }
+        let wanted = match to {
+            Some(id) => {
+                let id = self.check(id)?;
+                sabotage::check_target(&context.buggify, self.answers(id)).await?;
+                id
+            }
+            None => self.fittest_that_answers(cause).await?,
+        };
+        // From here on no proposal is in flight; dropping `held` releases them.
+        let held_until = Instant::now() + HELD_MAX;
+        let Ok(held) = world::timeout(HELD_MAX, context.proposals.hold()).await else {
+            return Err(HandOverError::Lagging { id: wanted, behind: self.behind(wanted) });
+        };
+        let caught_up = self.caught_up(wanted, held_until);
+        sabotage::check_target(&context.buggify, caught_up).await?;
+        *context.cause.lock().unwrap_or_else(PoisonError::into_inner) = cause;
+        if context.raft.trigger().transfer_leader(wanted).await.is_err() {
+            return Err(HandOverError::ShuttingDown);
+        }
+        let mut leadership = context.leadership.clone();
+        let left = deadline.since(Instant::now());
+        let next = leadership.wait_for(|now| now.term > before.term && now.leader.is_some());
+        let next = world::timeout(left, next).await;
+        drop(held);
+        match next {
+            Ok(Ok(next)) => Ok(HandOver {
+                from: context.peers.node_id,
+                wanted,
+                leader: next.leader.unwrap_or(wanted),
+                term: next.term,
+                took: start.elapsed(),
+            }),
+            Ok(Err(_)) | Err(_) => Err(HandOverError::OutcomeUnknown),
+        }
+    }
+
+    /// Checks the target that an operator requested.
+    fn check(&self, id: u64) -> Result<u64, HandOverError> {
+        let context = &self.0.context;
+        let membership = Arc::clone(&context.peers.membership.borrow());
+        if id == context.peers.node_id {
+            return Err(HandOverError::AlreadyLeads { id });
+        }
+        if membership.get_node(&id).is_none() {
+            return Err(HandOverError::UnknownMember { id });
+        }
+        if !membership.voter_ids().any(|voter| voter == id) {
+            return Err(HandOverError::NotAVoter { id });
+        }
+        let said = self.health(id).map_err(|why| HandOverError::NotHealthy { id, why })?;
+        if said.troubles.shortage.of_disk && !context.disk_space.is_short() {
+            let why = "its disk is nearly full".to_owned();
+            return Err(HandOverError::NotHealthy { id, why });
+        }
+        match self.behind(id) {
+            behind if behind > LAG_ENTRIES_MAX => Err(HandOverError::Lagging { id, behind }),
+            _ => Ok(id),
+        }
+    }
+
+    /// The most suitable voter that answers now; one that is stopping does not.
+    async fn fittest_that_answers(&self, cause: ElectionCause) -> Result<u64, HandOverError> {
+        for id in self.by_fitness(cause) {
+            if self.answers(id).await.is_ok() {
+                return Ok(id);
+            }
+        }
+        Err(HandOverError::NoCandidate)
+    }
+
+    /// The healthy voters: first those with space on their disks, then those with the longest log,
+    /// then those with the fastest disk. Voters with the same trouble as this leader are left out.
+    fn by_fitness(&self, cause: ElectionCause) -> Vec<u64> {
+        let context = &self.0.context;
+        let membership = Arc::clone(&context.peers.membership.borrow());
+        let mut voters: Vec<_> = membership
+            .voter_ids()
+            .filter(|id| *id != context.peers.node_id)
+            .filter_map(|id| {
+                let said = self.health(id).ok()?;
+                let behind = self.behind(id);
+                let is_short = said.troubles.shortage.of_disk;
+                let helps = match cause {
+                    ElectionCause::DiskFull => !is_short,
+                    ElectionCause::Unheard { voters } => said.troubles.unheard < voters,
+                    _ => true,
+                };
+                (helps && behind <= LAG_ENTRIES_MAX).then_some((
+                    is_short,
+                    behind,
+                    said.oldest_sync,
+                    id,
+                ))
+            })
+            .collect();
+        voters.sort_unstable();
+        voters.into_iter().map(|(_is_short, _behind, _oldest_sync, id)| id).collect()
+    }
+
+    /// The newest heartbeat of a healthy peer, or why it is not healthy.
+    fn health(&self, id: u64) -> Result<Said, String> {
+        let context = &self.0.context;
+        if context.detector.level(id) != Some(Level::Alive) {
+            return Err("it is not heard".to_owned());
+        }
+        let said = context.detector.said(id).filter(Said::is_recent);
+        let said = said.ok_or_else(|| "it has not said how it is".to_owned())?;
+        let budget = stall_budget(&context.storage);
+        if said.oldest_sync * 2 >= budget {
+            let ms = said.oldest_sync.as_millis();
+            return Err(format!("its disk is slow, its oldest sync is {ms} ms old"));
+        }
+        Ok(said)
+    }
+
+    /// Checks that the target answers now: its last heartbeat may be 200 ms old.
+    async fn answers(&self, id: u64) -> Result<(), HandOverError> {
+        let silent = |why: String| HandOverError::NotHealthy { id, why };
+        let link = self.0.context.peers.links.find(id);
+        let link = link.ok_or_else(|| silent("there is no connection to it".to_owned()))?;
+        match link.control.call(&Call::Ping, HELD_MAX).await {
+            Ok(Answer::Pong(_pong)) => Ok(()),
+            Ok(_other) => Err(silent("it does not answer".to_owned())),
+            Err(error) => Err(silent(format!("it is not heard: {error}"))),
+        }
+    }
+
+    /// The number of entries of this leader's log that a peer may lack.
+    fn behind(&self, id: u64) -> u64 {
+        let metrics = self.0.context.raft.data_metrics();
+        let metrics = metrics.borrow_watched();
+        let next = |id: Option<u64>| id.map_or(0, |index| index + 1);
+        let last = next(metrics.last_log.as_ref().map(|last| last.index));
+        let matched = metrics.replication.as_ref().and_then(|replication| replication.get(&id));
+        let matched = matched.and_then(|matched| matched.as_ref()).map(|matched| matched.index);
+        last.saturating_sub(next(matched))
+    }
+
+    /// Waits until the target has the whole log.
+    async fn caught_up(&self, id: u64, until: Instant) -> Result<(), HandOverError> {
+        let mut metrics = self.0.context.raft.data_metrics();
+        let caught_up = async {
+            while self.behind(id) > 0 {
+                if metrics.changed().await.is_err() {
+                    return Err(HandOverError::ShuttingDown);
+                }
+            }
+            Ok(())
+        };
+        match world::timeout(until.since(Instant::now()), caught_up).await {
+            Ok(outcome) => outcome,
+            Err(_elapsed) => Err(HandOverError::Lagging { id, behind: self.behind(id) }),
+        }
+    }
+}

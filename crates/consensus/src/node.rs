@@ -1,0 +1,348 @@
+//! [`Consensus`], the handle through which the other crates use a node's part in its cluster.
+//!
+//! Its methods are here and in [`propose`], [`admin`], [`status`], [`site`] and [`applied_log`].
+//! [`state`] is what a node has from its start, [`raft_node`] what it has once it is in a cluster.
+//! [`bootstrap`] creates a cluster, [`peer_server`] serves peers, [`shutdown`] stops gracefully.
+
+mod admin;
+pub(crate) mod applied_log;
+mod bootstrap;
+mod member_record;
+pub(crate) mod options;
+mod peer_server;
+mod propose;
+mod raft_node;
+mod shutdown;
+mod signals;
+mod site;
+mod state;
+mod status;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use mainstay_kv::{Settings, Store};
+use mainstay_storage::Storage;
+use mainstay_world::{self as world, BoxFuture, Instant, Listener, World};
+use tokio::sync::watch;
+use tracing::warn;
+
+use self::{options::Options, state::Core};
+use crate::{
+    apply::{feed::AppliedTurns, pinned_history::PinnedHistory, revision_authors::Author},
+    error::{ReadIndexError, StartError},
+    leader::Leadership,
+    peer::message::BirthNotice,
+    propose::format_upgrade::HeldUp,
+    status::{AppliedPosition, MemberRecord},
+    versions::Versions,
+};
+
+/// The pause before a proposal without a leader is tried again, unless the leader changes sooner.
+const PAUSE: Duration = Duration::from_millis(25);
+
+/// The time limit for querying the disk's free space.
+const FREE_BYTES_DEADLINE: Duration = Duration::from_secs(1);
+
+/// A node's part in its cluster; cheap to clone.
+#[derive(Clone)]
+pub struct Consensus {
+    core: Arc<Core>,
+    counters: Arc<ProposalCounters>,
+}
+
+#[derive(Default)]
+struct ProposalCounters {
+    pending: std::sync::atomic::AtomicU64,
+    failed: std::sync::atomic::AtomicU64,
+    committed: std::sync::atomic::AtomicU64,
+    read_indexes_failed: std::sync::atomic::AtomicU64,
+}
+
+impl Consensus {
+    /// Reads the data folder, replays what is known to be committed, starts all tasks and returns.
+    ///
+    /// The birth of a new cluster goes on in the background: see [`Status::cluster_id`](crate::Status::cluster_id) and
+    /// [`Status::trouble`](crate::Status::trouble). Call inside the node's [`world::Scope`].
+    ///
+    /// # Errors
+    /// [`StartError`]: the folder is another node's, damaged, or its disk fails.
+    pub fn start(
+        options: Options,
+        world: World,
+        peer_listener: Box<dyn Listener>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::begin(options, world, peer_listener))
+    }
+
+    async fn begin(
+        options: Options,
+        world: World,
+        peer_listener: Box<dyn Listener>,
+    ) -> Result<Self, StartError> {
+        let birth = options.birth.clone();
+        let core = Core::open(options, world).await?;
+        if core.is_in_cluster() {
+            if !birth.founders().is_empty() {
+                bootstrap::check_cluster(&core, birth.founders()).await?;
+            }
+            core.take_part().await?;
+        }
+        world::spawn_critical(
+            "peer-listener",
+            peer_server::accept(Arc::clone(&core), peer_listener),
+        );
+        if birth.is_founder(&core.options().name) && !core.is_initialised().await {
+            world::spawn_critical_job(
+                "bootstrap",
+                bootstrap::bring_about(Arc::clone(&core), birth.founders().to_vec()),
+            );
+        }
+        let consensus = Self { core, counters: Arc::default() };
+        world::spawn_critical_job("member-record", member_record::keep_current(consensus.clone()));
+        Ok(consensus)
+    }
+
+    /// Returns when this node's store holds everything that was committed when this was called.
+    ///
+    /// # Errors
+    /// [`ReadIndexError`]: no leader, or the deadline passed.
+    pub async fn read_index(&self, deadline: Instant) -> Result<(), ReadIndexError> {
+        self.read_index_for(None, deadline).await
+    }
+
+    /// As [`Self::read_index`], for a caller that reads `key` next, which is prefetched.
+    ///
+    /// # Errors
+    /// As [`Self::read_index`].
+    pub async fn read_index_for(
+        &self,
+        key: Option<&Bytes>,
+        deadline: Instant,
+    ) -> Result<(), ReadIndexError> {
+        let outcome = self.try_read_index(key, deadline).await;
+        if outcome.is_err() {
+            self.counters.read_indexes_failed.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        }
+        outcome
+    }
+
+    async fn try_read_index(
+        &self,
+        key: Option<&Bytes>,
+        deadline: Instant,
+    ) -> Result<(), ReadIndexError> {
+        let running = self.core.running().ok_or(ReadIndexError::NotReady)?;
+        let left = deadline.since(Instant::now());
+        match world::timeout(left, running.reads.catch_up(key.cloned())).await {
+            Ok(outcome) => outcome,
+            Err(_elapsed) if self.core.signals.leadership.borrow().leader.is_none() => {
+                Err(ReadIndexError::NoLeader)
+            }
+            Err(_elapsed) => Err(ReadIndexError::Timeout),
+        }
+    }
+
+    /// Runs `read` on the store as it is. Keep it short: applying waits meanwhile.
+    pub fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
+        self.core.store.read(read)
+    }
+
+    /// The author and time of a revision, if this node has applied it recently.
+    #[must_use]
+    pub fn author(&self, revision: u64) -> Option<Author> {
+        self.read(|store| {
+            self.core.store.authors().of(revision).filter(|_| revision <= store.revision())
+        })
+    }
+
+    /// The auth revision of the applied state while authentication is enabled, otherwise 0. It is
+    /// current as soon as [`Self::read_index`] returns.
+    #[must_use]
+    pub fn auth_in_force(&self) -> u64 {
+        self.core.store.auth().now()
+    }
+
+    /// The same, to wait for changes.
+    #[must_use]
+    pub fn auth_changes(&self) -> watch::Receiver<u64> {
+        self.core.store.auth().changes()
+    }
+
+    /// The settings of the store. Unlike [`Self::read`], this never waits for entries that are being
+    /// applied.
+    #[must_use]
+    pub fn settings(&self) -> Arc<Settings> {
+        self.core.store.settings()
+    }
+
+    /// Pins the current state of this node's store, to read its whole history. Versions that
+    /// compaction frees are kept until the returned value is dropped, so hold few at a time.
+    #[must_use]
+    pub fn pin_history(&self) -> PinnedHistory {
+        PinnedHistory::begin(self.core.store.clone())
+    }
+
+    /// Follows what is applied: the log position, the store's position and its hash after each turn
+    /// of applying. The first turn is the present one, if anything was applied.
+    #[must_use]
+    pub fn follow(&self) -> AppliedTurns {
+        self.core.store.feed().follow()
+    }
+
+    /// Follows what is applied with all changes of keys, from
+    /// [`AppliedTurns::changes_from`] on.
+    #[must_use]
+    pub fn follow_changes(&self) -> AppliedTurns {
+        self.read(|store| self.core.store.feed().follow_changes(store))
+    }
+
+    /// The current term alone: cheap enough to call for every response.
+    #[must_use]
+    pub fn term(&self) -> u64 {
+        self.core.signals.leadership.borrow().term
+    }
+
+    /// Woken at each change of leader, term or role.
+    #[must_use]
+    pub fn status_changes(&self) -> StatusChanges {
+        StatusChanges(self.core.signals.leadership.subscribe())
+    }
+
+    /// The peer protocols and replicated formats that this node supports.
+    #[must_use]
+    pub fn versions(&self) -> Versions {
+        self.core.options().versions
+    }
+
+    /// The newest format that this node supports, if it leads and a member blocks the switch to it.
+    #[must_use]
+    pub fn held_up_format(&self) -> Option<HeldUp> {
+        self.core.running()?.format.held_up()
+    }
+
+    /// The store's position, changed after each applied batch.
+    #[must_use]
+    pub fn applied(&self) -> watch::Receiver<AppliedPosition> {
+        self.core.store.position()
+    }
+
+    /// What the cluster should record about this node.
+    #[must_use]
+    pub fn own_record(&self) -> MemberRecord {
+        self.core.record()
+    }
+
+    /// Stores in the data folder which cluster this node is in, and starts taking part; does
+    /// nothing when it is in that cluster already.
+    ///
+    /// # Errors
+    /// A message: the folder is in another cluster, or its disk fails.
+    pub fn enter_cluster(&self, cluster_id: u64, epoch: u64) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let notice = BirthNotice { cluster_id, epoch, founders: BTreeMap::new() };
+            self.core.enter(&notice).await
+        })
+    }
+
+    /// Sets the reason why this node cannot take part, which [`Status::trouble`](crate::Status::trouble) then shows.
+    pub fn set_trouble(&self, text: &str) {
+        if self.core.running().is_none() {
+            self.core.set_trouble(text);
+        }
+    }
+
+    /// Becomes true when the founders turn out to be in a cluster that this node is not in, although
+    /// it is one of them: its data folder was lost.
+    #[must_use]
+    pub fn left_out(&self) -> watch::Receiver<bool> {
+        self.core.signals.left_out.subscribe()
+    }
+
+    /// Becomes true when the cluster removed this node.
+    #[must_use]
+    pub fn removal(&self) -> watch::Receiver<bool> {
+        self.core.signals.removal.subscribe()
+    }
+
+    /// The storage, once the node is in a cluster: for metrics of syncs and space.
+    #[must_use]
+    pub fn storage(&self) -> Option<Storage> {
+        self.core.running().map(|running| running.storage.clone())
+    }
+
+    /// The free space of the data folder's file system in bytes; `None` if the disk does not report
+    /// it.
+    pub fn free_bytes(&self) -> BoxFuture<'_, Option<u64>> {
+        Box::pin(async move {
+            let asked = self.core.world().snapshot_disk.free_bytes();
+            world::timeout(FREE_BYTES_DEADLINE, asked).await.ok()?.ok()
+        })
+    }
+
+    /// Takes a snapshot of everything applied; its last log index.
+    ///
+    /// # Errors
+    /// The error of the disk. Nothing is lost: the log is kept until a snapshot succeeds.
+    pub fn take_snapshot(&self) -> BoxFuture<'_, std::io::Result<u64>> {
+        Box::pin(async move {
+            let running = self.core.running().ok_or_else(state::not_in_a_cluster)?;
+            running.retention.take_snapshot().await
+        })
+    }
+
+    /// Set once the storage failed for good, with what happened.
+    #[must_use]
+    pub fn storage_failure(&self) -> watch::Receiver<Option<String>> {
+        self.core.signals.storage_failure.subscribe()
+    }
+
+    /// Hands leadership over if this node has it, and accepts none from now on. Everything else
+    /// continues: proposals and reads that wait here are finished with the next leader. The first
+    /// step of a planned stop.
+    pub fn step_down(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            shutdown::step_down(&self.core).await;
+        })
+    }
+
+    /// Steps down, refuses new proposals, waits until no peer depends on this node, then stops
+    /// consensus and closes the storage. Proposals that still wait end with an unknown outcome.
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.step_down().await;
+            self.core.signals.stopping.send_replace(true);
+            if let Some(running) = self.core.running() {
+                shutdown::part(&self.core, &running).await;
+                running.elections.settle_told();
+                if let Err(error) = running.raft.shutdown().await {
+                    warn!(%error, "consensus did not shut down cleanly");
+                }
+                running.storage.shutdown().await;
+            }
+        })
+    }
+}
+
+/// Notifies about changes of leader, term or role.
+#[derive(Clone)]
+pub struct StatusChanges(watch::Receiver<Leadership>);
+
+impl StatusChanges {
+    /// Returns at the next change; `false` when the node has stopped.
+    pub async fn changed(&mut self) -> bool {
+        self.0.changed().await.is_ok()
+    }
+}
+
+/// Waits for a change of leadership, or for a short pause; `false` if the deadline is reached.
+async fn wait_for_change(leadership: &mut watch::Receiver<Leadership>, deadline: Instant) -> bool {
+    let left = deadline.since(Instant::now());
+    if left.is_zero() {
+        return false;
+    }
+    tokio::select! {
+        changed = leadership.changed() => changed.is_ok(),
+        () = world::sleep(PAUSE.min(left)) => true,
+    }
+}

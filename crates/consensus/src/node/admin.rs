@@ -1,0 +1,172 @@
+//! Requests of operators. Any node accepts them; a follower forwards them to the leader, which
+//! decides.
+
+use std::time::Duration;
+
+use mainstay_world::{BoxFuture, Instant};
+
+use crate::{
+    leader::Leadership,
+    node::{Consensus, raft_node::Running, wait_for_change},
+    peer::{
+        channel::CallError,
+        leader_call::Called,
+        link::Link,
+        message::{
+            Answer, AutopilotState, Call, ElectionCause, HandOver, HandOverError, MemberChange,
+            MemberRequest, MembershipError,
+        },
+    },
+};
+
+/// After the leader was deposed, its answer is awaited for this long.
+const LAST_WORD: Duration = Duration::from_secs(1);
+
+impl Consensus {
+    /// Transfers leadership to `to`, or to the most suitable voter. A follower forwards the
+    /// request.
+    ///
+    /// # Errors
+    /// [`HandOverError`]: the transfer was refused and the leader stays, or the outcome is unknown.
+    pub fn hand_over(
+        &self,
+        to: Option<u64>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<HandOver, HandOverError>> {
+        Box::pin(async move {
+            let running = self.core.running().ok_or(HandOverError::NotReady)?;
+            if *self.core.signals.stopping.borrow() {
+                return Err(HandOverError::ShuttingDown);
+            }
+            let leadership = *self.core.signals.leadership.borrow();
+            if leadership.leads {
+                return running.hand_overs.run(to, ElectionCause::Operator, deadline).await;
+            }
+            let leader = leadership.leader.ok_or(HandOverError::NoLeader)?;
+            if to == Some(leader) {
+                return Err(HandOverError::AlreadyLeads { id: leader });
+            }
+            let link = running.peers.links.find(leader).ok_or(HandOverError::NoLeader)?;
+            match self.ask_leader(&link, leadership, Call::HandOver(to), deadline).await {
+                Ok(Answer::HandedOver(outcome)) => outcome,
+                Ok(_) | Err(CallError::NotSent(_) | CallError::Refused(_) | CallError::Removed) => {
+                    Err(HandOverError::NoLeader)
+                }
+                Err(CallError::Lost | CallError::Timeout) => Err(HandOverError::OutcomeUnknown),
+            }
+        })
+    }
+
+    /// What [`Self::hand_over`] would do, as far as this node can tell; changes nothing.
+    ///
+    /// # Errors
+    /// [`HandOverError`]: the transfer would be refused.
+    pub fn dry_run_hand_over(
+        &self,
+        to: Option<u64>,
+    ) -> BoxFuture<'_, Result<HandOver, HandOverError>> {
+        Box::pin(async move {
+            let running = self.core.running().ok_or(HandOverError::NotReady)?;
+            let Leadership { leader, term, .. } = *self.core.signals.leadership.borrow();
+            let from = leader.ok_or(HandOverError::NoLeader)?;
+            if to == Some(from) {
+                return Err(HandOverError::AlreadyLeads { id: from });
+            }
+            let wanted = running.hand_overs.dry_run(to, from).await?;
+            Ok(HandOver { from, wanted, leader: wanted, term, took: Duration::ZERO })
+        })
+    }
+
+    /// Changes the members, or returns what the change would do. A follower forwards the request.
+    ///
+    /// # Errors
+    /// [`MembershipError`]: the change was refused and had no effect, or the outcome is unknown.
+    pub fn change_members<'a>(
+        &'a self,
+        request: &'a MemberRequest,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<MemberChange, MembershipError>> {
+        Box::pin(async move {
+            let mut leadership = self.core.signals.leadership.subscribe();
+            loop {
+                if *self.core.signals.stopping.borrow() {
+                    return Err(MembershipError::ShuttingDown);
+                }
+                let outcome = self.try_change_members(request, deadline).await;
+                let may_repeat = matches!(outcome, Err(MembershipError::NoLeader));
+                leadership.borrow_and_update();
+                if !may_repeat || !wait_for_change(&mut leadership, deadline).await {
+                    return outcome;
+                }
+            }
+        })
+    }
+
+    async fn try_change_members(
+        &self,
+        request: &MemberRequest,
+        deadline: Instant,
+    ) -> Result<MemberChange, MembershipError> {
+        let running = self.core.running().ok_or(MembershipError::NotReady)?;
+        let leadership = *self.core.signals.leadership.borrow();
+        if leadership.leads {
+            return running.member_changes.run(request, deadline).await;
+        }
+        let link = leader_link(leadership, &running).ok_or(MembershipError::NoLeader)?;
+        let call = Call::ChangeMembers(request.clone());
+        match self.ask_leader(&link, leadership, call, deadline).await {
+            Ok(Answer::MembersChanged(outcome)) => *outcome,
+            Ok(_) | Err(CallError::NotSent(_) | CallError::Refused(_) | CallError::Removed) => {
+                Err(MembershipError::NoLeader)
+            }
+            Err(CallError::Lost | CallError::Timeout) => Err(MembershipError::OutcomeUnknown),
+        }
+    }
+
+    /// The leader's automatic decisions about members, at most `limit` of the latest ones.
+    ///
+    /// # Errors
+    /// [`MembershipError`]: no leader answers.
+    pub fn autopilot(
+        &self,
+        limit: usize,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AutopilotState, MembershipError>> {
+        Box::pin(async move {
+            let running = self.core.running().ok_or(MembershipError::NotReady)?;
+            let leadership = *self.core.signals.leadership.borrow();
+            if leadership.leads {
+                return running.autopilot_here(limit);
+            }
+            let link = leader_link(leadership, &running).ok_or(MembershipError::NoLeader)?;
+            match self.ask_leader(&link, leadership, Call::Autopilot(limit as u64), deadline).await
+            {
+                Ok(Answer::Autopilot(state)) => *state,
+                Ok(_) | Err(_) => Err(MembershipError::NoLeader),
+            }
+        })
+    }
+
+    /// Sends a request to the leader at the other end of `link`, and awaits the answer until
+    /// shortly after that node is deposed.
+    async fn ask_leader(
+        &self,
+        link: &Link,
+        seen: Leadership,
+        call: Call,
+        deadline: Instant,
+    ) -> Result<Answer, CallError> {
+        let leadership = self.core.signals.leadership.subscribe();
+        let called = Called { node: link.node_id, seen, leadership };
+        let call = link.forward.call(&call, deadline.since(Instant::now()));
+        called.answer(call, LAST_WORD, || ()).await
+    }
+}
+
+/// The link to the leader. A node whose address changed is not contacted by the leader, and finds
+/// it only by asking all members.
+fn leader_link(leadership: Leadership, running: &Running) -> Option<Link> {
+    let claims = || running.peers.links.all().into_iter().find(Link::claims_to_lead);
+    let named = leadership.leader.and_then(|leader| running.peers.links.find(leader));
+    named.or_else(claims)
+}

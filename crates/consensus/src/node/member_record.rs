@@ -1,0 +1,57 @@
+//! Keeps this node's member record up to date.
+//!
+//! If a node was started with another address, zone or version than its record contains, it asks
+//! the leader to update the record until that has happened. Peers identify the node by its id,
+//! which stays the same.
+
+use std::time::Duration;
+
+use mainstay_world::{self as world, Instant};
+use tracing::{info, warn};
+
+use crate::{
+    node::Consensus,
+    peer::message::{MemberRequest, MemberWish},
+};
+
+/// The time limit of one attempt.
+const DEADLINE: Duration = Duration::from_secs(5);
+
+/// The pause after a failed attempt, which grows from the first value to the second.
+const PAUSE: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// Sends requests for as long as the node runs.
+pub(crate) async fn keep_current(consensus: Consensus) {
+    let record = consensus.own_record();
+    let mut membership = consensus.core.signals.membership.subscribe();
+    let mut stopping = consensus.core.signals.stopping.subscribe();
+    let mut pause = PAUSE;
+    loop {
+        let recorded = membership.borrow_and_update().get_node(&record.folder_id).cloned();
+        let is_current = recorded.is_none_or(|recorded| recorded == record);
+        if is_current {
+            pause = PAUSE;
+        } else {
+            let wish = MemberWish::Describe(record.clone());
+            let request = MemberRequest { wish, force: false, dry_run: false };
+            match consensus.change_members(&request, Instant::now() + DEADLINE).await {
+                Ok(_changed) => {
+                    info!(?record, "the cluster has updated the member record of this node")
+                }
+                Err(error) => {
+                    warn!(%error, "the member record of this node could not be updated yet")
+                }
+            }
+        }
+        tokio::select! {
+            stopping = stopping.wait_for(|stopping| *stopping) => {
+                // A node that is stopping needs no update.
+                let _either = stopping;
+                return;
+            }
+            changed = membership.changed() => if changed.is_err() { return },
+            () = world::sleep(pause), if !is_current => pause = (pause * 2).min(PAUSE_MAX),
+        }
+    }
+}

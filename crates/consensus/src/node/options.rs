@@ -1,0 +1,79 @@
+//! The options with which a node is started.
+
+use mainstay_kv::Settings;
+use mainstay_storage::StorageOptions;
+
+use crate::{
+    log::archive_floor::ArchiveFloor, peer::message::BootstrapPeer, propose::write_gate::WriteGate,
+    versions::Versions,
+};
+
+/// The options with which a node is started.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// The node's name, unique among living members.
+    pub name: String,
+    /// The address for peers, `host:port`.
+    pub peer_address: String,
+    /// The URL for clients.
+    pub client_urls: Vec<String>,
+    /// The failure zone, or empty.
+    pub zone: String,
+    /// The site, or empty.
+    pub site: String,
+    /// The program's version.
+    pub version: String,
+    /// How the node finds its cluster.
+    pub birth: Birth,
+    /// First values of the replicated settings, and this node's timings.
+    pub settings: Settings,
+    /// Limits of the log's size.
+    pub storage: StorageOptions,
+    /// What the archive needs of the log.
+    pub archive_floor: ArchiveFloor,
+    /// Decides whether the site may write.
+    pub gate: WriteGate,
+    /// Supported protocols and formats; only tests change them.
+    pub versions: Versions,
+}
+
+/// How a node finds its cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Birth {
+    /// The same list on every founding node; the first node of it creates the cluster.
+    Bootstrap(Vec<BootstrapPeer>),
+    /// Join the cluster of the node that serves clients at this URL. The caller sends the request
+    /// to join, and then calls [`Consensus::enter_cluster`](crate::Consensus::enter_cluster).
+    Join(String),
+    /// Either of both: the founders create the cluster if all of them are new. A node whose folder is
+    /// new while they are in a cluster, or that is no founder, joins through the URL.
+    BootstrapOrJoin(Vec<BootstrapPeer>, String),
+    /// Continue with the cluster in the data folder.
+    Resume,
+}
+
+impl Birth {
+    /// The nodes that create the cluster; empty if none are listed.
+    #[must_use]
+    pub fn founders(&self) -> &[BootstrapPeer] {
+        match self {
+            Self::Bootstrap(list) | Self::BootstrapOrJoin(list, _) => list,
+            Self::Join(_) | Self::Resume => &[],
+        }
+    }
+
+    /// The URL through which the node may join.
+    #[must_use]
+    pub fn join_url(&self) -> Option<&str> {
+        match self {
+            Self::Join(url) | Self::BootstrapOrJoin(_, url) => Some(url),
+            Self::Bootstrap(_) | Self::Resume => None,
+        }
+    }
+
+    /// Whether the node called `name` is a founder.
+    #[must_use]
+    pub fn is_founder(&self, name: &str) -> bool {
+        self.founders().iter().any(|founder| founder.name == name)
+    }
+}

@@ -1,0 +1,211 @@
+//! Accepts proposals on any node.
+//!
+//! On the leader they go to `propose::batcher`, elsewhere to `propose::forwarding`. While a proposal has
+//! certainly not been appended anywhere, it waits for a leader and is retried; after that it is
+//! only waited for, and may end with an unknown outcome.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use mainstay_kv::{Command, ENVELOPE_BYTES_MAX, Proposal, Refusal, outcome::Applied};
+use mainstay_world::{self as world, Instant};
+
+use crate::{
+    error::{NotTaken, ProposeError},
+    node::{Consensus, PAUSE, raft_node::Running, wait_for_change},
+    peer::message::Unapplied,
+    propose::priority_lanes::Handling,
+    status::ReadOnlyReason,
+    write_trace::Recorder,
+};
+
+/// Extra time for the outcome of a proposal that was sent just before its deadline: a definite
+/// answer is worth a short wait.
+const LAST_MOMENT: Duration = Duration::from_millis(100);
+
+/// Room that the envelope's header and attribution take beside the largest command.
+const PROPOSAL_BYTES_MAX: usize = ENVELOPE_BYTES_MAX - 4096;
+
+/// The part of that room for what a standby wraps around an envelope of its primary.
+const WRAPPING_BYTES_MAX: usize = 1024;
+
+impl Consensus {
+    /// Commits and applies `proposal`, through the leader if that is another node, and returns the
+    /// outcome from the leader's store.
+    ///
+    /// While there is no leader it waits for one, as long as nothing has been appended anywhere.
+    ///
+    /// # Errors
+    /// [`ProposeError::NotTaken`] if it certainly changed nothing,
+    /// [`ProposeError::OutcomeUnknown`] if it may have.
+    pub async fn propose(
+        &self,
+        proposal: &Proposal,
+        deadline: Instant,
+    ) -> Result<Applied, ProposeError> {
+        self.propose_as(proposal, &Handling::default(), deadline).await
+    }
+
+    /// As [`Self::propose`], for a proposal that may be urgent or timed.
+    ///
+    /// # Errors
+    /// As [`Self::propose`].
+    pub async fn propose_as(
+        &self,
+        proposal: &Proposal,
+        handling: &Handling,
+        deadline: Instant,
+    ) -> Result<Applied, ProposeError> {
+        let _pending = Pending::count(&self.counters.pending);
+        let may_lock = self.gate().rules().guards_locks() && proposal.command.attaches_lease();
+        let epoch = may_lock.then(|| self.primary_epoch()).transpose()?;
+        let mut outcome = self.try_propose(proposal, handling, deadline).await;
+        if let (Some(epoch), Ok(Applied { result: Ok(_), .. })) = (epoch, &outcome)
+            && self.barrier(epoch, deadline).await.is_err()
+        {
+            outcome = Err(ProposeError::UNARCHIVED);
+        }
+        match &outcome {
+            Ok(_applied) => self.counters.committed.fetch_add(1, Relaxed),
+            Err(_error) => self.counters.failed.fetch_add(1, Relaxed),
+        };
+        outcome
+    }
+
+    /// Times the stages of writes.
+    #[must_use]
+    pub fn recorder(&self) -> &Arc<Recorder> {
+        &self.core.signals.recorder
+    }
+
+    /// The shortest time that ordinary proposals have waited behind others on this node since the
+    /// last call; `None` if none has left a queue.
+    #[must_use]
+    pub fn take_queue_delay(&self) -> Option<Duration> {
+        let running = self.core.running()?;
+        running.proposals.delay.take().max(running.forwarding.delay.take())
+    }
+
+    pub(crate) async fn try_propose(
+        &self,
+        proposal: &Proposal,
+        handling: &Handling,
+        deadline: Instant,
+    ) -> Result<Applied, ProposeError> {
+        let running = self.running()?;
+        let body = proposal.to_bytes().map_err(|_unencodable| NotTaken::NotReady)?;
+        let is_wrapped = matches!(proposal.command, Command::Replicated { .. });
+        if body.len() > PROPOSAL_BYTES_MAX + if is_wrapped { WRAPPING_BYTES_MAX } else { 0 } {
+            return Err(NotTaken::TooLarge { len: body.len(), limit: PROPOSAL_BYTES_MAX }.into());
+        }
+        let mut leadership = self.core.signals.leadership.subscribe();
+        loop {
+            self.check_open()?;
+            let seen = *leadership.borrow_and_update();
+            let submitted = match seen.leader {
+                Some(_) if seen.leads => {
+                    running.proposals.submit_as(body.clone(), handling.clone())
+                }
+                Some(_) => {
+                    self.core.world().buggify.note("proposal.forwarded", || []);
+                    running.forwarding.submit(body.clone(), handling.clone())
+                }
+                None => Err(Unapplied::NotLeader),
+            };
+            let outcome = match submitted {
+                Ok(submitted) => {
+                    let left = deadline.since(Instant::now());
+                    let mut outcome = submitted.outcome;
+                    match world::timeout(left, &mut outcome).await {
+                        Ok(outcome) => outcome.unwrap_or(Err(Unapplied::Unknown)),
+                        Err(_elapsed) if submitted.ticket.revoke() => {
+                            return Err(self.why_it_waited().into());
+                        }
+                        // It was sent at the last moment: a short wait may still bring a definite
+                        // outcome.
+                        Err(_elapsed) => match world::timeout(LAST_MOMENT, outcome).await {
+                            Ok(outcome) => outcome.unwrap_or(Err(Unapplied::Unknown)),
+                            Err(_elapsed) => return Err(too_late()),
+                        },
+                    }
+                }
+                Err(unapplied) => Err(unapplied),
+            };
+            match outcome {
+                Ok(Applied { result: Err(Refusal::NotPrimary), .. })
+                | Err(Unapplied::SiteClosed) => return Err(NotTaken::SITE_CLOSED.into()),
+                Err(Unapplied::Unarchived) => return Err(ProposeError::UNARCHIVED),
+                Ok(applied) => return Ok(applied),
+                Err(Unapplied::NotLeader) => {
+                    if !wait_for_change(&mut leadership, deadline).await {
+                        return Err(self.why_nobody_led().into());
+                    }
+                }
+                Err(Unapplied::Overloaded { retry_after_ms }) => {
+                    let retry_after = Duration::from_millis(retry_after_ms);
+                    return Err(NotTaken::Overloaded { retry_after }.into());
+                }
+                Err(Unapplied::DiskReserve) => {
+                    return Err(NotTaken::ReadOnly { reason: ReadOnlyReason::DiskReserve }.into());
+                }
+                Err(Unapplied::Unknown) => {
+                    let why = "the leader changed or was lost while the write was on its way";
+                    return Err(ProposeError::OutcomeUnknown { why });
+                }
+            }
+        }
+    }
+
+    fn running(&self) -> Result<Arc<Running>, NotTaken> {
+        self.core.running().ok_or(NotTaken::NotReady)
+    }
+
+    fn check_open(&self) -> Result<(), NotTaken> {
+        if *self.core.signals.stopping.borrow() {
+            return Err(NotTaken::ShuttingDown);
+        }
+        if self.core.is_storage_failed() {
+            return Err(NotTaken::ReadOnly { reason: ReadOnlyReason::StorageFailed });
+        }
+        Ok(())
+    }
+
+    /// Why a proposal was still in the queue at its deadline.
+    fn why_it_waited(&self) -> NotTaken {
+        match self.read_only_reason() {
+            Some(reason) => NotTaken::ReadOnly { reason },
+            None => NotTaken::Overloaded { retry_after: PAUSE },
+        }
+    }
+
+    /// Why no leader was found before the deadline: a slow election, or a lasting problem.
+    fn why_nobody_led(&self) -> NotTaken {
+        let reason = self.read_only_reason();
+        reason.map_or(NotTaken::NoLeader, |reason| NotTaken::ReadOnly { reason })
+    }
+}
+
+/// Counts a proposal as pending until it is answered or its client goes away.
+struct Pending<'a>(&'a AtomicU64);
+
+impl<'a> Pending<'a> {
+    fn count(pending: &'a AtomicU64) -> Self {
+        pending.fetch_add(1, Relaxed);
+        Self(pending)
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+const fn too_late() -> ProposeError {
+    ProposeError::OutcomeUnknown { why: "no outcome came within the deadline" }
+}

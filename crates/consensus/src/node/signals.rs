@@ -1,0 +1,43 @@
+//! State that the tasks of a node share, as values that can be awaited.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use crate::{leader::Leadership, raft::type_config::StoredMembership, write_trace::Recorder};
+
+/// The senders; readers subscribe.
+pub(crate) struct Signals {
+    pub(crate) leadership: watch::Sender<Leadership>,
+    pub(crate) membership: watch::Sender<Arc<StoredMembership>>,
+    /// What prevents the node from taking part, as a sentence.
+    pub(crate) trouble: watch::Sender<Option<Arc<str>>>,
+    /// Whether the other founders are in a running cluster without this node.
+    pub(crate) left_out: watch::Sender<bool>,
+    /// Set when the storage has failed for good, to the reason.
+    pub(crate) storage_failure: watch::Sender<Option<String>>,
+    /// Set when the node neither leads nor accepts leadership any more.
+    pub(crate) leaving: watch::Sender<bool>,
+    /// Whether the cluster removed this node.
+    pub(crate) removal: watch::Sender<bool>,
+    /// Set when the node accepts no new proposals and is about to end.
+    pub(crate) stopping: watch::Sender<bool>,
+    /// Where the tasks note the stages of timed writes.
+    pub(crate) recorder: Arc<Recorder>,
+}
+
+impl Signals {
+    pub(crate) fn new() -> Self {
+        Self {
+            leadership: watch::Sender::new(Leadership::UNKNOWN),
+            membership: watch::Sender::new(Arc::default()),
+            trouble: watch::Sender::new(None),
+            left_out: watch::Sender::new(false),
+            storage_failure: watch::Sender::new(None),
+            leaving: watch::Sender::new(false),
+            removal: watch::Sender::new(false),
+            stopping: watch::Sender::new(false),
+            recorder: Arc::default(),
+        }
+    }
+}

@@ -1,0 +1,336 @@
+//! The state of a node, before and after it is in a cluster.
+//!
+//! A [`Core`] exists once the data folder was read. When the node enters a cluster, storage is
+//! opened, openraft is started, and a [`Running`] is set; until then, requests that need one are
+//! refused.
+
+use std::{
+    io,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock},
+};
+
+use mainstay_storage::{Folder, Identity, Storage};
+use mainstay_world::{self as world, World, with_causes};
+use tracing::{error, info, warn};
+
+use crate::{
+    apply::SharedStore,
+    error::StartError,
+    log_throttle::Told,
+    node::{
+        options::{Birth, Options},
+        raft_node::Running,
+        signals::Signals,
+    },
+    peer::{
+        handshake::Introduction,
+        in_flight::PeerCalls,
+        message::{Answer, BirthNotice, BirthState},
+        secret::ClusterSecret,
+    },
+    sabotage,
+    status::MemberRecord,
+    versions::FormatInForce,
+};
+
+/// See the module comment.
+pub(crate) struct Core {
+    options: Options,
+    world: World,
+    folder: Mutex<Folder>,
+    introduction: RwLock<Arc<Introduction>>,
+    running: OnceLock<Arc<Running>>,
+    entering: tokio::sync::Mutex<()>,
+    pub(crate) store: SharedStore,
+    pub(crate) signals: Signals,
+    pub(crate) peer_calls: Arc<PeerCalls>,
+    pub(crate) told: Told,
+}
+
+impl Core {
+    /// Reads the identity in the data folder, or creates one.
+    pub(crate) async fn open(options: Options, world: World) -> Result<Arc<Self>, StartError> {
+        let folder = match Folder::load(&world.log_disk).await? {
+            Some(folder) if folder.name != options.name => {
+                return Err(StartError::OtherNode { folder: folder.name, wanted: options.name });
+            }
+            Some(folder) if folder.removed => return Err(StartError::Removed),
+            Some(folder) => folder,
+            None if options.birth == Birth::Resume => return Err(StartError::NoCluster),
+            None => new_folder(&options, &world).await?,
+        };
+        let store = SharedStore::new();
+        let introduction = introduction(&options, &folder, store.format());
+        Ok(Arc::new(Self {
+            options,
+            world,
+            folder: Mutex::new(folder),
+            introduction: RwLock::new(Arc::new(introduction)),
+            running: OnceLock::new(),
+            entering: tokio::sync::Mutex::default(),
+            store,
+            signals: Signals::new(),
+            peer_calls: Arc::default(),
+            told: Told::default(),
+        }))
+    }
+
+    pub(crate) const fn options(&self) -> &Options {
+        &self.options
+    }
+
+    pub(crate) const fn world(&self) -> &World {
+        &self.world
+    }
+
+    /// The running consensus, if the node is in a cluster.
+    pub(crate) fn running(&self) -> Option<Arc<Running>> {
+        self.running.get().cloned()
+    }
+
+    /// Whether the folder is in a cluster.
+    pub(crate) fn is_in_cluster(&self) -> bool {
+        self.folder().cluster_id != 0
+    }
+
+    /// Whether the cluster has been initialised, as far as this node's log shows.
+    pub(crate) async fn is_initialised(&self) -> bool {
+        match self.running() {
+            Some(running) => running.raft.is_initialized().await.unwrap_or(false),
+            None => false,
+        }
+    }
+
+    pub(crate) fn is_storage_failed(&self) -> bool {
+        self.signals.storage_failure.borrow().is_some()
+    }
+
+    /// How this node introduces itself to peers.
+    pub(crate) fn introduction(&self) -> Arc<Introduction> {
+        Arc::clone(&self.introduction.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The same for peers that may be in no cluster.
+    pub(crate) fn unborn_introduction(&self) -> Introduction {
+        Introduction { cluster_id: 0, epoch: 0, ..(*self.introduction()).clone() }
+    }
+
+    /// Whether another member is recorded at this node's address: the earlier node whose folder was
+    /// lost, which this one will replace.
+    pub(crate) fn has_taken_a_place(&self) -> bool {
+        let own = self.introduction().node_id;
+        let membership = self.signals.membership.borrow();
+        membership
+            .nodes()
+            .any(|(id, record)| *id != own && record.peer_address == self.options.peer_address)
+    }
+
+    pub(crate) fn set_trouble(&self, text: &str) {
+        let changed = self.signals.trouble.send_if_modified(|trouble| {
+            let new = trouble.as_deref() != Some(text);
+            if new {
+                *trouble = Some(text.into());
+            }
+            new
+        });
+        // Two causes can alternate, so each is logged only once a minute.
+        if changed && self.told.is_news(0, text.to_owned()) {
+            warn!("{text}");
+        }
+    }
+
+    /// The member record of this node.
+    pub(crate) fn record(&self) -> MemberRecord {
+        let options = &self.options;
+        MemberRecord {
+            name: options.name.clone(),
+            folder_id: self.folder().node_id,
+            peer_address: options.peer_address.clone(),
+            client_urls: options.client_urls.clone(),
+            zone: options.zone.clone(),
+            site: options.site.clone(),
+            version: options.version.clone(),
+        }
+    }
+
+    /// What this node reports to peers that create a cluster.
+    pub(crate) fn birth_state(&self) -> BirthState {
+        let (node_id, cluster_id) = {
+            let folder = self.folder();
+            (folder.node_id, folder.cluster_id)
+        };
+        BirthState {
+            node_id,
+            cluster_id,
+            record: self.record(),
+            list: self.options.birth.founders().to_vec(),
+            formats: self.options.versions.formats,
+            initialised: self.running().is_some_and(|running| running.storage.last().is_some()),
+        }
+    }
+
+    /// Records that the cluster removed this node. That is permanent.
+    pub(crate) async fn note_removal(&self) {
+        let folder = Folder { removed: true, ..self.folder().clone() };
+        if let Err(error) = folder.save(&self.world.log_disk).await {
+            warn!(%error, "the folder could not be marked as that of a removed node");
+        }
+        *self.folder() = folder;
+        self.set_trouble(
+            "this node was removed from its cluster; its data folder is of no use any more, and \
+             with an empty one it can join again as a new node",
+        );
+        self.signals.removal.send_replace(true);
+    }
+
+    /// Enters the cluster of a founder, if this node is one of the founding members.
+    pub(crate) async fn take_birth_notice(self: &Arc<Self>, notice: BirthNotice) -> Answer {
+        let node_id = self.folder().node_id;
+        if !notice.founders.contains_key(&node_id) {
+            return Answer::Refused("this node is not among those that are meant".to_owned());
+        }
+        match self.enter(&notice).await {
+            Ok(()) => Answer::Birth(self.birth_state()),
+            Err(why) => Answer::Refused(why),
+        }
+    }
+
+    /// Stores the cluster in the folder and starts consensus. Does nothing if that was done
+    /// already.
+    pub(crate) async fn enter(self: &Arc<Self>, notice: &BirthNotice) -> Result<(), String> {
+        let _turn = self.entering.lock().await;
+        let folder = self.folder().clone();
+        if folder.cluster_id != 0 && folder.cluster_id != notice.cluster_id {
+            return Err(format!("the folder is in cluster {}", folder.cluster_id));
+        }
+        if folder.cluster_id == 0 {
+            let folder = Folder { cluster_id: notice.cluster_id, epoch: notice.epoch, ..folder };
+            folder.save(&self.world.log_disk).await.map_err(|error| with_causes(&error))?;
+            *self.introduction.write().unwrap_or_else(PoisonError::into_inner) =
+                Arc::new(introduction(&self.options, &folder, self.store.format()));
+            *self.folder() = folder;
+        }
+        if self.running.get().is_some() {
+            return Ok(());
+        }
+        self.take_part().await.map_err(|error| with_causes(&error))
+    }
+
+    /// Opens the storage and starts openraft and all tasks; the folder is in a cluster.
+    pub(crate) async fn take_part(self: &Arc<Self>) -> Result<(), StartError> {
+        let introduction = self.introduction();
+        let identity = Identity {
+            cluster_id: introduction.cluster_id,
+            node_id: introduction.node_id,
+            epoch: introduction.epoch,
+        };
+        let world = &self.world;
+        let secret = &introduction.secret;
+        secret.open(&world.log_disk, identity).await.map_err(StartError::FolderWrite)?;
+        let (storage, recovered) = Storage::open(
+            Arc::clone(&world.log_disk),
+            Arc::clone(&world.snapshot_disk),
+            identity,
+            self.options.storage.clone(),
+            world.buggify.clone(),
+        )
+        .await?;
+        info!(
+            cluster = identity.cluster_id,
+            node = identity.node_id,
+            last = ?recovered.last, committed = ?recovered.committed, vote = ?recovered.vote,
+            snapshot = ?recovered.snapshot.as_ref().and_then(|snapshot| snapshot.last),
+            "the data folder was recovered"
+        );
+        if let Some(tail) = &recovered.torn_tail {
+            warn!(?tail, "the log ended in a torn write, which was cut");
+            world.buggify.note("storage.torn-tail", || []);
+        }
+        let running = Running::start(
+            &self.options,
+            world,
+            &self.signals,
+            self.store.clone(),
+            storage,
+            introduction,
+        )
+        .await
+        .map_err(|error| match self.signals.storage_failure.borrow().clone() {
+            Some(why) => StartError::Unusable { why },
+            None => error,
+        })?;
+        self.watch_storage(&running);
+        self.watch_removal(&running);
+        assert!(self.running.set(running).is_ok(), "a node takes part once");
+        self.signals.trouble.send_replace(None);
+        Ok(())
+    }
+
+    /// Reports when the storage has failed for good.
+    fn watch_storage(self: &Arc<Self>, running: &Running) {
+        let mut failure = running.storage.failure();
+        let core = Arc::clone(self);
+        world::spawn_critical_job("storage-watch", async move {
+            if let Ok(failed) = failure.wait_for(Option::is_some).await {
+                let text = failed.as_ref().map(|failure| with_causes(failure)).unwrap_or_default();
+                error!(failure = %text, "the storage failed: this node answers no vote and no append until it is restarted");
+                core.signals.storage_failure.send_replace(Some(text));
+            }
+        });
+    }
+
+    /// Detects that this node was removed from its cluster, from its own log or because a member
+    /// says so.
+    fn watch_removal(self: &Arc<Self>, running: &Running) {
+        let mut told = running.peers.links.removal();
+        let mut removed = self.store.removals();
+        let node_id = self.introduction().node_id;
+        let core = Arc::clone(self);
+        world::spawn_critical_job("removal-watch", async move {
+            tokio::select! {
+                removed = removed.wait_for(|removed| removed.contains(&node_id)) => {
+                    if removed.is_err() { return }
+                }
+                told = told.wait_for(|told| *told) => if told.is_err() { return },
+            }
+            core.note_removal().await;
+        });
+    }
+
+    fn folder(&self) -> MutexGuard<'_, Folder> {
+        self.folder.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn new_folder(options: &Options, world: &World) -> Result<Folder, StartError> {
+    let folder = Folder {
+        node_id: sabotage::folder_id(&world.buggify, world::random_u64().max(1), &options.name),
+        cluster_id: 0,
+        epoch: 0,
+        name: options.name.clone(),
+        removed: false,
+    };
+    folder.save(&world.log_disk).await.map_err(StartError::FolderWrite)?;
+    info!(node = folder.node_id, name = %folder.name, "the data folder is new");
+    Ok(folder)
+}
+
+fn introduction(options: &Options, folder: &Folder, format: FormatInForce) -> Introduction {
+    Introduction {
+        cluster_id: folder.cluster_id,
+        epoch: folder.epoch,
+        node_id: folder.node_id,
+        versions: options.versions,
+        format,
+        name: options.name.clone(),
+        heartbeat_ms: options.settings.heartbeat_ms,
+        election_timeout_ms_min: options.settings.election_timeout_ms_min,
+        election_timeout_ms_max: options.settings.election_timeout_ms_max,
+        secret: ClusterSecret::default(),
+    }
+}
+
+/// The `io` error for a call that needs storage on a node that is not in a cluster yet.
+pub(crate) fn not_in_a_cluster() -> io::Error {
+    io::Error::other("this node is not in a cluster yet")
+}

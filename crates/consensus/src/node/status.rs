@@ -1,0 +1,319 @@
+//! What a node reports about itself: status, position, counters, and whether it accepts writes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use openraft::async_runtime::WatchReceiver as _;
+
+use crate::{
+    leader::Leadership,
+    leadership::failure_detection::{self, Detection},
+    log::disk_space::Intake,
+    node::{Consensus, raft_node::Running},
+    peer::message::Election,
+    quorum::failures_tolerated,
+    raft::type_config::LogId,
+    status::{Counters, MemberStatus, ReadOnlyReason, Standing, Status},
+};
+
+/// After looking for a leader for this long, a node reports which voters it hears.
+const LISTENING: Duration = Duration::from_secs(1);
+
+impl Consensus {
+    /// The status of this node and its cluster.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        let introduction = self.core.introduction();
+        let leadership = *self.core.signals.leadership.borrow();
+        let running = self.core.running();
+        let members = self.members(introduction.node_id, running.as_deref());
+        let voters = self.core.signals.membership.borrow().get_joint_config().clone();
+        let failures_tolerated =
+            failures_tolerated(&voters, |id| members.get(&id).is_some_and(|member| member.healthy));
+        let mut status = Status {
+            cluster_id: introduction.cluster_id,
+            epoch: introduction.epoch,
+            node_id: introduction.node_id,
+            role: leadership.role,
+            term: leadership.term,
+            leader: leader_that_answers(leadership, running.as_deref()),
+            members: Arc::new(members),
+            last_log_index: 0,
+            committed_index: 0,
+            applied_index: *self.core.store.applied_index().borrow(),
+            snapshot_index: 0,
+            failures_tolerated,
+            has_quorum: running
+                .as_deref()
+                .is_some_and(|running| self.has_quorum(leadership, running)),
+            disk_nearly_full: running
+                .as_deref()
+                .is_some_and(|running| running.disk_space.is_short()),
+            read_only: self.read_only(leadership, running.as_deref()),
+            leader_changes: leadership.changes,
+            trouble: self.core.signals.trouble.borrow().clone(),
+        };
+        if let Some(running) = running {
+            if status.leader.is_none() {
+                // If no peer accepts connections, the reason is reported.
+                status.trouble =
+                    status.trouble.or_else(|| running.peers.links.announced().obstacle());
+            }
+            // Right after a leader change, there has not been enough time to hear from the voters.
+            let has_listened = !leadership.changed_within(LISTENING);
+            if status.read_only == Some(ReadOnlyReason::NoQuorum) && has_listened {
+                let voters = status.members.values().filter(|member| member.voter);
+                let voters = voters.map(|member| (member.id, member.healthy));
+                let told = isolation(voters, status.node_id).map(Arc::from);
+                status.trouble = status.trouble.or(told);
+            }
+            let metrics = running.raft.data_metrics();
+            let metrics = metrics.borrow_watched();
+            let index = |id: &Option<LogId>| id.as_ref().map_or(0, |id| id.index);
+            status.last_log_index = index(&metrics.last_log);
+            status.committed_index = index(&metrics.cluster_committed);
+            status.snapshot_index = index(&metrics.snapshot);
+        }
+        status
+    }
+
+    /// The positions of this node: the part of [`Self::status`] that is cheap enough for frequent
+    /// calls.
+    #[must_use]
+    pub fn standing(&self) -> Standing {
+        let leadership = *self.core.signals.leadership.borrow();
+        let mut standing = Standing {
+            role: leadership.role,
+            term: leadership.term,
+            leader: leadership.leader,
+            last: None,
+            committed: None,
+            applied: None,
+            snapshot: None,
+            purged: None,
+        };
+        if let Some(running) = self.core.running() {
+            // openraft's last written state, which may be older than what a peer has reported.
+            standing.term = running.raft.server_metrics().borrow_watched().vote.leader_id.term;
+            let metrics = running.raft.data_metrics();
+            let metrics = metrics.borrow_watched();
+            let index = |id: &Option<LogId>| id.as_ref().map(|id| id.index);
+            standing.last = running.storage.last().map(|last| last.index);
+            standing.committed = index(&metrics.local_committed);
+            standing.applied = index(&metrics.last_applied);
+            standing.snapshot =
+                running.storage.snapshot().and_then(|info| info.last).map(|last| last.index);
+            standing.purged = running.storage.purged().map(|purged| purged.index);
+        }
+        standing
+    }
+
+    /// The maximum time by which this node's store may be behind the cluster; `None` if there is no
+    /// bound.
+    ///
+    /// On a follower, it is the age of the newest request to the leader whose answered commit index
+    /// is applied here, plus the time since a quorum had confirmed that leader when it answered. It
+    /// needs no synchronised clocks.
+    #[must_use]
+    pub fn staleness(&self) -> Option<Duration> {
+        let running = self.core.running()?;
+        let leadership = *self.core.signals.leadership.borrow();
+        if leadership.leads {
+            // Entries that earlier leaders committed are applied here once an entry of this term
+            // is.
+            let has_all = self.core.store.applied_term() == leadership.term;
+            let age_ms = running.pong().quorum_age_ms.filter(|_age| has_all);
+            return age_ms.map(Duration::from_millis);
+        }
+        let pulse = running.peers.links.find(leadership.leader?)?.pulse();
+        let (asked_at, pong) = (pulse.asked_at?, pulse.pong?);
+        let applied = *self.core.store.applied_index().borrow();
+        if !pong.leads || pong.committed_index > applied {
+            return None;
+        }
+        Some(asked_at.elapsed() + Duration::from_millis(pong.quorum_age_ms?))
+    }
+
+    /// Counters for metrics.
+    #[must_use]
+    pub fn counters(&self) -> Counters {
+        let mut counters = Counters {
+            proposals_pending: self.counters.pending.load(Relaxed),
+            proposals_failed: self.counters.failed.load(Relaxed),
+            proposals_committed: self.counters.committed.load(Relaxed),
+            read_indexes_failed: self.counters.read_indexes_failed.load(Relaxed),
+            slow_applies: self.core.store.slow_applies(),
+            apply_times: self.core.store.apply_times(),
+            ..Counters::default()
+        };
+        if let Some(running) = self.core.running() {
+            (counters.batches, counters.batched_entries) = running.batch_counters.totals();
+            counters.elections_by_cause = running.elections.counts();
+            counters.campaigns = running.campaigns.load(Relaxed);
+            counters.hand_overs_refused = running.hand_overs.refused();
+            counters.autopilot_actions = running.autopilot.counts();
+            counters.heartbeats_sent = running.detector.sent();
+            counters.heartbeats_ignored = running.detector.ignored();
+            counters.peer_versions = running.peers.links.announced().all();
+            counters.peer_bytes = running.peers.links.traffic().totals();
+            for link in running.peers.links.all() {
+                counters.peer_round_trips.insert(link.node_id, link.pulse().round_trip);
+                counters.peer_round_trip_times.insert(link.node_id, link.round_trips());
+                let failures = link.control.failures() + link.forward.failures();
+                counters.peer_failures.insert(link.node_id, failures);
+            }
+        }
+        counters
+    }
+
+    /// The state of the failure detector; `None` without a cluster.
+    #[must_use]
+    pub fn detection(&self) -> Option<Detection> {
+        let running = self.core.running()?;
+        Some(running.detector.tell(failure_detection::stall_budget(&running.storage)))
+    }
+
+    /// The newest elections that this node knows of, at most `limit`, newest first, including those
+    /// before its last start.
+    #[must_use]
+    pub fn elections(&self, limit: usize) -> Vec<Election> {
+        self.core.running().map(|running| running.elections.newest(limit)).unwrap_or_default()
+    }
+
+    /// Why this node refuses writes, as far as quorum and disks are concerned.
+    #[must_use]
+    pub fn read_only_reason(&self) -> Option<ReadOnlyReason> {
+        let leadership = *self.core.signals.leadership.borrow();
+        self.read_only(leadership, self.core.running().as_deref())
+    }
+
+    fn members(&self, node_id: u64, running: Option<&Running>) -> BTreeMap<u64, MemberStatus> {
+        let membership = Arc::clone(&self.core.signals.membership.borrow());
+        let voters: BTreeSet<u64> = membership.voter_ids().collect();
+        membership
+            .nodes()
+            .map(|(id, record)| {
+                let healthy = if *id == node_id {
+                    !self.core.is_storage_failed()
+                } else {
+                    running
+                        .and_then(|running| running.peers.links.find(*id))
+                        .is_some_and(|link| link.is_healthy())
+                };
+                let voter = voters.contains(id);
+                (*id, MemberStatus { id: *id, record: record.clone(), voter, healthy })
+            })
+            .collect()
+    }
+
+    fn read_only(
+        &self,
+        leadership: Leadership,
+        running: Option<&Running>,
+    ) -> Option<ReadOnlyReason> {
+        if self.core.is_storage_failed() {
+            return Some(ReadOnlyReason::StorageFailed);
+        }
+        let running = running?;
+        if self.refuses_for_room(leadership, running) {
+            return Some(ReadOnlyReason::DiskReserve);
+        }
+        // A brief election does not make the node read-only.
+        let is_electing = !leadership.leads && leadership.changed_within(self.lease());
+        (!is_electing && !self.has_quorum(leadership, running)).then_some(ReadOnlyReason::NoQuorum)
+    }
+
+    /// Whether the leader, which may be this node, refuses requests that need disk space.
+    fn refuses_for_room(&self, leadership: Leadership, running: &Running) -> bool {
+        if leadership.leads {
+            return *running.disk_space.intake().borrow() != Intake::All;
+        }
+        let said = leadership.leader.and_then(|leader| running.detector.said(leader));
+        said.is_some_and(|said| said.leads && said.troubles.shortage.refuses)
+    }
+
+    /// See [`Status::has_quorum`].
+    fn has_quorum(&self, leadership: Leadership, running: &Running) -> bool {
+        let is_recent = |age_ms| Duration::from_millis(age_ms) <= self.lease();
+        if leadership.leads {
+            return running.pong().quorum_age_ms.is_some_and(is_recent);
+        }
+        let leader = leader_that_answers(leadership, Some(running));
+        let link = leader.and_then(|leader| running.peers.links.find(leader));
+        let pong = link.and_then(|link| link.pulse().pong);
+        // A leader that was just elected has not contacted a quorum yet.
+        pong.is_some_and(|pong| pong.quorum_age_ms.is_none_or(is_recent))
+    }
+
+    fn lease(&self) -> Duration {
+        Duration::from_millis(self.core.options().settings.election_timeout_ms_max)
+    }
+}
+
+/// Why this node knows of no leader with a quorum. `voters` are all voters, and whether each
+/// answers; one that does not may be down or cut off.
+fn isolation(voters: impl Iterator<Item = (u64, bool)>, own: u64) -> Option<String> {
+    let (mut others, mut answering, mut has_vote) = (0, 0, 0);
+    for (id, answers) in voters {
+        if id == own {
+            has_vote = 1;
+        } else {
+            others += 1;
+            answering += usize::from(answers);
+        }
+    }
+    if others == 0 {
+        return None;
+    }
+    let needed = (others + has_vote) / 2 + 1;
+    Some(if answering == 0 {
+        format!(
+            "none of the {others} other voters answers this node: it is cut off, or they are down; ask \
+             another node, and if none takes writes bring voters back"
+        )
+    } else if answering + has_vote < needed {
+        format!(
+            "only {answering} of the {others} other voters answer this node, and {needed} voters are \
+             a quorum; ask one that is missing here, and if none takes writes bring voters back"
+        )
+    } else {
+        "enough voters answer this node, but it hears of no leader with a quorum: there is an election, \
+         or the leader cannot reach it; ask another node"
+            .to_owned()
+    })
+}
+
+/// The leader, if it is this node or answers. openraft reports the last leader until there is
+/// another one, and after a restart the one that this node voted for.
+fn leader_that_answers(leadership: Leadership, running: Option<&Running>) -> Option<u64> {
+    leadership.leader.filter(|leader| {
+        let link = running.and_then(|running| running.peers.links.find(*leader));
+        leadership.leads || link.is_some_and(|link| link.pulse().leads(leadership.term))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_isolated_node_is_distinguished_from_a_cluster_that_lacks_voters() {
+        let told = |voters: &[(u64, bool)]| {
+            isolation(voters.iter().copied(), 1).expect("there are other voters")
+        };
+        let alone = told(&[(1, true), (2, false), (3, false)]);
+        assert!(
+            alone.contains("none of the 2 other voters answers this node: it is cut off"),
+            "{alone}"
+        );
+        let few = told(&[(1, true), (2, true), (3, false), (4, false), (5, false)]);
+        assert!(few.contains("only 1 of the 4") && few.contains("3 voters are a quorum"), "{few}");
+        let enough = told(&[(1, true), (2, true), (3, false)]);
+        assert!(enough.contains("no leader with a quorum"), "{enough}");
+        // A learner has no vote to add.
+        assert!(told(&[(2, true), (3, false), (4, false)]).contains("only 1 of the 3"));
+    }
+}

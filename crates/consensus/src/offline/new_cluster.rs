@@ -1,0 +1,174 @@
+//! Writes a new cluster with the content of one store into an empty data folder.
+//!
+//! The result is a folder as a stopped node leaves it: a snapshot of the store, a log that begins
+//! after it, a vote, and last the record that makes it a data folder. Without that record the
+//! folder is refused by every start, so an unfinished one is never taken for a cluster.
+//!
+//! The new cluster cannot be mistaken for the old one: it has a new cluster id and a higher epoch,
+//! node and folder are new, and term, revision and sequence have jumped above every value that the
+//! old cluster can have used. Its one member is the new node; others join.
+//!
+//! It does not matter here where the store comes from.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::Arc,
+};
+
+use mainstay_kv::{EPOCH_JUMP, Reached, Store};
+use mainstay_storage::{
+    Folder, Identity, LogPosition, OpenError, Storage, StorageFailure, StorageOptions, Vote,
+};
+use mainstay_world::{self as world, BoxFuture, Buggify, Disk};
+use openraft::Membership;
+
+use crate::{
+    apply::{SNAPSHOT_CHUNK_BYTES, SnapshotMark},
+    raft::type_config::{StoredMembership, log_id},
+    sabotage,
+    status::MemberRecord,
+};
+
+/// What a new cluster is made of.
+#[derive(Debug)]
+pub struct Seed {
+    /// The store as the old cluster left it.
+    pub store: Store,
+    /// The last entry that the store has applied.
+    pub last: LogPosition,
+    /// The highest term that is known of the old cluster.
+    pub term: u64,
+    /// The highest sequence and revision that are known of the old cluster, if the store is older
+    /// than that.
+    pub reached: Reached,
+    /// The old cluster's epoch.
+    pub epoch: u64,
+    /// The new cluster's first member; its folder id is drawn anew.
+    pub member: MemberRecord,
+}
+
+/// A new cluster, durable in its folder.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewCluster {
+    /// Its id.
+    pub cluster_id: u64,
+    /// Its epoch.
+    pub epoch: u64,
+    /// Its one member.
+    pub node_id: u64,
+    /// That member's name.
+    pub name: String,
+    /// The store's revision; everything below reads as compacted.
+    pub revision: u64,
+    /// The hash of the store, as the new folder holds it.
+    pub hash: u128,
+}
+
+/// A new cluster that could not be written. The folder holds no cluster; remove it and try again.
+#[derive(Debug, thiserror::Error)]
+pub enum NewClusterError {
+    /// The new log cannot be made.
+    #[error("the new log cannot be made")]
+    Open(#[from] OpenError),
+    /// The snapshot or the record of the folder cannot be written.
+    #[error("the {what} cannot be written")]
+    Write {
+        /// What was being written.
+        what: &'static str,
+        /// The error of the disk.
+        #[source]
+        source: io::Error,
+    },
+    /// The storage failed while the cluster was being written.
+    #[error("the new folder cannot be written")]
+    Storage(#[from] StorageFailure),
+}
+
+impl NewCluster {
+    /// Writes the folder on `disk`, which must be empty. `on_written` is notified of the store's
+    /// bytes as they are written.
+    ///
+    /// Starts tasks in the caller's scope, which have ended on return.
+    ///
+    /// # Errors
+    /// [`NewClusterError`].
+    pub fn write<'a>(
+        disk: &'a Arc<dyn Disk>,
+        seed: Seed,
+        options: StorageOptions,
+        buggify: Buggify,
+        on_written: &'a (dyn Fn(u64) + Sync),
+    ) -> BoxFuture<'a, Result<Self, NewClusterError>> {
+        Box::pin(async move {
+            let Seed { mut store, last, term, reached, epoch, member } = seed;
+            if sabotage::begins_epoch(&buggify) {
+                store.begin_epoch(reached);
+            }
+            let identity = Identity {
+                cluster_id: world::random_u64().max(1),
+                node_id: world::random_u64().max(1),
+                epoch: epoch + 1,
+            };
+            let new = Self {
+                cluster_id: identity.cluster_id,
+                epoch: identity.epoch,
+                node_id: identity.node_id,
+                name: member.name.clone(),
+                revision: store.revision(),
+                hash: store.hash(),
+            };
+            let (log, side) = (Arc::clone(disk), Arc::clone(disk));
+            let (storage, _new) = Storage::open(log, side, identity, options, buggify).await?;
+            let member = MemberRecord { folder_id: identity.node_id, ..member };
+            let mark = sole_member(last, identity.node_id, member);
+            let written = write_snapshot(&storage, &mut store, last, &mark, on_written).await;
+            written.map_err(|source| NewClusterError::Write { what: "snapshot", source })?;
+            storage.install_mark(last).await?;
+            let term = term.max(last.term).saturating_add(EPOCH_JUMP);
+            let vote = Vote { term, node_id: identity.node_id, committed: false };
+            storage.save_vote(vote).await?;
+            storage.save_committed(last);
+            storage.shutdown().await;
+            let folder = Folder {
+                node_id: identity.node_id,
+                cluster_id: identity.cluster_id,
+                epoch: identity.epoch,
+                name: new.name.clone(),
+                removed: false,
+            };
+            let saved = folder.save(disk).await;
+            saved.map_err(|source| NewClusterError::Write { what: "folder record", source })?;
+            Ok(new)
+        })
+    }
+}
+
+/// The snapshot's metadata: its position, and a membership of one.
+fn sole_member(last: LogPosition, node_id: u64, member: MemberRecord) -> SnapshotMark {
+    let members = BTreeMap::from([(node_id, member)]);
+    let voters = vec![members.keys().copied().collect()];
+    let membership = Membership::new(voters, members).expect("the one voter is a member");
+    let last = log_id(last);
+    let membership = StoredMembership::new(Some(last), membership);
+    // Ids of the old cluster mean nothing in the new one.
+    SnapshotMark::new(Some(last), &membership, BTreeSet::new())
+}
+
+async fn write_snapshot(
+    storage: &Storage,
+    store: &mut Store,
+    last: LogPosition,
+    mark: &SnapshotMark,
+    on_written: &(dyn Fn(u64) + Sync),
+) -> io::Result<()> {
+    let mut writer = storage.snapshot_writer(Some(last), mark.to_bytes()?).await?;
+    let mut walk = store.snapshot_begin();
+    while let Some(chunk) = store.snapshot_next(&mut walk, SNAPSHOT_CHUNK_BYTES) {
+        let len = chunk.len() as u64;
+        writer.write(chunk).await?;
+        on_written(len);
+    }
+    store.snapshot_end(walk);
+    writer.finish().await.map(drop)
+}

@@ -1,0 +1,83 @@
+//! Hands out the outcomes of a batch, each as soon as the write gate allows it.
+
+use std::time::Duration;
+
+use mainstay_kv::{Applied, Outcome};
+use mainstay_world::{self as world, Buggify, Instant};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::{
+    peer::message::Unapplied,
+    propose::{
+        batcher::Reply,
+        sabotage,
+        write_gate::{Acknowledgement, WriteGate},
+    },
+};
+
+/// How long an outcome waits for the chain before it counts as unknown.
+const HOLD_MAX: Duration = Duration::from_secs(6);
+
+/// The outcomes of one batch that wait. Each keeps its share of the proposal queue.
+pub(crate) struct Acknowledging {
+    /// The gate and the epoch; `None` if the gate was closed, so that the batch has no client
+    /// proposals.
+    gate: Option<(WriteGate, u64)>,
+    term: u64,
+    buggify: Buggify,
+    held: Vec<(Reply, Applied, OwnedSemaphorePermit)>,
+}
+
+impl Acknowledging {
+    pub(crate) const fn new(gate: Option<(WriteGate, u64)>, term: u64, buggify: Buggify) -> Self {
+        Self { gate, term, buggify, held: Vec::new() }
+    }
+
+    /// Sends an outcome, or holds it for [`Self::finish`].
+    pub(crate) fn offer(
+        &mut self,
+        reply: Reply,
+        outcome: Result<Applied, Unapplied>,
+        room: OwnedSemaphorePermit,
+    ) {
+        match outcome {
+            Ok(applied) if !self.allows(&applied) => self.held.push((reply, applied, room)),
+            // The caller may have given up.
+            outcome => drop(reply.send(outcome)),
+        }
+    }
+
+    /// Asks for the held entries to be archived at once, and sends their outcomes when they are.
+    pub(crate) async fn finish(mut self) {
+        let newest = self.held.iter().map(|(_reply, applied, _room)| applied.sequence).max();
+        let (Some(newest), Some((gate, epoch))) = (newest, self.gate.clone()) else { return };
+        gate.note(epoch, |facts| facts.awaited = facts.awaited.max(newest));
+        let mut changes = gate.changes();
+        let deadline = Instant::now() + HOLD_MAX;
+        loop {
+            let has_ended = gate.facts(epoch).has_ended;
+            for (reply, applied, room) in std::mem::take(&mut self.held) {
+                self.offer(reply, Ok(applied), room);
+            }
+            let left = deadline.since(Instant::now());
+            if self.held.is_empty()
+                || has_ended
+                || world::timeout(left, changes.changed()).await.is_err()
+            {
+                break;
+            }
+        }
+        for (reply, _applied, _room) in self.held {
+            let _ = reply.send(Err(Unapplied::Unarchived));
+        }
+    }
+
+    fn allows(&self, applied: &Applied) -> bool {
+        let Some((gate, epoch)) = &self.gate else { return true };
+        let is_barrier = matches!(applied.result, Ok(Outcome::Barrier));
+        let mut entry = Acknowledgement { term: self.term, sequence: applied.sequence, is_barrier };
+        let (mut rules, mut facts) = (gate.rules(), gate.facts(*epoch));
+        sabotage::acknowledgement(&self.buggify, &mut rules, &mut facts, &mut entry);
+        rules.may_acknowledge(&facts, entry, Instant::now())
+    }
+}

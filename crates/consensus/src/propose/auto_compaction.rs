@@ -1,0 +1,178 @@
+//! Compacts old revisions automatically, as the cluster's settings say.
+//!
+//! Two replicated settings control it: how many revisions stay readable, and for how long. The
+//! leader checks once a second and proposes an ordinary compaction, so all replicas compact at the
+//! same log entry. To know the age of a revision, every node records from time to time which
+//! revision was the newest. These records are kept in memory only: after a restart of all nodes,
+//! revisions stay for their full age once more, never shorter.
+//!
+//! A compaction is proposed only when it frees a tenth of what is kept; otherwise every write would
+//! cause another entry.
+
+use std::{collections::VecDeque, time::Duration};
+
+use mainstay_kv::{Proposal, Settings, command::Command};
+use mainstay_world::{self as world, Instant};
+use tokio::sync::watch;
+use tracing::{debug, info};
+
+use crate::{apply::SharedStore, leader::Leadership, propose::batcher::Proposals};
+
+/// How often the task checks.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The number of revision records kept: one for each tenth of the age, plus a margin.
+const NOTES_MAX: usize = 16;
+
+/// The longest wait for a compaction to be applied.
+const DEADLINE: Duration = Duration::from_secs(10);
+
+/// The task.
+pub(crate) struct AutoCompaction {
+    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) store: SharedStore,
+    pub(crate) proposals: Proposals,
+}
+
+impl AutoCompaction {
+    /// Runs the periodic checks until the node stops.
+    pub(crate) async fn run(self) {
+        let mut ages = RevisionAges::default();
+        loop {
+            world::sleep(INTERVAL).await;
+            let (settings, revision, compacted, importing) = self.store.read(|store| {
+                let importing = store.import_source().is_some();
+                (store.settings().clone(), store.revision(), store.compact_revision(), importing)
+            });
+            let age = Duration::from_millis(settings.compaction_age_ms);
+            let now = Instant::now();
+            ages.note(now, revision, age);
+            // A cluster that an operator made read-only keeps its history as well.
+            if !self.leadership.borrow().leads || settings.read_only || importing {
+                continue;
+            }
+            let aged = ages.older_than(now, age);
+            if let Some(target) = target(&settings, revision, compacted, aged) {
+                self.compact(target).await;
+            }
+        }
+    }
+
+    async fn compact(&self, revision: u64) {
+        let proposal = Proposal::by_system(Command::Compact { revision });
+        let body = proposal.to_bytes().expect("a number fits into an entry");
+        let Ok(submitted) = self.proposals.submit(body) else { return };
+        match world::timeout(DEADLINE, submitted.outcome).await {
+            Ok(Ok(Ok(applied))) if applied.result.is_ok() => {
+                info!(revision, "revisions below were compacted, as the settings say");
+            }
+            // Tried again at the next check, by this leader or another.
+            other => debug!(revision, ?other, "no compaction"),
+        }
+    }
+}
+
+/// The revision to compact to, if compaction is worth an entry. `aged` is the newest revision that
+/// has reached the maximum age.
+fn target(settings: &Settings, revision: u64, compacted: u64, aged: Option<u64>) -> Option<u64> {
+    let kept = settings.compaction_revisions;
+    // Rounded to full tenths, so that the next compaction is as far away.
+    let surplus = if kept > 0 { revision.saturating_sub(kept) } else { 0 };
+    let surplus = Some(surplus).filter(|upto| *upto >= compacted.saturating_add(kept.div_ceil(10)));
+    surplus.max(aged).filter(|upto| *upto > compacted)
+}
+
+/// The newest revision at several points in time.
+#[derive(Debug, Default)]
+struct RevisionAges {
+    /// Oldest first; both ascend.
+    notes: VecDeque<(Instant, u64)>,
+}
+
+impl RevisionAges {
+    /// Records the newest revision, about ten times per `age`; an age of 0 needs no records.
+    fn note(&mut self, now: Instant, revision: u64, age: Duration) {
+        if age.is_zero() {
+            self.notes.clear();
+            return;
+        }
+        if self.notes.back().is_some_and(|(last, _revision)| now.since(*last) < age / 10) {
+            return;
+        }
+        if self.notes.len() == NOTES_MAX {
+            // Reached after the age was shortened: the oldest record is not needed any more.
+            self.notes.pop_front();
+        }
+        self.notes.push_back((now, revision));
+    }
+
+    /// The newest revision that is at least `age` old; drops records that are no longer needed.
+    fn older_than(&mut self, now: Instant, age: Duration) -> Option<u64> {
+        let past = self.notes.partition_point(|(noted, _revision)| now.since(*noted) >= age);
+        self.notes.drain(..past.saturating_sub(1));
+        if past == 0 { None } else { self.notes.front().map(|(_noted, revision)| *revision) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn keeping(revisions: u64) -> Settings {
+        Settings { compaction_revisions: revisions, ..Settings::default() }
+    }
+
+    #[test]
+    fn nothing_is_compacted_unless_a_setting_asks_for_it() {
+        assert_eq!(target(&Settings::default(), 1_000_000, 0, None), None);
+    }
+
+    #[test]
+    fn the_configured_number_of_revisions_is_kept_with_up_to_a_tenth_more() {
+        for (revision, compacted, expected) in [
+            (50, 0, None),
+            (109, 0, None),
+            (110, 0, Some(10)),
+            (119, 10, None),
+            (120, 10, Some(20)),
+            (100_000, 10, Some(99_900)),
+        ] {
+            let found = target(&keeping(100), revision, compacted, None);
+            assert_eq!(found, expected, "at revision {revision}, compacted to {compacted}");
+        }
+    }
+
+    #[test]
+    fn whichever_setting_frees_more_wins_and_nothing_is_compacted_twice() {
+        assert_eq!(target(&keeping(100), 200, 0, Some(150)), Some(150));
+        assert_eq!(target(&keeping(100), 300, 0, Some(150)), Some(200));
+        assert_eq!(target(&Settings::default(), 300, 150, Some(150)), None);
+    }
+
+    #[test]
+    fn a_revision_is_kept_for_the_configured_age_and_at_most_a_tenth_longer() {
+        let age = Duration::from_secs(100);
+        let start = Instant::now();
+        let mut ages = RevisionAges::default();
+        for second in 0..1_000_u64 {
+            let now = start + Duration::from_secs(second);
+            // One revision a second: revision r is `second - r` old.
+            ages.note(now, second, age);
+            let old = ages.older_than(now, age);
+            assert!(old.is_none_or(|old| second - old >= 100), "{old:?} at {second}");
+            if second >= 110 {
+                assert!(old.is_some_and(|old| second - old <= 110), "{old:?} at {second}");
+            }
+            assert!(ages.notes.len() <= NOTES_MAX);
+        }
+    }
+
+    #[test]
+    fn setting_the_age_to_zero_clears_the_revision_records() {
+        let mut ages = RevisionAges::default();
+        let now = Instant::now();
+        ages.note(now, 1, Duration::from_secs(1));
+        ages.note(now, 1, Duration::ZERO);
+        assert_eq!(ages.older_than(now, Duration::ZERO), None);
+    }
+}

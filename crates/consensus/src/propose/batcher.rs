@@ -1,0 +1,497 @@
+//! Batches and stamps what the leader proposes; the only task that hands entries to openraft.
+//!
+//! All waiting proposals form one batch: stamped with the replicated clock, handed to openraft in
+//! one call, and answered one by one as they are applied. While a batch is in flight the next one
+//! gathers; it is sent when the first is done, or after [`GATHERING_MAX`]. Before that, requests
+//! may add their proposals, see [`Linger`]. So batches grow under load, and without load nothing
+//! waits. Urgent proposals go first, but leave half of a batch to the others.
+//!
+//! While nobody writes, the task proposes a tick when something in the store is due, or when leases
+//! exist and the store's clock has fallen behind. It also proposes the settings as the first entry
+//! of a new cluster.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use mainstay_kv::{Envelope, Proposal, Settings, Stamp, command::Command, outcome::Applied};
+use mainstay_world::{self as world, Buggify, Instant};
+use openraft::{async_runtime::WatchReceiver as _, errors::ClientWriteError};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tracing::{debug, warn};
+
+use crate::{
+    apply::{RaftHandle, SharedStore},
+    batch_linger::Linger,
+    leader::Leadership,
+    log::disk_space::{Intake, is_relief},
+    peer::message::Unapplied,
+    propose::{
+        acknowledger::Acknowledging,
+        cancellation::Ticket,
+        priority_lanes::{Handling, Lanes, QueueDelay},
+        replicated_clock::ReplicatedClock,
+        write_gate::{WriteGate, passes_closed_gate},
+    },
+    raft::type_config::EncodedEnvelope,
+    sabotage,
+    write_trace::Stage,
+};
+
+/// Proposals that may wait in a lane.
+const WAITING_MAX: usize = 16 * 1024;
+
+/// Bytes of proposals that may wait or be in flight, in KiB.
+const BYTES_KIB_MAX: Lanes<usize> = Lanes { urgent: 16 * 1024, ordinary: 64 * 1024 };
+
+/// Entries of one batch.
+const BATCH_ENTRIES_MAX: usize = 2048;
+
+/// Bytes of one batch, after which no further proposal is added.
+const BATCH_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// Batches in flight.
+const BATCHES_MAX: usize = 2;
+
+/// How long a batch waits for the one before it. With short round trips fewer and larger batches
+/// cost less; with long ones nobody should wait for two of them.
+const GATHERING_MAX: Duration = Duration::from_millis(10);
+
+/// How often the clock is read while nobody writes, and so the maximum delay of an expiry.
+const CLOCK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How far the store's clock may fall behind the leader's while leases exist and nobody writes. A
+/// new leader continues from the store's clock, so an election can prolong a lease by this much.
+const CLOCK_LAG_MAX: Duration = Duration::from_secs(1);
+
+/// The sender for the outcome of one proposal.
+pub(crate) type Reply = oneshot::Sender<Result<Applied, Unapplied>>;
+
+/// The receiver for the outcome of one proposal.
+type Outcome = oneshot::Receiver<Result<Applied, Unapplied>>;
+
+/// A proposal that was queued.
+pub(crate) struct Submitted {
+    /// Its outcome.
+    pub(crate) outcome: Outcome,
+    /// Lets the caller revoke the proposal before it is sent.
+    pub(crate) ticket: Ticket,
+}
+
+/// A proposal in the queue.
+struct Waiting {
+    body: Bytes,
+    reply: Reply,
+    ticket: Ticket,
+    handling: Handling,
+    queued: Instant,
+    _bytes: OwnedSemaphorePermit,
+}
+
+/// A handle to the task.
+#[derive(Clone)]
+pub(crate) struct Proposals {
+    queues: Lanes<mpsc::Sender<Waiting>>,
+    bytes: Lanes<Arc<Semaphore>>,
+    pub(crate) delay: QueueDelay,
+    places: Arc<Semaphore>,
+    intake: watch::Receiver<Intake>,
+}
+
+impl Proposals {
+    /// Queues a proposal of the leader itself, such as a compaction, which is urgent.
+    pub(crate) fn submit(&self, body: Bytes) -> Result<Submitted, Unapplied> {
+        self.submit_as(body, Handling { is_urgent: true, stopwatch: None })
+    }
+
+    /// Queues an encoded proposal; its outcome comes through the receiver.
+    pub(crate) fn submit_as(
+        &self,
+        body: Bytes,
+        handling: Handling,
+    ) -> Result<Submitted, Unapplied> {
+        let intake = *self.intake.borrow();
+        match intake {
+            Intake::All => {}
+            Intake::Relief if is_relief(&body) => {}
+            Intake::Relief | Intake::Nothing => return Err(Unapplied::DiskReserve),
+            Intake::Successor => return Err(Unapplied::NotLeader),
+        }
+        let kib = u32::try_from(body.len() / 1024 + 1).unwrap_or(u32::MAX);
+        let permit = Arc::clone(self.bytes.of(&handling))
+            .try_acquire_many_owned(kib)
+            .map_err(|_| Unapplied::OVERLOADED)?;
+        let (reply, outcome) = oneshot::channel();
+        let ticket = Ticket::new();
+        let queued = Instant::now();
+        self.queues
+            .of(&handling)
+            .try_send(Waiting {
+                body,
+                reply,
+                ticket: ticket.clone(),
+                handling,
+                queued,
+                _bytes: permit,
+            })
+            .map_err(|_full| Unapplied::OVERLOADED)?;
+        Ok(Submitted { outcome, ticket })
+    }
+
+    /// Waits until no batch is in flight, and prevents the next until the permit is dropped. New
+    /// proposals are queued meanwhile.
+    pub(crate) async fn hold(&self) -> OwnedSemaphorePermit {
+        let all = u32::try_from(BATCHES_MAX).expect("a handful");
+        let held = Arc::clone(&self.places).acquire_many_owned(all).await;
+        held.expect("the semaphore is never closed")
+    }
+}
+
+/// Counts batches and their entries.
+#[derive(Debug, Default)]
+pub(crate) struct BatchCounters {
+    batches: AtomicU64,
+    entries: AtomicU64,
+}
+
+impl BatchCounters {
+    pub(crate) fn record(&self, entries: usize) {
+        self.batches.fetch_add(1, Ordering::Relaxed);
+        self.entries.fetch_add(entries as u64, Ordering::Relaxed);
+    }
+
+    /// Batches, and entries in them.
+    pub(crate) fn totals(&self) -> (u64, u64) {
+        (self.batches.load(Ordering::Relaxed), self.entries.load(Ordering::Relaxed))
+    }
+}
+
+/// The task's dependencies.
+pub(crate) struct BatchingTask {
+    pub(crate) raft: RaftHandle,
+    pub(crate) store: SharedStore,
+    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) epoch: u64,
+    pub(crate) lease: Duration,
+    pub(crate) gate: WriteGate,
+    pub(crate) first_settings: Settings,
+    pub(crate) counters: Arc<BatchCounters>,
+    pub(crate) buggify: Buggify,
+}
+
+impl BatchingTask {
+    /// Starts the task; it ends with the last handle. `intake` says which proposals are accepted.
+    pub(crate) fn start(self, intake: watch::Receiver<Intake>) -> Proposals {
+        let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
+        let (ordinary, waiting) = mpsc::channel(WAITING_MAX);
+        let delay = QueueDelay::new();
+        let places = Arc::new(Semaphore::new(BATCHES_MAX));
+        let state = Batching {
+            task: self,
+            waiting: Lanes { urgent: urgent_waiting, ordinary: waiting },
+            delay: delay.clone(),
+            places: Arc::clone(&places),
+            intake: intake.clone(),
+            linger: Linger::default(),
+            clock: None,
+            tick_under_way: None,
+            settings_sent: None,
+        };
+        world::spawn_critical("proposals", state.run());
+        let room = |kib| Arc::new(Semaphore::new(kib));
+        let bytes =
+            Lanes { urgent: room(BYTES_KIB_MAX.urgent), ordinary: room(BYTES_KIB_MAX.ordinary) };
+        Proposals { queues: Lanes { urgent, ordinary }, bytes, delay, places, intake }
+    }
+}
+
+/// The task's own state.
+struct Batching {
+    task: BatchingTask,
+    waiting: Lanes<mpsc::Receiver<Waiting>>,
+    delay: QueueDelay,
+    places: Arc<Semaphore>,
+    intake: watch::Receiver<Intake>,
+    linger: Linger,
+    clock: Option<ReplicatedClock>,
+    tick_under_way: Option<Outcome>,
+    /// The term in which this leader has proposed the settings.
+    settings_sent: Option<u64>,
+}
+
+impl Batching {
+    async fn run(mut self) {
+        let mut next_look = Instant::now() + CLOCK_INTERVAL;
+        loop {
+            let tick_done = async {
+                match &mut self.tick_under_way {
+                    Some(outcome) => matches!(outcome.await, Ok(Ok(_applied))),
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                Some(first) = self.waiting.urgent.recv() => self.batch(first).await,
+                first = self.waiting.ordinary.recv() => {
+                    let Some(first) = first else { return };
+                    self.batch(first).await;
+                }
+                applied = tick_done => {
+                    self.tick_under_way = None;
+                    // One tick may not expire everything that is due. A failed tick is not repeated
+                    // at once: if openraft has stopped, every one fails.
+                    if applied {
+                        self.look().await;
+                    } else {
+                        self.settings_sent = None;
+                    }
+                }
+                () = world::sleep_until(next_look) => {
+                    next_look = Instant::now() + CLOCK_INTERVAL;
+                    self.look().await;
+                }
+            }
+        }
+    }
+
+    /// Forms a batch of all waiting proposals and sends it.
+    async fn batch(&mut self, first: Waiting) {
+        let place = self.place().await;
+        let may_wait = |one: &Waiting| one.handling.may_linger(&one.body);
+        let batch = self.linger.start(first, &mut self.waiting.ordinary, may_wait).await;
+        self.task.buggify.pause("consensus.before-batch").await;
+        let mut batch = self.gather(batch);
+        if !self.ready_to_stamp().await {
+            for waiting in batch {
+                let _ = waiting.reply.send(Err(Unapplied::NotLeader));
+            }
+            return;
+        }
+        let open_epoch = self.open_epoch();
+        if open_epoch.is_none() {
+            for refused in batch.extract_if(.., |waiting| !passes_closed_gate(&waiting.body)) {
+                let _ = refused.reply.send(Err(Unapplied::SiteClosed));
+            }
+        }
+        batch.retain(|waiting| waiting.ticket.claim());
+        if batch.is_empty() {
+            return;
+        }
+        // The first write may arrive before `Self::look` has proposed the settings.
+        if let Some(settings) = self.first_settings()
+            && let Some((settings, _outcome)) = own(settings).await
+        {
+            batch.insert(0, settings);
+        }
+        self.send(batch, place, open_epoch);
+    }
+
+    /// The epoch of the site, if the write gate is open.
+    fn open_epoch(&self) -> Option<u64> {
+        let BatchingTask { gate, store, buggify, .. } = &self.task;
+        let site = store.site();
+        let is_open = gate.is_open(&site, store.format().now());
+        super::sabotage::is_open(buggify, is_open, &site).then_some(site.chain.epoch)
+    }
+
+    /// Fills a batch from the lanes.
+    fn gather(&mut self, mut batch: Vec<Waiting>) -> Vec<Waiting> {
+        let Lanes { urgent, ordinary } = &mut self.waiting;
+        let first_bytes: usize = batch.iter().map(|first| first.body.len()).sum();
+        let mut fill = |lane: &mut mpsc::Receiver<Waiting>, mut bytes, parts| {
+            while batch.len() < BATCH_ENTRIES_MAX / parts && bytes < BATCH_BYTES_MAX / parts {
+                let Ok(next) = lane.try_recv() else { break };
+                bytes += next.body.len();
+                batch.push(next);
+            }
+            bytes
+        };
+        // The first proposals do not count yet: a large one must not keep urgent ones out.
+        let urgent_bytes = fill(urgent, 0, 2);
+        fill(ordinary, urgent_bytes + first_bytes, 1);
+        if let Some(newest) = batch.iter().rfind(|waiting| !waiting.handling.is_urgent) {
+            self.delay.note(newest.queued, ordinary.is_empty());
+        }
+        batch
+    }
+
+    /// The settings, if this cluster has none yet: they are its first entry.
+    fn first_settings(&mut self) -> Option<Command> {
+        let term = self.clock.as_ref()?.term();
+        let is_new = self.task.store.read(|store| store.sequence() == 0);
+        (is_new && self.settings_sent.replace(term) != Some(term))
+            .then(|| Command::Configure(self.task.first_settings.clone()))
+    }
+
+    /// Waits until a batch may leave.
+    async fn place(&self) -> OwnedSemaphorePermit {
+        let all = u32::try_from(BATCHES_MAX).expect("a handful");
+        let alone = Arc::clone(&self.places).acquire_many_owned(all);
+        if let Ok(alone) = world::timeout(GATHERING_MAX, alone).await {
+            let mut places = alone.expect("the semaphore is never closed");
+            return places.split(1).expect("there is one");
+        }
+        let place = Arc::clone(&self.places).acquire_owned().await;
+        place.expect("the semaphore is never closed")
+    }
+
+    fn send(&mut self, batch: Vec<Waiting>, place: OwnedSemaphorePermit, open_epoch: Option<u64>) {
+        let Some(stamp) = self.stamp() else { return };
+        let epoch = self.task.epoch;
+        // Not made monotone: one wrong time would then replace all later ones.
+        let wall_ms = world::wall_clock_ms();
+        let (envelopes, replies): (Vec<_>, Vec<_>) = batch
+            .into_iter()
+            .map(|waiting| {
+                let bytes = Envelope::stamp_bytes(epoch, stamp, wall_ms, &waiting.body);
+                waiting.handling.lap(Stage::Queue);
+                (EncodedEnvelope(bytes), (waiting.reply, waiting.handling, waiting._bytes))
+            })
+            .unzip();
+        self.task.counters.record(envelopes.len());
+        let gate = open_epoch.map(|epoch| (self.task.gate.clone(), epoch));
+        let acknowledging = Acknowledging::new(gate, stamp.term, self.task.buggify.clone());
+        let writing = write(self.task.raft.clone(), envelopes, replies, place, acknowledging);
+        world::spawn_critical_job("proposals", writing);
+    }
+
+    /// Reads the clock, and proposes a tick if something is due.
+    async fn look(&mut self) {
+        if !self.read_clock() || self.tick_under_way.is_some() {
+            return;
+        }
+        let Some(clock) = &self.clock else { return };
+        let time_ms = clock.time_ms();
+        let due = self.task.store.read(|store| {
+            let due = store.next_deadline_ms().is_some_and(|deadline| deadline <= time_ms);
+            let behind = Duration::from_millis(time_ms.saturating_sub(store.clock_ms()));
+            let lagging = store.lease_count() > 0 && behind >= CLOCK_LAG_MAX;
+            due || lagging
+        });
+        let command = match self.first_settings() {
+            Some(settings) => settings,
+            None if due && self.open_epoch().is_some() => Command::Tick,
+            None => return,
+        };
+        let Some((waiting, outcome)) = own(command).await else { return };
+        self.tick_under_way = Some(outcome);
+        self.batch(waiting).await;
+    }
+
+    /// Waits until this leader has applied an entry of its own term, which the clock requires;
+    /// `false` if this node does not lead or has no quorum.
+    async fn ready_to_stamp(&mut self) -> bool {
+        let mut applied = self.task.store.applied_index();
+        let give_up = Instant::now() + self.task.lease;
+        loop {
+            if self.read_clock() {
+                return true;
+            }
+            let leadership = *self.task.leadership.borrow_and_update();
+            if !leadership.leads {
+                return false;
+            }
+            tokio::select! {
+                changed = applied.changed() => if changed.is_err() { return false },
+                changed = self.task.leadership.changed() => if changed.is_err() { return false },
+                () = world::sleep_until(give_up) => return false,
+            }
+        }
+    }
+
+    /// Advances the clock to now; `false` if this node does not lead or may not stamp yet.
+    fn read_clock(&mut self) -> bool {
+        let leadership = *self.task.leadership.borrow();
+        if !leadership.leads {
+            self.clock = None;
+            return false;
+        }
+        if self.task.store.applied_term() != leadership.term {
+            return false;
+        }
+        let now = Instant::now();
+        let is_open = self.open_epoch().is_some();
+        if !self.task.store.site().is_primary() {
+            // The primary's entries move the store's clock; this one starts there when the site opens.
+            self.clock = None;
+        }
+        let clock = match &mut self.clock {
+            Some(clock) if clock.term() == leadership.term => clock,
+            clock => {
+                let base_ms = self.task.store.read(|store| store.clock_ms());
+                let base_ms = sabotage::clock_base_ms(&self.task.buggify, base_ms);
+                debug!(term = leadership.term, base_ms, "this leader takes over the clock");
+                clock.insert(ReplicatedClock::take_over(leadership.term, base_ms, now))
+            }
+        };
+        let acked = self.task.raft.data_metrics().borrow_watched().last_quorum_acked;
+        let acked = if leadership.alone { Some(now) } else { acked.map(|at| at.0) };
+        // The clock stands still while keep-alives are refused, so that no lease expires meanwhile.
+        let takes_renewals =
+            is_open && matches!(*self.intake.borrow(), Intake::All | Intake::Relief);
+        if let Some(acked) = acked.filter(|_acked| takes_renewals) {
+            clock.observe(now, acked, self.task.lease);
+        }
+        true
+    }
+
+    fn stamp(&self) -> Option<Stamp> {
+        let clock = self.clock.as_ref()?;
+        Some(Stamp { term: clock.term(), time_ms: clock.time_ms() })
+    }
+}
+
+/// A proposal of this task itself, and the receiver of its outcome.
+async fn own(command: Command) -> Option<(Waiting, Outcome)> {
+    let body = Proposal::by_system(command).to_bytes().ok()?;
+    let (reply, outcome) = oneshot::channel();
+    let permit = Arc::new(Semaphore::new(1)).acquire_owned().await;
+    let permit = permit.expect("the semaphore is never closed");
+    let (handling, queued) = (Handling::default(), Instant::now());
+    Some((
+        Waiting { body, reply, ticket: Ticket::new(), handling, queued, _bytes: permit },
+        outcome,
+    ))
+}
+
+/// Writes one batch and hands out its outcomes.
+async fn write(
+    raft: RaftHandle,
+    envelopes: Vec<EncodedEnvelope>,
+    replies: Vec<(Reply, Handling, OwnedSemaphorePermit)>,
+    place: OwnedSemaphorePermit,
+    mut acknowledging: Acknowledging,
+) {
+    let mut replies = replies.into_iter();
+    match raft.client_write_many(envelopes).await {
+        Ok(mut outcomes) => loop {
+            let outcome = match outcomes.try_next().await {
+                Ok(Some(Ok(written))) => Ok(written),
+                Ok(Some(Err(ClientWriteError::ForwardToLeader(_)))) => Err(Unapplied::NotLeader),
+                Ok(Some(Err(_discarded))) => Err(Unapplied::Unknown),
+                Ok(None) => break,
+                Err(fatal) => {
+                    warn!(error = %fatal, "consensus has stopped");
+                    break;
+                }
+            };
+            let Some((reply, handling, room)) = replies.next() else { break };
+            if let (Some(stopwatch), Ok(written)) = (handling.stopwatch, &outcome) {
+                stopwatch.applied(written.log_id.index);
+            }
+            acknowledging.offer(reply, outcome.map(|written| written.response), room);
+        },
+        Err(fatal) => warn!(error = %fatal, "consensus has stopped"),
+    }
+    for (reply, ..) in replies {
+        let _ = reply.send(Err(Unapplied::Unknown));
+    }
+    drop(place);
+    acknowledging.finish().await;
+}

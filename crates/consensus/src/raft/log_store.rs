@@ -1,0 +1,303 @@
+//! openraft's log store on `storage`.
+//!
+//! An append returns when its entries can be read, and its callback runs after they are synced.
+//! Storage refuses a gap between entries. The encoding of an entry is in [`entry`](crate::raft::entry).
+
+use std::{
+    fmt::Debug,
+    io,
+    ops::{Bound, RangeBounds},
+    sync::Arc,
+};
+
+use futures_util::{Stream, stream};
+use mainstay_storage::{LogPosition, ReadError, Storage, StorageFailure};
+use mainstay_world::Buggify;
+use openraft::{
+    LogState, Membership, OptionalSend, RaftLogReader,
+    storage::{IOFlushed, RaftLogStorage},
+};
+
+use crate::{
+    raft::{
+        entry::{entry_note, entry_of, stored_entry},
+        type_config::{
+            Entry, EntryPayload, LogId, TypeConfig, Vote, log_id, position, stored_vote, vote,
+        },
+    },
+    status::MemberRecord,
+    write_trace::{Milestone, Recorder},
+};
+
+/// Bytes of entries in one replication request; at least one entry goes whatever its size.
+const REPLICATION_BYTES_MAX: usize = 1024 * 1024;
+
+/// Bytes of entries read at once where the caller takes them as a stream.
+const STREAM_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// openraft's view of the storage.
+#[derive(Clone)]
+pub(crate) struct LogStore {
+    storage: Storage,
+    buggify: Buggify,
+    recorder: Arc<Recorder>,
+}
+
+impl LogStore {
+    pub(crate) const fn new(storage: Storage, buggify: Buggify, recorder: Arc<Recorder>) -> Self {
+        Self { storage, buggify, recorder }
+    }
+
+    async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
+        let stored = self.storage.read(start..end, bytes_max).await.map_err(io::Error::other)?;
+        stored.into_iter().map(entry_of).collect()
+    }
+
+    /// Every entry of the range that the log has.
+    async fn read_all(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let mut entries = self.read(start, end, usize::MAX).await?;
+        while let Some(last) = entries.last() {
+            let next = last.log_id.index + 1;
+            if next >= end {
+                break;
+            }
+            let more = self.read(next, end, usize::MAX).await?;
+            if more.is_empty() {
+                break;
+            }
+            entries.extend(more);
+        }
+        Ok(entries)
+    }
+}
+
+impl RaftLogReader<TypeConfig> for LogStore {
+    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: RB,
+    ) -> Result<Vec<Entry>, io::Error> {
+        let (start, end) = bounds(&range);
+        // Purged entries may be missing at the beginning.
+        let purged = self.storage.purged().map_or(0, |purged| purged.index.saturating_add(1));
+        self.read_all(start.max(purged), end).await
+    }
+
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, io::Error> {
+        match self.storage.read(start..end, REPLICATION_BYTES_MAX).await {
+            Ok(stored) => stored.into_iter().map(entry_of).collect(),
+            // This node has stopped leading, or is sending the member a snapshot, and the
+            // replication stream has not been told yet. openraft would stop for good on an error;
+            // on an empty result it asks again.
+            Err(ReadError::Purged { .. }) => Ok(Vec::new()),
+            Err(error) => Err(io::Error::other(error)),
+        }
+    }
+
+    async fn entries_stream<RB>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let (start, end) = bounds(&range);
+        let state = EntryStream {
+            store: self.clone(),
+            next: start,
+            end,
+            ready: Vec::new().into_iter(),
+            failed: false,
+        };
+        Box::pin(stream::unfold(state, EntryStream::next))
+    }
+
+    async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
+        Ok(self.storage.vote().map(vote))
+    }
+}
+
+impl RaftLogStorage<TypeConfig> for LogStore {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
+        let purged = self.storage.purged();
+        Ok(LogState {
+            last_purged_log_id: purged.map(log_id),
+            last_log_id: self.storage.last().or(purged).map(log_id),
+        })
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let vote = stored_vote(vote);
+        let before = self.storage.vote().map_or(0, |before| before.term);
+        assert!(vote.term >= before, "openraft never returns to an earlier term");
+        self.storage.save_vote(vote).await.map_err(failure)?;
+        // Notes term, candidate, and whether a quorum is known to have voted so.
+        self.buggify
+            .note("log.vote-saved", || [vote.term, vote.node_id, u64::from(vote.committed)]);
+        Ok(())
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
+        if let Some(committed) = committed {
+            self.storage.save_committed(position(&committed));
+            self.recorder.reached(Milestone::Committed, committed.index);
+        }
+        Ok(())
+    }
+
+    async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
+        Ok(self.storage.committed().map(log_id))
+    }
+
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        callback: IOFlushed<TypeConfig>,
+    ) -> Result<(), io::Error>
+    where
+        I: IntoIterator<Item = Entry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let tell = |entry: &Entry| {
+            if let EntryPayload::Membership(membership) = &entry.payload {
+                let position = position(&entry.log_id);
+                self.buggify.note_all("log.membership", || membership_note(position, membership));
+            }
+        };
+        let entries = entries.into_iter().inspect(tell).map(stored_entry);
+        let entries = entries.collect::<io::Result<Vec<_>>>()?;
+        let last = entries.last().map_or(0, |entry| entry.index);
+        for entry in &entries {
+            self.buggify.note("log.appended", || entry_note(entry));
+        }
+        let (buggify, recorder) = (self.buggify.clone(), Arc::clone(&self.recorder));
+        self.storage.append(
+            entries,
+            Box::new(move |outcome| {
+                if outcome.is_ok() {
+                    // Notes the last index that openraft may treat as durable.
+                    buggify.note("log.flushed", || [last]);
+                    recorder.reached(Milestone::Synced, last);
+                }
+                callback.io_completed(outcome.map_err(failure));
+            }),
+        );
+        Ok(())
+    }
+
+    async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
+        // Notes the first index that is truncated.
+        self.buggify.note("log.truncated", || [last.as_ref().map_or(0, |last| last.index + 1)]);
+        self.storage.truncate_after(last.map(|last| last.index)).await.map_err(failure)
+    }
+
+    async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
+        // Notes the last index that is purged.
+        self.buggify.note("log.purged", || [upto.index]);
+        self.storage.purge(position(&upto));
+        Ok(())
+    }
+}
+
+/// A range of entries, read in pieces.
+struct EntryStream {
+    store: LogStore,
+    next: u64,
+    end: u64,
+    ready: std::vec::IntoIter<Entry>,
+    failed: bool,
+}
+
+impl EntryStream {
+    async fn next(mut self) -> Option<(io::Result<Entry>, Self)> {
+        if self.failed {
+            return None;
+        }
+        if self.ready.len() == 0 && self.next < self.end {
+            match self.store.read(self.next, self.end, STREAM_BYTES_MAX).await {
+                Ok(entries) => self.ready = entries.into_iter(),
+                Err(error) => {
+                    self.failed = true;
+                    return Some((Err(error), self));
+                }
+            }
+        }
+        let entry = self.ready.next()?;
+        self.next = entry.log_id.index + 1;
+        Some((Ok(entry), self))
+    }
+}
+
+/// Index, term, the number of voter sets, then for each of them, and for the learners, the number
+/// of members and their ids.
+fn membership_note(position: LogPosition, membership: &Membership<u64, MemberRecord>) -> Vec<u64> {
+    let sets = membership.get_joint_config();
+    let mut numbers = vec![position.index, position.term, sets.len() as u64];
+    let learners = membership.learner_ids().collect();
+    for set in sets.iter().chain([&learners]) {
+        numbers.push(set.len() as u64);
+        numbers.extend(set);
+    }
+    numbers
+}
+
+fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(start) => start + 1,
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(end) => end + 1,
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    (start, end)
+}
+
+fn failure(failure: StorageFailure) -> io::Error {
+    io::Error::other(failure)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use mainstay_storage::{Identity, LogEntry, StorageOptions};
+    use mainstay_world::{Disk, RealDisk, Scope};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn reading_purged_entries_omits_them_without_an_error() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let disk: Arc<dyn Disk> =
+            Arc::new(RealDisk::start(folder.path(), "log").expect("a thread"));
+        let identity = Identity { cluster_id: 1, node_id: 1, epoch: 1 };
+        let options = StorageOptions::default();
+        let opened = Storage::open(Arc::clone(&disk), disk, identity, options, Buggify::none());
+        let (storage, _recovered) = Scope::production().run(opened).await.expect("it opens");
+        let entry = |index| LogEntry { index, term: 1, payload: Bytes::new() };
+        storage.append((1..=9).map(entry).collect(), Box::new(drop));
+        storage.purge(LogPosition { index: 5, term: 1 });
+        let mut log = LogStore::new(storage, Buggify::none(), Arc::default());
+        let indexes = |entries: Vec<Entry>| -> Vec<u64> {
+            entries.iter().map(|entry| entry.log_id.index).collect()
+        };
+        let rest = log.try_get_log_entries(3..8).await.expect("what is left of them");
+        assert_eq!(indexes(rest), [6, 7]);
+        // A stream of entries has no gap: it gets nothing, asks again, and ends.
+        let next = log.limited_get_log_entries(3, 8).await.expect("nothing yet");
+        assert_eq!(indexes(next), [0_u64; 0]);
+        let next = log.limited_get_log_entries(6, 8).await.expect("the next ones");
+        assert_eq!(indexes(next), [6, 7]);
+    }
+}

@@ -1,0 +1,393 @@
+//! Linearizable reads by read index (Ongaro's thesis, section 6.4), in batches.
+//!
+//! Each node has one queue. On a follower, waiting readers share one request to the leader. On the
+//! leader, its own readers and the requests of followers share one confirmation of leadership by a
+//! quorum. Readers then wait until their node's store has applied the index. Readers that arrive
+//! while a round is in flight share the next one. It starts when the first is done, or [`STAGGER`]
+//! after it if that takes longer: few rounds where they are fast, and no wait for two of them where
+//! they are slow.
+//!
+//! A request names the leader that the requesting node follows, read from its durable vote. The
+//! node has granted no later vote when it sends the request, which is after its readers arrived, so
+//! the request itself confirms the leader. Where leader and follower form a quorum, as in a cluster
+//! of three, the leader answers at once, without its queue.
+//!
+//! Reads never rely on the leader lease: a restarted follower has forgotten that it granted one.
+//! Confirmations are not counted by openraft alone, see [`Contact`](crate::peer::read_acks::Contact).
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::{FutureExt as _, future};
+use mainstay_storage::Storage;
+use mainstay_world::{self as world, Buggify};
+use openraft::{ReadPolicy, async_runtime::WatchReceiver};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tracing::debug;
+
+use crate::{
+    apply::{RaftHandle, SharedStore},
+    batch_linger::Linger,
+    error::ReadIndexError,
+    leader::Leadership,
+    peer::{
+        leader_call::Called,
+        link::Links,
+        message::{Answer, Call, Following},
+    },
+    raft::type_config::StoredMembership,
+    sabotage,
+};
+
+/// Readers that may wait on one node.
+const READERS_MAX: usize = 64 * 1024;
+
+/// Rounds in flight: requests of one node, and confirmations on the leader.
+const ROUNDS_MAX: u32 = 8;
+
+/// How long a round in flight delays the next.
+const STAGGER: Duration = Duration::from_millis(5);
+
+/// The longest wait for the leader's answer; readers ask again after it.
+const ROUND_DEADLINE: Duration = Duration::from_secs(1);
+
+/// The numbers of readers whose keys are prefetched together, so that their cache misses overlap.
+/// Fewer gain nothing, and more would be evicted before they are read.
+const PREFETCHED_MIN: usize = 4;
+const PREFETCHED_MAX: usize = 256;
+
+/// The pause before a node without a leader asks again, unless one appears sooner.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Hands out read indexes, and brings this node's store up to date for its readers.
+#[derive(Clone)]
+pub(crate) struct Reads {
+    queue: mpsc::Sender<Waiting>,
+    task: Arc<ReadTask>,
+}
+
+/// A request that waits for the next round.
+enum Waiting {
+    /// A reader on this node.
+    Reader(Reader),
+    /// A follower that wants the index; it gets none if this node does not lead.
+    Follower(oneshot::Sender<Option<u64>>),
+}
+
+/// A reader that waits until this node's store is up to date.
+struct Reader {
+    answer: oneshot::Sender<Result<(), ReadIndexError>>,
+    /// The key that it reads then.
+    key: Option<Bytes>,
+}
+
+/// The task's dependencies.
+pub(crate) struct ReadTask {
+    pub(crate) raft: RaftHandle,
+    pub(crate) node_id: u64,
+    pub(crate) links: Arc<Links>,
+    pub(crate) storage: Storage,
+    pub(crate) store: SharedStore,
+    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) buggify: Buggify,
+}
+
+impl Reads {
+    /// Starts the task; it ends with the last handle.
+    pub(crate) fn start(task: ReadTask) -> Self {
+        let (queue, waiting) = mpsc::channel(READERS_MAX);
+        let task = Arc::new(task);
+        world::spawn_critical("read-index", gather(Arc::clone(&task), waiting));
+        Self { queue, task }
+    }
+
+    /// Returns when the local store holds all that was committed when this was called. The caller
+    /// sets the deadline.
+    pub(crate) async fn catch_up(&self, key: Option<Bytes>) -> Result<(), ReadIndexError> {
+        let (answer, outcome) = oneshot::channel();
+        let queued = self.queue.try_send(Waiting::Reader(Reader { answer, key }));
+        queued.map_err(|_full| ReadIndexError::Timeout)?;
+        outcome.await.map_err(|_ended| ReadIndexError::ShuttingDown)?
+    }
+
+    /// The index that a linearizable read of a follower must see; `None` if this node cannot
+    /// confirm that it leads.
+    pub(crate) async fn index(&self) -> Option<u64> {
+        // The queue of a node without a leader may be stalled.
+        if !self.task.leadership.borrow().leads {
+            return None;
+        }
+        let (answer, index) = oneshot::channel();
+        self.queue.try_send(Waiting::Follower(answer)).ok()?;
+        index.await.ok().flatten()
+    }
+
+    /// As [`Self::index`], for the node `node`, which follows the leader in `following`. Answered
+    /// at once if the two nodes form a quorum.
+    pub(crate) async fn index_for(&self, node: u64, following: Following) -> Option<u64> {
+        let answered = world::timeout(ROUND_DEADLINE, self.task.index_for(node, following)).await;
+        match answered.ok().flatten() {
+            Some(index) => Some(index),
+            None => self.index().await,
+        }
+    }
+}
+
+async fn gather(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<Waiting>) {
+    let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
+    let mut linger = Linger::default();
+    while let Some((place, round)) = next_round(&rounds, &mut waiting, &mut linger).await {
+        let task = Arc::clone(&task);
+        world::spawn_critical_job("read-index", async move {
+            task.answer(round).await;
+            drop(place);
+        });
+    }
+}
+
+/// All waiting requests, as soon as there is one and a round may start; `None` when the queue is
+/// closed. The round is in flight until the permit is dropped.
+async fn next_round<T>(
+    rounds: &Arc<Semaphore>,
+    waiting: &mut mpsc::Receiver<T>,
+    linger: &mut Linger,
+) -> Option<(OwnedSemaphorePermit, Vec<T>)> {
+    let first = waiting.recv().await?;
+    let all = Arc::clone(rounds).acquire_many_owned(ROUNDS_MAX);
+    let place = match world::timeout(STAGGER, all).await {
+        Ok(all) => all.ok().and_then(|mut all| all.split(1)),
+        Err(_elapsed) => Arc::clone(rounds).acquire_owned().await.ok(),
+    };
+    let place = place.expect("the semaphore is never closed");
+    let mut round = linger.start(first, waiting, |_any| true).await;
+    while let Ok(next) = waiting.try_recv() {
+        round.push(next);
+    }
+    Some((place, round))
+}
+
+impl ReadTask {
+    /// Finds the read index, answers followers with it, and readers once the local store has
+    /// applied it. Repeats that until there is an index or no reader waits any more.
+    async fn answer(&self, round: Vec<Waiting>) {
+        let (mut readers, mut followers) = (Vec::with_capacity(round.len()), Vec::new());
+        for waiting in round {
+            match waiting {
+                Waiting::Reader(reader) => readers.push(reader),
+                Waiting::Follower(follower) => followers.push(follower),
+            }
+        }
+        let mut leadership = self.leadership.clone();
+        loop {
+            readers.retain(|reader| !reader.answer.is_closed());
+            let seen = *leadership.borrow_and_update();
+            if !seen.leads {
+                followers.clear();
+            }
+            if readers.is_empty() && followers.is_empty() {
+                return;
+            }
+            let index = if seen.leads { self.index_here().await } else { self.ask(seen).await };
+            for follower in followers.drain(..) {
+                let _ = follower.send(index);
+            }
+            if let Some(index) = index {
+                return self.answer_readers(readers, index).await;
+            }
+            tokio::select! {
+                changed = leadership.changed() => if changed.is_err() { return },
+                () = world::sleep(PAUSE) => {}
+            }
+        }
+    }
+
+    async fn answer_readers(&self, readers: Vec<Reader>, index: u64) {
+        let mut applied = self.store.applied_index();
+        let outcome = match applied.wait_for(|applied| *applied >= index).await {
+            Ok(_applied) => Ok(()),
+            Err(_ended) => Err(ReadIndexError::ShuttingDown),
+        };
+        if readers.len() >= PREFETCHED_MIN {
+            let keys = readers.iter().filter_map(|reader| reader.key.as_deref());
+            let keys: Vec<_> = keys.take(PREFETCHED_MAX).collect();
+            self.store.read(|store| store.prefetch(&keys));
+        }
+        for reader in readers {
+            let _ = reader.answer.send(outcome.clone());
+        }
+    }
+
+    /// The index from this node as the leader; `None` if its leadership cannot be confirmed.
+    async fn index_here(&self) -> Option<u64> {
+        let confirmed = world::timeout(ROUND_DEADLINE, self.confirmed_index());
+        let confirmed = confirmed.map(|index| index.ok().flatten());
+        let applied_index = || *self.store.applied_index().borrow();
+        sabotage::read_index(&self.buggify, applied_index, confirmed).await
+    }
+
+    /// The index from the leader, if that is another node.
+    async fn ask(&self, seen: Leadership) -> Option<u64> {
+        let leader = seen.leader?;
+        let link = self.links.find(leader)?;
+        let call = Following::of(&self.storage).map_or(Call::ReadIndex, Call::ReadIndexFor);
+        let called = Called { node: leader, seen, leadership: self.leadership.clone() };
+        // A read index can be requested again, so the answer of a deposed leader is not waited for.
+        let answer = called.answer(link.forward.call(&call, ROUND_DEADLINE), Duration::ZERO, || ());
+        match answer.await {
+            Ok(Answer::ReadIndex(index)) => index,
+            Ok(_other) => None,
+            Err(error) => {
+                debug!(%error, "the leader gave no read index");
+                None
+            }
+        }
+    }
+
+    /// The commit index for a follower that forms a quorum with this node. `LeaseRead` only fetches
+    /// the index without a round of openraft's; the follower's request proves that no other leader
+    /// existed when it was sent.
+    async fn index_for(&self, follower: u64, following: Following) -> Option<u64> {
+        if following.leader != self.node_id {
+            return None;
+        }
+        let read = self.read(ReadPolicy::LeaseRead).await?;
+        let here = Following { term: read.term, leader: self.node_id };
+        let voters = read.membership.get_joint_config();
+        (following == here && here.is_quorum_with(follower, voters)).then_some(read.index)
+    }
+
+    /// The commit index, once a quorum has confirmed that this node still leads.
+    async fn confirmed_index(&self) -> Option<u64> {
+        let began = self.links.contact.draw();
+        let Some(read) = self.read(ReadPolicy::LeaseRead).await else {
+            return self.index_by_heartbeats(began).await;
+        };
+        let here = Following { term: read.term, leader: self.node_id };
+        let voters = read.membership.voter_ids().filter(|voter| *voter != self.node_id);
+        let asked = future::join_all(voters.map(|voter| self.ask_voter(voter, here)));
+        tokio::select! {
+            biased;
+            () = self.confirmed(began, &read) => return Some(read.index),
+            _all = asked => {}
+        }
+        // The last answer may have completed the quorum.
+        match self.confirmed(began, &read).now_or_never() {
+            Some(()) => Some(read.index),
+            None => self.index_by_heartbeats(began).await,
+        }
+    }
+
+    /// As [`Self::confirmed_index`], by a round of openraft's heartbeats: for a leader that has
+    /// heard of no quorum lately.
+    async fn index_by_heartbeats(&self, began: u64) -> Option<u64> {
+        let read = self.read(ReadPolicy::ReadIndex).await?;
+        self.confirmed(began, &read).await;
+        Some(read.index)
+    }
+
+    /// Asks a voter whether it still follows this leader.
+    async fn ask_voter(&self, voter: u64, here: Following) {
+        let number = self.links.contact.draw();
+        let Some(link) = self.links.find(voter) else { return };
+        let answer = link.control.call(&Call::Confirm(here), ROUND_DEADLINE).await;
+        if matches!(answer, Ok(Answer::Confirmed(true))) {
+            self.links.contact.answered(voter, here.term, number);
+        }
+    }
+
+    /// Returns when a quorum has followed this leader since `began`.
+    async fn confirmed(&self, began: u64, read: &LeaderRead) {
+        let voters = read.membership.get_joint_config();
+        self.links.contact.quorum_since(began, read.term, self.node_id, voters).await;
+    }
+
+    /// openraft's commit index, if this node leads.
+    async fn read(&self, policy: ReadPolicy) -> Option<LeaderRead> {
+        let linearizer = match self.raft.get_read_linearizer(policy).await {
+            Ok(linearizer) => linearizer,
+            Err(error) => {
+                debug!(%error, "no read index");
+                return None;
+            }
+        };
+        let read = linearizer.read_log_id();
+        let applied_index = || *self.store.applied_index().borrow();
+        Some(LeaderRead {
+            term: **read.committed_leader_id(),
+            index: sabotage::commit_index(&self.buggify, applied_index, read.index()),
+            membership: Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config),
+        })
+    }
+}
+
+/// A leader's commit index, before leadership is confirmed.
+struct LeaderRead {
+    term: u64,
+    /// At least that of the leader's first entry.
+    index: u64,
+    membership: Arc<StoredMembership>,
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn a_leader_and_one_follower_are_a_quorum_of_three_voters_but_not_of_more() {
+        let here = Following { term: 7, leader: 1 };
+        let is_quorum = |follower, sets: &[&[u64]]| {
+            let sets: Vec<BTreeSet<u64>> =
+                sets.iter().map(|set| set.iter().copied().collect()).collect();
+            here.is_quorum_with(follower, &sets)
+        };
+        assert!(is_quorum(2, &[&[1, 2, 3]]));
+        assert!(!is_quorum(4, &[&[1, 2, 3]]), "a learner has no vote");
+        assert!(!is_quorum(2, &[&[2, 3, 4]]), "the leader is on its way out");
+        assert!(!is_quorum(2, &[&[1, 2, 3, 4, 5]]));
+        assert!(!is_quorum(2, &[&[1, 2, 3], &[1, 3, 4]]), "a quorum of both halves is needed");
+        assert!(is_quorum(3, &[&[1, 2, 3], &[1, 3, 4]]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn readers_that_arrive_while_a_round_is_in_flight_share_the_next_one() {
+        let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
+        let (queue, mut waiting) = mpsc::channel(8);
+        let mut linger = Linger::default();
+        let mut next =
+            async || next_round(&rounds, &mut waiting, &mut linger).await.expect("somebody waits");
+        let put =
+            |numbers: &[u64]| numbers.iter().for_each(|number| queue.try_send(*number).unwrap());
+        let began = world::Instant::now();
+        put(&[1, 2]);
+        let (first, round) = next().await;
+        assert_eq!((round, began.elapsed()), (vec![1, 2], Duration::ZERO));
+        // The first round is slow: the next one waits for it no longer than `STAGGER`.
+        put(&[3, 4]);
+        let (second, round) = next().await;
+        assert_eq!((round, began.elapsed()), (vec![3, 4], STAGGER));
+        drop((first, second));
+        put(&[5]);
+        let (_third, round) = next().await;
+        assert_eq!((round, began.elapsed()), (vec![5], STAGGER));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_number_of_rounds_in_flight_is_limited() {
+        let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
+        let (queue, mut waiting) = mpsc::channel(64);
+        let mut linger = Linger::default();
+        let mut places = Vec::new();
+        for number in 0..ROUNDS_MAX {
+            queue.try_send(number).unwrap();
+            places.push(
+                next_round(&rounds, &mut waiting, &mut linger).await.expect("somebody waits").0,
+            );
+        }
+        queue.try_send(ROUNDS_MAX).unwrap();
+        let another =
+            world::timeout(Duration::from_secs(1), next_round(&rounds, &mut waiting, &mut linger));
+        assert!(another.await.is_err(), "every place is taken");
+    }
+}
