@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::status::ReadOnlyReason;
 
-/// A proposal whose outcome is not a result of the store.
+/// Why a proposal has no outcome from the store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// It was not appended anywhere; repeating it is safe.
@@ -18,7 +18,7 @@ pub enum ProposeError {
     },
 }
 
-/// Why a proposal was refused.
+/// Why a proposal or a read was rejected. It had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotTaken {
     /// No leader is known, or the leader cannot reach a quorum.
@@ -40,6 +40,12 @@ pub enum NotTaken {
         len: usize,
         /// The allowed size in bytes.
         limit: usize,
+    },
+    /// The proposal cannot be encoded, which is a bug in the definition of its type.
+    #[error("the request cannot be encoded ({cause}); nothing was done, and this is a bug")]
+    Unencodable {
+        /// The error of the codec, with its causes.
+        cause: String,
     },
     /// Writes are refused for now.
     #[error(
@@ -68,21 +74,21 @@ impl ProposeError {
     };
 }
 
-/// Why there is no read index.
+/// Why a linearizable read cannot be served.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadIndexError {
-    /// No leader, or it cannot reach a quorum.
-    #[error("there is no leader right now")]
-    NoLeader,
-    /// This node is not in a cluster, or its store is not readable.
-    #[error("this node is not a member of a cluster yet")]
-    NotReady,
+    /// This node cannot serve it now.
+    #[error(transparent)]
+    NotTaken(#[from] NotTaken),
+    /// The read queue is full.
+    #[error("too many reads wait; retry after {} ms", retry_after.as_millis())]
+    Overloaded {
+        /// When to try again.
+        retry_after: Duration,
+    },
     /// The deadline passed.
     #[error("no read index came within the deadline")]
     Timeout,
-    /// The node is stopping.
-    #[error("this node is shutting down")]
-    ShuttingDown,
 }
 
 /// Why a node cannot start.

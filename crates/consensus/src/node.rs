@@ -18,7 +18,14 @@ mod site;
 mod state;
 mod status;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use mainstay_kv::{Settings, Store};
@@ -30,7 +37,7 @@ use tracing::warn;
 use self::{options::Options, state::Core};
 use crate::{
     apply::{feed::AppliedTurns, pinned_history::PinnedHistory, revision_authors::Author},
-    error::{ReadIndexError, StartError},
+    error::{NotTaken, ReadIndexError, StartError},
     leader::Leadership,
     peer::message::BirthNotice,
     propose::format_upgrade::HeldUp,
@@ -53,10 +60,10 @@ pub struct Consensus {
 
 #[derive(Default)]
 struct ProposalCounters {
-    pending: std::sync::atomic::AtomicU64,
-    failed: std::sync::atomic::AtomicU64,
-    committed: std::sync::atomic::AtomicU64,
-    read_indexes_failed: std::sync::atomic::AtomicU64,
+    pending: AtomicU64,
+    failed: AtomicU64,
+    committed: AtomicU64,
+    read_indexes_failed: AtomicU64,
 }
 
 impl Consensus {
@@ -106,7 +113,7 @@ impl Consensus {
     /// Returns when this node's store holds everything that was committed when this was called.
     ///
     /// # Errors
-    /// [`ReadIndexError`]: no leader, or the deadline passed.
+    /// [`ReadIndexError`]: no leader, too many reads wait, or the deadline passed.
     pub async fn read_index(&self, deadline: Instant) -> Result<(), ReadIndexError> {
         self.read_index_for(None, deadline).await
     }
@@ -122,7 +129,7 @@ impl Consensus {
     ) -> Result<(), ReadIndexError> {
         let outcome = self.try_read_index(key, deadline).await;
         if outcome.is_err() {
-            self.counters.read_indexes_failed.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+            self.counters.read_indexes_failed.fetch_add(1, Relaxed);
         }
         outcome
     }
@@ -132,12 +139,12 @@ impl Consensus {
         key: Option<&Bytes>,
         deadline: Instant,
     ) -> Result<(), ReadIndexError> {
-        let running = self.core.running().ok_or(ReadIndexError::NotReady)?;
+        let running = self.core.running().ok_or(NotTaken::NotReady)?;
         let left = deadline.since(Instant::now());
         match world::timeout(left, running.reads.catch_up(key.cloned())).await {
             Ok(outcome) => outcome,
             Err(_elapsed) if self.core.signals.leadership.borrow().leader.is_none() => {
-                Err(ReadIndexError::NoLeader)
+                Err(NotTaken::NoLeader.into())
             }
             Err(_elapsed) => Err(ReadIndexError::Timeout),
         }

@@ -28,7 +28,7 @@ use tracing::debug;
 use crate::{
     apply::{RaftHandle, SharedStore},
     batch_linger::Linger,
-    error::ReadIndexError,
+    error::{NotTaken, ReadIndexError},
     leader::Leadership,
     peer::{
         leader_call::Called,
@@ -41,6 +41,9 @@ use crate::{
 
 /// Readers that may wait on one node.
 const READERS_MAX: usize = 64 * 1024;
+
+/// When a reader that found the queue full should try again.
+const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// Rounds in flight: requests of one node, and confirmations on the leader.
 const ROUNDS_MAX: u32 = 8;
@@ -106,8 +109,8 @@ impl Reads {
     pub(crate) async fn catch_up(&self, key: Option<Bytes>) -> Result<(), ReadIndexError> {
         let (answer, outcome) = oneshot::channel();
         let queued = self.queue.try_send(Waiting::Reader(Reader { answer, key }));
-        queued.map_err(|_full| ReadIndexError::Timeout)?;
-        outcome.await.map_err(|_ended| ReadIndexError::ShuttingDown)?
+        queued.map_err(|_full| ReadIndexError::Overloaded { retry_after: RETRY_AFTER })?;
+        outcome.await.map_err(|_ended| NotTaken::ShuttingDown)?
     }
 
     /// The index that a linearizable read of a follower must see; `None` if this node cannot
@@ -205,7 +208,7 @@ impl ReadTask {
         let mut applied = self.store.applied_index();
         let outcome = match applied.wait_for(|applied| *applied >= index).await {
             Ok(_applied) => Ok(()),
-            Err(_ended) => Err(ReadIndexError::ShuttingDown),
+            Err(_ended) => Err(NotTaken::ShuttingDown.into()),
         };
         if readers.len() >= PREFETCHED_MIN {
             let keys = readers.iter().filter_map(|reader| reader.key.as_deref());

@@ -235,6 +235,7 @@ fn of_not_taken(not_taken: &NotTaken) -> Status {
         NotTaken::Overloaded { retry_after } => overloaded("proposals", *retry_after),
         NotTaken::TooLarge { .. } => request_too_large(),
         NotTaken::ReadOnly { reason } => of_read_only(*reason),
+        NotTaken::Unencodable { .. } => Status::internal(not_taken.to_string()),
         NotTaken::NotReady => unhealthy(),
         NotTaken::ShuttingDown => server_stopped(),
     }

@@ -372,6 +372,9 @@ fn not_taken_problem(not_taken: &NotTaken, detail: String) -> Problem {
         NotTaken::TooLarge { .. } => {
             Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", "Too large", detail)
         }
+        NotTaken::Unencodable { .. } => {
+            Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", "A bug", detail)
+        }
         NotTaken::ReadOnly { reason } => Problem::read_only(*reason, detail),
         NotTaken::ShuttingDown => Problem::unavailable("shutting_down", detail),
     }

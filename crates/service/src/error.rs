@@ -118,10 +118,11 @@ impl From<ProposeError> for DoorError {
 impl From<ReadIndexError> for DoorError {
     fn from(error: ReadIndexError) -> Self {
         match error {
-            ReadIndexError::NoLeader => Self::NotTaken(NotTaken::NoLeader),
-            ReadIndexError::NotReady => Self::NotTaken(NotTaken::NotReady),
+            ReadIndexError::NotTaken(not_taken) => Self::NotTaken(not_taken),
+            ReadIndexError::Overloaded { retry_after } => {
+                Self::Overloaded { limit: Limit::Reads, of: None, retry_after }
+            }
             ReadIndexError::Timeout => Self::ReadTimeout,
-            ReadIndexError::ShuttingDown => Self::NotTaken(NotTaken::ShuttingDown),
         }
     }
 }

@@ -12,12 +12,14 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
+use mainstay_codec::EncodeError;
 use mainstay_kv::{Command, ENVELOPE_BYTES_MAX, Proposal, Refusal, outcome::Applied};
-use mainstay_world::{self as world, Instant};
+use mainstay_world::{self as world, Instant, with_causes};
 
 use crate::{
     error::{NotTaken, ProposeError},
-    node::{Consensus, PAUSE, raft_node::Running, wait_for_change},
+    node::{Consensus, PAUSE, wait_for_change},
     peer::message::Unapplied,
     propose::priority_lanes::Handling,
     status::ReadOnlyReason,
@@ -27,6 +29,9 @@ use crate::{
 /// Extra time for the outcome of a proposal that was sent just before its deadline: a definite
 /// answer is worth a short wait.
 const LAST_MOMENT: Duration = Duration::from_millis(100);
+
+const TOO_LATE: ProposeError =
+    ProposeError::OutcomeUnknown { why: "no outcome came within the deadline" };
 
 /// Room that the envelope's header and attribution take beside the largest command.
 const PROPOSAL_BYTES_MAX: usize = ENVELOPE_BYTES_MAX - 4096;
@@ -97,12 +102,9 @@ impl Consensus {
         handling: &Handling,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
-        let running = self.running()?;
-        let body = proposal.to_bytes().map_err(|_unencodable| NotTaken::NotReady)?;
+        let running = self.core.running().ok_or(NotTaken::NotReady)?;
         let is_wrapped = matches!(proposal.command, Command::Replicated { .. });
-        if body.len() > PROPOSAL_BYTES_MAX + if is_wrapped { WRAPPING_BYTES_MAX } else { 0 } {
-            return Err(NotTaken::TooLarge { len: body.len(), limit: PROPOSAL_BYTES_MAX }.into());
-        }
+        let body = check_encoding(proposal.to_bytes(), is_wrapped)?;
         let mut leadership = self.core.signals.leadership.subscribe();
         loop {
             self.check_open()?;
@@ -130,39 +132,25 @@ impl Consensus {
                         // outcome.
                         Err(_elapsed) => match world::timeout(LAST_MOMENT, outcome).await {
                             Ok(outcome) => outcome.unwrap_or(Err(Unapplied::Unknown)),
-                            Err(_elapsed) => return Err(too_late()),
+                            Err(_elapsed) => return Err(TOO_LATE),
                         },
                     }
                 }
                 Err(unapplied) => Err(unapplied),
             };
             match outcome {
-                Ok(Applied { result: Err(Refusal::NotPrimary), .. })
-                | Err(Unapplied::SiteClosed) => return Err(NotTaken::SITE_CLOSED.into()),
-                Err(Unapplied::Unarchived) => return Err(ProposeError::UNARCHIVED),
+                Ok(Applied { result: Err(Refusal::NotPrimary), .. }) => {
+                    return Err(NotTaken::SITE_CLOSED.into());
+                }
                 Ok(applied) => return Ok(applied),
                 Err(Unapplied::NotLeader) => {
                     if !wait_for_change(&mut leadership, deadline).await {
                         return Err(self.why_nobody_led().into());
                     }
                 }
-                Err(Unapplied::Overloaded { retry_after_ms }) => {
-                    let retry_after = Duration::from_millis(retry_after_ms);
-                    return Err(NotTaken::Overloaded { retry_after }.into());
-                }
-                Err(Unapplied::DiskReserve) => {
-                    return Err(NotTaken::ReadOnly { reason: ReadOnlyReason::DiskReserve }.into());
-                }
-                Err(Unapplied::Unknown) => {
-                    let why = "the leader changed or was lost while the write was on its way";
-                    return Err(ProposeError::OutcomeUnknown { why });
-                }
+                Err(failure) => return Err(failure.into()),
             }
         }
-    }
-
-    fn running(&self) -> Result<Arc<Running>, NotTaken> {
-        self.core.running().ok_or(NotTaken::NotReady)
     }
 
     fn check_open(&self) -> Result<(), NotTaken> {
@@ -206,6 +194,30 @@ impl Drop for Pending<'_> {
     }
 }
 
-const fn too_late() -> ProposeError {
-    ProposeError::OutcomeUnknown { why: "no outcome came within the deadline" }
+/// The encoded proposal, if it fits into a log entry.
+fn check_encoding(
+    encoded: Result<Bytes, EncodeError>,
+    is_wrapped: bool,
+) -> Result<Bytes, NotTaken> {
+    let body = encoded.map_err(|error| NotTaken::Unencodable { cause: with_causes(&error) })?;
+    if body.len() > PROPOSAL_BYTES_MAX + if is_wrapped { WRAPPING_BYTES_MAX } else { 0 } {
+        return Err(NotTaken::TooLarge { len: body.len(), limit: PROPOSAL_BYTES_MAX });
+    }
+    Ok(body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_encoding_is_reported_with_its_cause() {
+        // No proposal fails to encode, but a borrowed cell does.
+        let cell = std::cell::RefCell::new(0_u8);
+        let _borrowed = cell.borrow_mut();
+        let error = check_encoding(mainstay_codec::encode(&cell).map(Bytes::from), false);
+        let is_reported =
+            matches!(&error, Err(NotTaken::Unencodable { cause }) if cause.contains("RefCell"));
+        assert!(is_reported, "{error:?}");
+    }
 }

@@ -8,7 +8,7 @@ use mainstay_world::{self as world, BoxFuture, Instant};
 use tokio::sync::watch;
 
 use crate::{
-    error::{NotTaken, ProposeError},
+    error::{NotTaken, ProposeError, ReadIndexError},
     node::Consensus,
     propose::{
         priority_lanes::Handling,
@@ -74,16 +74,16 @@ impl Consensus {
     /// index alone does not prove. With the permit, that is at once.
     ///
     /// # Errors
-    /// [`NotTaken`]; the result of the read must not be used.
-    pub async fn confirm_read(&self, epoch: u64, deadline: Instant) -> Result<(), NotTaken> {
+    /// [`ReadIndexError`]; the result of the read must not be used.
+    pub async fn confirm_read(&self, epoch: u64, deadline: Instant) -> Result<(), ReadIndexError> {
         let (rules, facts) = (self.gate().rules(), self.gate().facts(epoch));
         let sequence = if rules.ack == ArchiveAck::After { self.read(Store::sequence) } else { 0 };
         if rules.may_read(&facts, sequence, Instant::now()) {
             return Ok(());
         }
         self.barrier(epoch, deadline).await.map_err(|error| match error {
-            ProposeError::NotTaken(not_taken) => not_taken,
-            ProposeError::OutcomeUnknown { .. } => NotTaken::SITE_CLOSED,
+            ProposeError::NotTaken(not_taken) => not_taken.into(),
+            ProposeError::OutcomeUnknown { .. } => NotTaken::SITE_CLOSED.into(),
         })
     }
 

@@ -16,7 +16,7 @@ mod membership_error;
 mod raft;
 mod secret;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use mainstay_kv::outcome::Applied;
@@ -42,7 +42,9 @@ pub use self::{
     membership_error::MembershipError,
 };
 use crate::{
+    error::{NotTaken, ProposeError},
     quorum::has_quorum,
+    status::ReadOnlyReason,
     versions::{MARKS_SINCE, PROOFS_SINCE, TROUBLES_SINCE},
     write_trace::SpanContext,
 };
@@ -179,7 +181,7 @@ pub(crate) struct Pong {
     pub(crate) oldest_sync_ms: Option<u64>,
 }
 
-/// Why a proposal has no outcome, on the leader and for the follower that forwarded it.
+/// The wire form of [`ProposeError`], in which a leader reports a failed proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Unapplied {
     /// It was certainly not appended: the node does not lead, or has no quorum.
@@ -202,6 +204,25 @@ pub(crate) enum Unapplied {
 impl Unapplied {
     /// A queue is full.
     pub(crate) const OVERLOADED: Self = Self::Overloaded { retry_after_ms: 100 };
+}
+
+impl From<Unapplied> for ProposeError {
+    fn from(failure: Unapplied) -> Self {
+        match failure {
+            Unapplied::NotLeader => NotTaken::NoLeader.into(),
+            Unapplied::Overloaded { retry_after_ms } => {
+                NotTaken::Overloaded { retry_after: Duration::from_millis(retry_after_ms) }.into()
+            }
+            Unapplied::DiskReserve => {
+                NotTaken::ReadOnly { reason: ReadOnlyReason::DiskReserve }.into()
+            }
+            Unapplied::Unknown => Self::OutcomeUnknown {
+                why: "the leader changed or was lost while the write was on its way",
+            },
+            Unapplied::SiteClosed => NotTaken::SITE_CLOSED.into(),
+            Unapplied::Unarchived => Self::UNARCHIVED,
+        }
+    }
 }
 
 /// The leader that a node follows, by its durable vote: the node has answered no vote and no append

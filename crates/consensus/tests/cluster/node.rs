@@ -117,7 +117,9 @@ impl Node {
         let (thaw, frozen) = mpsc::channel::<()>();
         let runtime = self.runtime.as_ref().expect("the node runs");
         // The runtime has one thread, and this blocks it.
-        runtime.spawn(async move { frozen.recv() });
+        let (blocks, blocked) = mpsc::channel();
+        runtime.spawn(async move { (blocks.send(()), frozen.recv()) });
+        blocked.recv_timeout(PATIENCE).expect("the node freezes");
         Frozen { _thaw: thaw }
     }
 

@@ -1,9 +1,10 @@
 //! Writes and linearizable reads through any node.
 
+use futures_util::FutureExt as _;
 use mainstay_consensus::{Handling, NotTaken, ProposeError, ReadIndexError, ReadOnlyReason};
 use mainstay_world::Instant;
 
-use crate::node::{Cluster, block_on, put, wait_for};
+use crate::node::{Cluster, DEADLINE, block_on, put, steady, wait_for};
 
 #[test]
 fn a_write_through_any_node_is_read_through_every_other() {
@@ -26,7 +27,7 @@ fn an_urgent_proposal_passes_a_backlog_on_the_leader_and_on_a_follower() {
     let (ordinary, urgent) = (Handling::default(), Handling { is_urgent: true, stopwatch: None });
     for at in [cluster.leader(), cluster.follower()] {
         wait_for("an urgent proposal before earlier ones", || {
-            let deadline = Instant::now() + crate::node::DEADLINE;
+            let deadline = Instant::now() + DEADLINE;
             let proposals = [(&large, &ordinary); BACKLOG].into_iter().chain([(&small, &urgent)]);
             let written =
                 proposals.map(|(one, how)| cluster.node(at).propose_as(one, how, deadline));
@@ -39,6 +40,19 @@ fn an_urgent_proposal_passes_a_backlog_on_the_leader_and_on_a_follower() {
 }
 
 #[test]
+fn a_read_that_finds_the_queue_full_is_rejected_as_overload() {
+    const QUEUED: usize = 64 * 1024;
+    let cluster = Cluster::of(1, steady());
+    let _frozen = cluster.process(0).freeze();
+    block_on(async {
+        let read = || cluster.node(0).read_index(Instant::now() + DEADLINE).now_or_never();
+        assert_eq!((0..QUEUED).find_map(|_| read()), None);
+        let rejected = read();
+        assert!(matches!(rejected, Some(Err(ReadIndexError::Overloaded { .. }))), "{rejected:?}");
+    });
+}
+
+#[test]
 fn many_writers_on_all_nodes_each_get_a_revision_of_their_own() {
     let cluster = Cluster::three();
     let mut revisions = Vec::new();
@@ -48,7 +62,7 @@ fn many_writers_on_all_nodes_each_get_a_revision_of_their_own() {
             .collect();
         let outcomes =
             block_on(futures_util::future::join_all(writes.iter().map(|(node, proposal)| {
-                let deadline = Instant::now() + crate::node::DEADLINE;
+                let deadline = Instant::now() + DEADLINE;
                 cluster.node(*node).propose(proposal, deadline)
             })));
         revisions.extend(outcomes.into_iter().map(|outcome| outcome.expect("is written").revision));
@@ -59,8 +73,7 @@ fn many_writers_on_all_nodes_each_get_a_revision_of_their_own() {
     assert_eq!(revisions.len(), count, "two writes got one revision");
     let hashes: Vec<_> = (0..3)
         .map(|at| {
-            block_on(cluster.node(at).read_index(Instant::now() + crate::node::DEADLINE))
-                .expect("a read index");
+            block_on(cluster.node(at).read_index(Instant::now() + DEADLINE)).expect("a read index");
             cluster.node(at).read(|store| (store.sequence(), store.hash()))
         })
         .collect();
@@ -90,5 +103,8 @@ fn without_a_quorum_nothing_is_acknowledged_and_nothing_read() {
         "after the lease a write is refused, not attempted: {again:?}"
     );
     let read = block_on(cluster.node(leader).read_index(soon()));
-    assert!(matches!(read, Err(ReadIndexError::Timeout | ReadIndexError::NoLeader)), "{read:?}");
+    assert!(
+        matches!(read, Err(ReadIndexError::Timeout | ReadIndexError::NotTaken(NotTaken::NoLeader))),
+        "{read:?}"
+    );
 }
