@@ -66,6 +66,9 @@ pub(crate) struct StateMachine {
     /// Set when a committed entry or a snapshot cannot be applied: openraft then ends for good, and
     /// the node must report why.
     failure: watch::Sender<Option<String>>,
+    /// Invariant: it grows by one entry at a time or by a snapshot, and no entry above the commit
+    /// index of `storage` is applied. Outcomes come from applying, so only committed entries are
+    /// acknowledged.
     last_applied: Option<LogId>,
     membership: StoredMembership,
     applier: Applier,
@@ -166,9 +169,11 @@ impl StateMachine {
         // Entries before one that cannot be applied are applied: this node continues to serve that
         // state.
         let mut failed = None;
+        let committed = self.storage.committed().map(|committed| committed.index);
         for (entry, responder) in batch {
             let next = self.last_applied.as_ref().map_or(0, |last| last.index + 1);
             assert_eq!(entry.log_id.index, next, "openraft applies each entry once and in order");
+            assert!(Some(next) <= committed, "entry {next} is applied, {committed:?} is committed");
             let mark = self.mark_of(&entry)?;
             let envelope = match entry.payload {
                 EntryPayload::Blank => None,

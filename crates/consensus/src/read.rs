@@ -306,6 +306,8 @@ impl ReadTask {
 
     /// openraft's commit index, if this node leads.
     async fn read(&self, policy: ReadPolicy) -> Option<LeaderRead> {
+        let applied_index = || *self.store.applied_index().borrow();
+        let applied = applied_index();
         let linearizer = match self.raft.get_read_linearizer(policy).await {
             Ok(linearizer) => linearizer,
             Err(error) => {
@@ -314,7 +316,7 @@ impl ReadTask {
             }
         };
         let read = linearizer.read_log_id();
-        let applied_index = || *self.store.applied_index().borrow();
+        assert!(read.index() >= applied, "read index {} is below {applied}", read.index());
         Some(LeaderRead {
             term: **read.committed_leader_id(),
             index: sabotage::commit_index(&self.buggify, applied_index, read.index()),
@@ -326,7 +328,7 @@ impl ReadTask {
 /// A leader's commit index, before leadership is confirmed.
 struct LeaderRead {
     term: u64,
-    /// At least that of the leader's first entry.
+    /// Invariant: at least the leader's first entry, and what was applied when the read began.
     index: u64,
     membership: Arc<StoredMembership>,
 }

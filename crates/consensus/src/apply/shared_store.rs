@@ -37,6 +37,7 @@ pub(crate) struct SharedStore {
 struct Inner {
     store: RwLock<Store>,
     position: watch::Sender<AppliedPosition>,
+    /// Invariant: it never decreases, not even when a snapshot replaces the store.
     applied_index: watch::Sender<u64>,
     /// Term of the newest applied entry; a leader stamps only after an entry of its own term.
     applied_term: AtomicU64,
@@ -232,7 +233,8 @@ impl SharedStore {
             let next = AppliedPosition { sequence, revision, generation };
             std::mem::replace(position, next) != next
         });
-        self.inner.applied_index.send_replace(log_id.index);
+        let before = self.inner.applied_index.send_replace(log_id.index);
+        assert!(before <= log_id.index, "the applied index went back from {before} to {log_id}");
         turn
     }
 }

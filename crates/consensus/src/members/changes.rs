@@ -138,6 +138,7 @@ impl MemberChanges {
         let look = self.look().await?;
         let force = sabotage::force(&self.0.context.buggify, request.force);
         let decision = decide(&look.view, &wish, force)?;
+        assert!(decision.after >= 0, "{decision:?} leaves no quorum");
         let mut change = self.describe(&look.view, &wish, &decision);
         change.dry_run = request.dry_run;
         if !request.dry_run {

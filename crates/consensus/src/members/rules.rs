@@ -110,7 +110,7 @@ pub(crate) struct Decision {
     pub(crate) plan: Plan,
     /// Failures tolerated before.
     pub(crate) before: i64,
-    /// Failures tolerated after.
+    /// Failures tolerated after. Invariant: not negative, so a quorum remains.
     pub(crate) after: i64,
 }
 

@@ -24,7 +24,8 @@ struct Answers {
     last: u64,
     /// The term of the answers.
     term: u64,
-    /// By member, the highest number that it answered.
+    /// By member, the highest number that it acknowledged. Invariant: none is above `last`, since it
+    /// would confirm reads that have not begun.
     answered: BTreeMap<u64, u64>,
 }
 
@@ -70,6 +71,7 @@ impl Contact {
 impl Answers {
     /// Records an answer; returns whether it changed the state.
     fn note(&mut self, member: u64, term: u64, number: u64) -> bool {
+        assert!(number <= self.last, "message {number} is acknowledged before it was sent");
         if term < self.term {
             return false;
         }

@@ -38,6 +38,7 @@ pub(crate) struct ClusterSecret(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
+    /// Invariant: a secret in force stays in force and is never replaced.
     record: Mutex<PeerSecret>,
     /// Where the record is stored; missing for a node that is in no cluster.
     home: OnceLock<(Arc<dyn Disk>, Identity)>,
@@ -102,6 +103,8 @@ impl ClusterSecret {
         let before = *self.record();
         let mut record = before;
         let outcome = change(&mut record);
+        let is_kept = record.in_force && record.accepted == before.accepted;
+        assert!(!before.in_force || is_kept, "the secret in force was changed");
         if record != before {
             let home = self.0.home.get().ok_or(io::ErrorKind::NotFound)?;
             record.save(&home.0, &home.1).await?;

@@ -38,6 +38,8 @@ const STREAM_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// openraft's view of the storage.
 #[derive(Clone)]
 pub(crate) struct LogStore {
+    /// Invariants: the term of the vote and the commit index never decrease, a term gets at most
+    /// one vote, a vote is durable before it is granted, and no committed entry is truncated.
     storage: Storage,
     buggify: Buggify,
     recorder: Arc<Recorder>,
@@ -46,6 +48,10 @@ pub(crate) struct LogStore {
 impl LogStore {
     pub(crate) const fn new(storage: Storage, buggify: Buggify, recorder: Arc<Recorder>) -> Self {
         Self { storage, buggify, recorder }
+    }
+
+    fn committed_index(&self) -> Option<u64> {
+        self.storage.committed().map(|committed| committed.index)
     }
 
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
@@ -137,9 +143,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let vote = stored_vote(vote);
-        let before = self.storage.vote().map_or(0, |before| before.term);
-        assert!(vote.term >= before, "openraft never returns to an earlier term");
+        if let Some(before) = self.storage.vote() {
+            // A committed vote follows the winner of the term, whoever this node voted for.
+            let is_consistent = vote.node_id == before.node_id || vote.committed;
+            assert!(
+                vote.term > before.term || vote.term == before.term && is_consistent,
+                "{vote:?} contradicts {before:?}"
+            );
+        }
         self.storage.save_vote(vote).await.map_err(failure)?;
+        assert_eq!(self.storage.vote(), Some(vote), "a vote is durable before it is granted");
         // Notes term, candidate, and whether a quorum is known to have voted so.
         self.buggify
             .note("log.vote-saved", || [vote.term, vote.node_id, u64::from(vote.committed)]);
@@ -148,6 +161,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         if let Some(committed) = committed {
+            let before = self.committed_index();
+            assert!(before <= Some(committed.index), "{before:?} was committed, now {committed}");
             self.storage.save_committed(position(&committed));
             self.recorder.reached(Milestone::Committed, committed.index);
         }
@@ -197,7 +212,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         // Notes the first index that is truncated.
         self.buggify.note("log.truncated", || [last.as_ref().map_or(0, |last| last.index + 1)]);
-        self.storage.truncate_after(last.map(|last| last.index)).await.map_err(failure)
+        let (last, committed) = (last.map(|last| last.index), self.committed_index());
+        assert!(committed <= last, "the log is cut after {last:?}, {committed:?} is committed");
+        self.storage.truncate_after(last).await.map_err(failure)
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
@@ -276,9 +293,8 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn reading_purged_entries_omits_them_without_an_error() {
-        let folder = tempfile::tempdir().expect("a folder");
+    /// A log with the entries 6 to 9, of which 7 is committed.
+    async fn log_in(folder: &tempfile::TempDir) -> LogStore {
         let disk: Arc<dyn Disk> =
             Arc::new(RealDisk::start(folder.path(), "log").expect("a thread"));
         let identity = Identity { cluster_id: 1, node_id: 1, epoch: 1 };
@@ -288,7 +304,31 @@ mod tests {
         let entry = |index| LogEntry { index, term: 1, payload: Bytes::new() };
         storage.append((1..=9).map(entry).collect(), Box::new(drop));
         storage.purge(LogPosition { index: 5, term: 1 });
-        let mut log = LogStore::new(storage, Buggify::none(), Arc::default());
+        storage.save_committed(LogPosition { index: 7, term: 1 });
+        LogStore::new(storage, Buggify::none(), Arc::default())
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "Some(7) is committed")]
+    async fn truncating_a_committed_entry_stops_the_node() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let last = log_id(LogPosition { index: 6, term: 1 });
+        drop(log_in(&folder).await.truncate_after(Some(last)).await);
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "contradicts")]
+    async fn a_second_vote_in_one_term_stops_the_node() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut log = log_in(&folder).await;
+        log.save_vote(&Vote::new(2, 5)).await.expect("is saved");
+        drop(log.save_vote(&Vote::new(2, 6)).await);
+    }
+
+    #[tokio::test]
+    async fn reading_purged_entries_omits_them_without_an_error() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut log = log_in(&folder).await;
         let indexes = |entries: Vec<Entry>| -> Vec<u64> {
             entries.iter().map(|entry| entry.log_id.index).collect()
         };
