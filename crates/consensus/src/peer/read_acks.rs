@@ -95,7 +95,25 @@ impl Answers {
 
 #[cfg(test)]
 mod tests {
+    use std::{
+        pin::pin,
+        sync::{
+            Arc,
+            atomic::{AtomicBool, Ordering},
+        },
+        task::{Context, Wake, Waker},
+    };
+
     use super::*;
+
+    #[derive(Default)]
+    struct Woken(AtomicBool);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
 
     fn sets(sets: &[&[u64]]) -> Vec<BTreeSet<u64>> {
         sets.iter().map(|set| set.iter().copied().collect()).collect()
@@ -144,16 +162,17 @@ mod tests {
         assert!(proved(&contact, contact.draw(), 1, &[&[1]]));
     }
 
-    #[tokio::test]
-    async fn the_answer_that_completes_a_quorum_wakes_the_waiting_reader() {
+    #[test]
+    fn the_answer_that_completes_a_quorum_wakes_the_waiting_reader() {
         let contact = Contact::new();
         let round = contact.draw();
         let voters = sets(&[&[1, 2, 3]]);
-        let waiting = contact.quorum_since(round, 3, 1, &voters);
-        let answering = async {
-            tokio::task::yield_now().await;
-            contact.answered(3, 3, contact.draw());
-        };
-        tokio::join!(waiting, answering);
+        let woken = Arc::new(Woken::default());
+        let waker = Waker::from(Arc::clone(&woken));
+        let mut waiting = pin!(contact.quorum_since(round, 3, 1, &voters));
+        assert!(waiting.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        contact.answered(3, 3, contact.draw());
+        assert!(woken.0.load(Ordering::Relaxed));
+        assert!(waiting.poll(&mut Context::from_waker(&waker)).is_ready());
     }
 }

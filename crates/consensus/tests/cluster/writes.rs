@@ -1,10 +1,12 @@
 //! Writes and linearizable reads through any node.
 
+use std::pin::pin;
+
 use futures_util::FutureExt as _;
 use mainstay_consensus::{Handling, NotTaken, ProposeError, ReadIndexError, ReadOnlyReason};
 use mainstay_world::Instant;
 
-use crate::node::{Cluster, DEADLINE, block_on, put, steady, wait_for};
+use crate::node::{Cluster, DEADLINE, block_on, put, steady};
 
 #[test]
 fn a_write_through_any_node_is_read_through_every_other() {
@@ -22,20 +24,27 @@ fn a_write_through_any_node_is_read_through_every_other() {
 fn an_urgent_proposal_passes_a_backlog_on_the_leader_and_on_a_follower() {
     // Several batches, so that a backlog remains when the first ones have left.
     const BACKLOG: usize = 24;
-    let cluster = Cluster::three();
     let (large, small) = (put("large", &"x".repeat(256 * 1024)), put("small", "x"));
     let (ordinary, urgent) = (Handling::default(), Handling { is_urgent: true, stopwatch: None });
-    for at in [cluster.leader(), cluster.follower()] {
-        wait_for("an urgent proposal before earlier ones", || {
+    for size in [1, 3] {
+        let cluster = Cluster::of(size, steady());
+        let at = if size == 1 { cluster.leader() } else { cluster.follower() };
+        cluster.put(at, "first", "x").expect("the node takes writes");
+        let mut written = block_on(async {
             let deadline = Instant::now() + DEADLINE;
             let proposals = [(&large, &ordinary); BACKLOG].into_iter().chain([(&small, &urgent)]);
             let written =
                 proposals.map(|(one, how)| cluster.node(at).propose_as(one, how, deadline));
-            let mut written = block_on(futures_util::future::try_join_all(written)).ok()?;
-            let last = written.pop()?;
-            let passed = written.iter().filter(|earlier| earlier.sequence > last.sequence).count();
-            (passed >= BACKLOG / 4).then_some(())
+            let mut written = pin!(futures_util::future::try_join_all(written));
+            // The first poll queues them all, and the frozen node sends none meanwhile.
+            let frozen = cluster.process(at).freeze();
+            assert!(written.as_mut().now_or_never().is_none());
+            drop(frozen);
+            written.await.expect("all are written")
         });
+        let last = written.pop().expect("the urgent one");
+        let passed = written.iter().filter(|earlier| earlier.sequence > last.sequence).count();
+        assert!(passed >= BACKLOG / 4, "it passed {passed} in a cluster of {size}");
     }
 }
 
