@@ -31,8 +31,8 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use self::{
-    applier::{Applier, Committed, Responder, TurnLimits, split},
-    sabotage::Sabotage,
+    applier::{Applier, BatchLimits, CommittedEntry, Responder, split},
+    sabotage::ApplySabotage,
 };
 use crate::{
     raft::{
@@ -47,7 +47,8 @@ use crate::{
 pub(crate) use self::{
     shared_store::SharedStore,
     snapshot::{
-        SNAPSHOT_CHUNK_BYTES, SnapshotBuilder, SnapshotData, SnapshotMark, SnapshotWork, restore,
+        PendingSnapshot, SNAPSHOT_CHUNK_BYTES, SnapshotBuilder, SnapshotData, SnapshotHeader,
+        restore,
     },
 };
 
@@ -72,7 +73,7 @@ pub(crate) struct StateMachine {
     last_applied: Option<LogId>,
     membership: StoredMembership,
     applier: Applier,
-    sabotage: Sabotage,
+    sabotage: ApplySabotage,
     /// Whether the stored snapshot and log have been applied.
     is_replayed: bool,
 }
@@ -112,11 +113,11 @@ impl StateMachine {
         versions: Versions,
         failure: watch::Sender<Option<String>>,
     ) -> Self {
-        let sabotage = Sabotage::new(buggify.clone());
+        let sabotage = ApplySabotage::new(buggify.clone());
         let applier = Applier {
             store: store.clone(),
             buggify: buggify.clone(),
-            limits: sabotage.turn_limits(TurnLimits::default()),
+            limits: sabotage.batch_limits(BatchLimits::default()),
         };
         Self {
             store,
@@ -133,24 +134,25 @@ impl StateMachine {
     }
 
     /// Pins the store for a snapshot of everything applied so far.
-    pub(crate) fn begin_snapshot(&self) -> io::Result<SnapshotWork> {
+    pub(crate) fn begin_snapshot(&self) -> io::Result<PendingSnapshot> {
         if self.store.read(|store| store.fill_progress().is_some()) {
             return Err(io::Error::other(
                 "this standby is being filled; try again when it is done",
             ));
         }
-        let mark = SnapshotMark::new(self.last_applied, &self.membership, self.store.removed());
-        Ok(SnapshotWork::begin(
+        let trace_id =
+            SnapshotHeader::new(self.last_applied, &self.membership, self.store.removed());
+        Ok(PendingSnapshot::begin(
             self.store.clone(),
             self.storage.clone(),
             self.buggify.clone(),
-            mark,
+            trace_id,
         ))
     }
 
     /// Applies a membership entry. Nodes that were members before it and are not after it are
     /// removed for ever; every replica derives the same from the same entries.
-    fn take_membership(&mut self, next: StoredMembership) {
+    fn apply_membership(&mut self, next: StoredMembership) {
         let gone: Vec<u64> = self
             .membership
             .nodes()
@@ -174,7 +176,7 @@ impl StateMachine {
             let next = self.last_applied.as_ref().map_or(0, |last| last.index + 1);
             assert_eq!(entry.log_id.index, next, "openraft applies each entry once and in order");
             assert!(Some(next) <= committed, "entry {next} is applied, {committed:?} is committed");
-            let mark = self.mark_of(&entry)?;
+            let trace_id = self.trace_id_of(&entry)?;
             let envelope = match entry.payload {
                 EntryPayload::Blank => None,
                 EntryPayload::Normal(encoded) => match self.read(&encoded.0, entry.log_id.index) {
@@ -185,12 +187,17 @@ impl StateMachine {
                     }
                 },
                 EntryPayload::Membership(membership) => {
-                    self.take_membership(StoredMembership::new(Some(entry.log_id), membership));
+                    self.apply_membership(StoredMembership::new(Some(entry.log_id), membership));
                     None
                 }
             };
             self.last_applied = Some(entry.log_id);
-            commands.push_back(Committed { log_id: entry.log_id, envelope, responder, mark });
+            commands.push_back(CommittedEntry {
+                log_id: entry.log_id,
+                envelope,
+                responder,
+                trace_id,
+            });
         }
         self.sabotage.entries(&mut commands);
         self.applier.apply(commands).await;
@@ -213,7 +220,7 @@ impl StateMachine {
     }
 
     /// Reports an error as the node's failure, and returns it.
-    fn tell(&self, what: &str, error: io::Error) -> io::Error {
+    fn report_failure(&self, what: &str, error: io::Error) -> io::Error {
         let why = format!("{what}: {}", with_causes(&error));
         error!(failure = %why, "this node cannot go on applying the log");
         self.failure.send_replace(Some(why));
@@ -221,7 +228,7 @@ impl StateMachine {
     }
 
     /// Identifies the entry in a simulation; `None` if nothing is recorded.
-    fn mark_of(&self, entry: &Entry) -> io::Result<Option<[u64; 3]>> {
+    fn trace_id_of(&self, entry: &Entry) -> io::Result<Option<[u64; 3]>> {
         if !self.buggify.is_watched() {
             return Ok(None);
         }
@@ -250,7 +257,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some(batch) = batches.next().await {
             self.buggify.pause("consensus.before-apply").await;
             let batch = batch.into_iter().collect::<io::Result<_>>()?;
-            self.apply_batch(batch).await.map_err(|error| self.tell("a committed entry", error))?;
+            self.apply_batch(batch)
+                .await
+                .map_err(|error| self.report_failure("a committed entry", error))?;
         }
         Ok(())
     }
@@ -271,8 +280,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let (store, removed) = match received {
             // At start: storage has already brought log and snapshot into line.
             SnapshotData::Stored(reader) => {
-                let restored = snapshot::restore_marked(reader, self.versions).await;
-                let restored = restored.map_err(|error| self.tell("the newest snapshot", error))?;
+                let restored = snapshot::restore_with_removed(reader, self.versions).await;
+                let restored =
+                    restored.map_err(|error| self.report_failure("the newest snapshot", error))?;
                 // The format may have been raised before this snapshot; the entries that it covers
                 // can be purged.
                 if restored.0.settings().format > self.versions.formats.0
@@ -301,8 +311,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             // Notes the last index in the snapshot, the store's position and its hash.
             self.buggify
                 .note("snapshot.installed", || [last.index, sequence, revision, hash[0], hash[1]]);
-            let turn = self.store.publish(last, true);
-            self.store.feed().publish(turn);
+            let batch = self.store.publish(last, true);
+            self.store.feed().publish(batch);
         }
         info!(snapshot = %meta, "a snapshot was installed");
         Ok(())

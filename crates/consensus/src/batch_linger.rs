@@ -20,11 +20,11 @@ const WANTED_MAX: usize = 128;
 
 /// The size of the largest recent batch of one queue.
 #[derive(Debug, Default)]
-pub(crate) struct Linger {
+pub(crate) struct BatchLinger {
     largest: Option<(usize, Instant)>,
 }
 
-impl Linger {
+impl BatchLinger {
     /// Starts a batch with `first`. The wait ends with a request for which `may_wait` is false. The
     /// caller adds what is left in `queue`.
     pub(crate) async fn start<T>(
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     /// How long the next batch waits if `size` requests are queued and no more arrive.
-    async fn wait_of(linger: &mut Linger, size: usize, may_wait: bool) -> Duration {
+    async fn wait_of(linger: &mut BatchLinger, size: usize, may_wait: bool) -> Duration {
         let (sender, mut queue) = mpsc::channel(size);
         (1..size).for_each(|_| sender.try_send(may_wait).expect("has room"));
         let began = Instant::now();
@@ -73,7 +73,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_small_batch_soon_after_a_large_one_waits() {
-        let linger = &mut Linger::default();
+        let linger = &mut BatchLinger::default();
         for size in [1, LARGE - 1, 1, LARGE, LARGE / 2] {
             assert_eq!(wait_of(linger, size, true).await, Duration::ZERO, "{size}");
         }
@@ -85,7 +85,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_batch_leaves_as_soon_as_enough_requests_have_come() {
-        let (mut linger, began) = (Linger::default(), Instant::now());
+        let (mut linger, began) = (BatchLinger::default(), Instant::now());
         wait_of(&mut linger, LARGE, true).await;
         let (sender, mut queue) = mpsc::channel(LARGE);
         let arriving = async {

@@ -43,11 +43,11 @@ impl Leadership {
         self.changed_at.is_none_or(|changed_at| changed_at.elapsed() <= time)
     }
 
-    /// Whether `node` is known to have been deposed since `asked`, when it was considered the
-    /// leader. It need not be the leader in `asked`: after a change of addresses, a node contacts
+    /// Whether `node` is known to have been deposed since `seen`, when it was considered the
+    /// leader. It need not be the leader in `seen`: after a change of addresses, a node contacts
     /// any member that claims to lead.
-    fn is_deposed(&self, node: u64, asked: Self) -> bool {
-        self.leader != Some(node) && (self.leader.is_some() || self.term > asked.term)
+    fn is_deposed(&self, node: u64, seen: Self) -> bool {
+        self.leader != Some(node) && (self.leader.is_some() || self.term > seen.term)
     }
 
     pub(crate) fn changed_at_when_next_is(&self, leader: Option<u64>) -> Option<Instant> {
@@ -59,10 +59,10 @@ impl Leadership {
 pub(crate) async fn deposed(
     mut leadership: watch::Receiver<Leadership>,
     node: u64,
-    asked: Leadership,
+    seen: Leadership,
 ) {
     // An error means that the node is stopping; callers learn that elsewhere.
-    let _ended = leadership.wait_for(|now| now.is_deposed(node, asked)).await;
+    let _ended = leadership.wait_for(|now| now.is_deposed(node, seen)).await;
 }
 
 #[cfg(test)]
@@ -71,15 +71,15 @@ mod tests {
 
     #[test]
     fn a_leader_is_deposed_by_another_one_and_by_a_later_term_without_one() {
-        let asked = Leadership { term: 4, leader: Some(1), ..Leadership::UNKNOWN };
-        let is_deposed = |term, leader| Leadership { term, leader, ..asked }.is_deposed(1, asked);
+        let seen = Leadership { term: 4, leader: Some(1), ..Leadership::UNKNOWN };
+        let is_deposed = |term, leader| Leadership { term, leader, ..seen }.is_deposed(1, seen);
         assert!(!is_deposed(4, Some(1)));
         assert!(is_deposed(5, None), "an election is on");
         assert!(is_deposed(5, Some(2)));
         assert!(!is_deposed(6, Some(1)), "it leads again and answers");
         // A node whose address changed asks any node that claims to lead.
-        let nobody = Leadership { leader: None, ..asked };
-        assert!(!nobody.is_deposed(1, nobody) && !asked.is_deposed(1, nobody));
+        let nobody = Leadership { leader: None, ..seen };
+        assert!(!nobody.is_deposed(1, nobody) && !seen.is_deposed(1, nobody));
     }
 
     #[tokio::test(start_paused = true)]

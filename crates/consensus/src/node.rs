@@ -34,12 +34,12 @@ use mainstay_world::{self as world, BoxFuture, Instant, Listener, World};
 use tokio::sync::watch;
 use tracing::warn;
 
-use self::{options::Options, state::Core};
+use self::{options::Options, state::NodeState};
 use crate::{
     apply::{feed::AppliedTurns, pinned_history::PinnedHistory, revision_authors::Author},
     error::{NotTaken, ReadIndexError, StartError},
     leader::Leadership,
-    peer::message::BirthNotice,
+    peer::message::ClusterAssignment,
     propose::format_upgrade::HeldUp,
     status::{AppliedPosition, MemberRecord},
     versions::Versions,
@@ -54,12 +54,12 @@ const FREE_BYTES_DEADLINE: Duration = Duration::from_secs(1);
 /// A node's part in its cluster; cheap to clone.
 #[derive(Clone)]
 pub struct Consensus {
-    core: Arc<Core>,
-    counters: Arc<ProposalCounters>,
+    core: Arc<NodeState>,
+    counters: Arc<RequestCounters>,
 }
 
 #[derive(Default)]
-struct ProposalCounters {
+struct RequestCounters {
     pending: AtomicU64,
     failed: AtomicU64,
     committed: AtomicU64,
@@ -69,7 +69,8 @@ struct ProposalCounters {
 impl Consensus {
     /// Reads the data folder, replays what is known to be committed, starts all tasks and returns.
     ///
-    /// The birth of a new cluster goes on in the background: see [`Status::cluster_id`](crate::Status::cluster_id) and
+    /// The bootstrap of a new cluster goes on in the background: see
+    /// [`Status::cluster_id`](crate::Status::cluster_id) and
     /// [`Status::trouble`](crate::Status::trouble). Call inside the node's [`world::Scope`].
     ///
     /// # Errors
@@ -88,12 +89,12 @@ impl Consensus {
         peer_listener: Box<dyn Listener>,
     ) -> Result<Self, StartError> {
         let birth = options.birth.clone();
-        let core = Core::open(options, world).await?;
+        let core = NodeState::open(options, world).await?;
         if core.is_in_cluster() {
             if !birth.founders().is_empty() {
                 bootstrap::check_cluster(&core, birth.founders()).await?;
             }
-            core.take_part().await?;
+            core.start_raft().await?;
         }
         world::spawn_critical(
             "peer-listener",
@@ -102,7 +103,7 @@ impl Consensus {
         if birth.is_founder(&core.options().name) && !core.is_initialised().await {
             world::spawn_critical_job(
                 "bootstrap",
-                bootstrap::bring_about(Arc::clone(&core), birth.founders().to_vec()),
+                bootstrap::run(Arc::clone(&core), birth.founders().to_vec()),
             );
         }
         let consensus = Self { core, counters: Arc::default() };
@@ -190,15 +191,15 @@ impl Consensus {
         PinnedHistory::begin(self.core.store.clone())
     }
 
-    /// Follows what is applied: the log position, the store's position and its hash after each turn
-    /// of applying. The first turn is the present one, if anything was applied.
+    /// Subscribes to what is applied: the log position, the store's position and its hash after
+    /// each apply batch. It starts with the current position, if anything was applied.
     #[must_use]
     pub fn follow(&self) -> AppliedTurns {
         self.core.store.feed().follow()
     }
 
-    /// Follows what is applied with all changes of keys, from
-    /// [`AppliedTurns::changes_from`] on.
+    /// Subscribes to what is applied with all changes of keys, from [`AppliedTurns::changes_from`]
+    /// on.
     #[must_use]
     pub fn follow_changes(&self) -> AppliedTurns {
         self.read(|store| self.core.store.feed().follow_changes(store))
@@ -247,20 +248,21 @@ impl Consensus {
     /// A message: the folder is in another cluster, or its disk fails.
     pub fn enter_cluster(&self, cluster_id: u64, epoch: u64) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
-            let notice = BirthNotice { cluster_id, epoch, founders: BTreeMap::new() };
+            let notice = ClusterAssignment { cluster_id, epoch, founders: BTreeMap::new() };
             self.core.enter(&notice).await
         })
     }
 
-    /// Sets the reason why this node cannot take part, which [`Status::trouble`](crate::Status::trouble) then shows.
+    /// Sets the reason why this node cannot take part, which
+    /// [`Status::trouble`](crate::Status::trouble) then shows.
     pub fn set_trouble(&self, text: &str) {
         if self.core.running().is_none() {
             self.core.set_trouble(text);
         }
     }
 
-    /// Becomes true when the founders turn out to be in a cluster that this node is not in, although
-    /// it is one of them: its data folder was lost.
+    /// Becomes true when the founders batch out to be in a cluster that this node is not in,
+    /// although it is one of them: its data folder was lost.
     #[must_use]
     pub fn left_out(&self) -> watch::Receiver<bool> {
         self.core.signals.left_out.subscribe()
@@ -282,8 +284,8 @@ impl Consensus {
     /// it.
     pub fn free_bytes(&self) -> BoxFuture<'_, Option<u64>> {
         Box::pin(async move {
-            let asked = self.core.world().snapshot_disk.free_bytes();
-            world::timeout(FREE_BYTES_DEADLINE, asked).await.ok()?.ok()
+            let query = self.core.world().snapshot_disk.free_bytes();
+            world::timeout(FREE_BYTES_DEADLINE, query).await.ok()?.ok()
         })
     }
 
@@ -320,8 +322,8 @@ impl Consensus {
             self.step_down().await;
             self.core.signals.stopping.send_replace(true);
             if let Some(running) = self.core.running() {
-                shutdown::part(&self.core, &running).await;
-                running.elections.settle_told();
+                shutdown::drain_peers(&self.core, &running).await;
+                running.elections.flush_reported();
                 if let Err(error) = running.raft.shutdown().await {
                     warn!(%error, "consensus did not shut down cleanly");
                 }

@@ -5,8 +5,8 @@
 //!
 //! | kind | direction | carries |
 //! |---|---|---|
-//! | control | any to any | heartbeats, votes, pings, the birth of a cluster |
-//! | log | leader to follower | a pipelined stream of appends and their answers |
+//! | control | any to any | heartbeats, votes, pings, bootstrap |
+//! | log | leader to follower | a pipelined stream of appends and responses |
 //! | snapshot | leader to follower | one snapshot, chunk by chunk |
 //! | forward | follower to leader | batches of proposals, read indexes |
 //!
@@ -15,7 +15,7 @@
 //!
 //! Members prove to each other that they know the secret of the cluster: see `authentication`.
 //!
-//! Start reading at [`message`], then [`channel`] for the calling side; the answering side is
+//! Start reading at [`message`], then [`channel`] for the calling side; the responding side is
 //! `node::peer_server`.
 //!
 //! This module transports messages and does not decide what follows from them. It may import

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeSet;
 
-/// Voters that answer minus the quorum, of the worse configuration; 0 without any voter.
-pub(crate) fn failures_tolerated(voters: &[BTreeSet<u64>], answers: impl Fn(u64) -> bool) -> i64 {
+/// Voters that respond minus the quorum, of the worse configuration; 0 without any voter.
+pub(crate) fn failures_tolerated(voters: &[BTreeSet<u64>], responds: impl Fn(u64) -> bool) -> i64 {
     let tolerated = |set: &BTreeSet<u64>| {
-        let answering = set.iter().filter(|id| answers(**id)).count();
-        signed(answering) - signed(quorum(set.len()))
+        let responding = set.iter().filter(|id| responds(**id)).count();
+        signed(responding) - signed(quorum(set.len()))
     };
     voters.iter().map(tolerated).min().unwrap_or(0)
 }

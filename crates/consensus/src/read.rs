@@ -10,10 +10,11 @@
 //! A request names the leader that the requesting node follows, read from its durable vote. The
 //! node has granted no later vote when it sends the request, which is after its readers arrived, so
 //! the request itself confirms the leader. Where leader and follower form a quorum, as in a cluster
-//! of three, the leader answers at once, without its queue.
+//! of three, the leader responds at once, without its queue.
 //!
 //! Reads never rely on the leader lease: a restarted follower has forgotten that it granted one.
-//! Confirmations are not counted by openraft alone, see [`Contact`](crate::peer::read_acks::Contact).
+//! Confirmations are not counted by openraft alone, see
+//! [`ReadAcks`](crate::peer::read_acks::ReadAcks).
 
 use std::{sync::Arc, time::Duration};
 
@@ -27,13 +28,13 @@ use tracing::debug;
 
 use crate::{
     apply::{RaftHandle, SharedStore},
-    batch_linger::Linger,
+    batch_linger::BatchLinger,
     error::{NotTaken, ReadIndexError},
     leader::Leadership,
     peer::{
-        leader_call::Called,
-        link::Links,
-        message::{Answer, Call, Following},
+        leader_call::LeaderCall,
+        link::PeerLinks,
+        message::{FollowedLeader, PeerRequest, PeerResponse},
     },
     raft::type_config::StoredMembership,
     sabotage,
@@ -51,7 +52,7 @@ const ROUNDS_MAX: u32 = 8;
 /// How long a round in flight delays the next.
 const STAGGER: Duration = Duration::from_millis(5);
 
-/// The longest wait for the leader's answer; readers ask again after it.
+/// The longest wait for the leader's response; readers ask again after it.
 const ROUND_DEADLINE: Duration = Duration::from_secs(1);
 
 /// The numbers of readers whose keys are prefetched together, so that their cache misses overlap.
@@ -64,22 +65,22 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// Hands out read indexes, and brings this node's store up to date for its readers.
 #[derive(Clone)]
-pub(crate) struct Reads {
-    queue: mpsc::Sender<Waiting>,
+pub(crate) struct ReadQueue {
+    queue: mpsc::Sender<ReadRequest>,
     task: Arc<ReadTask>,
 }
 
 /// A request that waits for the next round.
-enum Waiting {
+enum ReadRequest {
     /// A reader on this node.
-    Reader(Reader),
+    LocalReader(LocalReader),
     /// A follower that wants the index; it gets none if this node does not lead.
     Follower(oneshot::Sender<Option<u64>>),
 }
 
 /// A reader that waits until this node's store is up to date.
-struct Reader {
-    answer: oneshot::Sender<Result<(), ReadIndexError>>,
+struct LocalReader {
+    response: oneshot::Sender<Result<(), ReadIndexError>>,
     /// The key that it reads then.
     key: Option<Bytes>,
 }
@@ -88,14 +89,14 @@ struct Reader {
 pub(crate) struct ReadTask {
     pub(crate) raft: RaftHandle,
     pub(crate) node_id: u64,
-    pub(crate) links: Arc<Links>,
+    pub(crate) links: Arc<PeerLinks>,
     pub(crate) storage: Storage,
     pub(crate) store: SharedStore,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) buggify: Buggify,
 }
 
-impl Reads {
+impl ReadQueue {
     /// Starts the task; it ends with the last handle.
     pub(crate) fn start(task: ReadTask) -> Self {
         let (queue, waiting) = mpsc::channel(READERS_MAX);
@@ -107,8 +108,8 @@ impl Reads {
     /// Returns when the local store holds all that was committed when this was called. The caller
     /// sets the deadline.
     pub(crate) async fn catch_up(&self, key: Option<Bytes>) -> Result<(), ReadIndexError> {
-        let (answer, outcome) = oneshot::channel();
-        let queued = self.queue.try_send(Waiting::Reader(Reader { answer, key }));
+        let (response, outcome) = oneshot::channel();
+        let queued = self.queue.try_send(ReadRequest::LocalReader(LocalReader { response, key }));
         queued.map_err(|_full| ReadIndexError::Overloaded { retry_after: RETRY_AFTER })?;
         outcome.await.map_err(|_ended| NotTaken::ShuttingDown)?
     }
@@ -120,30 +121,30 @@ impl Reads {
         if !self.task.leadership.borrow().leads {
             return None;
         }
-        let (answer, index) = oneshot::channel();
-        self.queue.try_send(Waiting::Follower(answer)).ok()?;
+        let (response, index) = oneshot::channel();
+        self.queue.try_send(ReadRequest::Follower(response)).ok()?;
         index.await.ok().flatten()
     }
 
-    /// As [`Self::index`], for the node `node`, which follows the leader in `following`. Answered
-    /// at once if the two nodes form a quorum.
-    pub(crate) async fn index_for(&self, node: u64, following: Following) -> Option<u64> {
-        let answered = world::timeout(ROUND_DEADLINE, self.task.index_for(node, following)).await;
-        match answered.ok().flatten() {
+    /// As [`Self::index`], for the node `node`, which follows the leader in `following`. Served at
+    /// once if the two nodes form a quorum.
+    pub(crate) async fn index_for(&self, node: u64, following: FollowedLeader) -> Option<u64> {
+        let responded = world::timeout(ROUND_DEADLINE, self.task.index_for(node, following)).await;
+        match responded.ok().flatten() {
             Some(index) => Some(index),
             None => self.index().await,
         }
     }
 }
 
-async fn gather(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<Waiting>) {
+async fn gather(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<ReadRequest>) {
     let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
-    let mut linger = Linger::default();
-    while let Some((place, round)) = next_round(&rounds, &mut waiting, &mut linger).await {
+    let mut linger = BatchLinger::default();
+    while let Some((permit, round)) = next_round(&rounds, &mut waiting, &mut linger).await {
         let task = Arc::clone(&task);
         world::spawn_critical_job("read-index", async move {
-            task.answer(round).await;
-            drop(place);
+            task.serve(round).await;
+            drop(permit);
         });
     }
 }
@@ -153,36 +154,36 @@ async fn gather(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<Waiting>) {
 async fn next_round<T>(
     rounds: &Arc<Semaphore>,
     waiting: &mut mpsc::Receiver<T>,
-    linger: &mut Linger,
+    linger: &mut BatchLinger,
 ) -> Option<(OwnedSemaphorePermit, Vec<T>)> {
     let first = waiting.recv().await?;
     let all = Arc::clone(rounds).acquire_many_owned(ROUNDS_MAX);
-    let place = match world::timeout(STAGGER, all).await {
+    let permit = match world::timeout(STAGGER, all).await {
         Ok(all) => all.ok().and_then(|mut all| all.split(1)),
         Err(_elapsed) => Arc::clone(rounds).acquire_owned().await.ok(),
     };
-    let place = place.expect("the semaphore is never closed");
+    let permit = permit.expect("the semaphore is never closed");
     let mut round = linger.start(first, waiting, |_any| true).await;
     while let Ok(next) = waiting.try_recv() {
         round.push(next);
     }
-    Some((place, round))
+    Some((permit, round))
 }
 
 impl ReadTask {
-    /// Finds the read index, answers followers with it, and readers once the local store has
+    /// Finds the read index, responds to followers with it, and readers once the local store has
     /// applied it. Repeats that until there is an index or no reader waits any more.
-    async fn answer(&self, round: Vec<Waiting>) {
+    async fn serve(&self, round: Vec<ReadRequest>) {
         let (mut readers, mut followers) = (Vec::with_capacity(round.len()), Vec::new());
         for waiting in round {
             match waiting {
-                Waiting::Reader(reader) => readers.push(reader),
-                Waiting::Follower(follower) => followers.push(follower),
+                ReadRequest::LocalReader(reader) => readers.push(reader),
+                ReadRequest::Follower(follower) => followers.push(follower),
             }
         }
         let mut leadership = self.leadership.clone();
         loop {
-            readers.retain(|reader| !reader.answer.is_closed());
+            readers.retain(|reader| !reader.response.is_closed());
             let seen = *leadership.borrow_and_update();
             if !seen.leads {
                 followers.clear();
@@ -190,12 +191,16 @@ impl ReadTask {
             if readers.is_empty() && followers.is_empty() {
                 return;
             }
-            let index = if seen.leads { self.index_here().await } else { self.ask(seen).await };
+            let index = if seen.leads {
+                self.index_here().await
+            } else {
+                self.index_from_leader(seen).await
+            };
             for follower in followers.drain(..) {
                 let _ = follower.send(index);
             }
             if let Some(index) = index {
-                return self.answer_readers(readers, index).await;
+                return self.release_readers(readers, index).await;
             }
             tokio::select! {
                 changed = leadership.changed() => if changed.is_err() { return },
@@ -204,7 +209,7 @@ impl ReadTask {
         }
     }
 
-    async fn answer_readers(&self, readers: Vec<Reader>, index: u64) {
+    async fn release_readers(&self, readers: Vec<LocalReader>, index: u64) {
         let mut applied = self.store.applied_index();
         let outcome = match applied.wait_for(|applied| *applied >= index).await {
             Ok(_applied) => Ok(()),
@@ -216,7 +221,7 @@ impl ReadTask {
             self.store.read(|store| store.prefetch(&keys));
         }
         for reader in readers {
-            let _ = reader.answer.send(outcome.clone());
+            let _ = reader.response.send(outcome.clone());
         }
     }
 
@@ -229,15 +234,18 @@ impl ReadTask {
     }
 
     /// The index from the leader, if that is another node.
-    async fn ask(&self, seen: Leadership) -> Option<u64> {
+    async fn index_from_leader(&self, seen: Leadership) -> Option<u64> {
         let leader = seen.leader?;
         let link = self.links.find(leader)?;
-        let call = Following::of(&self.storage).map_or(Call::ReadIndex, Call::ReadIndexFor);
-        let called = Called { node: leader, seen, leadership: self.leadership.clone() };
-        // A read index can be requested again, so the answer of a deposed leader is not waited for.
-        let answer = called.answer(link.forward.call(&call, ROUND_DEADLINE), Duration::ZERO, || ());
-        match answer.await {
-            Ok(Answer::ReadIndex(index)) => index,
+        let call = FollowedLeader::of(&self.storage)
+            .map_or(PeerRequest::ReadIndex, PeerRequest::ReadIndexFor);
+        let called = LeaderCall { node: leader, seen, leadership: self.leadership.clone() };
+        // A read index can be requested again, so the response of a deposed leader is not waited
+        // for.
+        let response =
+            called.response(link.forward.call(&call, ROUND_DEADLINE), Duration::ZERO, || ());
+        match response.await {
+            Ok(PeerResponse::ReadIndex(index)) => index,
             Ok(_other) => None,
             Err(error) => {
                 debug!(%error, "the leader gave no read index");
@@ -249,31 +257,31 @@ impl ReadTask {
     /// The commit index for a follower that forms a quorum with this node. `LeaseRead` only fetches
     /// the index without a round of openraft's; the follower's request proves that no other leader
     /// existed when it was sent.
-    async fn index_for(&self, follower: u64, following: Following) -> Option<u64> {
+    async fn index_for(&self, follower: u64, following: FollowedLeader) -> Option<u64> {
         if following.leader != self.node_id {
             return None;
         }
         let read = self.read(ReadPolicy::LeaseRead).await?;
-        let here = Following { term: read.term, leader: self.node_id };
+        let here = FollowedLeader { term: read.term, leader: self.node_id };
         let voters = read.membership.get_joint_config();
         (following == here && here.is_quorum_with(follower, voters)).then_some(read.index)
     }
 
     /// The commit index, once a quorum has confirmed that this node still leads.
     async fn confirmed_index(&self) -> Option<u64> {
-        let began = self.links.contact.draw();
+        let began = self.links.read_acks.next_number();
         let Some(read) = self.read(ReadPolicy::LeaseRead).await else {
             return self.index_by_heartbeats(began).await;
         };
-        let here = Following { term: read.term, leader: self.node_id };
+        let here = FollowedLeader { term: read.term, leader: self.node_id };
         let voters = read.membership.voter_ids().filter(|voter| *voter != self.node_id);
-        let asked = future::join_all(voters.map(|voter| self.ask_voter(voter, here)));
+        let confirmations = future::join_all(voters.map(|voter| self.confirm_with(voter, here)));
         tokio::select! {
             biased;
             () = self.confirmed(began, &read) => return Some(read.index),
-            _all = asked => {}
+            _all = confirmations => {}
         }
-        // The last answer may have completed the quorum.
+        // The last response may have completed the quorum.
         match self.confirmed(began, &read).now_or_never() {
             Some(()) => Some(read.index),
             None => self.index_by_heartbeats(began).await,
@@ -289,23 +297,23 @@ impl ReadTask {
     }
 
     /// Asks a voter whether it still follows this leader.
-    async fn ask_voter(&self, voter: u64, here: Following) {
-        let number = self.links.contact.draw();
+    async fn confirm_with(&self, voter: u64, here: FollowedLeader) {
+        let number = self.links.read_acks.next_number();
         let Some(link) = self.links.find(voter) else { return };
-        let answer = link.control.call(&Call::Confirm(here), ROUND_DEADLINE).await;
-        if matches!(answer, Ok(Answer::Confirmed(true))) {
-            self.links.contact.answered(voter, here.term, number);
+        let response = link.control.call(&PeerRequest::Confirm(here), ROUND_DEADLINE).await;
+        if matches!(response, Ok(PeerResponse::Confirmed(true))) {
+            self.links.read_acks.acknowledged(voter, here.term, number);
         }
     }
 
     /// Returns when a quorum has followed this leader since `began`.
-    async fn confirmed(&self, began: u64, read: &LeaderRead) {
+    async fn confirmed(&self, began: u64, read: &UnconfirmedReadIndex) {
         let voters = read.membership.get_joint_config();
-        self.links.contact.quorum_since(began, read.term, self.node_id, voters).await;
+        self.links.read_acks.quorum_since(began, read.term, self.node_id, voters).await;
     }
 
     /// openraft's commit index, if this node leads.
-    async fn read(&self, policy: ReadPolicy) -> Option<LeaderRead> {
+    async fn read(&self, policy: ReadPolicy) -> Option<UnconfirmedReadIndex> {
         let applied_index = || *self.store.applied_index().borrow();
         let applied = applied_index();
         let linearizer = match self.raft.get_read_linearizer(policy).await {
@@ -317,7 +325,7 @@ impl ReadTask {
         };
         let read = linearizer.read_log_id();
         assert!(read.index() >= applied, "read index {} is below {applied}", read.index());
-        Some(LeaderRead {
+        Some(UnconfirmedReadIndex {
             term: **read.committed_leader_id(),
             index: sabotage::commit_index(&self.buggify, applied_index, read.index()),
             membership: Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config),
@@ -326,7 +334,7 @@ impl ReadTask {
 }
 
 /// A leader's commit index, before leadership is confirmed.
-struct LeaderRead {
+struct UnconfirmedReadIndex {
     term: u64,
     /// Invariant: at least the leader's first entry, and what was applied when the read began.
     index: u64,
@@ -341,7 +349,7 @@ mod tests {
 
     #[test]
     fn a_leader_and_one_follower_are_a_quorum_of_three_voters_but_not_of_more() {
-        let here = Following { term: 7, leader: 1 };
+        let here = FollowedLeader { term: 7, leader: 1 };
         let is_quorum = |follower, sets: &[&[u64]]| {
             let sets: Vec<BTreeSet<u64>> =
                 sets.iter().map(|set| set.iter().copied().collect()).collect();
@@ -359,7 +367,7 @@ mod tests {
     async fn readers_that_arrive_while_a_round_is_in_flight_share_the_next_one() {
         let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
         let (queue, mut waiting) = mpsc::channel(8);
-        let mut linger = Linger::default();
+        let mut linger = BatchLinger::default();
         let mut next =
             async || next_round(&rounds, &mut waiting, &mut linger).await.expect("somebody waits");
         let put =
@@ -382,11 +390,11 @@ mod tests {
     async fn the_number_of_rounds_in_flight_is_limited() {
         let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
         let (queue, mut waiting) = mpsc::channel(64);
-        let mut linger = Linger::default();
-        let mut places = Vec::new();
+        let mut linger = BatchLinger::default();
+        let mut permits = Vec::new();
         for number in 0..ROUNDS_MAX {
             queue.try_send(number).unwrap();
-            places.push(
+            permits.push(
                 next_round(&rounds, &mut waiting, &mut linger).await.expect("somebody waits").0,
             );
         }

@@ -50,7 +50,7 @@ pub(crate) fn begins_epoch(buggify: &Buggify) -> bool {
 
 // Peers
 
-/// `count-vote-twice`: the candidate's own vote is counted again as the answer of each peer.
+/// `count-vote-twice`: the candidate's own vote is counted again as the response of each peer.
 pub(crate) fn vote_response<E>(
     buggify: &Buggify,
     request: &VoteRequest<TypeConfig>,
@@ -73,7 +73,7 @@ pub(crate) fn clock_base_ms(buggify: &Buggify, replicated_ms: u64) -> u64 {
     replicated_ms
 }
 
-/// `read-without-index`: a leader answers reads without confirming that it still leads.
+/// `read-without-index`: a leader serves reads without confirming that it still leads.
 pub(crate) async fn read_index(
     buggify: &Buggify,
     applied_index: impl FnOnce() -> u64,
@@ -95,13 +95,13 @@ pub(crate) fn commit_index(
     if buggify.is_planted("index-before-first-entry") { applied_index() } else { commit_index }
 }
 
-/// `wait-for-deposed-leader`: a batch that is in flight to a deposed leader keeps its place until
+/// `wait-for-deposed-leader`: a batch that is in flight to a deposed leader keeps its permit until
 /// `deadline`, so a follower sends nothing to the next leader meanwhile.
-pub(crate) fn release<T: Send + 'static>(buggify: &Buggify, place: T, deadline: Duration) {
+pub(crate) fn release<T: Send + 'static>(buggify: &Buggify, permit: T, deadline: Duration) {
     if buggify.is_planted("wait-for-deposed-leader") {
         world::spawn(async move {
             world::sleep(deadline).await;
-            drop(place);
+            drop(permit);
         });
     }
 }
@@ -116,7 +116,7 @@ pub(crate) fn common_format(
     if buggify.is_planted("raise-format-early") { (newest, BTreeSet::new()) } else { common }
 }
 
-/// `keep-log-for-slow-member`: the log is kept for a follower that answers, however far behind it
+/// `keep-log-for-slow-member`: the log is kept for a follower that responds, however far behind it
 /// is. `oldest` is the first index that may be kept for it.
 pub(crate) fn oldest_kept(buggify: &Buggify, oldest: Option<u64>) -> Option<u64> {
     if buggify.is_planted("keep-log-for-slow-member") { None } else { oldest }
@@ -131,21 +131,21 @@ pub(crate) fn end_of_readable(buggify: &Buggify, end: u64) -> u64 {
 // Leadership
 
 /// `campaign-in-haste`: a follower campaigns without pre-vote as soon as it has heard nothing for
-/// `patience`, and asks neither the failure detector nor the leader lease.
+/// `timeout`, and asks neither the failure detector nor the leader lease.
 pub(crate) async fn campaign<T>(
     buggify: &Buggify,
     silence: Duration,
-    patience: Duration,
+    timeout: Duration,
     elect: impl Future<Output = T>,
 ) {
-    if silence > patience && buggify.is_planted("campaign-in-haste") {
+    if silence > timeout && buggify.is_planted("campaign-in-haste") {
         let _ = elect.await;
     }
 }
 
-/// `keep-title`: a leader does not hand over, whatever trouble it is in.
-pub(crate) fn trouble<T>(buggify: &Buggify, trouble: Option<T>) -> Option<T> {
-    if buggify.is_planted("keep-title") { None } else { trouble }
+/// `keep-title`: a leader does not hand over, whatever fault it has.
+pub(crate) fn fault<T>(buggify: &Buggify, fault: Option<T>) -> Option<T> {
+    if buggify.is_planted("keep-title") { None } else { fault }
 }
 
 /// `transfer-unchecked`: leadership is handed over without this check of the target.
@@ -158,10 +158,13 @@ pub(crate) async fn check_target<E>(
 
 // Members
 
-/// `promote-unready`: a learner is given a vote without having caught up. `lacks` says what it
+/// `promote-unready`: a learner is given a vote without having caught up. `not_ready_reason` says what it
 /// lacks.
-pub(crate) fn lacks(buggify: &Buggify, lacks: Option<String>) -> Option<String> {
-    if buggify.is_planted("promote-unready") { None } else { lacks }
+pub(crate) fn not_ready_reason(
+    buggify: &Buggify,
+    not_ready_reason: Option<String>,
+) -> Option<String> {
+    if buggify.is_planted("promote-unready") { None } else { not_ready_reason }
 }
 
 /// `always-force`: members are changed even if the cluster then tolerates fewer failures.
@@ -202,10 +205,10 @@ pub(crate) async fn replace_voters<M: RaftStateMachine<TypeConfig>>(
     }
 }
 
-/// `leave-half-done`: a change of voters that lost its leader is never completed. `turn` is the
+/// `leave-half-done`: a change of voters that lost its leader is never completed. `guard` is the
 /// right to complete it.
-pub(crate) fn turn_to_complete<T>(buggify: &Buggify, turn: Option<T>) -> Option<T> {
-    if buggify.is_planted("leave-half-done") { None } else { turn }
+pub(crate) fn lock_to_complete<T>(buggify: &Buggify, guard: Option<T>) -> Option<T> {
+    if buggify.is_planted("leave-half-done") { None } else { guard }
 }
 
 /// `count-silence-anew`: a new leader believes that it has just heard every voter, and so forgets
@@ -214,7 +217,7 @@ pub(crate) fn last_heard(buggify: &Buggify, heard: Option<Duration>) -> Option<D
     if buggify.is_planted("count-silence-anew") { Some(Duration::MAX) } else { heard }
 }
 
-/// `remember-silence`: a voter that did not answer once counts as silent for ever.
+/// `remember-silence`: a voter that did not respond once counts as silent for ever.
 pub(crate) fn remember_silent(
     buggify: &Buggify,
     silent: &mut BTreeSet<u64>,

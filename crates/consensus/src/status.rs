@@ -50,7 +50,7 @@ pub struct MemberStatus {
     pub record: MemberRecord,
     /// Whether it is a voter.
     pub voter: bool,
-    /// Whether it answered within the last second; for this node, whether it works.
+    /// Whether it responded within the last second; for this node, whether it works.
     pub healthy: bool,
 }
 
@@ -150,7 +150,7 @@ pub struct Status {
     pub role: Role,
     /// The term.
     pub term: u64,
-    /// The leader, if it is known and answered this node within the last second.
+    /// The leader, if it is known and responded to this node within the last second.
     pub leader: Option<u64>,
     /// All members by id; empty without a cluster.
     pub members: Arc<BTreeMap<u64, MemberStatus>>,
@@ -165,9 +165,9 @@ pub struct Status {
     /// Healthy voters minus quorum; negative when writes cannot succeed.
     pub failures_tolerated: i64,
     /// Whether a quorum follows a leader right now, as far as this node can know: it leads and a
-    /// quorum answered it within a leader lease, or it hears a leader that says so. False during an
-    /// election, on a node that is cut off, and under a leader that lost its quorum and does not
-    /// know it yet.
+    /// quorum responded to it within a leader lease, or it hears a leader that says so. False
+    /// during an election, on a node that is cut off, and under a leader that lost its quorum and
+    /// does not know it yet.
     pub has_quorum: bool,
     /// Whether this node's own disk is nearly full. That alone does not refuse writes: see
     /// `read_only`.
@@ -238,11 +238,11 @@ pub struct Counters {
     pub batches: u64,
     /// Entries in all batches.
     pub batched_entries: u64,
-    /// The durations of the turns in which committed entries were applied.
+    /// The durations of the batches in which committed entries were applied.
     pub apply_times: DurationCounts,
-    /// Round trip of the newest answered ping, by peer.
+    /// Round trip of the newest completed ping, by peer.
     pub peer_round_trips: BTreeMap<u64, Duration>,
-    /// Round trips of all answered pings, by peer.
+    /// Round trips of all completed pings, by peer.
     pub peer_round_trip_times: BTreeMap<u64, DurationCounts>,
     /// Bytes exchanged with the members, by member.
     pub peer_bytes: BTreeMap<u64, PeerBytes>,

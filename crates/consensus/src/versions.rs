@@ -4,8 +4,8 @@
 //! that both support, and cannot talk without a common one. The *format* is the replicated number
 //! of the rules by which the store applies entries. All members must follow the same rules, so the
 //! number is part of the state and is raised by an entry. The leader proposes it when every member
-//! has announced support (`propose::format_upgrade`), which is when the last one was upgraded; from then on an
-//! older program can neither join nor return.
+//! has announced support (`propose::format_upgrade`), which is when the last one was upgraded; from
+//! then on an older program can neither join nor return.
 //!
 //! A release supports the protocol and the format of the release before it, so a cluster is
 //! upgraded one node at a time and one release at a time. The program's version number is not used.
@@ -23,18 +23,18 @@ use mainstay_kv::{Command, Envelope, SETTINGS_FORMAT, SiteCommand, Store};
 use serde::{Deserialize, Serialize};
 
 /// The peer protocols that this version supports: that of the release before it, and the one that
-/// adds [`TROUBLES_SINCE`], [`PROOFS_SINCE`] and [`MARKS_SINCE`].
+/// adds [`FAULT_REPORTS_SINCE`], [`PROOFS_SINCE`] and [`FORWARD_OPTIONS_SINCE`].
 const PROTOCOLS: (u16, u16) = (2, 3);
 
 /// The first protocol in which nodes report that their disks are nearly full and how many voters
 /// they do not hear, and leaders hand over for that.
-pub(crate) const TROUBLES_SINCE: u16 = 3;
+pub(crate) const FAULT_REPORTS_SINCE: u16 = 3;
 
 /// The first protocol in which a caller proves that it knows the secret of the cluster.
 pub(crate) const PROOFS_SINCE: u16 = 3;
 
 /// The first protocol in which forwarded proposals can be urgent or traced.
-pub(crate) const MARKS_SINCE: u16 = 3;
+pub(crate) const FORWARD_OPTIONS_SINCE: u16 = 3;
 
 /// The oldest replicated format that this version applies.
 const FORMAT_MIN: u64 = 1;
@@ -122,7 +122,7 @@ pub(crate) const fn holds(range: (u64, u64), number: u64) -> bool {
 #[error(
     "the cluster follows format {format}, and this program knows {}; start this node with the \
      version of mainstay that the other members run, the data is safe",
-    Span(known.0, known.1)
+    VersionRange(known.0, known.1)
 )]
 pub struct UnknownRules {
     /// The format in force.
@@ -132,9 +132,9 @@ pub struct UnknownRules {
 }
 
 /// Displays a range.
-pub(crate) struct Span<T>(pub(crate) T, pub(crate) T);
+pub(crate) struct VersionRange<T>(pub(crate) T, pub(crate) T);
 
-impl<T: fmt::Display + PartialEq> fmt::Display for Span<T> {
+impl<T: fmt::Display + PartialEq> fmt::Display for VersionRange<T> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0 == self.1 {
             write!(formatter, "{} only", self.0)
@@ -146,9 +146,9 @@ impl<T: fmt::Display + PartialEq> fmt::Display for Span<T> {
 
 /// The format that this node's store follows; 0 while the store is empty.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct FormatInForce(Arc<AtomicU64>);
+pub(crate) struct ActiveFormat(Arc<AtomicU64>);
 
-impl FormatInForce {
+impl ActiveFormat {
     pub(crate) fn now(&self) -> u64 {
         self.0.load(Ordering::Acquire)
     }
@@ -171,16 +171,16 @@ pub struct PeerVersions {
 
 /// The versions that peers announced, and the reasons why some cannot be connected to.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Announced(Arc<Mutex<Announcements>>);
+pub(crate) struct PeerVersionTable(Arc<Mutex<PeerVersionState>>);
 
 #[derive(Debug, Default)]
-struct Announcements {
+struct PeerVersionState {
     versions: BTreeMap<u64, PeerVersions>,
     /// Why a peer cannot be connected to, by its address.
-    obstacles: BTreeMap<String, Arc<str>>,
+    incompatibilities: BTreeMap<String, Arc<str>>,
 }
 
-impl Announced {
+impl PeerVersionTable {
     /// Records the versions of a peer after a successful handshake.
     pub(crate) fn note(&self, peer: u64, versions: PeerVersions) {
         self.lock().versions.insert(peer, versions);
@@ -188,18 +188,18 @@ impl Announced {
 
     /// Records that the node at `address` was reached.
     pub(crate) fn clear(&self, address: &str) {
-        self.lock().obstacles.remove(address);
+        self.lock().incompatibilities.remove(address);
     }
 
     /// Records why the node at `address` cannot be connected to. Returns whether the reason is new.
-    pub(crate) fn note_obstacle(&self, address: &str, why: &Arc<str>) -> bool {
-        let before = self.lock().obstacles.insert(address.to_owned(), Arc::clone(why));
+    pub(crate) fn record_incompatibility(&self, address: &str, why: &Arc<str>) -> bool {
+        let before = self.lock().incompatibilities.insert(address.to_owned(), Arc::clone(why));
         before.as_ref() != Some(why)
     }
 
     /// The reason for some peer that cannot be connected to, if there is one.
-    pub(crate) fn obstacle(&self) -> Option<Arc<str>> {
-        self.lock().obstacles.values().next().cloned()
+    pub(crate) fn incompatibility(&self) -> Option<Arc<str>> {
+        self.lock().incompatibilities.values().next().cloned()
     }
 
     /// Whether a peer speaks a protocol that came with `first` or later.
@@ -216,10 +216,10 @@ impl Announced {
     pub(crate) fn retain(&self, is_member: impl Fn(u64) -> bool, address: impl Fn(&str) -> bool) {
         let mut announcements = self.lock();
         announcements.versions.retain(|id, _versions| is_member(*id));
-        announcements.obstacles.retain(|at, _why| address(at));
+        announcements.incompatibilities.retain(|at, _why| address(at));
     }
 
-    fn lock(&self) -> MutexGuard<'_, Announcements> {
+    fn lock(&self) -> MutexGuard<'_, PeerVersionState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -287,7 +287,7 @@ mod tests {
         };
         store.apply(envelope, 1);
         assert_eq!(present.check_store(&store), Err(UnknownRules { format: 3, known: (1, 2) }));
-        let format = FormatInForce::default();
+        let format = ActiveFormat::default();
         assert_eq!(format.now(), 0);
         format.note(&store);
         assert_eq!(format.now(), 3);

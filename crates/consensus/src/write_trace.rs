@@ -40,19 +40,19 @@ const REPLICATING_FOR: Duration = Duration::from_secs(2);
 
 /// An index in [`WRITE_STAGES`].
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Stage {
+pub(crate) enum WriteStage {
     Admission,
     Queue,
     Forwarding,
     Sync,
     Replication,
     Apply,
-    Answer,
+    PeerResponse,
 }
 
 /// What happened to the log up to an index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Milestone {
+pub(crate) enum LogMilestone {
     /// It is on this node's disk.
     Synced,
     /// This follower has reported it on its disk.
@@ -104,21 +104,21 @@ pub struct Recorder {
     /// Running stopwatches, and entries of `replicating`.
     interested: AtomicUsize,
     traces: AtomicBool,
-    recorded: Mutex<Recorded>,
+    recorded: Mutex<RecorderState>,
 }
 
 #[derive(Debug, Default)]
-struct Recorded {
-    milestones: VecDeque<(Milestone, u64, Instant)>,
-    replicating: VecDeque<Replicating>,
+struct RecorderState {
+    milestones: VecDeque<(LogMilestone, u64, Instant)>,
+    replicating: VecDeque<ReplicatingWrite>,
     spans: Vec<Span>,
     spans_dropped: u64,
 }
 
 /// A traced write that was applied. Followers outside of its quorum report later.
 #[derive(Debug)]
-struct Replicating {
-    trace: Trace,
+struct ReplicatingWrite {
+    trace: WriteTrace,
     index: u64,
     sent: Instant,
     reported: Vec<u64>,
@@ -126,7 +126,7 @@ struct Replicating {
 
 /// The request's span, and one reading of both clocks from which all its times are derived.
 #[derive(Debug, Clone, Copy)]
-struct Trace {
+struct WriteTrace {
     request: SpanContext,
     began: Instant,
     began_unix_ns: u64,
@@ -136,7 +136,7 @@ struct Trace {
 #[derive(Debug)]
 pub struct Stopwatch {
     recorder: Arc<Recorder>,
-    trace: Option<Trace>,
+    trace: Option<WriteTrace>,
     /// The client's span.
     parent_id: [u8; 8],
     /// The end of the last stage, and the times so far.
@@ -173,7 +173,7 @@ impl Recorder {
     }
 
     /// Notes that the log up to `index` has reached a milestone.
-    pub(crate) fn reached(&self, milestone: Milestone, index: u64) {
+    pub(crate) fn reached(&self, milestone: LogMilestone, index: u64) {
         if self.interested.load(Relaxed) == 0 {
             return;
         }
@@ -183,7 +183,7 @@ impl Recorder {
             recorded.milestones.pop_front();
         }
         recorded.milestones.push_back(reached);
-        let is_over = |write: &mut Replicating| reached.2.since(write.sent) > REPLICATING_FOR;
+        let is_over = |write: &mut ReplicatingWrite| reached.2.since(write.sent) > REPLICATING_FOR;
         while recorded.replicating.pop_front_if(is_over).is_some() {
             self.interested.fetch_sub(1, Relaxed);
         }
@@ -199,13 +199,14 @@ impl Recorder {
     ) -> Arc<Stopwatch> {
         self.interested.fetch_add(1, Relaxed);
         let began = Instant::now();
-        let trace = request.map(|request| Trace { request, began, began_unix_ns: wall_clock_ns() });
+        let trace =
+            request.map(|request| WriteTrace { request, began, began_unix_ns: wall_clock_ns() });
         let laps = Mutex::new((began, StageTimes::default()));
         Arc::new(Stopwatch { recorder: Arc::clone(self), trace, parent_id, laps })
     }
 
     /// Makes spans of the syncs of a write: now for those that are done, later for the others.
-    fn trace_syncs(&self, mut write: Replicating) {
+    fn trace_syncs(&self, mut write: ReplicatingWrite) {
         let mut recorded = lock(&self.recorded);
         let milestones = recorded.milestones.iter();
         let spans: Vec<_> = milestones.filter_map(|reached| write.span_of(*reached)).collect();
@@ -219,7 +220,7 @@ impl Recorder {
     }
 
     /// When the entry that was sent at `sent` reached a milestone.
-    fn time_of(&self, wanted: Milestone, index: u64, sent: Instant) -> Option<Instant> {
+    fn time_of(&self, wanted: LogMilestone, index: u64, sent: Instant) -> Option<Instant> {
         let recorded = lock(&self.recorded);
         let since_sent = recorded.milestones.iter().filter(|(.., at)| *at >= sent);
         let covering = since_sent.filter(|(kind, upto, _at)| *kind == wanted && *upto >= index);
@@ -227,7 +228,7 @@ impl Recorder {
     }
 }
 
-impl Recorded {
+impl RecorderState {
     fn keep(&mut self, spans: impl IntoIterator<Item = Span>) {
         for span in spans {
             if self.spans.len() < SPANS_MAX {
@@ -239,13 +240,13 @@ impl Recorded {
     }
 }
 
-impl Replicating {
+impl ReplicatingWrite {
     /// The span that a milestone ends, if it is a node's first sync of this write.
-    fn span_of(&mut self, (milestone, upto, at): (Milestone, u64, Instant)) -> Option<Span> {
+    fn span_of(&mut self, (milestone, upto, at): (LogMilestone, u64, Instant)) -> Option<Span> {
         let (name, member) = match milestone {
-            Milestone::Synced => ("leader_sync", None),
-            Milestone::SyncedBy(member) => ("follower_sync", Some(member)),
-            Milestone::Committed => return None,
+            LogMilestone::Synced => ("leader_sync", None),
+            LogMilestone::SyncedBy(member) => ("follower_sync", Some(member)),
+            LogMilestone::Committed => return None,
         };
         // No member has the id 0.
         let node = member.unwrap_or(0);
@@ -256,7 +257,7 @@ impl Replicating {
     }
 }
 
-impl Trace {
+impl WriteTrace {
     fn span(&self, name: &'static str, start: Instant, end: Instant) -> Span {
         let unix_ns = |at: Instant| {
             let since = u64::try_from(at.since(self.began).as_nanos()).unwrap_or(u64::MAX);
@@ -279,12 +280,12 @@ impl Trace {
 impl Stopwatch {
     /// The write was admitted or refused.
     pub fn admitted(&self) {
-        self.lap(Stage::Admission);
+        self.lap(WriteStage::Admission);
     }
 
-    /// The answer to the request is ready; returns the times of the stages.
+    /// The response to the request is ready; returns the times of the stages.
     pub fn finish(&self, operation: &'static str, failed: bool) -> StageTimes {
-        self.lap(Stage::Answer);
+        self.lap(WriteStage::PeerResponse);
         let (end, times) = *lock(&self.laps);
         self.emit(|trace| Span {
             span_id: trace.request.span_id,
@@ -302,7 +303,7 @@ impl Stopwatch {
     }
 
     /// Ends a stage now.
-    pub(crate) fn lap(&self, stage: Stage) {
+    pub(crate) fn lap(&self, stage: WriteStage) {
         let now = Instant::now();
         let start = self.add(stage, now);
         self.emit(|trace| trace.span(WRITE_STAGES[stage as usize], start, now));
@@ -312,23 +313,31 @@ impl Stopwatch {
     pub(crate) fn applied(&self, index: u64) {
         let sent = lock(&self.laps).0;
         let time_of = |milestone| self.recorder.time_of(milestone, index, sent);
-        let committed = time_of(Milestone::Committed).unwrap_or_else(Instant::now);
-        self.add(Stage::Sync, time_of(Milestone::Synced).unwrap_or(committed).min(committed));
-        self.add(Stage::Replication, committed);
-        self.lap(Stage::Apply);
+        let committed = time_of(LogMilestone::Committed).unwrap_or_else(Instant::now);
+        self.add(
+            WriteStage::Sync,
+            time_of(LogMilestone::Synced).unwrap_or(committed).min(committed),
+        );
+        self.add(WriteStage::Replication, committed);
+        self.lap(WriteStage::Apply);
         if let Some(trace) = self.trace {
-            self.recorder.trace_syncs(Replicating { trace, index, sent, reported: Vec::new() });
+            self.recorder.trace_syncs(ReplicatingWrite {
+                trace,
+                index,
+                sent,
+                reported: Vec::new(),
+            });
         }
     }
 
     /// Counts the time up to `end` for `stage`; returns when that time began.
-    fn add(&self, stage: Stage, end: Instant) -> Instant {
+    fn add(&self, stage: WriteStage, end: Instant) -> Instant {
         let (last, times) = &mut *lock(&self.laps);
         times[stage as usize] += end.since(*last);
         std::mem::replace(last, end)
     }
 
-    fn emit(&self, span: impl FnOnce(&Trace) -> Span) {
+    fn emit(&self, span: impl FnOnce(&WriteTrace) -> Span) {
         if let Some(trace) = &self.trace {
             lock(&self.recorder.recorded).keep([span(trace)]);
         }
@@ -357,21 +366,21 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_trace_has_every_stage_and_also_the_follower_that_syncs_after_the_answer() {
+    async fn a_trace_has_every_stage_and_also_the_follower_that_syncs_after_the_response() {
         let recorder = Arc::new(Recorder::default());
         let stopwatch = recorder.start(Some(CLIENT));
         after(1, || stopwatch.admitted()).await;
-        after(2, || stopwatch.lap(Stage::Queue)).await;
-        after(1, || recorder.reached(Milestone::Synced, 6)).await;
-        after(2, || recorder.reached(Milestone::Synced, 9)).await;
-        after(4, || recorder.reached(Milestone::SyncedBy(20), 7)).await;
-        recorder.reached(Milestone::Committed, 7);
+        after(2, || stopwatch.lap(WriteStage::Queue)).await;
+        after(1, || recorder.reached(LogMilestone::Synced, 6)).await;
+        after(2, || recorder.reached(LogMilestone::Synced, 9)).await;
+        after(4, || recorder.reached(LogMilestone::SyncedBy(20), 7)).await;
+        recorder.reached(LogMilestone::Committed, 7);
         after(5, || stopwatch.applied(7)).await;
         let times = stopwatch.finish("put", false);
         assert_eq!(times.map(|time| time.as_millis()), [1, 2, 0, 3, 4, 5, 0]);
         drop(stopwatch);
-        after(8, || recorder.reached(Milestone::SyncedBy(30), 9)).await;
-        recorder.reached(Milestone::SyncedBy(20), 9);
+        after(8, || recorder.reached(LogMilestone::SyncedBy(30), 9)).await;
+        recorder.reached(LogMilestone::SyncedBy(20), 9);
         let spans = recorder.take_spans();
         let line = |span: &Span| {
             format!("{} {}", span.name, (span.end_unix_ns - span.start_unix_ns) / 1_000_000)
@@ -384,7 +393,7 @@ mod tests {
         let request = spans.iter().find(|span| span.is_request).expect("is there");
         assert_eq!(request.parent_id, CLIENT.span_id);
         assert!(spans.iter().all(|span| span.is_request || span.parent_id == request.span_id));
-        after(2_000, || recorder.reached(Milestone::Synced, 10)).await;
+        after(2_000, || recorder.reached(LogMilestone::Synced, 10)).await;
         assert_eq!(recorder.interested.load(Relaxed), 0, "nothing is recorded any more");
     }
 

@@ -1,10 +1,10 @@
-//! Applies committed entries in turns, so that readers never wait long.
+//! Applies committed entries in batches, so that readers never wait long.
 //!
 //! Applying holds the store's write lock, and readers that wait for it block threads that
-//! heartbeats and votes need too. So a turn ends after a bounded number of changes, and before an
+//! heartbeats and votes need too. So a batch ends after a bounded number of changes, and before an
 //! entry that deletes many keys: such a deletion is prepared first, while others read (see
-//! [`Preparation`]). Between two turns the store is in the state after some entry; only then is it
-//! published and are proposers answered, so nobody sees half an entry.
+//! [`Preparation`]). Between two batches the store is in the state after some entry; only then is
+//! it published and do proposers get their outcomes, so nobody sees half an entry.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::{
     raft::type_config::{LogId, TypeConfig},
 };
 
-/// A turn that holds the lock for longer than this counts as slow.
+/// A batch that holds the lock for longer than this counts as slow.
 const SLOW_APPLY: Duration = Duration::from_millis(100);
 
 /// By what factor preparation speeds up a change.
@@ -29,54 +29,54 @@ const PREPARED_IS_FASTER: u64 = 10;
 /// Keys processed in one step of a preparation: about a millisecond of work.
 const STEP_KEYS: usize = 4 * 1_024;
 
-/// The handle through which openraft answers the proposer once an entry is applied.
+/// The handle through which openraft responds to the proposer once an entry is applied.
 pub(super) type Responder = ApplyResponder<TypeConfig>;
 
 /// Applies committed entries; nothing else changes the store.
 pub(super) struct Applier {
     pub(super) store: SharedStore,
     pub(super) buggify: Buggify,
-    pub(super) limits: TurnLimits,
+    pub(super) limits: BatchLimits,
 }
 
-/// The bounds of one turn.
+/// The bounds of one batch.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct TurnLimits {
+pub(super) struct BatchLimits {
     /// Versions written and freed after which it ends: a few milliseconds of work.
     pub(super) changes: u64,
     /// Keys that an entry may delete without preparation.
     pub(super) unprepared_keys: usize,
 }
 
-impl Default for TurnLimits {
+impl Default for BatchLimits {
     fn default() -> Self {
         Self { changes: 8 * 1_024, unprepared_keys: 1_024 }
     }
 }
 
 /// A decoded committed entry.
-pub(super) struct Committed {
+pub(super) struct CommittedEntry {
     pub(super) log_id: LogId,
     /// `None` for Raft's own entries.
     pub(super) envelope: Option<Envelope>,
     /// Receives the outcome, if the proposer waits on this node.
     pub(super) responder: Option<Responder>,
     /// Identifies the entry in a simulation.
-    pub(super) mark: Option<[u64; 3]>,
+    pub(super) trace_id: Option<[u64; 3]>,
 }
 
-impl Committed {
+impl CommittedEntry {
     fn term(&self) -> u64 {
         *self.log_id.leader_id
     }
 }
 
-/// The result of a turn.
+/// The result of a batch.
 #[derive(Default)]
-struct Turn {
+struct ApplyBatch {
     last: Option<LogId>,
-    answers: Vec<(Responder, Applied)>,
-    /// For the entry before which the turn ended.
+    responses: Vec<(Responder, Applied)>,
+    /// Pending preparation for the next entry, a large delete.
     preparation: Option<Preparation>,
     /// Whether the last entry replaced the store by a base of the primary.
     has_replaced: bool,
@@ -84,21 +84,21 @@ struct Turn {
 
 impl Applier {
     /// Applies the decoded entries.
-    pub(super) async fn apply(&self, mut commands: VecDeque<Committed>) {
+    pub(super) async fn apply(&self, mut commands: VecDeque<CommittedEntry>) {
         let mut preparation = None;
         while !commands.is_empty() {
-            let turn = self.apply_turn(&mut commands, preparation.take());
-            let published = turn.last.map(|last| self.store.publish(&last, turn.has_replaced));
-            for (responder, applied) in turn.answers {
+            let batch = self.apply_locked(&mut commands, preparation.take());
+            let published = batch.last.map(|last| self.store.publish(&last, batch.has_replaced));
+            for (responder, applied) in batch.responses {
                 responder.send(applied);
             }
             match published {
-                Some(published) if turn.has_replaced => self.store.feed().publish(published),
-                Some(published) => self.tell_followers(published).await,
+                Some(published) if batch.has_replaced => self.store.feed().publish(published),
+                Some(published) => self.publish(published).await,
                 None => {}
             }
             self.tidy().await;
-            if let Some(begun) = turn.preparation {
+            if let Some(begun) = batch.preparation {
                 preparation = Some(self.prepare(begun).await);
             } else if !commands.is_empty() {
                 tokio::task::yield_now().await;
@@ -106,24 +106,24 @@ impl Applier {
         }
     }
 
-    /// Publishes a turn in the feed; the changes of many keys are collected while others read.
-    async fn tell_followers(&self, turn: AppliedTurn) {
+    /// Publishes a batch in the feed; the changes of many keys are collected while others read.
+    async fn publish(&self, batch: AppliedTurn) {
         let feed = self.store.feed();
         while feed.wants_changes() && self.store.read(|store| feed.collect(store)) {
             self.note_work(STEP_KEYS as u64);
             tokio::task::yield_now().await;
         }
-        feed.publish(turn);
+        feed.publish(batch);
     }
 
     /// Applies some entries under one hold of the lock.
-    fn apply_turn(
+    fn apply_locked(
         &self,
-        commands: &mut VecDeque<Committed>,
+        commands: &mut VecDeque<CommittedEntry>,
         mut preparation: Option<Preparation>,
-    ) -> Turn {
+    ) -> ApplyBatch {
         let started = Instant::now();
-        let mut turn = Turn::default();
+        let mut batch = ApplyBatch::default();
         let mut store = self.store.lock_mut();
         let mut authors = self.store.authors();
         let envelopes = commands.iter().filter_map(|command| command.envelope.as_ref());
@@ -131,7 +131,7 @@ impl Applier {
         let changes_before = store.changes_made();
         let changes = |store: &Store| store.changes_made().saturating_sub(changes_before);
         let mut prepared = 0;
-        while changes(&store) < self.limits.changes && !turn.has_replaced {
+        while changes(&store) < self.limits.changes && !batch.has_replaced {
             let Some(command) = commands.pop_front() else { break };
             if let Some(envelope) = &command.envelope {
                 // At a standby, the primary's envelope says what happens and who asked for it.
@@ -139,12 +139,12 @@ impl Applier {
                 let source = replicated.as_ref().map_or(envelope, |(source, _term)| source);
                 if preparation.is_none() {
                     let few_keys = self.limits.unprepared_keys;
-                    turn.preparation = store.prepare(envelope, command.term(), few_keys);
-                    // A compaction may free changes of this turn, so these are collected first.
-                    let frees_changes = turn.last.is_some()
+                    batch.preparation = store.prepare(envelope, command.term(), few_keys);
+                    // A compaction may free changes of this batch, so these are collected first.
+                    let frees_changes = batch.last.is_some()
                         && matches!(source.proposal.command, Command::Compact { .. })
                         && self.store.feed().wants_changes();
-                    if turn.preparation.is_some() || frees_changes {
+                    if batch.preparation.is_some() || frees_changes {
                         commands.push_front(command);
                         break;
                     }
@@ -171,11 +171,11 @@ impl Applier {
             };
             store.note_entry(command.log_id.index, term);
             if let Some(old) = store.take_replaced() {
-                turn.has_replaced = true;
+                batch.has_replaced = true;
                 authors.clear();
                 free_in_steps(*old);
             }
-            if let Some([index, term, checksum]) = command.mark {
+            if let Some([index, term, checksum]) = command.trace_id {
                 let (sequence, revision, hash) =
                     (store.sequence(), store.revision(), split(store.hash()));
                 // Notes the entry, the store's position after it and its hash.
@@ -183,9 +183,9 @@ impl Applier {
                     [index, term, checksum, sequence, revision, hash[0], hash[1]]
                 });
             }
-            turn.last = Some(command.log_id);
+            batch.last = Some(command.log_id);
             if let Some(responder) = command.responder {
-                turn.answers.push((responder, applied));
+                batch.responses.push((responder, applied));
             }
         }
         // Prepared changes take a tenth of the time.
@@ -196,7 +196,7 @@ impl Applier {
         if took > SLOW_APPLY {
             self.store.note_slow_apply();
         }
-        turn
+        batch
     }
 
     /// Replaces the store, and frees the old one in steps.
@@ -226,7 +226,7 @@ impl Applier {
         }
     }
 
-    /// Reports the amount of work since the last turn: a simulation, in which computing takes no
+    /// Reports the amount of work since the last batch: a simulation, in which computing takes no
     /// time, derives a duration from it.
     fn note_work(&self, changes: u64) {
         self.buggify.note("store.worked", || [changes]);
@@ -264,8 +264,8 @@ mod tests {
     const KEYS: u64 = 20_000;
 
     /// Entries with these commands, the first at `index`.
-    fn entries(index: u64, commands: impl Iterator<Item = Command>) -> VecDeque<Committed> {
-        let entry = |(at, command)| Committed {
+    fn entries(index: u64, commands: impl Iterator<Item = Command>) -> VecDeque<CommittedEntry> {
+        let entry = |(at, command)| CommittedEntry {
             log_id: log_id(LogPosition { term: 1, index: index + at }),
             envelope: Some(Envelope {
                 format: ENVELOPE_FORMAT,
@@ -275,7 +275,7 @@ mod tests {
                 proposal: Proposal::unattributed(command),
             }),
             responder: None,
-            mark: None,
+            trace_id: None,
         };
         (0..).zip(commands).map(entry).collect()
     }
@@ -289,7 +289,7 @@ mod tests {
     /// read.
     async fn apply_beside_a_reader<T>(
         applier: &Applier,
-        entries: VecDeque<Committed>,
+        entries: VecDeque<CommittedEntry>,
         read: impl Fn(&Store) -> T,
     ) -> Vec<T> {
         let (store, is_done) = (applier.store.clone(), Cell::new(false));
@@ -311,7 +311,7 @@ mod tests {
 
     fn applier() -> Applier {
         let (store, buggify) = (SharedStore::new(), Buggify::none());
-        Applier { store, buggify, limits: TurnLimits::default() }
+        Applier { store, buggify, limits: BatchLimits::default() }
     }
 
     #[tokio::test]
@@ -346,9 +346,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn followers_receive_changes_that_the_same_batch_compacts_and_large_ones_as_a_whole() {
+    async fn subscribers_receive_changes_that_the_same_batch_compacts_and_large_ones_as_a_whole() {
         let applier = applier();
-        let turns = applier.store.read(|store| applier.store.feed().follow_changes(store));
+        let batches = applier.store.read(|store| applier.store.feed().follow_changes(store));
         let compact = |revision| Command::Compact { revision };
         let puts = (0..KEYS).map(|number| Command::Put(put(number)));
         let range = KeyRange { start: Bytes::from("key"), end: RangeEnd::Unbounded };
@@ -358,11 +358,11 @@ mod tests {
         let ticks = std::iter::repeat_n(Command::Tick, 100);
         applier.apply(entries(1, puts.chain(tail).chain(ticks))).await;
         assert!(applier.store.read(|store| store.changes(KEYS + 2, 1)).is_err());
-        let (mut next_revision, mut events) = (turns.changes_from(), Vec::new());
-        while let Some(turn) = turns.take() {
-            assert_eq!(turn.changes_from, next_revision);
-            next_revision = turn.revision + 1;
-            events.extend(turn.changes.iter().map(|changes| changes.events.len() as u64));
+        let (mut next_revision, mut events) = (batches.changes_from(), Vec::new());
+        while let Some(batch) = batches.take() {
+            assert_eq!(batch.changes_from, next_revision);
+            next_revision = batch.revision + 1;
+            events.extend(batch.changes.iter().map(|changes| changes.events.len() as u64));
         }
         assert_eq!(next_revision, KEYS + 4);
         let singles = (0..KEYS).map(|_put| 1);

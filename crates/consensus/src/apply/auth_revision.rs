@@ -10,13 +10,13 @@ use tokio::sync::watch;
 
 /// The auth revision while authentication is enabled, otherwise 0.
 #[derive(Debug, Default)]
-pub(crate) struct AuthInForce {
+pub(crate) struct AuthRevision {
     now: AtomicU64,
     /// The same, for those who wait for a change.
     changes: watch::Sender<u64>,
 }
 
-impl AuthInForce {
+impl AuthRevision {
     pub(crate) fn now(&self) -> u64 {
         self.now.load(Ordering::Acquire)
     }

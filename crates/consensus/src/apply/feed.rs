@@ -1,12 +1,13 @@
-//! The feed of applied entries: what each turn of applying did, for subscribers.
+//! The feed of applied entries: what each apply batch did, for subscribers.
 //!
-//! After each turn the feed publishes the turn's last entry, the state after it and, if a reader
-//! wants them, the changes of keys. Each reader has a bounded queue, so that none holds up applying
-//! or another reader. A full queue drops its oldest turns. The reader detects that by the positions
-//! in the next turn, and reads what it missed from the log or from the store.
+//! After each batch the feed publishes the batch's last entry, the state after it and, if a
+//! subscriber wants them, the changes of keys. Each subscriber has a bounded queue, so that none
+//! holds up applying or another subscriber. A full queue drops its oldest batches. The subscriber
+//! detects that by the positions in the next batch, and reads what it missed from the log or from
+//! the store.
 //!
-//! No change is lost to a compaction: changes are collected after each turn, and a turn ends before
-//! a compaction while a reader wants changes.
+//! No change is lost to a compaction: changes are collected after each batch, and a batch ends
+//! before a compaction while a subscriber wants changes.
 
 use std::{
     collections::VecDeque,
@@ -17,16 +18,16 @@ use mainstay_kv::{Event, KeyRange, RevisionChanges, Store, UnfinishedRevision};
 use mainstay_world::BoxFuture;
 use tokio::sync::Notify;
 
-/// Turns that wait for one reader at most.
-const WAITING_TURNS_MAX: usize = 4_096;
+/// Batches that wait for one subscriber at most.
+const QUEUED_BATCHES_MAX: usize = 4_096;
 
-/// Logical bytes of changes that wait for one reader at most; a single turn may exceed it.
+/// Logical bytes of changes that wait for one subscriber at most; a single batch may exceed it.
 const WAITING_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// Bytes of changes that are collected under one hold of the store's lock.
 const SLICE_BYTES: usize = 256 * 1024;
 
-/// What one turn of applying did, and the state after it.
+/// What one apply batch did, and the state after it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AppliedTurn {
     /// The log index of the last applied entry.
@@ -46,7 +47,7 @@ pub struct AppliedTurn {
     /// Raised whenever a snapshot replaced the whole store.
     pub generation: u64,
     /// All changes from this revision to `revision`; above `revision` if there are none or the
-    /// reader did not ask for them.
+    /// subscriber did not ask for them.
     pub changes_from: u64,
     /// These changes, ascending.
     pub changes: Vec<Arc<RevisionChanges>>,
@@ -76,15 +77,15 @@ impl AppliedTurn {
     }
 }
 
-/// Publishes what is applied; see the module comment.
+/// Publishes each applied batch to its subscribers.
 #[derive(Default)]
-pub struct Feed(Mutex<State>);
+pub struct Feed(Mutex<FeedState>);
 
 #[derive(Default)]
-struct State {
+struct FeedState {
     newest: AppliedTurn,
-    readers: Vec<Reader>,
-    /// The changes since the last published turn: all from `collected_from` to before
+    subscribers: Vec<FeedSubscriber>,
+    /// The changes since the last published batch: all from `collected_from` to before
     /// `next_revision`.
     collected: Vec<Arc<RevisionChanges>>,
     collected_from: u64,
@@ -93,14 +94,16 @@ struct State {
     unfinished: UnfinishedRevision,
 }
 
-struct Reader {
+struct FeedSubscriber {
     wants_changes: bool,
-    queue: Weak<Queue>,
+    queue: Weak<SubscriberQueue>,
 }
 
-impl State {
+impl FeedState {
     fn wants_changes(&self) -> bool {
-        self.readers.iter().any(|reader| reader.wants_changes && reader.queue.strong_count() > 0)
+        self.subscribers
+            .iter()
+            .any(|subscriber| subscriber.wants_changes && subscriber.queue.strong_count() > 0)
     }
 
     /// Begins to collect changes with the first revision after the present.
@@ -111,49 +114,48 @@ impl State {
         self.unfinished = UnfinishedRevision::default();
     }
 
-    fn add_reader(&mut self, wants_changes: bool) -> AppliedTurns {
-        let queue = Arc::new(Queue::default());
-        self.readers.push(Reader { wants_changes, queue: Arc::downgrade(&queue) });
+    fn subscribe(&mut self, wants_changes: bool) -> AppliedTurns {
+        let queue = Arc::new(SubscriberQueue::default());
+        self.subscribers.push(FeedSubscriber { wants_changes, queue: Arc::downgrade(&queue) });
         AppliedTurns { queue, changes_from: self.next_revision }
     }
 }
 
 impl Feed {
-    /// Follows the positions after each turn. The first one is the present, if anything was
-    /// applied.
+    /// Subscribes to applied positions, starting with the current one if anything was applied.
     pub fn follow(&self) -> AppliedTurns {
         let mut state = self.state();
-        let reader = state.add_reader(false);
+        let subscriber = state.subscribe(false);
         // An empty store has a revision already, so 0 means that nothing was published.
         if state.newest.revision > 0 {
-            reader.queue.push(state.newest.clone());
+            subscriber.queue.push(state.newest.clone());
         }
-        reader
+        subscriber
     }
 
-    /// Follows the changes of keys, too, from [`AppliedTurns::changes_from`] on. `store` is the one
-    /// whose changes are published, locked.
+    /// Subscribes to the changes of keys, too, from [`AppliedTurns::changes_from`] on. `store` is
+    /// the one whose changes are published, locked.
     pub fn follow_changes(&self, store: &Store) -> AppliedTurns {
         let mut state = self.state();
         if !state.wants_changes() {
             state.restart(store.revision());
         }
-        state.add_reader(true)
+        state.subscribe(true)
     }
 
-    /// Whether a reader wants changes.
+    /// Whether a subscriber wants changes.
     pub fn wants_changes(&self) -> bool {
         self.state().wants_changes()
     }
 
-    /// Collects some of the changes since the last turn, if a reader wants them; returns whether
-    /// there are more.
+    /// Collects some of the changes since the last batch, if a subscriber wants them; returns
+    /// whether there are more.
     pub fn collect(&self, store: &Store) -> bool {
         let mut state = self.state();
         if state.next_revision > store.revision() || !state.wants_changes() {
             return false;
         }
-        let State { next_revision, unfinished, .. } = &mut *state;
+        let FeedState { next_revision, unfinished, .. } = &mut *state;
         let all = KeyRange::all();
         match store.changes_in_parts(&all, *next_revision, SLICE_BYTES, unfinished) {
             Ok(changes) => {
@@ -161,7 +163,7 @@ impl Feed {
                 state.collected.extend(changes.revisions.into_iter().map(Arc::new));
                 state.next_revision <= store.revision()
             }
-            // Only if the store was replaced or compacted without a turn; readers see the gap.
+            // Only if the store was replaced or compacted without a batch; subscribers see the gap.
             Err(_gone) => {
                 state.restart(store.revision());
                 false
@@ -169,64 +171,66 @@ impl Feed {
         }
     }
 
-    /// Publishes a turn with the changes that were collected since the last one.
-    pub fn publish(&self, turn: AppliedTurn) {
+    /// Publishes a batch with the changes that were collected since the last one.
+    pub fn publish(&self, batch: AppliedTurn) {
         let mut state = self.state();
-        if turn.generation != state.newest.generation {
-            state.restart(turn.revision);
+        if batch.generation != state.newest.generation {
+            state.restart(batch.revision);
         }
-        state.newest = turn.clone();
-        let State { readers, collected, collected_from, next_revision, .. } = &mut *state;
+        state.newest = batch.clone();
+        let FeedState { subscribers, collected, collected_from, next_revision, .. } = &mut *state;
         let changes_from = std::mem::replace(collected_from, *next_revision);
         let changes = std::mem::take(collected);
-        readers.retain(|reader| {
-            let Some(queue) = reader.queue.upgrade() else { return false };
-            queue.push(if reader.wants_changes {
-                AppliedTurn { changes_from, changes: changes.clone(), ..turn }
+        subscribers.retain(|subscriber| {
+            let Some(queue) = subscriber.queue.upgrade() else { return false };
+            queue.push(if subscriber.wants_changes {
+                AppliedTurn { changes_from, changes: changes.clone(), ..batch }
             } else {
-                turn.clone()
+                batch.clone()
             });
             true
         });
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, FeedState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Feed {
     fn drop(&mut self) {
-        for queue in self.state().readers.iter().filter_map(|reader| reader.queue.upgrade()) {
+        for queue in
+            self.state().subscribers.iter().filter_map(|subscriber| subscriber.queue.upgrade())
+        {
             queue.waiting().closed = true;
             queue.filled.notify_one();
         }
     }
 }
 
-/// A reader of the feed; it stops following when dropped.
+/// A subscriber of the feed; dropping it unsubscribes.
 #[derive(Debug)]
 pub struct AppliedTurns {
-    queue: Arc<Queue>,
+    queue: Arc<SubscriberQueue>,
     changes_from: u64,
 }
 
 impl AppliedTurns {
-    /// The next turn, if one waits. Its entries begin after the previous turn's `index`, unless
-    /// this reader fell behind.
+    /// The next batch, if one waits. Its entries begin after the previous batch's `index`, unless
+    /// this subscriber fell behind.
     #[must_use]
     pub fn take(&self) -> Option<AppliedTurn> {
         self.queue.take()
     }
 
-    /// Returns true when a turn waits, and false when the node has stopped and none is left.
+    /// Returns true when a batch waits, and false when the node has stopped and none is left.
     pub fn ready(&self) -> BoxFuture<'_, bool> {
         Box::pin(async {
             loop {
                 {
                     let waiting = self.queue.waiting();
-                    if !waiting.turns.is_empty() || waiting.closed {
-                        return !waiting.turns.is_empty();
+                    if !waiting.batches.is_empty() || waiting.closed {
+                        return !waiting.batches.is_empty();
                     }
                 }
                 self.queue.filled.notified().await;
@@ -234,7 +238,7 @@ impl AppliedTurns {
         })
     }
 
-    /// The first revision whose changes this reader gets, if it asked for changes.
+    /// The first revision whose changes this subscriber gets, if it asked for changes.
     #[must_use]
     pub const fn changes_from(&self) -> u64 {
         self.changes_from
@@ -242,25 +246,25 @@ impl AppliedTurns {
 }
 
 #[derive(Debug, Default)]
-struct Queue {
-    waiting: Mutex<Waiting>,
+struct SubscriberQueue {
+    waiting: Mutex<QueuedBatches>,
     filled: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
-    turns: VecDeque<AppliedTurn>,
+struct QueuedBatches {
+    batches: VecDeque<AppliedTurn>,
     changes_bytes: u64,
     closed: bool,
 }
 
-impl Queue {
-    fn push(&self, turn: AppliedTurn) {
+impl SubscriberQueue {
+    fn push(&self, batch: AppliedTurn) {
         let mut waiting = self.waiting();
-        waiting.changes_bytes += turn.changes_bytes();
-        waiting.turns.push_back(turn);
-        while waiting.turns.len() > 1
-            && (waiting.turns.len() > WAITING_TURNS_MAX
+        waiting.changes_bytes += batch.changes_bytes();
+        waiting.batches.push_back(batch);
+        while waiting.batches.len() > 1
+            && (waiting.batches.len() > QUEUED_BATCHES_MAX
                 || waiting.changes_bytes > WAITING_BYTES_MAX)
         {
             let _missed = waiting.take();
@@ -273,16 +277,16 @@ impl Queue {
         self.waiting().take()
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, QueuedBatches> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Waiting {
+impl QueuedBatches {
     fn take(&mut self) -> Option<AppliedTurn> {
-        let turn = self.turns.pop_front()?;
-        self.changes_bytes -= turn.changes_bytes();
-        Some(turn)
+        let batch = self.batches.pop_front()?;
+        self.changes_bytes -= batch.changes_bytes();
+        Some(batch)
     }
 }
 
@@ -293,7 +297,7 @@ mod tests {
 
     use super::*;
 
-    /// Applies a put, which is a turn of its own; returns the turn that is published.
+    /// Applies a put, which is a batch of its own; returns the batch that is published.
     fn put(store: &mut Store, feed: &Feed, value: Bytes) -> AppliedTurn {
         let key = Bytes::from_static(b"key");
         let put = Put { key, value: Some(value), lease: Some(0), want_previous: false };
@@ -306,27 +310,27 @@ mod tests {
         };
         let _outcome = store.apply(envelope, 3);
         while feed.collect(store) {}
-        let turn = AppliedTurn::new(store, 3, store.sequence() + 10);
-        feed.publish(turn.clone());
-        turn
+        let batch = AppliedTurn::new(store, 3, store.sequence() + 10);
+        feed.publish(batch.clone());
+        batch
     }
 
-    fn revisions(turn: &AppliedTurn) -> Vec<u64> {
-        turn.changes.iter().map(|changes| changes.revision).collect()
+    fn revisions(batch: &AppliedTurn) -> Vec<u64> {
+        batch.changes.iter().map(|changes| changes.revision).collect()
     }
 
     #[test]
-    fn a_reader_gets_the_present_position_and_then_that_of_each_turn_with_the_hash() {
+    fn a_reader_gets_the_present_position_and_then_that_of_each_batch_with_the_hash() {
         let (mut store, feed) = (Store::new(), Feed::default());
         assert_eq!(feed.follow().take(), None);
         let first = put(&mut store, &feed, Bytes::from_static(b"1"));
-        let turns = feed.follow();
-        assert_eq!(turns.take(), Some(first));
+        let batches = feed.follow();
+        assert_eq!(batches.take(), Some(first));
         let second = put(&mut store, &feed, Bytes::from_static(b"2"));
         assert_eq!((second.term, second.index, second.sequence, second.revision), (3, 12, 2, 3));
         assert_eq!((second.clock_ms, second.wall_ms, second.hash), (5, 1_700, store.hash()));
-        assert_eq!(turns.take(), Some(second));
-        assert_eq!(turns.take(), None);
+        assert_eq!(batches.take(), Some(second));
+        assert_eq!(batches.take(), None);
     }
 
     #[test]
@@ -337,19 +341,19 @@ mod tests {
         let (positions, changes) = (feed.follow(), feed.follow_changes(&store));
         assert_eq!(changes.changes_from(), 3);
         put(&mut store, &feed, Bytes::from_static(b"2"));
-        let turn = changes.take().expect("is published");
-        assert_eq!((turn.changes_from, revisions(&turn)), (3, vec![3]));
-        let previous = turn.changes[0].events[0].previous.as_ref().map(|pair| &pair.value[..]);
+        let batch = changes.take().expect("is published");
+        assert_eq!((batch.changes_from, revisions(&batch)), (3, vec![3]));
+        let previous = batch.changes[0].events[0].previous.as_ref().map(|pair| &pair.value[..]);
         assert_eq!(previous, Some(&b"1"[..]));
         let _present = positions.take();
-        let turn = positions.take().expect("is published");
-        assert_eq!((turn.changes_from, revisions(&turn)), (4, vec![]));
+        let batch = positions.take().expect("is published");
+        assert_eq!((batch.changes_from, revisions(&batch)), (4, vec![]));
         drop(changes);
         assert!(!feed.wants_changes());
     }
 
     #[test]
-    fn a_reader_that_falls_behind_loses_the_oldest_turns_and_can_see_it() {
+    fn a_reader_that_falls_behind_loses_the_oldest_batchs_and_can_see_it() {
         let (mut store, feed) = (Store::new(), Feed::default());
         let (positions, changes) = (feed.follow(), feed.follow_changes(&store));
         let large = Bytes::from(vec![0; 1024 * 1024]);
@@ -359,21 +363,21 @@ mod tests {
         let first = changes.take().expect("is published");
         // Each event holds the previous value, too.
         assert!(first.changes_from > 2 + 100 - 64 && first.changes_from < 2 + 100, "{first:?}");
-        assert_eq!(positions.take().map(|turn| turn.revision), Some(2));
-        for _ in 0..WAITING_TURNS_MAX {
+        assert_eq!(positions.take().map(|batch| batch.revision), Some(2));
+        for _ in 0..QUEUED_BATCHES_MAX {
             put(&mut store, &feed, Bytes::new());
         }
-        assert_eq!(positions.take().map(|turn| turn.revision), Some(2 + 100));
+        assert_eq!(positions.take().map(|batch| batch.revision), Some(2 + 100));
     }
 
     #[tokio::test]
-    async fn readers_end_with_the_node_after_the_last_turn() {
+    async fn readers_end_with_the_node_after_the_last_batch() {
         let (mut store, feed) = (Store::new(), Feed::default());
-        let turns = feed.follow();
+        let batches = feed.follow();
         put(&mut store, &feed, Bytes::new());
         drop(feed);
-        assert!(turns.ready().await);
-        assert!(turns.take().is_some());
-        assert!(!turns.ready().await);
+        assert!(batches.ready().await);
+        assert!(batches.take().is_some());
+        assert!(!batches.ready().await);
     }
 }

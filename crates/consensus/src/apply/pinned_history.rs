@@ -6,7 +6,7 @@
 
 use mainstay_kv::{HistoryLost, HistoryVersion, HistoryWalk};
 
-use crate::apply::{scan_throttle::Pace, shared_store::SharedStore};
+use crate::apply::{scan_throttle::ScanThrottle, shared_store::SharedStore};
 
 /// The minimum limit on the logical bytes kept for readers; for a large store the limit is
 /// [half](RETAINED_PART) its size.
@@ -22,7 +22,7 @@ pub struct PinnedHistory {
     walk: Option<HistoryWalk>,
     applied_index: u64,
     applied_term: u64,
-    pace: Pace,
+    throttle: ScanThrottle,
 }
 
 /// The rest of the history cannot be read; nothing else happened.
@@ -48,7 +48,7 @@ impl PinnedHistory {
         let applied_index = *store.applied_index().borrow();
         let applied_term = store.applied_term();
         let walk = Some(store.begin_history());
-        Self { store, walk, applied_index, applied_term, pace: Pace::default() }
+        Self { store, walk, applied_index, applied_term, throttle: ScanThrottle::default() }
     }
 
     /// The pinned moment, with the metadata that is available without reading the history.
@@ -91,7 +91,7 @@ impl PinnedHistory {
     ) -> Result<bool, HistoryError> {
         let Some(walk) = &mut self.walk else { return Ok(false) };
         let store = &self.store;
-        let (shown, bytes) = self.pace.work(|| {
+        let (shown, bytes) = self.throttle.work(|| {
             store.read(|store| {
                 (store.history_next(walk, bytes_budget, show), store.retained_bytes())
             })
@@ -100,7 +100,7 @@ impl PinnedHistory {
         if bytes > RETAINED_BYTES_MIN.max(walk.bytes() / RETAINED_PART) {
             return Err(HistoryError::TooSlow { bytes });
         }
-        self.pace.pause().await;
+        self.throttle.pause().await;
         Ok(shown)
     }
 }

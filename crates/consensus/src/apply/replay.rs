@@ -77,9 +77,9 @@ mod tests {
 
     /// Counts reads.
     #[derive(Clone, Default)]
-    struct Reads(Arc<AtomicUsize>);
+    struct ReadCounter(Arc<AtomicUsize>);
 
-    impl Interposer for Reads {
+    impl Interposer for ReadCounter {
         fn intervene(&self, call: DiskCall) -> Intervention {
             self.0.fetch_add(usize::from(call == DiskCall::Read), Ordering::Relaxed);
             Intervention::Pass
@@ -110,7 +110,7 @@ mod tests {
     #[tokio::test]
     async fn a_start_reads_each_frame_of_the_log_once_to_apply_it() {
         let folder = tempfile::tempdir().expect("a folder");
-        let reads = Reads::default();
+        let reads = ReadCounter::default();
         let disk: Arc<dyn Disk> =
             Arc::new(RealDisk::start(folder.path(), "log").expect("a thread"));
         let disk: Arc<dyn Disk> = Arc::new(InterposedDisk::new(disk, reads.clone()));
@@ -118,9 +118,10 @@ mod tests {
         for first in (0..ENTRIES).step_by(BATCH) {
             let end = first + BATCH as u64;
             storage.save_committed(LogPosition { term: 1, index: end - 1 });
-            let (told, synced) = oneshot::channel();
-            let tell = |outcome: Result<(), _>| told.send(outcome.is_ok()).expect("it is awaited");
-            storage.append((first..end).map(tick).collect(), Box::new(tell));
+            let (sender, synced) = oneshot::channel();
+            let on_synced =
+                |outcome: Result<(), _>| sender.send(outcome.is_ok()).expect("it is awaited");
+            storage.append((first..end).map(tick).collect(), Box::new(on_synced));
             assert!(synced.await.expect("it is told"), "the batch is on disk");
         }
         storage.shutdown().await;

@@ -20,9 +20,9 @@ pub struct Author {
 
 /// Authors with the first revision of each, ascending.
 #[derive(Debug, Default)]
-pub(crate) struct Authors(VecDeque<(u64, Author)>);
+pub(crate) struct RevisionAuthors(VecDeque<(u64, Author)>);
 
-impl Authors {
+impl RevisionAuthors {
     /// Notes the entry that is applied next, to a store at `revision`.
     pub(super) fn note(&mut self, revision: u64, principal: &str, wall_ms: u64) {
         let (first, second) = (revision + 1, wall_ms / 1_000);
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_revision_belongs_to_the_last_entry_before_it() {
-        let mut authors = Authors::default();
+        let mut authors = RevisionAuthors::default();
         for (revision, principal, wall_ms) in [
             (4, "ann", 1_000),
             (5, "ann", 1_999),
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn the_oldest_records_are_evicted() {
-        let mut authors = Authors::default();
+        let mut authors = RevisionAuthors::default();
         for revision in 0..=RECORDS_MAX as u64 {
             authors.note(revision, "ann", revision * 1_000);
         }

@@ -6,23 +6,23 @@ use std::collections::VecDeque;
 use mainstay_kv::{Command, Envelope, Operation};
 use mainstay_world::Buggify;
 
-use crate::apply::applier::{Committed, TurnLimits};
+use crate::apply::applier::{BatchLimits, CommittedEntry};
 
 /// Corrupts what is applied.
-pub(super) struct Sabotage {
+pub(super) struct ApplySabotage {
     buggify: Buggify,
     /// The store came from this node's own snapshot, and nothing was applied since.
     is_just_restored: bool,
     received_snapshots: u64,
 }
 
-impl Sabotage {
+impl ApplySabotage {
     pub(super) const fn new(buggify: Buggify) -> Self {
         Self { buggify, is_just_restored: false, received_snapshots: 0 }
     }
 
     /// Entries that are about to be applied.
-    pub(super) fn entries(&mut self, entries: &mut VecDeque<Committed>) {
+    pub(super) fn entries(&mut self, entries: &mut VecDeque<CommittedEntry>) {
         if !self.buggify.is_watched() {
             return;
         }
@@ -39,7 +39,7 @@ impl Sabotage {
         {
             if self.buggify.is_planted("apply-again-after-start") {
                 let (log_id, envelope) = (entries[first].log_id, entries[first].envelope.clone());
-                let again = Committed { log_id, envelope, responder: None, mark: None };
+                let again = CommittedEntry { log_id, envelope, responder: None, trace_id: None };
                 entries.insert(first, again);
             }
             if self.buggify.is_planted("skip-after-start") {
@@ -48,10 +48,10 @@ impl Sabotage {
         }
     }
 
-    /// The bounds of a turn of applying.
-    pub(super) fn turn_limits(&self, limits: TurnLimits) -> TurnLimits {
+    /// The bounds of an apply batch.
+    pub(super) fn batch_limits(&self, limits: BatchLimits) -> BatchLimits {
         if self.buggify.is_planted("apply-in-one-slice") {
-            return TurnLimits { changes: u64::MAX, unprepared_keys: usize::MAX };
+            return BatchLimits { changes: u64::MAX, unprepared_keys: usize::MAX };
         }
         limits
     }

@@ -17,11 +17,11 @@ const REST: Duration = Duration::from_millis(1);
 
 /// The work done since the last pause.
 #[derive(Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct ScanThrottle {
     worked: Duration,
 }
 
-impl Pace {
+impl ScanThrottle {
     /// Runs `work` and adds the time that it takes.
     pub(crate) fn work<T>(&mut self, work: impl FnOnce() -> T) -> T {
         let begun = Instant::now();

@@ -1,6 +1,6 @@
 //! The store, shared between the applying task and readers.
 //!
-//! Applying takes the write lock for one turn, a reader takes the read lock for one query, and
+//! Applying takes the write lock for one batch, a reader takes the read lock for one query, and
 //! neither goes through openraft. Beside the store are values derived from applying: its position,
 //! the term of the newest entry, the format in force, the removed nodes.
 
@@ -18,23 +18,23 @@ use tokio::sync::watch;
 
 use crate::{
     apply::{
-        auth_revision::AuthInForce,
+        auth_revision::AuthRevision,
         feed::{AppliedTurn, Feed},
-        revision_authors::Authors,
+        revision_authors::RevisionAuthors,
     },
     histogram::{DurationCounts, Durations},
     raft::type_config::LogId,
     status::AppliedPosition,
-    versions::FormatInForce,
+    versions::ActiveFormat,
 };
 
 /// The store, shared between the applying task and readers; cheap to clone.
 #[derive(Clone)]
 pub(crate) struct SharedStore {
-    inner: Arc<Inner>,
+    inner: Arc<SharedStoreState>,
 }
 
-struct Inner {
+struct SharedStoreState {
     store: RwLock<Store>,
     position: watch::Sender<AppliedPosition>,
     /// Invariant: it never decreases, not even when a snapshot replaces the store.
@@ -43,8 +43,8 @@ struct Inner {
     applied_term: AtomicU64,
     slow_applies: AtomicU64,
     apply_times: Durations,
-    format: FormatInForce,
-    auth: AuthInForce,
+    format: ActiveFormat,
+    auth: AuthRevision,
     /// A copy of the store's settings, which every request reads.
     settings: watch::Sender<Arc<Settings>>,
     /// The same for the site.
@@ -56,24 +56,24 @@ struct Inner {
     /// Locked after `store`, if both are.
     feed: Feed,
     /// Locked after `store`, if both are.
-    authors: Mutex<Authors>,
+    authors: Mutex<RevisionAuthors>,
 }
 
 impl SharedStore {
     pub(crate) fn new() -> Self {
         let store = Store::new();
-        // An empty store has a revision already, and answers may contain it.
+        // An empty store has a revision already, and responses may contain it.
         let position = AppliedPosition { revision: store.revision(), ..AppliedPosition::default() };
         Self {
-            inner: Arc::new(Inner {
+            inner: Arc::new(SharedStoreState {
                 store: RwLock::new(store),
                 position: watch::Sender::new(position),
                 applied_index: watch::Sender::new(0),
                 applied_term: AtomicU64::new(0),
                 slow_applies: AtomicU64::new(0),
                 apply_times: Durations::default(),
-                format: FormatInForce::default(),
-                auth: AuthInForce::default(),
+                format: ActiveFormat::default(),
+                auth: AuthRevision::default(),
                 settings: watch::Sender::new(Arc::new(Settings::default())),
                 site: watch::Sender::default(),
                 old_format_upto: AtomicU64::new(0),
@@ -151,12 +151,12 @@ impl SharedStore {
         self.inner.removed.send_replace(removed);
     }
 
-    /// The store's settings, without waiting for a turn of applying.
+    /// The store's settings, without waiting for an apply batch.
     pub(crate) fn settings(&self) -> Arc<Settings> {
         Arc::clone(&self.inner.settings.borrow())
     }
 
-    /// The role of the cluster, without waiting for a turn of applying.
+    /// The role of the cluster, without waiting for an apply batch.
     pub(crate) fn site(&self) -> Arc<Site> {
         Arc::clone(&self.inner.site.borrow())
     }
@@ -166,12 +166,12 @@ impl SharedStore {
     }
 
     /// The format that the store follows.
-    pub(crate) fn format(&self) -> FormatInForce {
+    pub(crate) fn format(&self) -> ActiveFormat {
         self.inner.format.clone()
     }
 
     /// Whether permissions are checked, and at which auth revision.
-    pub(crate) fn auth(&self) -> &AuthInForce {
+    pub(crate) fn auth(&self) -> &AuthRevision {
         &self.inner.auth
     }
 
@@ -179,7 +179,7 @@ impl SharedStore {
         self.inner.slow_applies.load(Ordering::Relaxed)
     }
 
-    /// How long the turns of applying took.
+    /// How long the apply batches took.
     pub(crate) fn apply_times(&self) -> DurationCounts {
         self.inner.apply_times.counts()
     }
@@ -203,7 +203,7 @@ impl SharedStore {
     }
 
     /// Who wrote the recent revisions.
-    pub(crate) fn authors(&self) -> MutexGuard<'_, Authors> {
+    pub(crate) fn authors(&self) -> MutexGuard<'_, RevisionAuthors> {
         self.inner.authors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -213,9 +213,9 @@ impl SharedStore {
     }
 
     /// Publishes that everything up to `log_id` is applied; `replaced` means by a snapshot. Returns
-    /// the turn for the feed to publish.
+    /// the batch for the feed to publish.
     pub(super) fn publish(&self, log_id: &LogId, replaced: bool) -> AppliedTurn {
-        let mut turn = self.read(|store| {
+        let mut batch = self.read(|store| {
             self.inner.format.note(store);
             self.inner.auth.note(store);
             if **self.inner.settings.borrow() != *store.settings() {
@@ -228,14 +228,14 @@ impl SharedStore {
         });
         self.inner.applied_term.store(*log_id.leader_id, Ordering::Release);
         self.inner.position.send_if_modified(|position| {
-            turn.generation = position.generation + u64::from(replaced);
-            let AppliedTurn { sequence, revision, generation, .. } = turn;
+            batch.generation = position.generation + u64::from(replaced);
+            let AppliedTurn { sequence, revision, generation, .. } = batch;
             let next = AppliedPosition { sequence, revision, generation };
             std::mem::replace(position, next) != next
         });
         let before = self.inner.applied_index.send_replace(log_id.index);
         assert!(before <= log_id.index, "the applied index went back from {before} to {log_id}");
-        turn
+        batch
     }
 }
 

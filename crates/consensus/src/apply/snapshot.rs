@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tracing::debug;
 
 use crate::{
-    apply::{scan_throttle::Pace, shared_store::SharedStore},
+    apply::{scan_throttle::ScanThrottle, shared_store::SharedStore},
     raft::{
         encoding,
         type_config::{LogId, SnapshotMeta, StoredMembership, TypeConfig},
@@ -30,7 +30,7 @@ pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 64 * 1024;
 const SNAPSHOT_META_BYTES_MAX: usize = 1024 * 1024;
 
 /// The format of a snapshot's metadata.
-const SNAPSHOT_MARK_FORMAT: u16 = 1;
+const SNAPSHOT_HEADER_FORMAT: u16 = 1;
 
 /// The content of a snapshot.
 pub(crate) enum SnapshotData {
@@ -47,8 +47,8 @@ pub(crate) enum SnapshotData {
 
 /// A snapshot's metadata: openraft's, and the removed nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SnapshotMark {
-    /// [`SNAPSHOT_MARK_FORMAT`].
+pub(crate) struct SnapshotHeader {
+    /// [`SNAPSHOT_HEADER_FORMAT`].
     format: u16,
     /// The last entry in it.
     last: Option<encoding::LogId>,
@@ -60,14 +60,14 @@ pub(crate) struct SnapshotMark {
     pub(crate) removed: BTreeSet<u64>,
 }
 
-impl SnapshotMark {
+impl SnapshotHeader {
     pub(crate) fn new(
         last: Option<LogId>,
         membership: &StoredMembership,
         removed: BTreeSet<u64>,
     ) -> Self {
         Self {
-            format: SNAPSHOT_MARK_FORMAT,
+            format: SNAPSHOT_HEADER_FORMAT,
             last: last.map(Into::into),
             membership_entry: membership.log_id().map(Into::into),
             membership: encoding::Membership(membership.membership().clone()),
@@ -86,15 +86,15 @@ impl SnapshotMark {
     }
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> io::Result<Self> {
-        let mark: Self =
+        let header: Self =
             mainstay_codec::decode(bytes, SNAPSHOT_META_BYTES_MAX).map_err(io::Error::other)?;
-        if mark.format == SNAPSHOT_MARK_FORMAT {
-            Ok(mark)
+        if header.format == SNAPSHOT_HEADER_FORMAT {
+            Ok(header)
         } else {
-            let format = mark.format;
+            let format = header.format;
             Err(io::Error::other(format!(
                 "the snapshot's members are written in format {format}, this version knows \
-                 {SNAPSHOT_MARK_FORMAT}; run a newer version of mainstay"
+                 {SNAPSHOT_HEADER_FORMAT}; run a newer version of mainstay"
             )))
         }
     }
@@ -110,24 +110,24 @@ impl SnapshotMark {
 
 /// A snapshot that is being written: the store's position is pinned, its content is yet to be
 /// walked.
-pub(crate) struct SnapshotWork {
+pub(crate) struct PendingSnapshot {
     store: SharedStore,
     storage: Storage,
     buggify: Buggify,
     walk: Option<mainstay_kv::SnapshotWalk>,
-    mark: SnapshotMark,
+    header: SnapshotHeader,
 }
 
-impl SnapshotWork {
+impl PendingSnapshot {
     /// Pins the store as it is.
     pub(super) fn begin(
         store: SharedStore,
         storage: Storage,
         buggify: Buggify,
-        mark: SnapshotMark,
+        header: SnapshotHeader,
     ) -> Self {
         let walk = Some(store.lock_mut().snapshot_begin());
-        Self { store, storage, buggify, walk, mark }
+        Self { store, storage, buggify, walk, header }
     }
 
     /// Writes the snapshot file; its last log index.
@@ -135,12 +135,12 @@ impl SnapshotWork {
     /// # Errors
     /// The error of the disk. Nothing is left behind but a file that the next start removes.
     pub(crate) async fn write(mut self) -> io::Result<u64> {
-        let last = self.mark.last_position();
-        let mut writer = self.storage.snapshot_writer(last, self.mark.to_bytes()?).await?;
+        let last = self.header.last_position();
+        let mut writer = self.storage.snapshot_writer(last, self.header.to_bytes()?).await?;
         let mut bytes = 0;
-        let mut pace = Pace::default();
+        let mut throttle = ScanThrottle::default();
         loop {
-            let chunk = pace.work(|| match &mut self.walk {
+            let chunk = throttle.work(|| match &mut self.walk {
                 Some(walk) => self.store.lock().snapshot_next(walk, SNAPSHOT_CHUNK_BYTES),
                 None => None,
             });
@@ -148,7 +148,7 @@ impl SnapshotWork {
             bytes += chunk.len();
             writer.write(chunk).await?;
             self.buggify.pause("consensus.snapshot-chunk").await;
-            pace.pause().await;
+            throttle.pause().await;
         }
         if !self.walk.as_ref().is_some_and(mainstay_kv::SnapshotWalk::is_finished) {
             return Err(io::Error::other("the store was replaced while its snapshot was taken"));
@@ -162,7 +162,7 @@ impl SnapshotWork {
     }
 }
 
-impl Drop for SnapshotWork {
+impl Drop for PendingSnapshot {
     fn drop(&mut self) {
         if let Some(walk) = self.walk.take() {
             let released = self.store.lock_mut().snapshot_end(walk);
@@ -199,17 +199,17 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 pub(super) fn stored_snapshot(
     reader: SnapshotReader,
 ) -> io::Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>> {
-    let mark = SnapshotMark::from_bytes(&reader.info().meta)?;
-    Ok(openraft::Snapshot { meta: mark.into_meta(), snapshot: SnapshotData::Stored(reader) })
+    let header = SnapshotHeader::from_bytes(&reader.info().meta)?;
+    Ok(openraft::Snapshot { meta: header.into_meta(), snapshot: SnapshotData::Stored(reader) })
 }
 
 /// Reads a snapshot file of this node into a store, with the nodes that were removed.
-pub(super) async fn restore_marked(
+pub(super) async fn restore_with_removed(
     reader: SnapshotReader,
     versions: Versions,
 ) -> io::Result<(Store, BTreeSet<u64>)> {
-    let mark = SnapshotMark::from_bytes(&reader.info().meta)?;
-    Ok((restore(reader, versions).await?, mark.removed))
+    let header = SnapshotHeader::from_bytes(&reader.info().meta)?;
+    Ok((restore(reader, versions).await?, header.removed))
 }
 
 /// Reads a whole snapshot file into a store.
@@ -230,7 +230,7 @@ mod tests {
     use super::*;
     use crate::{raft::type_config::log_id, status::MemberRecord};
 
-    fn mark() -> SnapshotMark {
+    fn header() -> SnapshotHeader {
         let record = MemberRecord {
             name: "a".to_owned(),
             folder_id: 7,
@@ -241,12 +241,12 @@ mod tests {
         let voters = vec![BTreeSet::from([7])];
         let members = openraft::Membership::new(voters, BTreeMap::from([(7, record)]))
             .expect("every voter has a record");
-        SnapshotMark::new(at(9), &StoredMembership::new(at(2), members), BTreeSet::from([5]))
+        SnapshotHeader::new(at(9), &StoredMembership::new(at(2), members), BTreeSet::from([5]))
     }
 
     #[test]
     fn snapshot_metadata_has_golden_bytes_and_round_trips() {
-        let bytes = mark().to_bytes().expect("encodes");
+        let bytes = header().to_bytes().expect("encodes");
         // Format; the last entry's term and index; the entry of the members, a set of one voter,
         // and one record of id, name, folder, address and four empty texts; the removed nodes.
         let golden = [
@@ -257,17 +257,17 @@ mod tests {
         ]
         .concat();
         assert_eq!(&bytes[..], golden);
-        assert_eq!(SnapshotMark::from_bytes(&golden).expect("reads"), mark());
+        assert_eq!(SnapshotHeader::from_bytes(&golden).expect("reads"), header());
     }
 
     #[test]
     fn metadata_that_is_truncated_or_of_a_later_format_is_refused_with_an_explanation() {
-        let later = SnapshotMark { format: SNAPSHOT_MARK_FORMAT + 1, ..mark() };
+        let later = SnapshotHeader { format: SNAPSHOT_HEADER_FORMAT + 1, ..header() };
         let bytes = later.to_bytes().expect("encodes");
-        let refusal = SnapshotMark::from_bytes(&bytes).expect_err("unknown").to_string();
+        let refusal = SnapshotHeader::from_bytes(&bytes).expect_err("unknown").to_string();
         assert!(refusal.contains("run a newer version of mainstay"), "{refusal}");
         for len in 0..bytes.len() {
-            assert!(SnapshotMark::from_bytes(&bytes[..len]).is_err(), "{len} bytes");
+            assert!(SnapshotHeader::from_bytes(&bytes[..len]).is_err(), "{len} bytes");
         }
     }
 }

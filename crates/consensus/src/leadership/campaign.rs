@@ -3,10 +3,11 @@
 //! One task checks this node and the leader every few milliseconds. A follower requests a pre-vote
 //! once the leader lease has expired and the failure detector suspects the leader, and repeats that
 //! while it stays so. Nodes with a shorter log or a larger id wait a little longer, so that votes
-//! are rarely split. While the detector objects, openraft's own election timer is off, but never
-//! for longer than [`OBJECTION_MAX`]. A leader that cannot write hands over: its disk is stalled or
-//! failed, its event loop lags, or no quorum answers it in time. So does one whose disk is nearly
-//! full, to a voter with space, and one that does not hear a voter, to one that does.
+//! are rarely split. While the detector vetoes an election, openraft's own election timer is off,
+//! but never for longer than [`VETO_MAX`]. A leader that cannot write hands over: its disk is
+//! stalled or failed, its event loop lags, or no quorum responds to it in time. So does one whose
+//! disk is nearly full, to a voter with space, and one that does not hear a voter, to one that
+//! does.
 //!
 //! This decides only *when to ask*: openraft refuses a campaign within the lease, and the voters
 //! decide. When the task ends, for whatever reason, openraft's timer is switched on.
@@ -30,8 +31,8 @@ use crate::{
     apply::{RaftHandle, SharedStore},
     leader::Leadership,
     leadership::{
-        election_history::Elections, election_timing::PhaseTimes, failure_detection::Detector,
-        local_health::Fitness, transfer::HandOvers,
+        election_history::ElectionHistory, election_timing::PhaseTimes,
+        failure_detection::PeerMonitor, local_health::LocalHealth, transfer::LeaderTransfer,
     },
     peer::{
         message::{Election, ElectionCause, ElectionPhases, HandOverError},
@@ -54,15 +55,15 @@ const RANK_DELAY: Duration = Duration::from_millis(50);
 /// The longest pause between two campaigns; reached when many in a row have failed.
 const CAMPAIGN_PAUSE_MAX: Duration = Duration::from_millis(400);
 
-/// The detector may object to an election for this long after the last append, or for two leader
-/// leases if that is longer. For the same time an unhealthy node leaves campaigning to others.
-const OBJECTION_MAX: Duration = Duration::from_secs(2);
+/// The detector may veto an election for this long after the last append, or for two leader leases
+/// if that is longer. For the same time an unhealthy node leaves campaigning to others.
+const VETO_MAX: Duration = Duration::from_secs(2);
 
-/// A leader that took over from one in trouble does not hand over for at least this long, so that
-/// leadership does not circulate when all nodes are in trouble.
+/// A leader that took over from one with a fault does not hand over for at least this long, so that
+/// leadership does not circulate when all nodes are with a fault.
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The pause between two attempts of a leader in trouble to hand over.
+/// The pause between two attempts of a leader with a fault to hand over.
 const HAND_OVER_RETRY: Duration = Duration::from_secs(1);
 
 /// How soon a leader that found no successor checks again.
@@ -80,12 +81,12 @@ pub(crate) struct CampaignTask {
     pub(crate) raft: RaftHandle,
     pub(crate) storage: Storage,
     pub(crate) store: SharedStore,
-    pub(crate) fitness: Fitness,
-    pub(crate) detector: Detector,
-    pub(crate) elections: Elections,
+    pub(crate) local_health: LocalHealth,
+    pub(crate) detector: PeerMonitor,
+    pub(crate) elections: ElectionHistory,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) buggify: Buggify,
-    pub(crate) hand_overs: HandOvers,
+    pub(crate) transfer: LeaderTransfer,
     pub(crate) lease: Duration,
     /// The time that a candidate has before it campaigns again.
     pub(crate) candidacy: Duration,
@@ -95,7 +96,7 @@ pub(crate) struct CampaignTask {
 }
 
 /// The task and its state.
-struct Campaigns {
+struct CampaignLoop {
     task: CampaignTask,
     /// Whether openraft's own timer is on; `None` before it was first set.
     timer: Option<bool>,
@@ -104,8 +105,8 @@ struct Campaigns {
     seen_at: Instant,
     /// Since when there is reason to campaign.
     due_since: Option<Instant>,
-    next_ask: Instant,
-    asked: u32,
+    next_pre_vote: Instant,
+    requested: u32,
     campaign: Option<Campaign>,
     hand_over_after: Instant,
     unsettled_since: Option<Instant>,
@@ -120,9 +121,9 @@ struct Campaign {
 }
 
 /// Switches openraft's timer on when the task ends.
-struct Backstop(RaftHandle);
+struct ElectionTimerGuard(RaftHandle);
 
-impl Drop for Backstop {
+impl Drop for ElectionTimerGuard {
     fn drop(&mut self) {
         self.0.runtime_config().elect(true);
     }
@@ -131,17 +132,17 @@ impl Drop for Backstop {
 impl CampaignTask {
     /// Runs the periodic checks until the node stops.
     pub(crate) async fn run(self) {
-        let _backstop = Backstop(self.raft.clone());
+        let _timer_guard = ElectionTimerGuard(self.raft.clone());
         let now = Instant::now();
         let seen = *self.leadership.borrow();
-        let campaigns = Campaigns {
+        let campaigns = CampaignLoop {
             task: self,
             timer: None,
             seen,
             seen_at: now,
             due_since: None,
-            next_ask: now,
-            asked: 0,
+            next_pre_vote: now,
+            requested: 0,
             campaign: None,
             hand_over_after: now,
             unsettled_since: None,
@@ -150,7 +151,7 @@ impl CampaignTask {
     }
 }
 
-impl Campaigns {
+impl CampaignLoop {
     async fn run(mut self) {
         let mut leadership = self.task.leadership.clone();
         let mut applied = self.task.store.applied_index();
@@ -166,21 +167,21 @@ impl Campaigns {
                     if changed.is_err() { return }
                 }
                 () = world::sleep_until(planned) => {
-                    self.task.fitness.timer_fired(planned.elapsed());
+                    self.task.local_health.timer_fired(planned.elapsed());
                 }
             }
             let failed = failure.borrow_and_update().is_some();
             self.follow(*leadership.borrow_and_update());
-            let ask_again = self.task.detector.look(self.task.fitness.own_health());
+            let check_in = self.task.detector.check(self.task.local_health.own_health());
             let now = Instant::now();
-            let mut wait = ask_again.min(TICK);
+            let mut wait = check_in.min(TICK);
             if self.seen.leads {
                 self.set_timer(true);
                 self.lead(now, failed);
             } else if !failed {
                 wait = wait.min(self.decide(now).await);
             }
-            self.settle(now);
+            self.flush(now);
             planned = now + wait.max(Duration::from_millis(1));
         }
     }
@@ -217,16 +218,16 @@ impl Campaigns {
     /// This node has been elected.
     fn elected(&mut self, before: Leadership, next: Leadership, now: Instant) {
         let mut campaign = self.campaign.take().unwrap_or_else(|| Campaign::began(before, now));
-        if let Some(cause) = self.task.elections.announced(next.term) {
+        if let Some(cause) = self.task.elections.announced_cause(next.term) {
             campaign.cause = cause;
-            if cause.is_trouble() {
+            if cause.is_leader_fault() {
                 self.hand_over_after = now + HAND_OVER_INTERVAL;
             }
         }
         campaign.times.elected(next.term, now);
         self.task.elections.won(self.election(&campaign, next.term, None));
         self.unsettled_since = Some(now);
-        self.asked = 0;
+        self.requested = 0;
         self.campaign = Some(campaign);
     }
 
@@ -250,7 +251,7 @@ impl Campaigns {
     /// Another node leads.
     fn heard_of(&mut self, leader: u64, before: Leadership, next: Leadership) {
         self.campaign = None;
-        self.asked = 0;
+        self.requested = 0;
         // Reset for each election: the new winner has not reported it yet.
         self.unsettled_since = Some(Instant::now());
         let previous = before.leader.filter(|previous| *previous != leader);
@@ -275,10 +276,10 @@ impl Campaigns {
         }
     }
 
-    fn settle(&mut self, now: Instant) {
+    fn flush(&mut self, now: Instant) {
         if self.unsettled_since.is_some_and(|since| now.since(since) >= SETTLED_AFTER) {
             self.unsettled_since = None;
-            self.task.elections.settle();
+            self.task.elections.flush();
         }
     }
 
@@ -297,30 +298,30 @@ impl Campaigns {
         let heard =
             self.task.detector.last_append().map_or(self.seen_at, |at| at.max(self.seen_at));
         let silence = now.since(heard);
-        let is_over = silence >= OBJECTION_MAX.max(2 * self.task.lease);
-        let objects = self.objects() && !is_over;
-        let well = self.task.fitness.is_well() || is_over;
-        self.set_timer(!objects && well);
+        let is_over = silence >= VETO_MAX.max(2 * self.task.lease);
+        let is_vetoed = self.is_vetoed() && !is_over;
+        let is_healthy = self.task.local_health.is_healthy() || is_over;
+        self.set_timer(!is_vetoed && is_healthy);
         let candidate = seen.role == Role::Candidate;
-        let patience =
+        let timeout =
             if candidate || seen.leader.is_none() { self.task.candidacy } else { self.task.lease };
         let trigger = self.task.raft.trigger();
         sabotage::campaign(&self.task.buggify, silence, TICK, trigger.elect(false)).await;
-        if objects || !well || silence < patience {
+        if is_vetoed || !is_healthy || silence < timeout {
             self.due_since = None;
-            return patience.saturating_sub(silence).max(Duration::from_millis(1));
+            return timeout.saturating_sub(silence).max(Duration::from_millis(1));
         }
         let due_since = *self.due_since.get_or_insert(now);
         let rank = self.rank(&voters);
-        let ask_at = (due_since + RANK_DELAY * rank).max(self.next_ask);
-        if now < ask_at {
-            return ask_at.since(now);
+        let pre_vote_at = (due_since + RANK_DELAY * rank).max(self.next_pre_vote);
+        if now < pre_vote_at {
+            return pre_vote_at.since(now);
         }
-        self.ask(now, silence, rank).await;
+        self.request_pre_vote(now, silence, rank).await;
         TICK
     }
 
-    async fn ask(&mut self, now: Instant, silence: Duration, rank: u32) {
+    async fn request_pre_vote(&mut self, now: Instant, silence: Duration, rank: u32) {
         let cause = self.cause();
         let previous = self.other_leader();
         let campaign = self.campaign.get_or_insert_with(|| {
@@ -328,13 +329,13 @@ impl Campaigns {
                 "asking for an election");
             Campaign { cause, previous, times: PhaseTimes::new(Some(silence), now) }
         });
-        campaign.times.asked(now);
-        self.asked = self.asked.saturating_add(1);
+        campaign.times.requested(now);
+        self.requested = self.requested.saturating_add(1);
         self.task.campaigns.fetch_add(1, Ordering::Relaxed);
-        // Leaves time for the answers to arrive: a new request would discard them.
+        // Leaves time for the responses to arrive: a new request would discard them.
         let round_trip = self.round_trip_max() * 2;
-        let pause = (CAMPAIGN_PAUSE + RANK_DELAY * rank) * (1 + self.asked / 8);
-        self.next_ask = now + pause.min(CAMPAIGN_PAUSE_MAX) + round_trip;
+        let pause = (CAMPAIGN_PAUSE + RANK_DELAY * rank) * (1 + self.requested / 8);
+        self.next_pre_vote = now + pause.min(CAMPAIGN_PAUSE_MAX) + round_trip;
         // If openraft has stopped, that is reported elsewhere.
         let _ = self.task.raft.trigger().elect(true).await;
     }
@@ -356,7 +357,7 @@ impl Campaigns {
     }
 
     /// Whether the detector considers the leader alive and leading.
-    fn objects(&self) -> bool {
+    fn is_vetoed(&self) -> bool {
         self.other_leader().is_some_and(|leader| {
             let level = self.task.detector.level(leader);
             level.is_some_and(|level| level < Level::Suspect) && !self.denies(leader)
@@ -365,9 +366,11 @@ impl Campaigns {
 
     /// Whether the presumed leader reports that it does not lead.
     fn denies(&self, leader: u64) -> bool {
-        let said = self.task.detector.said(leader);
-        said.is_some_and(|said| {
-            said.at > self.seen_at && !said.leads && said.term >= self.seen.term
+        let peer_health = self.task.detector.peer_health(leader);
+        peer_health.is_some_and(|peer_health| {
+            peer_health.at > self.seen_at
+                && !peer_health.leads
+                && peer_health.term >= self.seen.term
         })
     }
 
@@ -376,20 +379,26 @@ impl Campaigns {
     /// 2022).
     fn rank(&self, voters: &[u64]) -> u32 {
         let own = self.task.storage.last().map_or((0, 0), |last| (last.term, last.index));
-        let own = (own, !self.task.fitness.is_short_of_space(), Reverse(self.task.peers.node_id));
-        let before = self.task.detector.all_said().into_iter().filter(|(peer, said)| {
-            voters.contains(peer)
-                && Some(*peer) != self.seen.leader
-                && self.task.detector.level(*peer) == Some(Level::Alive)
-                && (said.last, !said.troubles.shortage.of_disk, Reverse(*peer)) > own
-        });
+        let own =
+            (own, !self.task.local_health.is_disk_nearly_full(), Reverse(self.task.peers.node_id));
+        let before =
+            self.task.detector.all_peer_health().into_iter().filter(|(peer, peer_health)| {
+                voters.contains(peer)
+                    && Some(*peer) != self.seen.leader
+                    && self.task.detector.level(*peer) == Some(Level::Alive)
+                    && (
+                        peer_health.last,
+                        !peer_health.faults.disk_pressure.is_nearly_full,
+                        Reverse(*peer),
+                    ) > own
+            });
         u32::try_from(before.count()).unwrap_or(u32::MAX)
     }
 
     fn round_trip_max(&self) -> Duration {
         let links = self.task.peers.links.all();
         let longest = links.iter().filter(|link| link.is_healthy());
-        longest.map(|link| link.pulse().round_trip).max().unwrap_or_default()
+        longest.map(|link| link.last_heartbeat().round_trip).max().unwrap_or_default()
     }
 
     fn set_timer(&mut self, on: bool) {
@@ -404,16 +413,16 @@ impl Campaigns {
         if now < self.hand_over_after {
             return;
         }
-        let trouble = self.task.fitness.trouble(failed, self.seen.alone);
-        let Some(cause) = sabotage::trouble(&self.task.buggify, trouble) else { return };
-        if !self.task.hand_overs.has_candidate(cause) {
+        let fault = self.task.local_health.fault(failed, self.seen.alone);
+        let Some(cause) = sabotage::fault(&self.task.buggify, fault) else { return };
+        if !self.task.transfer.has_candidate(cause) {
             self.hand_over_after = now + CANDIDATE_RETRY;
             return;
         }
         self.hand_over_after = now + HAND_OVER_RETRY;
-        let hand_overs = self.task.hand_overs.clone();
+        let transfer = self.task.transfer.clone();
         world::spawn_critical_job("hand-over", async move {
-            let outcome = hand_overs.run(None, cause, now + HAND_OVER_DEADLINE).await;
+            let outcome = transfer.run(None, cause, now + HAND_OVER_DEADLINE).await;
             if let Err(error) = outcome
                 && error != HandOverError::NoLeader
             {

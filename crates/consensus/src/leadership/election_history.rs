@@ -25,16 +25,16 @@ const OPEN_MAX: usize = 8;
 
 /// The elections that this node knows of.
 #[derive(Clone)]
-pub(crate) struct Elections {
+pub(crate) struct ElectionHistory {
     history: Arc<dyn History>,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<ElectionHistoryState>>,
 }
 
 #[derive(Default)]
-struct State {
+struct ElectionHistoryState {
     /// Elections that are not in the history yet, oldest first, because their winners may still
     /// report.
-    open: VecDeque<Open>,
+    open: VecDeque<PendingElection>,
     /// The newest term in the history.
     kept_term: u64,
     /// The newest election that this node won since its start.
@@ -45,19 +45,19 @@ struct State {
 }
 
 /// An election that the winner may still report.
-struct Open {
+struct PendingElection {
     election: Election,
     from_winner: bool,
 }
 
-impl Open {
+impl PendingElection {
     /// Whether the winner has reported all phases.
     const fn is_final(&self) -> bool {
         self.from_winner && self.election.phases.ready_ms.is_some()
     }
 }
 
-impl Elections {
+impl ElectionHistory {
     /// Continues from the content of the history.
     pub(crate) fn new(history: Arc<dyn History>) -> Self {
         let elections = Self { history, state: Arc::default() };
@@ -89,14 +89,14 @@ impl Elections {
     }
 
     /// Records an election as reported by its winner.
-    pub(crate) fn told(&self, election: Election) {
+    pub(crate) fn reported(&self, election: Election) {
         self.note(election, true);
     }
 
     /// Records an election that this node won.
     pub(crate) fn won(&self, election: Election) {
         self.lock().won = Some(election.clone());
-        self.told(election);
+        self.reported(election);
     }
 
     fn note(&self, election: Election, from_winner: bool) {
@@ -104,7 +104,7 @@ impl Elections {
         if election.term <= state.kept_term {
             return;
         }
-        let open = Open { election, from_winner };
+        let open = PendingElection { election, from_winner };
         let at = state.open.partition_point(|known| known.election.term < open.election.term);
         match state.open.get_mut(at).filter(|known| known.election.term == open.election.term) {
             Some(known) if known.from_winner && !from_winner => {}
@@ -112,22 +112,24 @@ impl Elections {
             None => state.open.insert(at, open),
         }
         // Leaders may change twice within moments, and their reports arrive in any order.
-        while state.open.len() > OPEN_MAX || state.open.front().is_some_and(Open::is_final) {
+        while state.open.len() > OPEN_MAX
+            || state.open.front().is_some_and(PendingElection::is_final)
+        {
             self.keep_oldest(&mut state);
         }
     }
 
     /// Writes all elections to the history, complete or not.
-    pub(crate) fn settle(&self) {
+    pub(crate) fn flush(&self) {
         let mut state = self.lock();
         while !state.open.is_empty() {
             self.keep_oldest(&mut state);
         }
     }
 
-    /// As [`Self::settle`], before the node ends, but without the newest elections that no winner
+    /// As [`Self::flush`], before the node ends, but without the newest elections that no winner
     /// has reported: they will be observed again after the next start.
-    pub(crate) fn settle_told(&self) {
+    pub(crate) fn flush_reported(&self) {
         let mut state = self.lock();
         while state.open.iter().any(|open| open.from_winner) {
             self.keep_oldest(&mut state);
@@ -140,7 +142,7 @@ impl Elections {
     }
 
     /// Why the leader before `term` handed over to this node, if it did.
-    pub(crate) fn announced(&self, term: u64) -> Option<ElectionCause> {
+    pub(crate) fn announced_cause(&self, term: u64) -> Option<ElectionCause> {
         let (before, cause) = self.lock().announced?;
         (before.checked_add(1) == Some(term)).then_some(cause)
     }
@@ -150,8 +152,8 @@ impl Elections {
         self.lock().counts.clone()
     }
 
-    fn keep_oldest(&self, state: &mut State) {
-        let Some(Open { election, .. }) = state.open.pop_front() else { return };
+    fn keep_oldest(&self, state: &mut ElectionHistoryState) {
+        let Some(PendingElection { election, .. }) = state.open.pop_front() else { return };
         state.kept_term = election.term;
         *state.counts.entry(election.cause.as_str()).or_default() += 1;
         if let Ok(bytes) = mainstay_codec::encode(&election) {
@@ -159,7 +161,7 @@ impl Elections {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, ElectionHistoryState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -179,53 +181,53 @@ mod tests {
         Election { wall_ms: 7, term, leader: 1, previous: None, cause, phases }
     }
 
-    fn causes(elections: &Elections) -> Vec<(u64, &'static str)> {
+    fn causes(elections: &ElectionHistory) -> Vec<(u64, &'static str)> {
         elections.newest(9).iter().map(|known| (known.term, known.cause.as_str())).collect()
     }
 
     #[test]
     fn the_winners_report_replaces_what_the_node_observed() {
-        let elections = Elections::new(Arc::new(MemoryHistory::default()));
+        let elections = ElectionHistory::new(Arc::new(MemoryHistory::default()));
         elections.seen(election(2, ElectionCause::Untold, None));
         assert_eq!(causes(&elections), [(2, "untold")]);
-        elections.told(election(2, ElectionCause::Operator, None));
+        elections.reported(election(2, ElectionCause::Operator, None));
         elections.seen(election(2, ElectionCause::Untold, None));
         assert_eq!(causes(&elections), [(2, "operator")]);
-        elections.told(election(2, ElectionCause::Operator, Some(3)));
+        elections.reported(election(2, ElectionCause::Operator, Some(3)));
         let newest = elections.newest(1).pop().expect("it is known");
         assert_eq!(newest.phases.ready_ms, Some(3));
     }
 
     #[test]
     fn two_elections_in_quick_succession_are_both_recorded_in_order() {
-        let elections = Elections::new(Arc::new(MemoryHistory::default()));
+        let elections = ElectionHistory::new(Arc::new(MemoryHistory::default()));
         elections.seen(election(2, ElectionCause::Untold, None));
         elections.seen(election(3, ElectionCause::Untold, None));
-        elections.told(election(3, ElectionCause::Operator, Some(3)));
+        elections.reported(election(3, ElectionCause::Operator, Some(3)));
         assert_eq!(causes(&elections), [(3, "operator"), (2, "untold")]);
-        elections.told(election(2, ElectionCause::Shutdown, None));
+        elections.reported(election(2, ElectionCause::Shutdown, None));
         assert_eq!(causes(&elections), [(3, "operator"), (2, "shutdown")]);
-        elections.settle();
+        elections.flush();
         assert_eq!(causes(&elections), [(3, "operator"), (2, "shutdown")]);
-        elections.told(election(2, ElectionCause::Operator, Some(1)));
+        elections.reported(election(2, ElectionCause::Operator, Some(1)));
         assert_eq!(causes(&elections), [(3, "operator"), (2, "shutdown")]);
     }
 
     #[test]
     fn a_winners_report_survives_an_orderly_shutdown() {
         let history = Arc::new(MemoryHistory::default());
-        let elections = Elections::new(history.clone());
+        let elections = ElectionHistory::new(history.clone());
         elections.seen(election(2, ElectionCause::Untold, None));
         elections.won(election(3, ElectionCause::LeaseExpired, Some(3)));
         elections.seen(election(4, ElectionCause::Untold, None));
-        elections.settle_told();
-        let again = Elections::new(history);
+        elections.flush_reported();
+        let again = ElectionHistory::new(history);
         assert_eq!(causes(&again), [(3, "lease_expired"), (2, "untold")]);
     }
 
     #[test]
     fn the_number_of_elections_that_await_a_report_is_limited() {
-        let elections = Elections::new(Arc::new(MemoryHistory::default()));
+        let elections = ElectionHistory::new(Arc::new(MemoryHistory::default()));
         for term in 1..=20 {
             elections.seen(election(term, ElectionCause::Untold, None));
         }
@@ -235,7 +237,7 @@ mod tests {
 
     #[test]
     fn a_node_remembers_the_election_that_it_won_after_losing_leadership() {
-        let elections = Elections::new(Arc::new(MemoryHistory::default()));
+        let elections = ElectionHistory::new(Arc::new(MemoryHistory::default()));
         elections.won(election(2, ElectionCause::NoLeader, Some(1)));
         elections.seen(election(3, ElectionCause::Untold, None));
         assert_eq!(elections.newest_won().map(|won| won.term), Some(2));
@@ -244,26 +246,26 @@ mod tests {
     #[test]
     fn each_term_is_kept_once_and_survives_in_the_history() {
         let history = Arc::new(MemoryHistory::default());
-        let elections = Elections::new(history.clone());
-        elections.told(election(1, ElectionCause::NoLeader, Some(1)));
-        elections.told(election(1, ElectionCause::NoLeader, Some(1)));
+        let elections = ElectionHistory::new(history.clone());
+        elections.reported(election(1, ElectionCause::NoLeader, Some(1)));
+        elections.reported(election(1, ElectionCause::NoLeader, Some(1)));
         elections.seen(election(2, ElectionCause::Untold, None));
         elections.seen(election(1, ElectionCause::Untold, None));
-        elections.settle();
-        elections.settle();
+        elections.flush();
+        elections.flush();
         assert_eq!(causes(&elections), [(2, "untold"), (1, "no_leader")]);
-        let again = Elections::new(history);
+        let again = ElectionHistory::new(history);
         again.seen(election(2, ElectionCause::Untold, None));
-        again.settle();
+        again.flush();
         assert_eq!(causes(&again), [(2, "untold"), (1, "no_leader")]);
     }
 
     #[test]
     fn an_announced_cause_counts_for_the_next_term_only() {
-        let elections = Elections::new(Arc::new(MemoryHistory::default()));
+        let elections = ElectionHistory::new(Arc::new(MemoryHistory::default()));
         elections.announce(4, ElectionCause::Shutdown);
-        assert_eq!(elections.announced(5), Some(ElectionCause::Shutdown));
-        assert_eq!(elections.announced(6), None);
+        assert_eq!(elections.announced_cause(5), Some(ElectionCause::Shutdown));
+        assert_eq!(elections.announced_cause(6), None);
     }
 
     #[test]
@@ -285,7 +287,7 @@ mod tests {
         assert_eq!(causes.map(|cause| cause.as_str()), ElectionCause::WORDS);
         assert_eq!(causes[1].to_string(), "the leader was silent (phi 8.2 of 8.0)");
         // A peer of an older version could not decode the newest cause.
-        assert_eq!(ElectionCause::DiskFull.told_to(false), ElectionCause::Untold);
-        assert_eq!(ElectionCause::DiskFull.told_to(true), ElectionCause::DiskFull);
+        assert_eq!(ElectionCause::DiskFull.for_peer(false), ElectionCause::Untold);
+        assert_eq!(ElectionCause::DiskFull.for_peer(true), ElectionCause::DiskFull);
     }
 }

@@ -15,7 +15,7 @@ pub(crate) struct PhaseTimes {
     silence: Option<Duration>,
     began: Instant,
     /// The latest request for a pre-vote.
-    asked: Option<Instant>,
+    requested: Option<Instant>,
     /// The latest term in which this node was a candidate, and since when.
     candidate: Option<(u64, Instant)>,
     /// The term that this node won, and when.
@@ -24,12 +24,12 @@ pub(crate) struct PhaseTimes {
 
 impl PhaseTimes {
     pub(crate) const fn new(silence: Option<Duration>, now: Instant) -> Self {
-        Self { silence, began: now, asked: None, candidate: None, elected: None }
+        Self { silence, began: now, requested: None, candidate: None, elected: None }
     }
 
     /// This node requests a pre-vote.
-    pub(crate) const fn asked(&mut self, now: Instant) {
-        self.asked = Some(now);
+    pub(crate) const fn requested(&mut self, now: Instant) {
+        self.requested = Some(now);
     }
 
     /// This node is a candidate in `term`. After a split vote it is one again in the next term.
@@ -43,8 +43,8 @@ impl PhaseTimes {
     pub(crate) fn elected(&mut self, term: u64, now: Instant) {
         // A candidacy can begin and end between two observations. It then counts from the request
         // that started it.
-        match self.asked {
-            Some(asked) => self.candidate(term, asked),
+        match self.requested {
+            Some(requested) => self.candidate(term, requested),
             None => self.candidate = self.candidate.filter(|(known, _since)| *known == term),
         }
         self.elected = Some((term, now));
@@ -77,7 +77,7 @@ mod tests {
     fn campaign() -> (PhaseTimes, impl Fn(u64) -> Instant) {
         let began = Instant::now();
         let mut times = PhaseTimes::new(Some(Duration::from_millis(300)), began);
-        times.asked(began);
+        times.requested(began);
         (times, move |ms| began + Duration::from_millis(ms))
     }
 
@@ -99,7 +99,7 @@ mod tests {
     fn after_a_split_vote_the_vote_counts_from_the_candidacy_that_won() {
         let (mut times, at) = campaign();
         times.candidate(2, at(2));
-        times.asked(at(150));
+        times.requested(at(150));
         times.candidate(3, at(153));
         times.elected(3, at(160));
         assert_eq!(in_order(times.phases(Some(at(164)))), [300, 153, 7, 4].map(Some));
@@ -109,7 +109,7 @@ mod tests {
     fn a_candidacy_that_was_not_observed_counts_from_its_request() {
         let (mut times, at) = campaign();
         times.candidate(2, at(2));
-        times.asked(at(25));
+        times.requested(at(25));
         times.elected(3, at(30));
         assert_eq!(in_order(times.phases(Some(at(34)))), [300, 25, 5, 4].map(Some));
     }

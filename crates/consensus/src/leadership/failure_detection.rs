@@ -25,7 +25,7 @@ use mainstay_world::{self as world, Instant};
 use tokio::sync::watch;
 use tracing::info;
 
-use crate::peer::message::{Beat, Troubles};
+use crate::peer::message::{FaultReport, HeartbeatRequest};
 
 /// The smallest stall budget: syncs faster than this have no consequence.
 pub(crate) const STALL_BUDGET_MIN: Duration = Duration::from_millis(300);
@@ -37,7 +37,7 @@ const STALL_BUDGET_MAX: Duration = Duration::from_secs(1);
 const STALL_FACTOR: u32 = 10;
 
 /// The maximum age of a heartbeat from which the state of its sender's disk and links is used.
-const SAID_AGE_MAX: Duration = Duration::from_secs(1);
+const HEALTH_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// After this many consecutive heartbeats from an older incarnation, that one is accepted as the
 /// living one: a new process has a smaller number if the wall clock was set back.
@@ -58,62 +58,62 @@ pub struct Detection {
 
 /// The parts of a peer's newest heartbeat that decisions use.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Said {
+pub(crate) struct PeerHealth {
     pub(crate) at: Instant,
     pub(crate) term: u64,
     pub(crate) leads: bool,
     pub(crate) last: (u64, u64),
     pub(crate) oldest_sync: Duration,
-    pub(crate) troubles: Troubles,
+    pub(crate) faults: FaultReport,
 }
 
-impl Said {
+impl PeerHealth {
     /// Whether it is recent enough to judge the peer's disk and links.
     pub(crate) fn is_recent(&self) -> bool {
-        self.at.elapsed() < SAID_AGE_MAX
+        self.at.elapsed() < HEALTH_AGE_MAX
     }
 }
 
 /// The detector of a node, shared by its tasks.
 #[derive(Clone)]
-pub(crate) struct Detector(Arc<Shared>);
+pub(crate) struct PeerMonitor(Arc<PeerMonitorShared>);
 
 /// The newest leader that claimed leadership in its own heartbeat.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Claim {
+pub(crate) struct LeaderClaim {
     pub(crate) term: u64,
     pub(crate) leader: u64,
 }
 
-struct Shared {
+struct PeerMonitorShared {
     origin: Instant,
-    claims: watch::Sender<Claim>,
+    claims: watch::Sender<LeaderClaim>,
     incarnation: u64,
     sent: AtomicU64,
-    state: Mutex<State>,
+    state: Mutex<PeerMonitorState>,
 }
 
-struct State {
+struct PeerMonitorState {
     detector: FailureDetector,
     own: OwnHealth,
-    said: BTreeMap<u64, Said>,
+    peer_health: BTreeMap<u64, PeerHealth>,
     old_incarnations: BTreeMap<u64, u32>,
     last_append: Option<Instant>,
 }
 
-impl Detector {
+impl PeerMonitor {
     pub(crate) fn new() -> Self {
         let detector = FailureDetector::new(Settings::default(), Duration::ZERO)
             .expect("the defaults do not contradict themselves");
-        Self(Arc::new(Shared {
+        Self(Arc::new(PeerMonitorShared {
             origin: Instant::now(),
-            claims: watch::Sender::new(Claim::default()),
+            claims: watch::Sender::new(LeaderClaim::default()),
             incarnation: world::wall_clock_ms(),
             sent: AtomicU64::new(0),
-            state: Mutex::new(State {
+            state: Mutex::new(PeerMonitorState {
                 detector,
                 own: OwnHealth::default(),
-                said: BTreeMap::new(),
+                peer_health: BTreeMap::new(),
                 old_incarnations: BTreeMap::new(),
                 last_append: None,
             }),
@@ -128,7 +128,7 @@ impl Detector {
         let watched: Vec<u64> = state.detector.readings(now).map(|reading| reading.peer).collect();
         for gone in watched.into_iter().filter(|id| !peers.contains(id)) {
             state.detector.forget(gone);
-            state.said.remove(&gone);
+            state.peer_health.remove(&gone);
             state.old_incarnations.remove(&gone);
         }
         for peer in peers {
@@ -139,7 +139,7 @@ impl Detector {
     }
 
     /// Processes a heartbeat of `peer` that has just arrived.
-    pub(crate) fn hear(&self, peer: u64, beat: &Beat, troubles: Troubles) {
+    pub(crate) fn on_heartbeat(&self, peer: u64, beat: &HeartbeatRequest, faults: FaultReport) {
         let now = self.now();
         let heartbeat = Heartbeat {
             incarnation: beat.incarnation,
@@ -155,23 +155,23 @@ impl Detector {
             *times += 1;
             if *times >= OLD_INCARNATIONS_MAX {
                 state.detector.forget(peer);
-                let _room = state.detector.watch(peer, now);
+                let _permit = state.detector.watch(peer, now);
                 heard = state.detector.heartbeat(peer, &heartbeat, now);
             }
         }
         if let Ok(heard) = heard {
             state.old_incarnations.remove(&peer);
-            let said = Said {
+            let peer_health = PeerHealth {
                 at: Instant::now(),
                 term: beat.term,
                 leads: beat.leads,
                 last: beat.last,
                 oldest_sync: heartbeat.oldest_sync_age,
-                troubles,
+                faults,
             };
-            state.said.insert(peer, said);
+            state.peer_health.insert(peer, peer_health);
             if beat.leads {
-                let claim = Claim { term: beat.term, leader: peer };
+                let claim = LeaderClaim { term: beat.term, leader: peer };
                 self.0.claims.send_if_modified(|newest| {
                     let newer = claim.term > newest.term;
                     if newer {
@@ -188,7 +188,7 @@ impl Detector {
     }
 
     /// The newest leader that claimed leadership in its own heartbeat, of any term.
-    pub(crate) fn claims(&self) -> watch::Receiver<Claim> {
+    pub(crate) fn claims(&self) -> watch::Receiver<LeaderClaim> {
         self.0.claims.subscribe()
     }
 
@@ -207,7 +207,7 @@ impl Detector {
 
     /// Updates this node's own health and logs changes of the others' state; returns the time until
     /// the next call.
-    pub(crate) fn look(&self, own: OwnHealth) -> Duration {
+    pub(crate) fn check(&self, own: OwnHealth) -> Duration {
         let now = self.now();
         let mut state = self.lock();
         state.own = own;
@@ -235,13 +235,13 @@ impl Detector {
     }
 
     /// The newest heartbeat of a peer.
-    pub(crate) fn said(&self, peer: u64) -> Option<Said> {
-        self.lock().said.get(&peer).copied()
+    pub(crate) fn peer_health(&self, peer: u64) -> Option<PeerHealth> {
+        self.lock().peer_health.get(&peer).copied()
     }
 
     /// The newest heartbeats of all peers.
-    pub(crate) fn all_said(&self) -> Vec<(u64, Said)> {
-        self.lock().said.iter().map(|(peer, said)| (*peer, *said)).collect()
+    pub(crate) fn all_peer_health(&self) -> Vec<(u64, PeerHealth)> {
+        self.lock().peer_health.iter().map(|(peer, peer_health)| (*peer, *peer_health)).collect()
     }
 
     /// The health of this node.
@@ -250,7 +250,7 @@ impl Detector {
     }
 
     /// A snapshot of the detector's state, for display.
-    pub(crate) fn tell(&self, stall_budget: Duration) -> Detection {
+    pub(crate) fn report(&self, stall_budget: Duration) -> Detection {
         let state = self.lock();
         Detection {
             own: state.detector.own_reading(),
@@ -284,7 +284,7 @@ impl Detector {
         self.0.origin.elapsed()
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, PeerMonitorState> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -304,8 +304,8 @@ fn budget_of(recent_p99: Option<Duration>) -> Duration {
 mod tests {
     use super::*;
 
-    fn beat(incarnation: u64, sequence: u64) -> Beat {
-        Beat {
+    fn beat(incarnation: u64, sequence: u64) -> HeartbeatRequest {
+        HeartbeatRequest {
             incarnation,
             sequence,
             period_ms: 50,
@@ -328,26 +328,26 @@ mod tests {
 
     #[test]
     fn only_members_are_watched_and_their_newest_heartbeat_is_kept() {
-        let detector = Detector::new();
+        let detector = PeerMonitor::new();
         detector.watch_only([2, 3].into_iter());
-        detector.hear(2, &beat(7, 1), Troubles::default());
-        detector.hear(9, &beat(7, 1), Troubles::default());
+        detector.on_heartbeat(2, &beat(7, 1), FaultReport::default());
+        detector.on_heartbeat(9, &beat(7, 1), FaultReport::default());
         assert_eq!(detector.level(2), Some(Level::Alive));
         assert_eq!(detector.level(3), Some(Level::Unheard));
         assert_eq!(detector.level(9), None);
-        let said = detector.said(2).expect("it was heard");
-        assert_eq!((said.term, said.leads, said.last), (3, true, (3, 9)));
+        let peer_health = detector.peer_health(2).expect("it was heard");
+        assert_eq!((peer_health.term, peer_health.leads, peer_health.last), (3, true, (3, 9)));
         detector.watch_only([3].into_iter());
-        assert!(detector.said(2).is_none() && detector.level(2).is_none());
+        assert!(detector.peer_health(2).is_none() && detector.level(2).is_none());
     }
 
     #[test]
     fn a_new_process_is_accepted_even_if_its_wall_clock_was_set_back() {
-        let detector = Detector::new();
+        let detector = PeerMonitor::new();
         detector.watch_only([2].into_iter());
-        detector.hear(2, &beat(100, 1), Troubles::default());
+        detector.on_heartbeat(2, &beat(100, 1), FaultReport::default());
         for sequence in 1..=u64::from(OLD_INCARNATIONS_MAX) {
-            detector.hear(2, &beat(50, sequence), Troubles::default());
+            detector.on_heartbeat(2, &beat(50, sequence), FaultReport::default());
         }
         let reading = detector.reading(2).expect("it is watched");
         assert_eq!((reading.incarnation, reading.heartbeats), (50, 1));

@@ -1,6 +1,6 @@
 //! Sends heartbeats to every other node.
 //!
-//! A heartbeat is a call: its answer reports the peer's state and bounds how stale this node's
+//! A heartbeat is a call: its response reports the peer's state and bounds how stale this node's
 //! store may be. A node whose storage failed for good sends none, because it can neither vote nor
 //! lead, and the others detect missing heartbeats fastest. Heartbeats also report that the disk is
 //! nearly full and how many voters the node does not hear.
@@ -16,35 +16,37 @@ use tokio::sync::watch;
 use crate::{
     apply::RaftHandle,
     leader::Leadership,
-    leadership::{election_history::Elections, failure_detection::Detector},
+    leadership::{election_history::ElectionHistory, failure_detection::PeerMonitor},
     log::disk_space::DiskSpace,
     peer::{
-        message::{Answer, Beat, Call, Election, Shortage, Troubles},
+        message::{
+            DiskPressure, Election, FaultReport, HeartbeatRequest, PeerRequest, PeerResponse,
+        },
         peers::Peers,
     },
     quorum::has_quorum,
-    versions::TROUBLES_SINCE,
+    versions::FAULT_REPORTS_SINCE,
 };
 
-/// The time limit for the answer to a heartbeat.
-const ANSWER_DEADLINE: Duration = Duration::from_millis(500);
+/// The time limit for the response to a heartbeat.
+const RESPONSE_DEADLINE: Duration = Duration::from_millis(500);
 
 /// For how long after an election its winner reports the cause.
-const TELLING: Duration = Duration::from_secs(2);
+const REPORT_FOR: Duration = Duration::from_secs(2);
 
 /// The task's dependencies.
-pub(crate) struct Heartbeats {
+pub(crate) struct HeartbeatTask {
     pub(crate) peers: Peers,
     pub(crate) raft: RaftHandle,
     pub(crate) storage: Storage,
     pub(crate) disk_space: DiskSpace,
-    pub(crate) detector: Detector,
-    pub(crate) elections: Elections,
+    pub(crate) detector: PeerMonitor,
+    pub(crate) elections: ElectionHistory,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) period: Duration,
 }
 
-impl Heartbeats {
+impl HeartbeatTask {
     /// Sends heartbeats for as long as the node can vote.
     pub(crate) async fn run(self) {
         let failure = self.storage.failure();
@@ -56,34 +58,39 @@ impl Heartbeats {
             // Reported by the winner even if it has lost leadership since: no other node knows the
             // cause.
             let newest = self.elections.newest_won();
-            let telling = newest.filter(|newest| {
+            let reported = newest.filter(|newest| {
                 let since = match won {
                     Some((term, since)) if term == newest.term => since,
                     _ => Instant::now(),
                 };
                 won = Some((newest.term, since));
-                since.elapsed() < TELLING
+                since.elapsed() < REPORT_FOR
             });
             sequence += 1;
-            let troubles = Troubles {
-                shortage: self.shortage(leadership),
+            let faults = FaultReport {
+                disk_pressure: self.disk_pressure(leadership),
                 unheard: self.peers.unheard_voters(),
             };
-            self.beat(self.make(sequence, leadership, telling), troubles);
+            self.beat(self.heartbeat(sequence, leadership, reported), faults);
             // Keeps the period on average, without catching up after a pause.
             next = (next + self.period).max(Instant::now());
             world::sleep_until(next).await;
         }
     }
 
-    fn make(&self, sequence: u64, leadership: Leadership, election: Option<Election>) -> Beat {
+    fn heartbeat(
+        &self,
+        sequence: u64,
+        leadership: Leadership,
+        election: Option<Election>,
+    ) -> HeartbeatRequest {
         let metrics = self.raft.data_metrics();
         let last = metrics
             .borrow_watched()
             .last_log
             .as_ref()
             .map_or((0, 0), |last| (last.leader_id.term, last.index));
-        Beat {
+        HeartbeatRequest {
             incarnation: self.detector.incarnation(),
             sequence,
             period_ms: whole_ms(self.period),
@@ -97,44 +104,46 @@ impl Heartbeats {
     }
 
     /// Checks the space on this node's disk, and on those of the others as they report it.
-    fn shortage(&self, leadership: Leadership) -> Shortage {
+    fn disk_pressure(&self, leadership: Leadership) -> DiskPressure {
         let Self { peers: Peers { node_id, membership, .. }, disk_space, detector, .. } = self;
-        let own_is_short = disk_space.is_short();
-        let is_short = |id| {
+        let is_own_nearly_full = disk_space.is_nearly_full();
+        let is_nearly_full = |id| {
             if id == *node_id {
-                own_is_short
+                is_own_nearly_full
             } else {
-                detector.said(id).is_some_and(|said| said.troubles.shortage.of_disk)
+                detector
+                    .peer_health(id)
+                    .is_some_and(|peer_health| peer_health.faults.disk_pressure.is_nearly_full)
             }
         };
-        let answers = |id| id == *node_id || detector.level(id) == Some(Level::Alive);
+        let responds = |id| id == *node_id || detector.level(id) == Some(Level::Alive);
         let membership = Arc::clone(&membership.borrow());
         let voters = membership.get_joint_config();
         // Without a shortage of disk space, a missing quorum has another cause.
-        let has_room = !membership.voter_ids().any(is_short)
-            || has_quorum(voters, |id| !is_short(id) && answers(id));
-        disk_space.look(leadership.leads, has_room)
+        let has_space = !membership.voter_ids().any(is_nearly_full)
+            || has_quorum(voters, |id| !is_nearly_full(id) && responds(id));
+        disk_space.check(leadership.leads, has_space)
     }
 
-    fn beat(&self, beat: Beat, troubles: Troubles) {
+    fn beat(&self, beat: HeartbeatRequest, faults: FaultReport) {
         let links = self.peers.links.all();
         self.detector.count_sent(links.len());
         for link in links {
             let mut beat = beat.clone();
-            let knows = self.peers.links.announced().speaks(link.node_id, TROUBLES_SINCE);
+            let knows = self.peers.links.peer_versions().speaks(link.node_id, FAULT_REPORTS_SINCE);
             if let Some(election) = &mut beat.election {
-                election.cause = election.cause.told_to(knows);
+                election.cause = election.cause.for_peer(knows);
             }
-            let call = if troubles == Troubles::default() || !knows {
-                Call::Heartbeat(beat)
+            let call = if faults == FaultReport::default() || !knows {
+                PeerRequest::Heartbeat(beat)
             } else {
-                Call::TroubledHeartbeat(beat, troubles)
+                PeerRequest::HeartbeatWithFaults(beat, faults)
             };
             world::spawn(async move {
-                let asked_at = Instant::now();
-                let answer = link.control.call(&call, ANSWER_DEADLINE).await;
-                if let Ok(Answer::Pong(pong)) = answer {
-                    link.record(asked_at, pong);
+                let sent_at = Instant::now();
+                let response = link.control.call(&call, RESPONSE_DEADLINE).await;
+                if let Ok(PeerResponse::Heartbeat(pong)) = response {
+                    link.record(sent_at, pong);
                 }
             });
         }

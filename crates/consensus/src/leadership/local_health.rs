@@ -1,4 +1,4 @@
-//! Whether this node can lead: the state of its disk and timers, and who answers it.
+//! Whether this node can lead: the state of its disk and timers, and who responds to it.
 //!
 //! A node with problems does not campaign, and a leader that cannot write hands over; `campaign`
 //! acts on the results of this module.
@@ -13,49 +13,50 @@ use openraft::async_runtime::WatchReceiver as _;
 use crate::{
     apply::RaftHandle,
     leadership::{
-        failure_detection::{Detector, STALL_BUDGET_MIN, stall_budget},
-        partial_partition::Reach,
+        failure_detection::{PeerMonitor, STALL_BUDGET_MIN, stall_budget},
+        partial_partition::PartialPartitionDetector,
     },
     log::disk_space::DiskSpace,
     peer::{message::ElectionCause, peers::Peers},
-    versions::TROUBLES_SINCE,
+    versions::FAULT_REPORTS_SINCE,
 };
 
 /// A node whose timers are delayed by more than this does not campaign.
-const LAG_UNWELL: Duration = Duration::from_millis(100);
+const LAG_UNHEALTHY: Duration = Duration::from_millis(100);
 
 /// A leader whose timers are delayed by more than this, on average over about a second, hands over.
 const LAG_MEAN_MAX: Duration = Duration::from_millis(150);
 
 /// The facts about this node's own state.
-pub(crate) struct Fitness {
+pub(crate) struct LocalHealth {
     peers: Peers,
     raft: RaftHandle,
     storage: Storage,
     disk_space: DiskSpace,
-    detector: Detector,
+    detector: PeerMonitor,
     lease: Duration,
-    lag: Lag,
+    lag: TimerLag,
     origin: Instant,
-    reach: Reach,
+    partition: PartialPartitionDetector,
 }
 
-impl Fitness {
+impl LocalHealth {
     pub(crate) fn new(
         peers: Peers,
         raft: RaftHandle,
         storage: Storage,
         disk_space: DiskSpace,
-        detector: Detector,
+        detector: PeerMonitor,
         lease: Duration,
     ) -> Self {
-        let (lag, origin, reach) = (Lag::default(), Instant::now(), Reach::new(lease));
-        Self { peers, raft, storage, disk_space, detector, lease, lag, origin, reach }
+        let (lag, origin, partition) =
+            (TimerLag::default(), Instant::now(), PartialPartitionDetector::new(lease));
+        Self { peers, raft, storage, disk_space, detector, lease, lag, origin, partition }
     }
 
     /// Whether this node's disk is nearly full.
-    pub(crate) fn is_short_of_space(&self) -> bool {
-        self.disk_space.is_short()
+    pub(crate) fn is_disk_nearly_full(&self) -> bool {
+        self.disk_space.is_nearly_full()
     }
 
     /// Records the delay of a timer.
@@ -69,15 +70,15 @@ impl Fitness {
     }
 
     /// Whether it may campaign.
-    pub(crate) fn is_well(&self) -> bool {
+    pub(crate) fn is_healthy(&self) -> bool {
         let oldest = self.oldest_sync();
         // Compared with the minimum first, since the budget itself is costly to compute.
         let slow = oldest * 2 >= STALL_BUDGET_MIN && oldest * 2 >= stall_budget(&self.storage);
-        !slow && self.lag.recent < LAG_UNWELL
+        !slow && self.lag.recent < LAG_UNHEALTHY
     }
 
     /// The reason why this node should not continue to lead, if there is one.
-    pub(crate) fn trouble(&mut self, storage_failed: bool, alone: bool) -> Option<ElectionCause> {
+    pub(crate) fn fault(&mut self, storage_failed: bool, alone: bool) -> Option<ElectionCause> {
         if storage_failed {
             return Some(ElectionCause::StorageFailed);
         }
@@ -94,7 +95,7 @@ impl Fitness {
         if self.lag.mean >= LAG_MEAN_MAX {
             return Some(ElectionCause::Lag { lag_ms: whole_ms(self.lag.mean) });
         }
-        // Followers may still hear it and not replace it, while their answers arrive too late for
+        // Followers may still hear it and not replace it, while their responses arrive too late for
         // it to commit anything.
         let metrics = self.raft.data_metrics();
         let acked = metrics.borrow_watched().last_quorum_acked.map(|acked| acked.0);
@@ -102,22 +103,22 @@ impl Fitness {
         if !alone && quorum_age >= 2 * self.lease {
             return Some(ElectionCause::NoQuorum { quorum_age_ms: whole_ms(quorum_age) });
         }
-        if self.disk_space.is_short() {
+        if self.disk_space.is_nearly_full() {
             return Some(ElectionCause::DiskFull);
         }
         let voters = self.peers.unheard_voters();
-        let others = self.detector.all_said();
+        let others = self.detector.all_peer_health();
         let membership = Arc::clone(&self.peers.membership.borrow());
         // Older versions do not report whom they hear.
-        let says = |id| {
+        let reports = |id| {
             membership.voter_ids().any(|voter| voter == id)
-                && self.peers.links.announced().speaks(id, TROUBLES_SINCE)
+                && self.peers.links.peer_versions().speaks(id, FAULT_REPORTS_SINCE)
         };
         let by_others = others
             .iter()
-            .filter(|(id, said)| said.is_recent() && says(*id))
-            .map(|(_id, said)| said.troubles.unheard);
-        let is_outdone = self.reach.look(self.origin.elapsed(), voters, by_others);
+            .filter(|(id, peer_health)| peer_health.is_recent() && reports(*id))
+            .map(|(_id, peer_health)| peer_health.faults.unheard);
+        let is_outdone = self.partition.check(self.origin.elapsed(), voters, by_others);
         is_outdone.then_some(ElectionCause::Unheard { voters })
     }
 
@@ -128,14 +129,14 @@ impl Fitness {
 
 /// The delay of this node's timers.
 #[derive(Debug, Default)]
-struct Lag {
+struct TimerLag {
     /// The newest delay, decaying by an eighth at each check.
     recent: Duration,
     /// The mean over about a second.
     mean: Duration,
 }
 
-impl Lag {
+impl TimerLag {
     fn record(&mut self, late: Duration) {
         self.recent = late.max(self.recent * 7 / 8);
         self.mean = (self.mean * 31 + late) / 32;
@@ -148,7 +149,7 @@ mod tests {
 
     #[test]
     fn a_single_late_timer_counts_briefly_and_hardly_changes_the_mean() {
-        let mut lag = Lag::default();
+        let mut lag = TimerLag::default();
         lag.record(Duration::from_millis(200));
         assert_eq!(lag.recent, Duration::from_millis(200));
         assert!(lag.mean < Duration::from_millis(10));
@@ -160,7 +161,7 @@ mod tests {
 
     #[test]
     fn a_leader_hands_over_if_its_timers_stay_late() {
-        let mut lag = Lag::default();
+        let mut lag = TimerLag::default();
         for _ in 0..32 {
             assert!(lag.mean < LAG_MEAN_MAX);
             lag.record(Duration::from_millis(220));

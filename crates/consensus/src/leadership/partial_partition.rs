@@ -15,20 +15,20 @@ const LASTING_MIN: Duration = Duration::from_millis(400);
 
 /// Since when the leader hears fewer voters than another one.
 #[derive(Debug)]
-pub(crate) struct Reach {
+pub(crate) struct PartialPartitionDetector {
     lasting: Duration,
     /// Since when another voter has heard more voters than this leader.
     outdone_since: Option<Duration>,
 }
 
-impl Reach {
+impl PartialPartitionDetector {
     pub(crate) fn new(lease: Duration) -> Self {
         Self { lasting: LASTING_MIN.max(lease), outdone_since: None }
     }
 
     /// Records how many voters this leader does not hear, and the same for each of the others.
     /// Returns whether another one should lead.
-    pub(crate) fn look(
+    pub(crate) fn check(
         &mut self,
         now: Duration,
         unheard: u64,
@@ -52,19 +52,19 @@ mod tests {
 
     #[test]
     fn a_leader_hands_over_if_only_it_does_not_hear_a_voter() {
-        let mut reach = Reach::new(ms(300));
-        assert!(!reach.look(ms(0), 1, [0].into_iter()));
-        assert!(!reach.look(ms(399), 1, [0].into_iter()));
-        assert!(reach.look(ms(400), 1, [0].into_iter()));
+        let mut partition = PartialPartitionDetector::new(ms(300));
+        assert!(!partition.check(ms(0), 1, [0].into_iter()));
+        assert!(!partition.check(ms(399), 1, [0].into_iter()));
+        assert!(partition.check(ms(400), 1, [0].into_iter()));
     }
 
     #[test]
     fn a_dead_voter_is_no_reason_to_hand_over_even_if_the_leader_notices_first() {
-        let mut reach = Reach::new(ms(300));
-        assert!(!reach.look(ms(0), 1, [0].into_iter()));
-        assert!(!reach.look(ms(100), 1, [1].into_iter()));
-        assert!(!reach.look(ms(450), 1, [0].into_iter()), "it begins anew");
-        assert!(!reach.look(ms(9_000), 1, [1].into_iter()));
-        assert!(!reach.look(ms(9_900), 2, [].into_iter()), "nobody said anything");
+        let mut partition = PartialPartitionDetector::new(ms(300));
+        assert!(!partition.check(ms(0), 1, [0].into_iter()));
+        assert!(!partition.check(ms(100), 1, [1].into_iter()));
+        assert!(!partition.check(ms(450), 1, [0].into_iter()), "it begins anew");
+        assert!(!partition.check(ms(9_000), 1, [1].into_iter()));
+        assert!(!partition.check(ms(9_900), 2, [].into_iter()), "nobody said anything");
     }
 }

@@ -7,8 +7,8 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use crate::{
-    apply::RaftHandle, leader::Leadership, leadership::failure_detection::Detector,
-    peer::link::Links, raft::type_config::StoredMembership, status::Role,
+    apply::RaftHandle, leader::Leadership, leadership::failure_detection::PeerMonitor,
+    peer::link::PeerLinks, raft::type_config::StoredMembership, status::Role,
 };
 
 /// Follows openraft's metrics for as long as it runs.
@@ -21,8 +21,8 @@ pub(crate) async fn follow(
     node_id: u64,
     leadership: watch::Sender<Leadership>,
     membership: watch::Sender<Arc<StoredMembership>>,
-    links: Arc<Links>,
-    detector: Detector,
+    links: Arc<PeerLinks>,
+    detector: PeerMonitor,
 ) {
     let mut metrics = raft.server_metrics();
     let mut claims = detector.claims();
@@ -57,7 +57,7 @@ pub(crate) async fn follow(
                 links.to(*id, record);
             }
             links.retain(|id| members.get_node(&id).is_some());
-            links.announced().retain(
+            links.peer_versions().retain(
                 |id| members.get_node(&id).is_some(),
                 |address| members.nodes().any(|(_id, record)| record.peer_address == address),
             );
@@ -82,12 +82,12 @@ pub(crate) fn note_end(raft: &RaftHandle, failure: &watch::Sender<Option<String>
     let metrics = raft.metrics();
     let Err(fatal) = &metrics.borrow_watched().running_state else { return };
     failure.send_if_modified(|failure| {
-        let is_news = failure.is_none();
-        if is_news {
+        let is_new = failure.is_none();
+        if is_new {
             error!(error = %fatal, "consensus has stopped");
             *failure = Some(format!("consensus has stopped and needs a restart: {fatal}"));
         }
-        is_news
+        is_new
     });
 }
 

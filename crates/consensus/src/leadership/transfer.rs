@@ -1,7 +1,7 @@
 //! Transfers leadership to another voter.
 //!
 //! In openraft the trigger cannot be undone: after it the leader neither appends nor sends
-//! heartbeats in its term. So everything is checked before: the target is a voter, it answers, its
+//! heartbeats in its term. So everything is checked before: the target is a voter, it responds, its
 //! disk works, and it has the whole log. For the last check proposals are held for at most
 //! [`HELD_MAX`]. When a check fails they are released and the leader continues as if nothing had
 //! happened. After the trigger a new leader follows soon: the target, or, if it died, the winner of
@@ -25,14 +25,14 @@ use tracing::{info, warn};
 use crate::{
     apply::RaftHandle,
     leader::Leadership,
-    leadership::failure_detection::{Detector, Said, stall_budget},
+    leadership::failure_detection::{PeerHealth, PeerMonitor, stall_budget},
     log::disk_space::DiskSpace,
     peer::{
-        message::{Answer, Call, ElectionCause, HandOver, HandOverError},
+        message::{ElectionCause, HandOver, HandOverError, PeerRequest, PeerResponse},
         peers::Peers,
         raft_network::TransferCause,
     },
-    propose::batcher::Proposals,
+    propose::batcher::ProposalQueue,
     sabotage,
 };
 
@@ -44,31 +44,31 @@ const LAG_ENTRIES_MAX: u64 = 10_000;
 
 /// Transfers leadership; shared by all tasks that may need to.
 #[derive(Clone)]
-pub(crate) struct HandOvers(Arc<Shared>);
+pub(crate) struct LeaderTransfer(Arc<LeaderTransferState>);
 
 /// The dependencies of a hand-over.
-pub(crate) struct HandOverContext {
+pub(crate) struct TransferContext {
     pub(crate) peers: Peers,
     pub(crate) raft: RaftHandle,
     pub(crate) storage: Storage,
     pub(crate) disk_space: DiskSpace,
-    pub(crate) detector: Detector,
+    pub(crate) detector: PeerMonitor,
     pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) proposals: Proposals,
+    pub(crate) proposals: ProposalQueue,
     pub(crate) cause: TransferCause,
     pub(crate) buggify: Buggify,
 }
 
-struct Shared {
-    context: HandOverContext,
-    turn: AsyncMutex<()>,
+struct LeaderTransferState {
+    context: TransferContext,
+    lock: AsyncMutex<()>,
     refused: AtomicU64,
 }
 
-impl HandOvers {
-    pub(crate) fn new(context: HandOverContext) -> Self {
-        let (turn, refused) = (AsyncMutex::default(), AtomicU64::new(0));
-        Self(Arc::new(Shared { context, turn, refused }))
+impl LeaderTransfer {
+    pub(crate) fn new(context: TransferContext) -> Self {
+        let (lock, refused) = (AsyncMutex::default(), AtomicU64::new(0));
+        Self(Arc::new(LeaderTransferState { context, lock, refused }))
     }
 
     /// Hands over from this node to `to`, or to the most suitable voter.
@@ -102,7 +102,7 @@ impl HandOvers {
 
     /// Whether a voter could take over right now, judged by its heartbeats.
     pub(crate) fn has_candidate(&self, cause: ElectionCause) -> bool {
-        !self.by_fitness(cause).is_empty()
+        !self.candidates(cause).is_empty()
     }
 
     /// The voter that would take over now. Only the leader knows how far the others lag, so a
@@ -113,13 +113,13 @@ impl HandOvers {
         let check = |id| async move {
             if id != peers.node_id {
                 self.health(id).map_err(|why| HandOverError::NotHealthy { id, why })?;
-                self.answers(id).await?;
+                self.ping(id).await?;
             }
             Ok(id)
         };
         match (to, leader == peers.node_id) {
             (Some(id), true) => check(self.check(id)?).await,
-            (None, true) => self.fittest_that_answers(ElectionCause::Operator).await,
+            (None, true) => self.best_responsive_candidate(ElectionCause::Operator).await,
             (Some(id), false) if voters.contains(&id) => check(id).await,
             (Some(id), false) => Err(HandOverError::NotAVoter { id }),
             (None, false) => {
@@ -140,7 +140,7 @@ impl HandOvers {
         deadline: Instant,
     ) -> Result<HandOver, HandOverError> {
         let context = &self.0.context;
-        let _turn = self.0.turn.try_lock().map_err(|_taken| HandOverError::Busy)?;
+        let _guard = self.0.lock.try_lock().map_err(|_taken| HandOverError::Busy)?;
         let start = Instant::now();
         let before = *context.leadership.borrow();
         if !before.leads {
@@ -149,10 +149,10 @@ impl HandOvers {
         let wanted = match to {
             Some(id) => {
                 let id = self.check(id)?;
-                sabotage::check_target(&context.buggify, self.answers(id)).await?;
+                sabotage::check_target(&context.buggify, self.ping(id)).await?;
                 id
             }
-            None => self.fittest_that_answers(cause).await?,
+            None => self.best_responsive_candidate(cause).await?,
         };
         // From here on no proposal is in flight; dropping `held` releases them.
         let held_until = Instant::now() + HELD_MAX;
@@ -195,8 +195,8 @@ impl HandOvers {
         if !membership.voter_ids().any(|voter| voter == id) {
             return Err(HandOverError::NotAVoter { id });
         }
-        let said = self.health(id).map_err(|why| HandOverError::NotHealthy { id, why })?;
-        if said.troubles.shortage.of_disk && !context.disk_space.is_short() {
+        let peer_health = self.health(id).map_err(|why| HandOverError::NotHealthy { id, why })?;
+        if peer_health.faults.disk_pressure.is_nearly_full && !context.disk_space.is_nearly_full() {
             let why = "its disk is nearly full".to_owned();
             return Err(HandOverError::NotHealthy { id, why });
         }
@@ -206,10 +206,10 @@ impl HandOvers {
         }
     }
 
-    /// The most suitable voter that answers now; one that is stopping does not.
-    async fn fittest_that_answers(&self, cause: ElectionCause) -> Result<u64, HandOverError> {
-        for id in self.by_fitness(cause) {
-            if self.answers(id).await.is_ok() {
+    /// The most suitable voter that responds now; one that is stopping does not.
+    async fn best_responsive_candidate(&self, cause: ElectionCause) -> Result<u64, HandOverError> {
+        for id in self.candidates(cause) {
+            if self.ping(id).await.is_ok() {
                 return Ok(id);
             }
         }
@@ -217,26 +217,26 @@ impl HandOvers {
     }
 
     /// The healthy voters: first those with space on their disks, then those with the longest log,
-    /// then those with the fastest disk. Voters with the same trouble as this leader are left out.
-    fn by_fitness(&self, cause: ElectionCause) -> Vec<u64> {
+    /// then those with the fastest disk. Voters with the same fault as this leader are left out.
+    fn candidates(&self, cause: ElectionCause) -> Vec<u64> {
         let context = &self.0.context;
         let membership = Arc::clone(&context.peers.membership.borrow());
         let mut voters: Vec<_> = membership
             .voter_ids()
             .filter(|id| *id != context.peers.node_id)
             .filter_map(|id| {
-                let said = self.health(id).ok()?;
+                let peer_health = self.health(id).ok()?;
                 let behind = self.behind(id);
-                let is_short = said.troubles.shortage.of_disk;
+                let is_nearly_full = peer_health.faults.disk_pressure.is_nearly_full;
                 let helps = match cause {
-                    ElectionCause::DiskFull => !is_short,
-                    ElectionCause::Unheard { voters } => said.troubles.unheard < voters,
+                    ElectionCause::DiskFull => !is_nearly_full,
+                    ElectionCause::Unheard { voters } => peer_health.faults.unheard < voters,
                     _ => true,
                 };
                 (helps && behind <= LAG_ENTRIES_MAX).then_some((
-                    is_short,
+                    is_nearly_full,
                     behind,
-                    said.oldest_sync,
+                    peer_health.oldest_sync,
                     id,
                 ))
             })
@@ -246,28 +246,28 @@ impl HandOvers {
     }
 
     /// The newest heartbeat of a healthy peer, or why it is not healthy.
-    fn health(&self, id: u64) -> Result<Said, String> {
+    fn health(&self, id: u64) -> Result<PeerHealth, String> {
         let context = &self.0.context;
         if context.detector.level(id) != Some(Level::Alive) {
             return Err("it is not heard".to_owned());
         }
-        let said = context.detector.said(id).filter(Said::is_recent);
-        let said = said.ok_or_else(|| "it has not said how it is".to_owned())?;
+        let peer_health = context.detector.peer_health(id).filter(PeerHealth::is_recent);
+        let peer_health = peer_health.ok_or_else(|| "it has not said how it is".to_owned())?;
         let budget = stall_budget(&context.storage);
-        if said.oldest_sync * 2 >= budget {
-            let ms = said.oldest_sync.as_millis();
+        if peer_health.oldest_sync * 2 >= budget {
+            let ms = peer_health.oldest_sync.as_millis();
             return Err(format!("its disk is slow, its oldest sync is {ms} ms old"));
         }
-        Ok(said)
+        Ok(peer_health)
     }
 
-    /// Checks that the target answers now: its last heartbeat may be 200 ms old.
-    async fn answers(&self, id: u64) -> Result<(), HandOverError> {
+    /// Checks that the target responds now: its last heartbeat may be 200 ms old.
+    async fn ping(&self, id: u64) -> Result<(), HandOverError> {
         let silent = |why: String| HandOverError::NotHealthy { id, why };
         let link = self.0.context.peers.links.find(id);
         let link = link.ok_or_else(|| silent("there is no connection to it".to_owned()))?;
-        match link.control.call(&Call::Ping, HELD_MAX).await {
-            Ok(Answer::Pong(_pong)) => Ok(()),
+        match link.control.call(&PeerRequest::Ping, HELD_MAX).await {
+            Ok(PeerResponse::Heartbeat(_pong)) => Ok(()),
             Ok(_other) => Err(silent("it does not answer".to_owned())),
             Err(error) => Err(silent(format!("it is not heard: {error}"))),
         }

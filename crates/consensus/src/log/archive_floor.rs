@@ -11,10 +11,10 @@ use std::sync::{
 
 /// What the archive needs of a node's log. Clones share the same value; the default needs nothing.
 #[derive(Debug, Clone, Default)]
-pub struct ArchiveFloor(Arc<Floor>);
+pub struct ArchiveFloor(Arc<ArchiveFloorState>);
 
 #[derive(Debug, Default)]
-struct Floor {
+struct ArchiveFloorState {
     bytes_max: u64,
     /// The last entry that is known to be in the archive.
     archived: AtomicU64,
@@ -24,7 +24,7 @@ impl ArchiveFloor {
     /// Keeps all entries after those in the archive, as long as they take at most `bytes_max`.
     #[must_use]
     pub fn new(bytes_max: u64) -> Self {
-        Self(Arc::new(Floor { bytes_max, archived: AtomicU64::new(0) }))
+        Self(Arc::new(ArchiveFloorState { bytes_max, archived: AtomicU64::new(0) }))
     }
 
     /// Notes that the archive has everything up to `index`.

@@ -19,55 +19,55 @@ use mainstay_kv::{
 use mainstay_storage::{SpaceState, Storage};
 use tokio::sync::watch;
 
-use crate::peer::message::Shortage;
+use crate::peer::message::DiskPressure;
 
 /// Log that may be written from the reserve before a snapshot covers it, in bytes.
 const RESERVE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Which proposals a leader accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Intake {
+pub(crate) enum WritePolicy {
     /// Everything.
     All,
     /// Those that free space, and those that keep leases and sessions alive.
-    Relief,
+    FreeingOnly,
     /// None: a voter with space is about to lead and will accept them.
-    Successor,
+    AwaitTransfer,
     /// None until there is space.
     Nothing,
 }
 
 /// How much of a node's reserve is left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Reserve {
+enum DiskReserveState {
     /// The reserve is unused.
-    Whole,
+    Unused,
     /// It is being used.
     InUse,
     /// It may not be used any further.
-    Spent,
+    Exhausted,
 }
 
-impl Intake {
+impl WritePolicy {
     /// What a leader accepts with this `reserve`, depending on whether a quorum has space.
-    const fn of(reserve: Reserve, has_quorum_with_space: bool) -> Self {
+    const fn of(reserve: DiskReserveState, has_quorum_with_space: bool) -> Self {
         match (reserve, has_quorum_with_space) {
-            (Reserve::Whole | Reserve::InUse, true) => Self::All,
-            (Reserve::Spent, true) => Self::Successor,
-            (Reserve::Whole | Reserve::InUse, false) => Self::Relief,
-            (Reserve::Spent, false) => Self::Nothing,
+            (DiskReserveState::Unused | DiskReserveState::InUse, true) => Self::All,
+            (DiskReserveState::Exhausted, true) => Self::AwaitTransfer,
+            (DiskReserveState::Unused | DiskReserveState::InUse, false) => Self::FreeingOnly,
+            (DiskReserveState::Exhausted, false) => Self::Nothing,
         }
     }
 }
 
 /// The space on this node's disk, and what a leader accepts because of it.
 #[derive(Clone)]
-pub(crate) struct DiskSpace(Arc<Shared>);
+pub(crate) struct DiskSpace(Arc<DiskSpaceState>);
 
-struct Shared {
+struct DiskSpaceState {
     storage: Storage,
     space: watch::Receiver<SpaceState>,
-    intake: watch::Sender<Intake>,
+    write_policy: watch::Sender<WritePolicy>,
     /// The first log index that was written from the reserve; `None` while the reserve is unused.
     used_since: Mutex<Option<u64>>,
 }
@@ -75,47 +75,54 @@ struct Shared {
 impl DiskSpace {
     pub(crate) fn new(storage: Storage) -> Self {
         let space = storage.space();
-        let (intake, used_since) = (watch::Sender::new(Intake::All), Mutex::default());
-        Self(Arc::new(Shared { storage, space, intake, used_since }))
+        let (write_policy, used_since) = (watch::Sender::new(WritePolicy::All), Mutex::default());
+        Self(Arc::new(DiskSpaceState { storage, space, write_policy, used_since }))
     }
 
     /// Whether this node's disk is nearly full.
-    pub(crate) fn is_short(&self) -> bool {
+    pub(crate) fn is_nearly_full(&self) -> bool {
         *self.0.space.borrow() != SpaceState::Ok
     }
 
     /// What is accepted if this node leads, as of the last check.
-    pub(crate) fn intake(&self) -> watch::Receiver<Intake> {
-        self.0.intake.subscribe()
+    pub(crate) fn write_policy(&self) -> watch::Receiver<WritePolicy> {
+        self.0.write_policy.subscribe()
     }
 
     /// Checks the disk; `has_quorum_with_space` says whether a quorum has space. Returns the
     /// shortage to report to the other nodes.
-    pub(crate) fn look(&self, leads: bool, has_quorum_with_space: bool) -> Shortage {
-        let is_short = self.is_short();
-        let reserve = self.reserve(is_short);
-        let intake = if leads { Intake::of(reserve, has_quorum_with_space) } else { Intake::All };
-        self.0.intake.send_if_modified(|before| std::mem::replace(before, intake) != intake);
-        Shortage { of_disk: is_short, refuses: intake != Intake::All }
+    pub(crate) fn check(&self, leads: bool, has_quorum_with_space: bool) -> DiskPressure {
+        let is_nearly_full = self.is_nearly_full();
+        let reserve = self.reserve(is_nearly_full);
+        let write_policy =
+            if leads { WritePolicy::of(reserve, has_quorum_with_space) } else { WritePolicy::All };
+        self.0
+            .write_policy
+            .send_if_modified(|before| std::mem::replace(before, write_policy) != write_policy);
+        DiskPressure { is_nearly_full, rejects_writes: write_policy != WritePolicy::All }
     }
 
-    fn reserve(&self, is_short: bool) -> Reserve {
+    fn reserve(&self, is_nearly_full: bool) -> DiskReserveState {
         let mut used_since = self.0.used_since.lock().unwrap_or_else(PoisonError::into_inner);
-        if !is_short {
+        if !is_nearly_full {
             *used_since = None;
-            return Reserve::Whole;
+            return DiskReserveState::Unused;
         }
         let storage = &self.0.storage;
         let since = *used_since
             .get_or_insert_with(|| storage.last().map_or(0, |last| last.index.saturating_add(1)));
         let covered = storage.snapshot().and_then(|info| info.last).map_or(0, |last| last.index);
         let written = storage.bytes_since(since.max(covered));
-        if written < RESERVE_BYTES_MAX { Reserve::InUse } else { Reserve::Spent }
+        if written < RESERVE_BYTES_MAX {
+            DiskReserveState::InUse
+        } else {
+            DiskReserveState::Exhausted
+        }
     }
 }
 
 /// Whether an encoded proposal is accepted from the reserve.
-pub(crate) fn is_relief(proposal: &[u8]) -> bool {
+pub(crate) fn is_allowed_on_full_disk(proposal: &[u8]) -> bool {
     let decoded = decode::<Proposal>(proposal, ENVELOPE_BYTES_MAX);
     decoded.is_ok_and(|proposal| relieves(&proposal.command))
 }
@@ -159,16 +166,16 @@ mod tests {
 
     #[test]
     fn if_only_the_leader_is_short_of_space_it_accepts_writes_until_its_reserve_is_spent() {
-        assert_eq!(Intake::of(Reserve::Whole, true), Intake::All);
-        assert_eq!(Intake::of(Reserve::InUse, true), Intake::All);
-        assert_eq!(Intake::of(Reserve::Spent, true), Intake::Successor);
+        assert_eq!(WritePolicy::of(DiskReserveState::Unused, true), WritePolicy::All);
+        assert_eq!(WritePolicy::of(DiskReserveState::InUse, true), WritePolicy::All);
+        assert_eq!(WritePolicy::of(DiskReserveState::Exhausted, true), WritePolicy::AwaitTransfer);
     }
 
     #[test]
-    fn without_space_on_a_quorum_only_relief_is_accepted_until_the_reserve_is_spent() {
-        assert_eq!(Intake::of(Reserve::Whole, false), Intake::Relief);
-        assert_eq!(Intake::of(Reserve::InUse, false), Intake::Relief);
-        assert_eq!(Intake::of(Reserve::Spent, false), Intake::Nothing);
+    fn without_space_on_a_quorum_only_freeing_writes_are_accepted_until_the_reserve_is_spent() {
+        assert_eq!(WritePolicy::of(DiskReserveState::Unused, false), WritePolicy::FreeingOnly);
+        assert_eq!(WritePolicy::of(DiskReserveState::InUse, false), WritePolicy::FreeingOnly);
+        assert_eq!(WritePolicy::of(DiskReserveState::Exhausted, false), WritePolicy::Nothing);
     }
 
     #[test]
@@ -180,19 +187,21 @@ mod tests {
             lease: None,
             want_previous: false,
         };
-        let is_taken = |command| {
-            is_relief(&Proposal::unattributed(command).to_bytes().expect("it can be encoded"))
+        let is_accepted = |command| {
+            is_allowed_on_full_disk(
+                &Proposal::unattributed(command).to_bytes().expect("it can be encoded"),
+            )
         };
-        assert!(is_taken(Command::Delete(delete.clone())));
-        assert!(is_taken(Command::Compact { revision: 7 }));
-        assert!(is_taken(Command::LeaseKeepAlive { ids: vec![1] }));
-        assert!(!is_taken(Command::Put(put.clone())));
-        assert!(!is_taken(Command::LeaseGrant { id: 0, ttl_ms: 1 }));
+        assert!(is_accepted(Command::Delete(delete.clone())));
+        assert!(is_accepted(Command::Compact { revision: 7 }));
+        assert!(is_accepted(Command::LeaseKeepAlive { ids: vec![1] }));
+        assert!(!is_accepted(Command::Put(put.clone())));
+        assert!(!is_accepted(Command::LeaseGrant { id: 0, ttl_ms: 1 }));
         let txn = |success, failure| Txn { compares: Vec::new(), success, failure };
         let deleting = txn(vec![Operation::Delete(delete)], Vec::new());
-        assert!(is_taken(Command::Txn(deleting.clone())));
+        assert!(is_accepted(Command::Txn(deleting.clone())));
         let putting = txn(vec![Operation::Txn(deleting)], vec![Operation::Put(put)]);
-        assert!(!is_taken(Command::Txn(putting)));
-        assert!(!is_relief(b"no proposal"));
+        assert!(!is_accepted(Command::Txn(putting)));
+        assert!(!is_allowed_on_full_disk(b"no proposal"));
     }
 }

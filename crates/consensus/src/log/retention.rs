@@ -4,7 +4,8 @@
 //! cost per entry does not depend on the size of the store, or when it has so many entries that a
 //! start would take long. Entries that a snapshot covers are kept for a while, so that a follower
 //! that was away briefly receives entries instead of a snapshot. What is kept for followers is
-//! bounded, even for one that answers steadily and falls behind. So is what is kept for the archive.
+//! bounded, even for one that responds steadily and falls behind. So is what is kept for the
+//! archive.
 //!
 //! While the disk is nearly full, a snapshot is taken as soon as it would free enough space,
 //! because much of the log is not covered or the state has shrunk, and the log that it covers is
@@ -32,7 +33,7 @@ use tracing::{info, warn};
 use crate::{
     apply::{RaftHandle, SharedStore},
     log::{archive_floor::ArchiveFloor, disk_space::DiskSpace},
-    peer::link::Links,
+    peer::link::PeerLinks,
     sabotage,
 };
 
@@ -42,8 +43,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The wait after a snapshot that failed, for example on a full disk.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(10);
 
-/// Factor by which more log is kept for a member that answers and is behind, or that is receiving a
-/// snapshot. A member that is further behind receives another snapshot.
+/// Factor by which more log is kept for a member that responds and is behind, or that is receiving
+/// a snapshot. A member that is further behind receives another snapshot.
 const KEPT_FOR_PEERS: u64 = 4;
 
 /// A start applies the entries after the last snapshot. For this not to take longer than loading
@@ -52,7 +53,7 @@ const KEPT_FOR_PEERS: u64 = 4;
 const ENTRIES_MIN: u64 = 2_000_000;
 
 /// While the disk is nearly full, a snapshot must free at least this many bytes, and a sixteenth of
-/// the state; and this much log is kept for a member that answers and is behind.
+/// the state; and this much log is kept for a member that responds and is behind.
 const SHORT_BYTES_MIN: u64 = 4 * 1024 * 1024;
 
 /// The longest wait until openraft reports the snapshot.
@@ -63,7 +64,7 @@ pub(crate) struct RetentionTask {
     pub(crate) raft: RaftHandle,
     pub(crate) storage: Storage,
     pub(crate) store: SharedStore,
-    pub(crate) links: Arc<Links>,
+    pub(crate) links: Arc<PeerLinks>,
     pub(crate) disk_space: DiskSpace,
     pub(crate) buggify: Buggify,
     /// Log up to this size causes no snapshot and is always kept.
@@ -111,7 +112,7 @@ impl Retention {
     /// # Errors
     /// The error of the disk, or the node is stopping.
     pub(crate) async fn take_snapshot(&self) -> io::Result<u64> {
-        let _turn = self.one_at_a_time.lock().await;
+        let _guard = self.one_at_a_time.lock().await;
         let state_bytes = self.task.store.read(|store| store.space().bytes);
         let work = self
             .task
@@ -155,31 +156,32 @@ impl Retention {
         since < self.task.store.old_format_upto()
             || log_bytes > self.task.log_bytes_min.max(state_bytes)
             || entries > ENTRIES_MIN.max(versions)
-            || self.task.disk_space.is_short() && gives_room(log_bytes, before, state_bytes)
+            || self.task.disk_space.is_nearly_full() && frees_enough(log_bytes, before, state_bytes)
     }
 
-    /// The last entry that every answering member has, or will have once the snapshot in flight to
+    /// The last entry that every responding member has, or will have once the snapshot in flight to
     /// it is installed; `None` if there is no such member.
     fn needed(&self) -> Option<u64> {
         let metrics = self.task.raft.data_metrics();
         let metrics = metrics.borrow_watched();
         let matched = metrics.replication.iter().flatten().filter_map(|(id, matched)| {
-            let answers = self.task.links.is_healthy(*id);
-            matched.as_ref().filter(|_matched| answers).map(|matched| matched.index)
+            let responds = self.task.links.is_healthy(*id);
+            matched.as_ref().filter(|_matched| responds).map(|matched| matched.index)
         });
-        matched.chain(self.task.links.snapshots_under_way()).min()
+        matched.chain(self.task.links.snapshots_in_flight()).min()
     }
 
     /// Entries up to this index are never kept for the archive: they exceed its byte limit.
     fn longest_for_archive(&self) -> u64 {
         let kept = self.task.archive_floor.bytes_max();
-        let kept = if self.task.disk_space.is_short() { kept.min(SHORT_BYTES_MIN) } else { kept };
+        let kept =
+            if self.task.disk_space.is_nearly_full() { kept.min(SHORT_BYTES_MIN) } else { kept };
         self.task.storage.index_at_bytes_from_end(kept).unwrap_or(0)
     }
 
     async fn purge(&self) {
         let state_bytes = self.task.store.read(|store| store.space().bytes);
-        let (keep, keep_for_peers) = if self.task.disk_space.is_short() {
+        let (keep, keep_for_peers) = if self.task.disk_space.is_nearly_full() {
             (0, SHORT_BYTES_MIN)
         } else {
             let keep = self.task.log_bytes_min.max(state_bytes / 2);
@@ -199,14 +201,14 @@ impl Retention {
             // If openraft has stopped, that is reported elsewhere.
             let _ = self.task.raft.trigger().purge_log(upto).await;
             // openraft waits for the streams that may still send these entries.
-            self.task.links.let_go(upto);
+            self.task.links.force_purge(upto);
         }
     }
 }
 
 /// Whether a snapshot now would free enough space on a disk that is nearly full: `log_bytes` are
 /// not covered by the last one, and the state had `before` bytes then.
-fn gives_room(log_bytes: u64, before: u64, state_bytes: u64) -> bool {
+fn frees_enough(log_bytes: u64, before: u64, state_bytes: u64) -> bool {
     log_bytes.saturating_add(before.saturating_sub(state_bytes))
         >= SHORT_BYTES_MIN.max(state_bytes / 16)
 }
@@ -227,10 +229,10 @@ mod tests {
     #[test]
     fn on_a_full_disk_a_snapshot_is_taken_only_if_it_frees_enough_space() {
         const MIB: u64 = 1024 * 1024;
-        assert!(gives_room(8 * MIB, 50 * MIB, 50 * MIB), "the log goes");
-        assert!(gives_room(0, 50 * MIB, 40 * MIB), "the next snapshot is smaller");
-        assert!(!gives_room(MIB, 50 * MIB, 50 * MIB));
-        assert!(!gives_room(8 * MIB, 1024 * MIB, 1024 * MIB), "it would cost more than it gives");
+        assert!(frees_enough(8 * MIB, 50 * MIB, 50 * MIB), "the log goes");
+        assert!(frees_enough(0, 50 * MIB, 40 * MIB), "the next snapshot is smaller");
+        assert!(!frees_enough(MIB, 50 * MIB, 50 * MIB));
+        assert!(!frees_enough(8 * MIB, 1024 * MIB, 1024 * MIB), "it would cost more than it gives");
     }
 
     #[test]

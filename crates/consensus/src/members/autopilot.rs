@@ -23,13 +23,15 @@ use tokio::sync::watch;
 use crate::{
     apply::{RaftHandle, SharedStore},
     leader::Leadership,
-    leadership::failure_detection::{Detector, Said, stall_budget},
+    leadership::failure_detection::{PeerHealth, PeerMonitor, stall_budget},
     members::{
-        autopilot_history::AutopilotRecord, changes::MemberChanges, learner_readiness::LearnerLook,
-        recommendations::advise,
+        autopilot_history::AutopilotHistory, changes::MembershipChanger,
+        learner_readiness::LearnerSample, recommendations::advise,
     },
     peer::{
-        message::{Advice, AutopilotAction, Call, MemberRequest, MemberWish, SilenceReport},
+        message::{
+            Advice, AutopilotAction, DowntimeReport, MemberRequest, MemberWish, PeerRequest,
+        },
         peers::Peers,
     },
     quorum::has_quorum,
@@ -45,23 +47,23 @@ const ADVICE_INTERVAL: Duration = Duration::from_secs(1);
 /// The time limit of a change.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The longest wait for the answer to a report of silent members.
-const TELL_DEADLINE: Duration = Duration::from_millis(500);
+/// The longest wait for the response to a report of silent members.
+const REPORT_DEADLINE: Duration = Duration::from_millis(500);
 
-/// The number of attempts to remind a new leader that does not answer.
+/// The number of attempts to remind a new leader that does not respond.
 const REMINDERS_MAX: u32 = 5;
 
-/// The task.
+/// The background task.
 pub(crate) struct Autopilot {
     pub(crate) peers: Peers,
     pub(crate) raft: RaftHandle,
     pub(crate) storage: Storage,
     pub(crate) store: SharedStore,
-    pub(crate) detector: Detector,
+    pub(crate) detector: PeerMonitor,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) buggify: Buggify,
-    pub(crate) changes: MemberChanges,
-    pub(crate) record: AutopilotRecord,
+    pub(crate) changes: MembershipChanger,
+    pub(crate) record: AutopilotHistory,
 }
 
 impl Autopilot {
@@ -85,7 +87,7 @@ impl Autopilot {
             if led.replace(now.term) != Some(now.term) {
                 self.take_over();
             }
-            self.look_at_learners();
+            self.check_learners();
             if Instant::now() >= next_advice {
                 next_advice = Instant::now() + ADVICE_INTERVAL;
                 self.work(now.term).await;
@@ -100,20 +102,20 @@ impl Autopilot {
         if membership.get_joint_config().len() > 1 {
             return self.complete(term).await;
         }
-        if !self.is_worth_a_look() {
+        if !self.needs_check() {
             self.note_silent(term, BTreeSet::new(), true);
             return self.record.set_advice(Vec::new());
         }
-        let Ok(look) = self.changes.look().await else { return };
-        let silent = look.view.members.iter().filter(|(_id, member)| !member.answers);
+        let Ok(check) = self.changes.check().await else { return };
+        let silent = check.view.members.iter().filter(|(_id, member)| !member.responds);
         let silent: BTreeSet<u64> = silent.map(|(id, _member)| *id).collect();
-        let has_quorum = has_quorum(&look.view.voters, |id| !silent.contains(&id));
+        let has_quorum = has_quorum(&check.view.voters, |id| !silent.contains(&id));
         let silence = self.note_silent(term, silent, has_quorum);
         let (enabled, dead_after_ms) = self.store.read(|store| {
             let settings = store.settings();
             (settings.autopilot, settings.dead_after_ms)
         });
-        let advice = advise(&look.view, &silence, Duration::from_millis(dead_after_ms));
+        let advice = advise(&check.view, &silence, Duration::from_millis(dead_after_ms));
         self.record.set_advice(advice.clone());
         let Some(first) = advice.into_iter().next().filter(|_first| enabled) else { return };
         let id = first.id;
@@ -138,7 +140,7 @@ impl Autopilot {
     /// Continues from what the previous leader reported.
     fn take_over(&self) {
         let heard = |id| sabotage::last_heard(&self.buggify, self.heard(id));
-        self.record.silences(|silences, now| silences.take_over(now, heard));
+        self.record.downtimes(|downtimes, now| downtimes.take_over(now, heard));
     }
 
     /// Reminds a new leader, which may have just started, of what the previous one reported.
@@ -148,12 +150,12 @@ impl Autopilot {
         };
         let reminder = self
             .record
-            .silences(|silences, at| silences.reminder(at, now.term, |id| self.heard(id)));
+            .downtimes(|downtimes, at| downtimes.reminder(at, now.term, |id| self.heard(id)));
         let Some(reminder) = reminder else { return };
         world::spawn(async move {
             for _attempt in 0..REMINDERS_MAX {
-                let call = Call::Silences(reminder.clone());
-                if link.control.call(&call, TELL_DEADLINE).await.is_ok() {
+                let call = PeerRequest::Downtimes(reminder.clone());
+                if link.control.call(&call, REPORT_DEADLINE).await.is_ok() {
                     return;
                 }
                 world::sleep(INTERVAL).await;
@@ -161,7 +163,7 @@ impl Autopilot {
         });
     }
 
-    /// Records which members do not answer, and whether a quorum does. Reports that to the others
+    /// Records which members do not respond, and whether a quorum does. Reports that to the others
     /// while there are silent members, and once more when there are none. Returns for how long each
     /// has been silent.
     fn note_silent(
@@ -170,33 +172,33 @@ impl Autopilot {
         mut silent: BTreeSet<u64>,
         has_quorum: bool,
     ) -> BTreeMap<u64, Duration> {
-        let (was_known, report, lasted) = self.record.silences(|silences, now| {
-            let was_known = !silences.lasted().is_empty();
-            sabotage::remember_silent(&self.buggify, &mut silent, silences.lasted());
-            silences.look(now, term, &silent, has_quorum);
-            (was_known, silences.report(term), silences.lasted().clone())
+        let (was_known, report, durations) = self.record.downtimes(|downtimes, now| {
+            let was_known = !downtimes.durations().is_empty();
+            sabotage::remember_silent(&self.buggify, &mut silent, downtimes.durations());
+            downtimes.check(now, term, &silent, has_quorum);
+            (was_known, downtimes.report(term), downtimes.durations().clone())
         });
-        if has_quorum && (was_known || !lasted.is_empty()) {
-            self.tell(&silent, &report);
+        if has_quorum && (was_known || !durations.is_empty()) {
+            self.broadcast(&silent, &report);
         }
-        lasted
+        durations
     }
 
-    fn tell(&self, silent: &BTreeSet<u64>, report: &SilenceReport) {
+    fn broadcast(&self, silent: &BTreeSet<u64>, report: &DowntimeReport) {
         for link in self.peers.links.all() {
             if silent.contains(&link.node_id) {
                 continue;
             }
-            let call = Call::Silences(report.clone());
+            let call = PeerRequest::Downtimes(report.clone());
             world::spawn(async move {
                 // A node that misses the report starts counting from zero, which is late but safe.
-                let _told = link.control.call(&call, TELL_DEADLINE).await;
+                let _sent = link.control.call(&call, REPORT_DEADLINE).await;
             });
         }
     }
 
-    /// Whether there is a learner, or a member that does not answer.
-    fn is_worth_a_look(&self) -> bool {
+    /// Whether there is a learner, or a member that does not respond.
+    fn needs_check(&self) -> bool {
         let heard = |id: u64| id == self.peers.node_id || self.peers.links.is_healthy(id);
         let ids: Vec<u64> =
             self.peers.membership.borrow().nodes().map(|(id, _record)| *id).collect();
@@ -206,9 +208,9 @@ impl Autopilot {
     /// Completes a change that a former leader left unfinished.
     async fn complete(&self, term: u64) {
         // If a change is in progress, its task completes it.
-        let turn = sabotage::turn_to_complete(&self.buggify, self.changes.turn());
-        let Some(turn) = turn else { return };
-        let outcome = self.changes.complete(&turn).await;
+        let guard = sabotage::lock_to_complete(&self.buggify, self.changes.try_lock());
+        let Some(guard) = guard else { return };
+        let outcome = self.changes.complete(&guard).await;
         let advice = Advice {
             action: AutopilotAction::Complete,
             id: self.peers.node_id,
@@ -228,9 +230,9 @@ impl Autopilot {
     }
 
     /// Records how far behind the learners are.
-    fn look_at_learners(&self) {
+    fn check_learners(&self) {
         let learners = self.learners();
-        let looks: Vec<LearnerLook>;
+        let checks: Vec<LearnerSample>;
         let end;
         {
             let metrics = self.raft.data_metrics();
@@ -240,26 +242,28 @@ impl Autopilot {
                 let matched = metrics.replication.as_ref()?.get(&id)?.as_ref()?;
                 Some(matched.index)
             };
-            let look = |id: &u64| LearnerLook {
+            let check = |id: &u64| LearnerSample {
                 id: *id,
                 matched: matched(*id).unwrap_or(0),
-                unwell: self.unwell(*id),
+                problem: self.problem(*id),
             };
-            looks = learners.iter().map(look).collect();
+            checks = learners.iter().map(check).collect();
         }
-        self.changes.readiness(|readiness, now| readiness.look(now, end, looks));
+        self.changes.readiness(|readiness, now| readiness.check(now, end, checks));
     }
 
     /// The problem of a learner other than being behind, as a clause.
-    fn unwell(&self, id: u64) -> Option<String> {
+    fn problem(&self, id: u64) -> Option<String> {
         if self.detector.level(id) != Some(Level::Alive) {
             return Some("it is not heard".to_owned());
         }
-        let said = self.detector.said(id).filter(Said::is_recent);
-        let Some(said) = said else { return Some("it has not said how it is".to_owned()) };
+        let peer_health = self.detector.peer_health(id).filter(PeerHealth::is_recent);
+        let Some(peer_health) = peer_health else {
+            return Some("it has not said how it is".to_owned());
+        };
         let budget = stall_budget(&self.storage);
-        (said.oldest_sync >= budget).then(|| {
-            let (oldest, budget) = (said.oldest_sync.as_millis(), budget.as_millis());
+        (peer_health.oldest_sync >= budget).then(|| {
+            let (oldest, budget) = (peer_health.oldest_sync.as_millis(), budget.as_millis());
             format!("its disk hangs: its oldest sync is {oldest} ms old, and {budget} is allowed")
         })
     }

@@ -14,9 +14,9 @@ use tracing::{info, warn};
 
 use crate::{
     leader::Leadership,
-    leadership::failure_detection::Detector,
-    members::downtime::Silences,
-    peer::message::{Advice, AutopilotDecision, AutopilotState, MembershipError, SilenceReport},
+    leadership::failure_detection::PeerMonitor,
+    members::downtime::Downtimes,
+    peer::message::{Advice, AutopilotDecision, AutopilotState, DowntimeReport, MembershipError},
 };
 
 /// Kind of the records in the history.
@@ -30,28 +30,28 @@ const RECORD_MAX: usize = 16 * 1024;
 
 /// Shared by autopilot and its readers.
 #[derive(Clone)]
-pub(crate) struct AutopilotRecord {
+pub(crate) struct AutopilotHistory {
     history: Arc<dyn History>,
-    state: Arc<Mutex<RecordState>>,
+    state: Arc<Mutex<AutopilotHistoryState>>,
     /// The origin of the times in the silences.
     origin: Instant,
 }
 
 #[derive(Default)]
-struct RecordState {
+struct AutopilotHistoryState {
     advice: Vec<Advice>,
     last: Option<AutopilotDecision>,
     counts: BTreeMap<&'static str, u64>,
-    silences: Silences,
+    downtimes: Downtimes,
 }
 
-impl AutopilotRecord {
+impl AutopilotHistory {
     pub(crate) fn new(history: Arc<dyn History>) -> Self {
         Self { history, state: Arc::default(), origin: Instant::now() }
     }
 
     /// What this node, as the leader, reports about the members, with at most `limit` decisions.
-    pub(crate) fn tell(&self, enabled: bool, leader: u64, limit: usize) -> AutopilotState {
+    pub(crate) fn report(&self, enabled: bool, leader: u64, limit: usize) -> AutopilotState {
         let advice = self.lock().advice.clone();
         let kept = self.history.newest(KIND, limit);
         let decisions = kept
@@ -67,30 +67,30 @@ impl AutopilotRecord {
     }
 
     /// Stores a leader's report of silent members or, on a new leader, a reminder.
-    pub(crate) fn told_of_silence(
+    pub(crate) fn on_downtime_report(
         &self,
-        report: &SilenceReport,
+        report: &DowntimeReport,
         now: Leadership,
-        detector: &Detector,
+        detector: &PeerMonitor,
     ) {
         let heard = |id| self.heard(detector, id);
-        self.silences(|silences, at| {
+        self.downtimes(|downtimes, at| {
             if now.leads && report.term < now.term {
-                silences.remind(at, report, heard);
+                downtimes.remind(at, report, heard);
             } else if !now.leads && report.term >= now.term {
-                silences.told(at, report, heard);
+                downtimes.on_report(at, report, heard);
             }
         });
     }
 
     /// When this node itself last heard a member.
-    pub(super) fn heard(&self, detector: &Detector, id: u64) -> Option<Duration> {
-        detector.said(id).map(|said| said.at.since(self.origin))
+    pub(super) fn heard(&self, detector: &PeerMonitor, id: u64) -> Option<Duration> {
+        detector.peer_health(id).map(|peer_health| peer_health.at.since(self.origin))
     }
 
     /// Runs `work` on the silent members, with the time since this node's start.
-    pub(super) fn silences<T>(&self, work: impl FnOnce(&mut Silences, Duration) -> T) -> T {
-        work(&mut self.lock().silences, self.origin.elapsed())
+    pub(super) fn downtimes<T>(&self, work: impl FnOnce(&mut Downtimes, Duration) -> T) -> T {
+        work(&mut self.lock().downtimes, self.origin.elapsed())
     }
 
     pub(super) fn set_advice(&self, advice: Vec<Advice>) {
@@ -109,13 +109,13 @@ impl AutopilotRecord {
         if outcome.is_ok() {
             *state.counts.entry(advice.action.as_str()).or_default() += 1;
         }
-        let is_news = outcome.is_ok()
+        let is_new = outcome.is_ok()
             || state.last.as_ref().is_none_or(|last| {
                 (last.advice.id, last.advice.action, &last.outcome)
                     != (advice.id, advice.action, &outcome)
             });
         let decision = AutopilotDecision { wall_ms: world::wall_clock_ms(), term, advice, outcome };
-        if is_news {
+        if is_new {
             let Advice { action, name, why, .. } = &decision.advice;
             match &decision.outcome {
                 Ok(_tolerated) => info!(what = action.as_str(), name, why, "autopilot"),
@@ -128,7 +128,7 @@ impl AutopilotRecord {
         state.last = Some(decision);
     }
 
-    fn lock(&self) -> MutexGuard<'_, RecordState> {
+    fn lock(&self) -> MutexGuard<'_, AutopilotHistoryState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -149,11 +149,11 @@ mod tests {
     #[test]
     fn decisions_are_kept_and_a_repeated_failure_is_kept_once() {
         let history = Arc::new(MemoryHistory::default());
-        let record = AutopilotRecord::new(history.clone());
+        let record = AutopilotHistory::new(history.clone());
         record.decided(3, promotion(), Err(&MembershipError::Busy));
         record.decided(3, promotion(), Err(&MembershipError::Busy));
         record.decided(3, promotion(), Ok((0, 1)));
-        let state = AutopilotRecord::new(history).tell(true, 1, 10);
+        let state = AutopilotHistory::new(history).report(true, 1, 10);
         let outcomes: Vec<_> =
             state.decisions.iter().map(|decision| decision.outcome.is_ok()).collect();
         assert_eq!(outcomes, [true, false]);

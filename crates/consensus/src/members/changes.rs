@@ -1,9 +1,9 @@
 //! Changes the members, on the leader, one change at a time.
 //!
 //! It collects the facts on which [`rules`](crate::members::rules) decide: it pings every member,
-//! and asks a node that is to be added for its identity, so that the node's own answer is recorded.
-//! The proposal is conditional on the membership that was checked: if that has changed meanwhile,
-//! nothing is done.
+//! and asks a node that is to be added for its identity, so that the node's own response is
+//! recorded. The proposal is conditional on the membership that was checked: if that has changed
+//! meanwhile, nothing is done.
 //!
 //! If the leader fails between the two steps of a joint change, its successor completes the change
 //! (see `autopilot`).
@@ -28,17 +28,19 @@ use tracing::{info, warn};
 use crate::{
     apply::{RaftHandle, SharedStore},
     leader::Leadership,
-    leadership::transfer::HandOvers,
+    leadership::transfer::LeaderTransfer,
     members::{
-        learner_readiness::Readiness,
-        rules::{Candidate, ClusterView, Decision, MemberView, Plan, Wish, decide},
+        learner_readiness::LearnerReadiness,
+        rules::{
+            ChangeDecision, ChangePlan, ChangeRequest, ClusterView, JoiningNode, MemberView, decide,
+        },
     },
     peer::{
-        channel::CallError,
-        handshake::Introduction,
+        channel::RpcFailure,
+        handshake::LocalIdentity,
         message::{
-            Answer, BirthNotice, BirthState, Call, ElectionCause, MemberChange, MemberChangeKind,
-            MemberRequest, MemberWish, MembershipError,
+            BootstrapState, ClusterAssignment, ElectionCause, MemberChange, MemberChangeKind,
+            MemberRequest, MemberWish, MembershipError, PeerRequest, PeerResponse,
         },
         peers::Peers,
     },
@@ -47,22 +49,22 @@ use crate::{
     status::MemberRecord,
 };
 
-/// The time limit for a member's answer to a ping.
+/// The time limit for a member's response to a ping.
 const PING_DEADLINE: Duration = Duration::from_millis(300);
 
 /// The time limit for the identity of a node that is to be added.
-const INTERVIEW_DEADLINE: Duration = Duration::from_secs(2);
+const IDENTIFY_DEADLINE: Duration = Duration::from_secs(2);
 
 /// How long to wait for the outcome of a proposed change.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The interval and the number of attempts at which a new member is told its cluster.
-const TELLING_INTERVAL: Duration = Duration::from_millis(250);
-const TELLINGS_MAX: u32 = 40;
+const ASSIGN_INTERVAL: Duration = Duration::from_millis(250);
+const ASSIGN_ATTEMPTS_MAX: u32 = 40;
 
 /// Changes the members of the cluster that this node leads.
 #[derive(Clone)]
-pub(crate) struct MemberChanges(Arc<Shared>);
+pub(crate) struct MembershipChanger(Arc<MembershipChangerState>);
 
 /// The dependencies of a membership change.
 pub(crate) struct ChangeContext {
@@ -71,56 +73,60 @@ pub(crate) struct ChangeContext {
     pub(crate) storage: Storage,
     pub(crate) store: SharedStore,
     pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) hand_overs: HandOvers,
-    pub(crate) introduction: Arc<Introduction>,
+    pub(crate) transfer: LeaderTransfer,
+    pub(crate) local_identity: Arc<LocalIdentity>,
     pub(crate) buggify: Buggify,
 }
 
-struct Shared {
+struct MembershipChangerState {
     context: ChangeContext,
-    turn: AsyncMutex<()>,
+    lock: AsyncMutex<()>,
     origin: Instant,
-    readiness: Mutex<Readiness>,
+    readiness: Mutex<LearnerReadiness>,
 }
 
 /// The exclusive right to change the members.
-pub(crate) struct Turn<'a>(
+pub(crate) struct ChangeGuard<'a>(
     #[expect(dead_code, reason = "it is held, not read")] AsyncMutexGuard<'a, ()>,
 );
 
 /// The state of the cluster at a check, and the membership at that time.
-pub(crate) struct Look {
+pub(crate) struct MembershipCheck {
     pub(crate) view: ClusterView,
     membership: Arc<StoredMembership>,
 }
 
-impl MemberChanges {
+impl MembershipChanger {
     pub(crate) fn new(context: ChangeContext) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(MembershipChangerState {
             context,
-            turn: AsyncMutex::default(),
+            lock: AsyncMutex::default(),
             origin: Instant::now(),
             readiness: Mutex::default(),
         }))
     }
 
     /// The exclusive right to change the members, unless a change is in progress.
-    pub(crate) fn turn(&self) -> Option<Turn<'_>> {
-        self.0.turn.try_lock().ok().map(Turn)
+    pub(crate) fn try_lock(&self) -> Option<ChangeGuard<'_>> {
+        self.0.lock.try_lock().ok().map(ChangeGuard)
     }
 
     /// Runs `work` on the state of the learners, with the time since this node's start.
-    pub(crate) fn readiness<T>(&self, work: impl FnOnce(&mut Readiness, Duration) -> T) -> T {
+    pub(crate) fn readiness<T>(
+        &self,
+        work: impl FnOnce(&mut LearnerReadiness, Duration) -> T,
+    ) -> T {
         let mut readiness = self.0.readiness.lock().unwrap_or_else(PoisonError::into_inner);
         work(&mut readiness, self.0.origin.elapsed())
     }
 
     /// Why a learner cannot be promoted yet, as a clause.
-    pub(crate) fn lacks(&self, id: u64) -> Option<String> {
+    pub(crate) fn not_ready_reason(&self, id: u64) -> Option<String> {
         let stable_ms = self.0.context.store.read(|store| store.settings().learner_stable_ms);
         let stable = Duration::from_millis(stable_ms);
-        let lacks = self.readiness(|readiness, now| readiness.lacks(id, now, stable));
-        sabotage::lacks(&self.0.context.buggify, lacks)
+        let not_ready_reason =
+            self.readiness(|readiness, now| readiness.not_ready_reason(id, now, stable));
+        sabotage::not_ready_reason(&self.0.context.buggify, not_ready_reason)
     }
 
     /// Makes the requested change, or returns what it would do.
@@ -132,17 +138,17 @@ impl MemberChanges {
         request: &MemberRequest,
         deadline: Instant,
     ) -> Result<MemberChange, MembershipError> {
-        let turn = self.turn().ok_or(MembershipError::Busy)?;
+        let guard = self.try_lock().ok_or(MembershipError::Busy)?;
         let started = Instant::now();
-        let wish = self.understand(&request.wish).await?;
-        let look = self.look().await?;
+        let requested = self.resolve(&request.wish).await?;
+        let check = self.check().await?;
         let force = sabotage::force(&self.0.context.buggify, request.force);
-        let decision = decide(&look.view, &wish, force)?;
+        let decision = decide(&check.view, &requested, force)?;
         assert!(decision.after >= 0, "{decision:?} leaves no quorum");
-        let mut change = self.describe(&look.view, &wish, &decision);
+        let mut change = self.describe(&check.view, &requested, &decision);
         change.dry_run = request.dry_run;
         if !request.dry_run {
-            self.carry_out(&turn, &look, &decision.plan, deadline).await?;
+            self.execute(&guard, &check, &decision.plan, deadline).await?;
         }
         change.took = started.elapsed();
         if !request.dry_run && change.kind != MemberChangeKind::Unchanged {
@@ -156,26 +162,26 @@ impl MemberChanges {
     }
 
     /// Resolves the request; a node that is to be added is asked for its identity.
-    async fn understand(&self, wish: &MemberWish) -> Result<Wish, MembershipError> {
-        Ok(match wish {
+    async fn resolve(&self, requested: &MemberWish) -> Result<ChangeRequest, MembershipError> {
+        Ok(match requested {
             MemberWish::Add { peer_address, id } => {
-                Wish::Add(self.interview(peer_address, *id).await?)
+                ChangeRequest::Add(self.identify(peer_address, *id).await?)
             }
-            MemberWish::Promote { id } => Wish::Promote(*id),
-            MemberWish::Remove { id } => Wish::Remove(*id),
-            MemberWish::Describe(record) => Wish::Describe(record.clone()),
+            MemberWish::Promote { id } => ChangeRequest::Promote(*id),
+            MemberWish::Remove { id } => ChangeRequest::Remove(*id),
+            MemberWish::Describe(record) => ChangeRequest::Describe(record.clone()),
         })
     }
 
     /// The identity of the node at `address`, which must have the id `wanted` if that is given.
-    async fn interview(
+    async fn identify(
         &self,
         address: &str,
         wanted: Option<u64>,
-    ) -> Result<Candidate, MembershipError> {
+    ) -> Result<JoiningNode, MembershipError> {
         let found = match self.itself_at(address) {
             Some(itself) => itself,
-            None => self.ask_stranger(address).await?,
+            None => self.query_node(address).await?,
         };
         let MemberRecord { folder_id, name, .. } = &found.record;
         match wanted.filter(|wanted| wanted != folder_id) {
@@ -190,38 +196,38 @@ impl MemberChanges {
     }
 
     /// This node, if the address is its own: it does not connect to itself.
-    fn itself_at(&self, address: &str) -> Option<Candidate> {
-        let introduction = &self.0.context.introduction;
+    fn itself_at(&self, address: &str) -> Option<JoiningNode> {
+        let local_identity = &self.0.context.local_identity;
         let membership = Arc::clone(&self.0.context.peers.membership.borrow());
         let record = membership.get_node(&self.0.context.peers.node_id)?;
-        (record.peer_address == address).then(|| Candidate {
+        (record.peer_address == address).then(|| JoiningNode {
             record: record.clone(),
-            cluster_id: introduction.cluster_id,
-            formats: introduction.versions.formats,
+            cluster_id: local_identity.cluster_id,
+            formats: local_identity.versions.formats,
         })
     }
 
-    async fn ask_stranger(&self, address: &str) -> Result<Candidate, MembershipError> {
+    async fn query_node(&self, address: &str) -> Result<JoiningNode, MembershipError> {
         let unreachable =
             |why: String| MembershipError::Unreachable { address: address.to_owned(), why };
-        let (channel, announced) = self.0.context.peers.links.stranger(address);
-        let answer = channel.call(&Call::BirthQuery, INTERVIEW_DEADLINE).await;
-        if let Some(why) = announced.obstacle() {
+        let (channel, peer_versions) = self.0.context.peers.links.channel_to(address);
+        let response = channel.call(&PeerRequest::BootstrapQuery, IDENTIFY_DEADLINE).await;
+        if let Some(why) = peer_versions.incompatibility() {
             let address = address.to_owned();
             return Err(MembershipError::Protocol { address, why: why.to_string() });
         }
-        let state: BirthState = match answer {
-            Ok(Answer::Birth(state)) => state,
+        let state: BootstrapState = match response {
+            Ok(PeerResponse::Bootstrap(state)) => state,
             Ok(_other) => return Err(unreachable("it gave an answer of another kind".to_owned())),
-            Err(CallError::NotSent(why)) => return Err(unreachable(why.to_string())),
+            Err(RpcFailure::NotSent(why)) => return Err(unreachable(why.to_string())),
             Err(error) => return Err(unreachable(error.to_string())),
         };
-        let BirthState { cluster_id, record, formats, .. } = state;
-        Ok(Candidate { record, cluster_id, formats })
+        let BootstrapState { cluster_id, record, formats, .. } = state;
+        Ok(JoiningNode { record, cluster_id, formats })
     }
 
-    /// The present members, and which of them answer now.
-    pub(crate) async fn look(&self) -> Result<Look, MembershipError> {
+    /// The present members, and which of them respond now.
+    pub(crate) async fn check(&self) -> Result<MembershipCheck, MembershipError> {
         let context = &self.0.context;
         let leadership = *context.leadership.borrow();
         // The ids of removed nodes are complete once an entry of this term is applied.
@@ -229,52 +235,57 @@ impl MemberChanges {
             return Err(MembershipError::NoLeader);
         }
         let membership = Arc::clone(&context.peers.membership.borrow());
-        let asked = membership.nodes().map(|(id, _record)| self.answers(*id));
-        let answers: BTreeMap<u64, bool> = join_all(asked).await.into_iter().collect();
+        let pings = membership.nodes().map(|(id, _record)| self.responds(*id));
+        let responds: BTreeMap<u64, bool> = join_all(pings).await.into_iter().collect();
         let voters = membership.get_joint_config().clone();
         let is_voter = |id: u64| voters.iter().any(|set| set.contains(&id));
         let member = |(id, record): (&u64, &MemberRecord)| {
-            let lacks = if is_voter(*id) { None } else { self.lacks(*id) };
-            let answers = answers.get(id).copied().unwrap_or(false);
-            (*id, MemberView { record: record.clone(), answers, lacks })
+            let not_ready_reason = if is_voter(*id) { None } else { self.not_ready_reason(*id) };
+            let responds = responds.get(id).copied().unwrap_or(false);
+            (*id, MemberView { record: record.clone(), responds, not_ready_reason })
         };
         let members = membership.nodes().map(member).collect();
         let view = ClusterView {
-            cluster_id: self.0.context.introduction.cluster_id,
+            cluster_id: self.0.context.local_identity.cluster_id,
             format: context.store.read(|store| store.settings().format),
             leader: context.peers.node_id,
             voters,
             members,
             removed: context.store.removed(),
         };
-        Ok(Look { view, membership })
+        Ok(MembershipCheck { view, membership })
     }
 
-    /// Whether a member answers now.
-    async fn answers(&self, id: u64) -> (u64, bool) {
+    /// Whether a member responds now.
+    async fn responds(&self, id: u64) -> (u64, bool) {
         let context = &self.0.context;
         if id == context.peers.node_id {
             return (id, context.storage.failure().borrow().is_none());
         }
         let Some(link) = context.peers.links.find(id) else { return (id, false) };
-        let answer = link.control.call(&Call::Ping, PING_DEADLINE).await;
-        (id, matches!(answer, Ok(Answer::Pong(_))))
+        let response = link.control.call(&PeerRequest::Ping, PING_DEADLINE).await;
+        (id, matches!(response, Ok(PeerResponse::Heartbeat(_))))
     }
 
-    fn describe(&self, view: &ClusterView, wish: &Wish, decision: &Decision) -> MemberChange {
-        let (id, name) = match wish {
-            Wish::Add(Candidate { record, .. }) | Wish::Describe(record) => {
+    fn describe(
+        &self,
+        view: &ClusterView,
+        requested: &ChangeRequest,
+        decision: &ChangeDecision,
+    ) -> MemberChange {
+        let (id, name) = match requested {
+            ChangeRequest::Add(JoiningNode { record, .. }) | ChangeRequest::Describe(record) => {
                 (record.folder_id, record.name.clone())
             }
-            Wish::Promote(id) | Wish::Remove(id) => (*id, view.name(*id)),
+            ChangeRequest::Promote(id) | ChangeRequest::Remove(id) => (*id, view.name(*id)),
         };
         let (kind, replaces) = match &decision.plan {
-            Plan::Nothing => (MemberChangeKind::Unchanged, None),
-            Plan::Add { replaces, .. } => (MemberChangeKind::Added, *replaces),
-            Plan::Promote { replaces: None, .. } => (MemberChangeKind::Promoted, None),
-            Plan::Promote { replaces, .. } => (MemberChangeKind::Replaced, *replaces),
-            Plan::Remove { .. } => (MemberChangeKind::Removed, None),
-            Plan::Describe(_) => (MemberChangeKind::Described, None),
+            ChangePlan::Nothing => (MemberChangeKind::Unchanged, None),
+            ChangePlan::Add { replaces, .. } => (MemberChangeKind::Added, *replaces),
+            ChangePlan::Promote { replaces: None, .. } => (MemberChangeKind::Promoted, None),
+            ChangePlan::Promote { replaces, .. } => (MemberChangeKind::Replaced, *replaces),
+            ChangePlan::Remove { .. } => (MemberChangeKind::Removed, None),
+            ChangePlan::Describe(_) => (MemberChangeKind::Described, None),
         };
         MemberChange {
             kind,
@@ -284,45 +295,45 @@ impl MemberChanges {
             dry_run: false,
             failures_tolerated_before: decision.before,
             failures_tolerated_after: decision.after,
-            cluster_id: self.0.context.introduction.cluster_id,
-            epoch: self.0.context.introduction.epoch,
+            cluster_id: self.0.context.local_identity.cluster_id,
+            epoch: self.0.context.local_identity.epoch,
             took: Duration::ZERO,
         }
     }
 
     /// Executes `plan`, unless the membership has changed since it was made.
-    pub(crate) async fn carry_out(
+    pub(crate) async fn execute(
         &self,
-        turn: &Turn<'_>,
-        look: &Look,
-        plan: &Plan,
+        guard: &ChangeGuard<'_>,
+        check: &MembershipCheck,
+        plan: &ChangePlan,
         deadline: Instant,
     ) -> Result<(), MembershipError> {
-        let voters = || ChangeMembers::ReplaceAllVoters(look.view.voters_after(plan));
+        let voters = || ChangeMembers::ReplaceAllVoters(check.view.voters_after(plan));
         let change = match plan {
-            Plan::Nothing => return Ok(()),
-            Plan::Remove { id, leads: true, .. } => {
-                return self.hand_over(&look.view, *id, deadline).await;
+            ChangePlan::Nothing => return Ok(()),
+            ChangePlan::Remove { id, leads: true, .. } => {
+                return self.hand_over(&check.view, *id, deadline).await;
             }
-            Plan::Add { record, instead_of, .. } => {
+            ChangePlan::Add { record, instead_of, .. } => {
                 let added = BTreeMap::from([(record.folder_id, record.clone())]);
                 ChangeMembers::Batch(vec![
                     ChangeMembers::RemoveNodes(instead_of.clone()),
                     ChangeMembers::AddNodes(added),
                 ])
             }
-            Plan::Promote { .. } | Plan::Remove { voter: true, .. } => voters(),
-            Plan::Remove { id, voter: false, .. } => {
+            ChangePlan::Promote { .. } | ChangePlan::Remove { voter: true, .. } => voters(),
+            ChangePlan::Remove { id, voter: false, .. } => {
                 ChangeMembers::RemoveNodes(BTreeSet::from([*id]))
             }
-            Plan::Describe(record) => {
+            ChangePlan::Describe(record) => {
                 ChangeMembers::SetNodes(BTreeMap::from([(record.folder_id, record.clone())]))
             }
         };
-        let proposed = self.propose(turn, &look.membership, change);
+        let proposed = self.propose(guard, &check.membership, change);
         sabotage::acknowledge(&self.0.context.buggify, proposed).await?;
-        if let Plan::Add { record, .. } = plan {
-            self.tell(record.clone());
+        if let ChangePlan::Add { record, .. } = plan {
+            self.send_assignment(record.clone());
         }
         Ok(())
     }
@@ -334,7 +345,7 @@ impl MemberChanges {
         id: u64,
         deadline: Instant,
     ) -> Result<(), MembershipError> {
-        match self.0.context.hand_overs.run(None, ElectionCause::Operator, deadline).await {
+        match self.0.context.transfer.run(None, ElectionCause::Operator, deadline).await {
             Ok(_handed_over) => Err(MembershipError::NoLeader),
             Err(error) => {
                 let name = view.name(id);
@@ -344,15 +355,15 @@ impl MemberChanges {
     }
 
     /// Completes a joint configuration that a former leader left behind.
-    pub(crate) async fn complete(&self, turn: &Turn<'_>) -> Result<(), MembershipError> {
+    pub(crate) async fn complete(&self, guard: &ChangeGuard<'_>) -> Result<(), MembershipError> {
         let membership = Arc::clone(&self.0.context.peers.membership.borrow());
         let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
-        self.propose(turn, &membership, nothing).await
+        self.propose(guard, &membership, nothing).await
     }
 
     async fn propose(
         &self,
-        _turn: &Turn<'_>,
+        _guard: &ChangeGuard<'_>,
         membership: &Arc<StoredMembership>,
         change: ChangeMembers<u64, MemberRecord>,
     ) -> Result<(), MembershipError> {
@@ -386,17 +397,17 @@ impl MemberChanges {
     }
 
     /// Tells a new member which cluster it is in, until it has confirmed that.
-    fn tell(&self, record: MemberRecord) {
-        let Introduction { cluster_id, epoch, .. } = *self.0.context.introduction;
-        let (channel, _announced) = self.0.context.peers.links.stranger(&record.peer_address);
+    fn send_assignment(&self, record: MemberRecord) {
+        let LocalIdentity { cluster_id, epoch, .. } = *self.0.context.local_identity;
+        let (channel, _announced) = self.0.context.peers.links.channel_to(&record.peer_address);
         let founders = BTreeMap::from([(record.folder_id, record)]);
-        let notice = BirthNotice { cluster_id, epoch, founders };
+        let notice = ClusterAssignment { cluster_id, epoch, founders };
         world::spawn(async move {
-            for _attempt in 0..TELLINGS_MAX {
-                let call = Call::BirthNotice(notice.clone());
-                match channel.call(&call, INTERVIEW_DEADLINE).await {
-                    Ok(Answer::Birth(state)) if state.cluster_id == cluster_id => return,
-                    Ok(_) | Err(_) => world::sleep(TELLING_INTERVAL).await,
+            for _attempt in 0..ASSIGN_ATTEMPTS_MAX {
+                let call = PeerRequest::ClusterAssignment(notice.clone());
+                match channel.call(&call, IDENTIFY_DEADLINE).await {
+                    Ok(PeerResponse::Bootstrap(state)) if state.cluster_id == cluster_id => return,
+                    Ok(_) | Err(_) => world::sleep(ASSIGN_INTERVAL).await,
                 }
             }
         });

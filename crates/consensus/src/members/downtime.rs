@@ -1,10 +1,10 @@
-//! Counts for how long members have not answered, across changes of leader.
+//! Counts for how long members have not responded, across changes of leader.
 //!
 //! The leader pings all members about once a second. It counts the time between two consecutive
-//! checks at which a quorum answered and the member did not, so a leader that is new, was paused or
-//! is cut off counts nothing. While a member is silent, the leader reports that to the others, and
-//! the next leader continues from the report; if that leader has just started, the others remind
-//! it. Otherwise a dead voter would stay for ever in a cluster whose leader changes often.
+//! checks at which a quorum responded and the member did not, so a leader that is new, was paused
+//! or is cut off counts nothing. While a member is silent, the leader reports that to the others,
+//! and the next leader continues from the report; if that leader has just started, the others
+//! remind it. Otherwise a dead voter would stay for ever in a cluster whose leader changes often.
 //!
 //! A report is only a hint: it is ignored when it is old, and for every member that this node has
 //! heard since; and a leader pings again before it acts.
@@ -18,7 +18,7 @@ use std::{
 
 use mainstay_world::whole_ms;
 
-use crate::peer::message::SilenceReport;
+use crate::peer::message::DowntimeReport;
 
 /// The maximum time that counts between two checks. They are a second apart, or as long as a change
 /// of members takes; after a longer gap this node was not listening.
@@ -36,24 +36,24 @@ const HEARD_LATELY: Duration = Duration::from_secs(1);
 
 /// The silent members, as far as this node knows.
 #[derive(Debug, Default)]
-pub(crate) struct Silences {
-    lasted: BTreeMap<u64, Duration>,
+pub(crate) struct Downtimes {
+    durations: BTreeMap<u64, Duration>,
     /// The term and time of the last update.
     known: Option<(u64, Duration)>,
-    /// The last check by this leader at which a quorum answered.
-    looked: Option<Duration>,
+    /// The last check by this leader at which a quorum responded.
+    checked: Option<Duration>,
     /// Until when this leader accepts reminders.
     reminded_until: Duration,
 }
 
-impl Silences {
+impl Downtimes {
     /// Continues, on a new leader, from what is known. `heard` says when this node itself last
     /// heard a member.
     pub(crate) fn take_over(&mut self, now: Duration, heard: impl Fn(u64) -> Option<Duration>) {
-        self.looked = None;
+        self.checked = None;
         match self.known {
             Some((_term, at)) if now.saturating_sub(at) <= KNOWN_FOR => {
-                self.lasted.retain(|id, _lasted| is_unheard_since(at, heard(*id)));
+                self.durations.retain(|id, _lasted| is_unheard_since(at, heard(*id)));
                 self.reminded_until = Duration::ZERO;
             }
             _ => {
@@ -67,7 +67,7 @@ impl Silences {
     pub(crate) fn remind(
         &mut self,
         now: Duration,
-        report: &SilenceReport,
+        report: &DowntimeReport,
         heard: impl Fn(u64) -> Option<Duration>,
     ) {
         let age = Duration::from_millis(report.age_ms);
@@ -76,10 +76,10 @@ impl Silences {
         }
         let at = now.saturating_sub(age);
         for (id, lasted_ms) in &report.members {
-            let answered = self.looked.is_some() && !self.lasted.contains_key(id);
-            if !answered && is_unheard_since(at, heard(*id)) {
-                let lasted = self.lasted.entry(*id).or_default();
-                *lasted = Duration::from_millis(*lasted_ms).max(*lasted);
+            let responded = self.checked.is_some() && !self.durations.contains_key(id);
+            if !responded && is_unheard_since(at, heard(*id)) {
+                let durations = self.durations.entry(*id).or_default();
+                *durations = Duration::from_millis(*lasted_ms).max(*durations);
             }
         }
     }
@@ -90,7 +90,7 @@ impl Silences {
         now: Duration,
         term: u64,
         heard: impl Fn(u64) -> Option<Duration>,
-    ) -> Option<SilenceReport> {
+    ) -> Option<DowntimeReport> {
         let (known_in, at) = self.known.filter(|(known_in, _at)| *known_in < term)?;
         let age = now.saturating_sub(at);
         let mut report = self.report(known_in);
@@ -99,8 +99,8 @@ impl Silences {
         (age <= KNOWN_FOR && !report.members.is_empty()).then_some(report)
     }
 
-    /// Records a check by this leader: which members did not answer, and whether a quorum did.
-    pub(crate) fn look(
+    /// Records a check by this leader: which members did not respond, and whether a quorum did.
+    pub(crate) fn check(
         &mut self,
         now: Duration,
         term: u64,
@@ -111,26 +111,26 @@ impl Silences {
         if self.known.is_some_and(|(known_in, _at)| term < known_in) {
             return;
         }
-        self.lasted.retain(|id, _lasted| silent.contains(id));
-        let before = self.looked.take();
+        self.durations.retain(|id, _lasted| silent.contains(id));
+        let before = self.checked.take();
         if !has_quorum {
             return;
         }
         let step = before.map_or(Duration::ZERO, |before| now.saturating_sub(before).min(STEP_MAX));
         for id in silent {
-            // A member that is silent for the first time starts at zero: it answered the previous
-            // check.
-            self.lasted.entry(*id).and_modify(|lasted| *lasted += step).or_default();
+            // A member that is silent for the first time starts at zero: it responded to the
+            // previous check.
+            self.durations.entry(*id).and_modify(|durations| *durations += step).or_default();
         }
-        self.looked = Some(now);
+        self.checked = Some(now);
         self.known = Some((term, now));
     }
 
     /// Stores a report of the leader of `report.term`. `heard` is as in [`Self::take_over`].
-    pub(crate) fn told(
+    pub(crate) fn on_report(
         &mut self,
         now: Duration,
-        report: &SilenceReport,
+        report: &DowntimeReport,
         heard: impl Fn(u64) -> Option<Duration>,
     ) {
         if self.known.is_some_and(|(known_in, _at)| report.term < known_in) {
@@ -139,28 +139,28 @@ impl Silences {
         let is_silent =
             |id: u64| heard(id).is_none_or(|heard| now.saturating_sub(heard) >= HEARD_LATELY);
         let members = report.members.iter().filter(|(id, _lasted_ms)| is_silent(*id));
-        self.lasted =
+        self.durations =
             members.map(|(id, lasted_ms)| (*id, Duration::from_millis(*lasted_ms))).collect();
         self.known = Some((report.term, now));
-        self.looked = None;
+        self.checked = None;
     }
 
     /// Forgets everything.
     pub(crate) fn forget(&mut self) {
-        self.lasted.clear();
+        self.durations.clear();
         self.known = None;
-        self.looked = None;
+        self.checked = None;
     }
 
-    /// The silent members, and for how long each has not answered.
-    pub(crate) const fn lasted(&self) -> &BTreeMap<u64, Duration> {
-        &self.lasted
+    /// The silent members, and for how long each has not responded.
+    pub(crate) const fn durations(&self) -> &BTreeMap<u64, Duration> {
+        &self.durations
     }
 
     /// The report of the leader of `term`.
-    pub(crate) fn report(&self, term: u64) -> SilenceReport {
-        let members = self.lasted.iter().map(|(id, lasted)| (*id, whole_ms(*lasted)));
-        SilenceReport { term, age_ms: 0, members: members.collect() }
+    pub(crate) fn report(&self, term: u64) -> DowntimeReport {
+        let members = self.durations.iter().map(|(id, durations)| (*id, whole_ms(*durations)));
+        DowntimeReport { term, age_ms: 0, members: members.collect() }
     }
 }
 
@@ -187,79 +187,83 @@ mod tests {
         BTreeSet::from([DEAD])
     }
 
-    /// Checks a member that does not answer once a second, from one time to another.
-    fn looks(silences: &mut Silences, term: u64, from: u64, to: u64) {
+    /// Checks a member that does not respond once a second, from one time to another.
+    fn checks(downtimes: &mut Downtimes, term: u64, from: u64, to: u64) {
         for second in from..=to {
-            silences.look(at(second), term, &dead(), true);
+            downtimes.check(at(second), term, &dead(), true);
         }
     }
 
-    fn lasted(silences: &Silences) -> Option<u64> {
-        silences.lasted().get(&DEAD).map(Duration::as_secs)
+    fn durations(downtimes: &Downtimes) -> Option<u64> {
+        downtimes.durations().get(&DEAD).map(Duration::as_secs)
     }
 
     #[test]
     fn silence_lasts_over_a_change_of_leader() {
-        let (mut first, mut second) = (Silences::default(), Silences::default());
-        looks(&mut first, 1, 0, 400);
-        assert_eq!(lasted(&first), Some(400));
-        second.told(at(400), &first.report(1), unheard);
+        let (mut first, mut second) = (Downtimes::default(), Downtimes::default());
+        checks(&mut first, 1, 0, 400);
+        assert_eq!(durations(&first), Some(400));
+        second.on_report(at(400), &first.report(1), unheard);
         second.take_over(at(403), unheard);
-        looks(&mut second, 2, 403, 603);
-        assert_eq!(lasted(&second), Some(600), "the time between the two leaders does not count");
+        checks(&mut second, 2, 403, 603);
+        assert_eq!(
+            durations(&second),
+            Some(600),
+            "the time between the two leaders does not count"
+        );
         // The first node leads again, after it received the report.
-        first.told(at(603), &second.report(2), unheard);
+        first.on_report(at(603), &second.report(2), unheard);
         first.take_over(at(604), unheard);
-        looks(&mut first, 3, 604, 605);
-        assert_eq!(lasted(&first), Some(601));
+        checks(&mut first, 3, 604, 605);
+        assert_eq!(durations(&first), Some(601));
     }
 
     #[test]
-    fn an_answer_resets_the_time_of_silence() {
-        let mut silences = Silences::default();
-        looks(&mut silences, 1, 0, 500);
-        silences.look(at(501), 1, &BTreeSet::new(), true);
-        looks(&mut silences, 1, 502, 510);
-        assert_eq!(lasted(&silences), Some(8));
+    fn a_response_resets_the_time_of_silence() {
+        let mut downtimes = Downtimes::default();
+        checks(&mut downtimes, 1, 0, 500);
+        downtimes.check(at(501), 1, &BTreeSet::new(), true);
+        checks(&mut downtimes, 1, 502, 510);
+        assert_eq!(durations(&downtimes), Some(8));
     }
 
     #[test]
     fn a_leader_that_is_cut_off_or_paused_counts_no_silence() {
-        let mut silences = Silences::default();
-        looks(&mut silences, 1, 0, 10);
+        let mut downtimes = Downtimes::default();
+        checks(&mut downtimes, 1, 0, 10);
         // It was paused for an hour.
-        silences.look(at(3_610), 1, &dead(), true);
-        assert_eq!(lasted(&silences), Some(15));
-        // Only the leader itself answers for an hour.
+        downtimes.check(at(3_610), 1, &dead(), true);
+        assert_eq!(durations(&downtimes), Some(15));
+        // Only the leader itself responds for an hour.
         for second in 3_611..7_211 {
-            silences.look(at(second), 1, &BTreeSet::from([2, 3, DEAD]), false);
+            downtimes.check(at(second), 1, &BTreeSet::from([2, 3, DEAD]), false);
         }
-        silences.look(at(7_211), 1, &dead(), true);
-        assert_eq!(silences.lasted(), &BTreeMap::from([(DEAD, at(15))]));
-        silences.look(at(7_212), 1, &dead(), true);
-        assert_eq!(lasted(&silences), Some(16));
+        downtimes.check(at(7_211), 1, &dead(), true);
+        assert_eq!(downtimes.durations(), &BTreeMap::from([(DEAD, at(15))]));
+        downtimes.check(at(7_212), 1, &dead(), true);
+        assert_eq!(durations(&downtimes), Some(16));
     }
 
     #[test]
     fn a_new_leader_drops_old_reports_and_members_that_it_has_heard_since() {
         let report =
-            SilenceReport { term: 1, age_ms: 0, members: vec![(DEAD, 500_000), (5, 300_000)] };
+            DowntimeReport { term: 1, age_ms: 0, members: vec![(DEAD, 500_000), (5, 300_000)] };
         let heard = |id| (id == DEAD).then(|| at(102));
-        let mut silences = Silences::default();
-        silences.told(at(100), &report, heard);
-        silences.take_over(at(103), heard);
-        assert_eq!(silences.lasted(), &BTreeMap::from([(5, at(300))]));
-        silences.told(at(200), &report, unheard);
-        silences.take_over(at(261), unheard);
-        assert!(silences.lasted().is_empty());
+        let mut downtimes = Downtimes::default();
+        downtimes.on_report(at(100), &report, heard);
+        downtimes.take_over(at(103), heard);
+        assert_eq!(downtimes.durations(), &BTreeMap::from([(5, at(300))]));
+        downtimes.on_report(at(200), &report, unheard);
+        downtimes.take_over(at(261), unheard);
+        assert!(downtimes.durations().is_empty());
     }
 
     #[test]
     fn a_leader_that_has_just_started_is_reminded_by_the_others() {
-        let (mut follower, mut started) = (Silences::default(), Silences::default());
-        let mut first = Silences::default();
-        looks(&mut first, 1, 0, 400);
-        follower.told(at(1_400), &first.report(1), unheard);
+        let (mut follower, mut started) = (Downtimes::default(), Downtimes::default());
+        let mut first = Downtimes::default();
+        checks(&mut first, 1, 0, 400);
+        follower.on_report(at(1_400), &first.report(1), unheard);
         let reminder = follower.reminder(at(1_405), 2, unheard).expect("it knows something");
         assert_eq!((reminder.term, reminder.age_ms), (1, 5_000));
         assert_eq!(follower.reminder(at(1_405), 1, unheard), None, "who told needs no reminder");
@@ -268,34 +272,38 @@ mod tests {
 
         // The clock of a process that has just started begins at zero.
         started.take_over(at(2), unheard);
-        started.look(at(2), 2, &dead(), true);
+        started.check(at(2), 2, &dead(), true);
         started.remind(at(3), &reminder, unheard);
-        started.look(at(3), 2, &dead(), true);
-        assert_eq!(lasted(&started), Some(401));
-        started.look(at(4), 2, &BTreeSet::new(), true);
+        started.check(at(3), 2, &dead(), true);
+        assert_eq!(durations(&started), Some(401));
+        started.check(at(4), 2, &BTreeSet::new(), true);
         started.remind(at(5), &reminder, unheard);
-        assert_eq!(lasted(&started), None, "it has answered");
-        started.look(at(6), 2, &dead(), true);
+        assert_eq!(durations(&started), None, "it has answered");
+        started.check(at(6), 2, &dead(), true);
         started.remind(at(13), &reminder, unheard);
-        assert_eq!(lasted(&started), Some(0), "only in the beginning");
+        assert_eq!(durations(&started), Some(0), "only in the beginning");
     }
 
     #[test]
     fn a_follower_ignores_reports_about_members_that_it_hears_and_of_former_leaders() {
         let report = |term, lasted_ms| {
             let members = vec![(DEAD, lasted_ms)];
-            SilenceReport { term, age_ms: 0, members }
+            DowntimeReport { term, age_ms: 0, members }
         };
-        let mut silences = Silences::default();
-        silences.told(at(100), &report(3, 500_000), |_id| Some(at(100)));
-        assert_eq!(lasted(&silences), None);
-        silences.told(at(101), &report(3, 501_000), |_id| Some(at(100)));
-        assert_eq!(lasted(&silences), Some(501));
-        silences.told(at(102), &report(2, 900_000), unheard);
-        assert_eq!(lasted(&silences), Some(501));
-        silences.look(at(102), 2, &BTreeSet::new(), true);
-        assert_eq!(lasted(&silences), Some(501));
-        silences.told(at(103), &SilenceReport { term: 3, age_ms: 0, members: Vec::new() }, unheard);
-        assert_eq!(lasted(&silences), None, "the leader hears it again");
+        let mut downtimes = Downtimes::default();
+        downtimes.on_report(at(100), &report(3, 500_000), |_id| Some(at(100)));
+        assert_eq!(durations(&downtimes), None);
+        downtimes.on_report(at(101), &report(3, 501_000), |_id| Some(at(100)));
+        assert_eq!(durations(&downtimes), Some(501));
+        downtimes.on_report(at(102), &report(2, 900_000), unheard);
+        assert_eq!(durations(&downtimes), Some(501));
+        downtimes.check(at(102), 2, &BTreeSet::new(), true);
+        assert_eq!(durations(&downtimes), Some(501));
+        downtimes.on_report(
+            at(103),
+            &DowntimeReport { term: 3, age_ms: 0, members: Vec::new() },
+            unheard,
+        );
+        assert_eq!(durations(&downtimes), None, "the leader hears it again");
     }
 }

@@ -13,22 +13,22 @@ use std::{
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 
 /// The number of checks that are kept; there are four per second.
-const LOOKS_MAX: usize = 64;
+const SAMPLES_MAX: usize = 64;
 
 /// The state of a learner at one check.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct LearnerLook {
+pub(crate) struct LearnerSample {
     /// The node.
     pub(crate) id: u64,
     /// The last entry that it is known to have; 0 for none.
     pub(crate) matched: u64,
     /// Any other problem of the learner, as a clause.
-    pub(crate) unwell: Option<String>,
+    pub(crate) problem: Option<String>,
 }
 
 /// The recent checks.
 #[derive(Debug, Default)]
-pub(crate) struct Readiness {
+pub(crate) struct LearnerReadiness {
     /// The ends of the leader's log at past times, oldest first.
     ends: VecDeque<(Duration, u64)>,
     learners: BTreeMap<u64, Learner>,
@@ -38,28 +38,29 @@ pub(crate) struct Readiness {
 struct Learner {
     keeps_up_since: Option<Duration>,
     behind: u64,
-    unwell: Option<String>,
+    problem: Option<String>,
 }
 
-impl Readiness {
+impl LearnerReadiness {
     /// Records the end of the leader's log, and the positions of its learners.
-    pub(crate) fn look(&mut self, now: Duration, end: u64, learners: Vec<LearnerLook>) {
+    pub(crate) fn check(&mut self, now: Duration, end: u64, learners: Vec<LearnerSample>) {
         self.ends.push_back((now, end));
-        if self.ends.len() > LOOKS_MAX {
+        if self.ends.len() > SAMPLES_MAX {
             self.ends.pop_front();
         }
         let old_enough = |(at, _end): &&(Duration, u64)| now.saturating_sub(*at) >= BEHIND_MAX;
         let target = self.ends.iter().rev().find(old_enough).map(|(_at, end)| *end);
         let before = std::mem::take(&mut self.learners);
-        for look in learners {
-            let keeps_up = look.unwell.is_none() && target.is_some_and(|end| look.matched >= end);
-            let since = before.get(&look.id).and_then(|learner| learner.keeps_up_since);
+        for check in learners {
+            let keeps_up =
+                check.problem.is_none() && target.is_some_and(|end| check.matched >= end);
+            let since = before.get(&check.id).and_then(|learner| learner.keeps_up_since);
             let learner = Learner {
                 keeps_up_since: keeps_up.then(|| since.unwrap_or(now)),
-                behind: end.saturating_sub(look.matched),
-                unwell: look.unwell,
+                behind: end.saturating_sub(check.matched),
+                problem: check.problem,
             };
-            self.learners.insert(look.id, learner);
+            self.learners.insert(check.id, learner);
         }
     }
 
@@ -70,12 +71,17 @@ impl Readiness {
     }
 
     /// Why the learner cannot be promoted yet, as a clause.
-    pub(crate) fn lacks(&self, id: u64, now: Duration, stable: Duration) -> Option<String> {
+    pub(crate) fn not_ready_reason(
+        &self,
+        id: u64,
+        now: Duration,
+        stable: Duration,
+    ) -> Option<String> {
         let Some(learner) = self.learners.get(&id) else {
             return Some("the leader has not looked at it yet".to_owned());
         };
-        if let Some(unwell) = &learner.unwell {
-            return Some(unwell.clone());
+        if let Some(problem) = &learner.problem {
+            return Some(problem.clone());
         }
         let Some(since) = learner.keeps_up_since else {
             return Some(format!("it is {} log entries behind", learner.behind));
@@ -98,50 +104,61 @@ mod tests {
         Duration::from_millis(ms)
     }
 
-    fn look(readiness: &mut Readiness, ms: u64, end: u64, matched: u64, unwell: Option<&str>) {
-        let unwell = unwell.map(str::to_owned);
-        readiness.look(at(ms), end, vec![LearnerLook { id: 4, matched, unwell }]);
+    fn check(
+        readiness: &mut LearnerReadiness,
+        ms: u64,
+        end: u64,
+        matched: u64,
+        problem: Option<&str>,
+    ) {
+        let problem = problem.map(str::to_owned);
+        readiness.check(at(ms), end, vec![LearnerSample { id: 4, matched, problem }]);
     }
 
     #[test]
     fn a_learner_is_ready_when_it_has_kept_up_for_a_while() {
-        let mut readiness = Readiness::default();
+        let mut readiness = LearnerReadiness::default();
         for step in 0..=44 {
             let ms = step * 250;
             // Half a second behind a log that grows by ten entries per check.
-            look(&mut readiness, ms, step * 10, (step * 10).saturating_sub(20), None);
-            let lacks = readiness.lacks(4, at(ms), STABLE);
+            check(&mut readiness, ms, step * 10, (step * 10).saturating_sub(20), None);
+            let not_ready_reason = readiness.not_ready_reason(4, at(ms), STABLE);
             // In the first second there is no earlier position to compare with.
-            assert_eq!(lacks.is_none(), ms >= 11_000, "{ms} ms: {lacks:?}");
+            assert_eq!(not_ready_reason.is_none(), ms >= 11_000, "{ms} ms: {not_ready_reason:?}");
         }
     }
 
     #[test]
     fn a_single_check_with_a_lag_or_a_hanging_disk_restarts_the_waiting_time() {
-        for (matched, unwell) in [(0, None), (100, Some("its disk hangs"))] {
-            let mut readiness = Readiness::default();
+        for (matched, problem) in [(0, None), (100, Some("its disk hangs"))] {
+            let mut readiness = LearnerReadiness::default();
             for step in 0..60 {
-                look(&mut readiness, step * 250, 100, 100, None);
+                check(&mut readiness, step * 250, 100, 100, None);
             }
-            assert_eq!(readiness.lacks(4, at(15_000), STABLE), None);
-            look(&mut readiness, 15_000, 100, matched, unwell);
-            let lacks = readiness.lacks(4, at(15_000), STABLE).expect("it is not ready");
-            assert!(lacks.contains(unwell.unwrap_or("100 log entries behind")), "{lacks}");
-            look(&mut readiness, 15_250, 100, 100, None);
-            let lacks = readiness.lacks(4, at(16_250), STABLE).expect("it is not ready");
-            assert!(lacks.contains("1.0 s of the 10 s"), "{lacks}");
+            assert_eq!(readiness.not_ready_reason(4, at(15_000), STABLE), None);
+            check(&mut readiness, 15_000, 100, matched, problem);
+            let not_ready_reason =
+                readiness.not_ready_reason(4, at(15_000), STABLE).expect("it is not ready");
+            assert!(
+                not_ready_reason.contains(problem.unwrap_or("100 log entries behind")),
+                "{not_ready_reason}"
+            );
+            check(&mut readiness, 15_250, 100, 100, None);
+            let not_ready_reason =
+                readiness.not_ready_reason(4, at(16_250), STABLE).expect("it is not ready");
+            assert!(not_ready_reason.contains("1.0 s of the 10 s"), "{not_ready_reason}");
         }
     }
 
     #[test]
     fn a_learner_is_not_ready_before_this_leader_has_checked_it() {
-        let mut readiness = Readiness::default();
+        let mut readiness = LearnerReadiness::default();
         for step in 0..60 {
-            look(&mut readiness, step * 250, 1, 1, None);
+            check(&mut readiness, step * 250, 1, 1, None);
         }
-        assert!(readiness.lacks(5, at(15_000), STABLE).is_some());
-        assert!(readiness.lacks(4, at(15_000), STABLE).is_none());
+        assert!(readiness.not_ready_reason(5, at(15_000), STABLE).is_some());
+        assert!(readiness.not_ready_reason(4, at(15_000), STABLE).is_none());
         readiness.clear();
-        assert!(readiness.lacks(4, at(15_000), STABLE).is_some());
+        assert!(readiness.not_ready_reason(4, at(15_000), STABLE).is_some());
     }
 }

@@ -8,12 +8,12 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
-    members::rules::{ClusterView, Plan, Wish, decide},
+    members::rules::{ChangePlan, ChangeRequest, ClusterView, decide},
     peer::message::{Advice, AutopilotAction},
 };
 
 /// The recommended changes, most urgent first. `silent` says for how long members have not
-/// answered; after `dead_after` a member counts as dead.
+/// responded; after `dead_after` a member counts as dead.
 pub(crate) fn advise(
     view: &ClusterView,
     silent: &BTreeMap<u64, Duration>,
@@ -23,7 +23,7 @@ pub(crate) fn advise(
     for (id, member) in &view.members {
         if !view.is_voter(*id) {
             advice.push(on_learner(view, *id));
-        } else if !member.answers {
+        } else if !member.responds {
             let silence = silent.get(id).copied().unwrap_or_default();
             advice.push(on_silent_voter(view, *id, silence, dead_after));
         }
@@ -33,10 +33,10 @@ pub(crate) fn advise(
 }
 
 fn on_learner(view: &ClusterView, id: u64) -> Advice {
-    let (action, replaces, why) = match decide(view, &Wish::Promote(id), false) {
+    let (action, replaces, why) = match decide(view, &ChangeRequest::Promote(id), false) {
         Ok(decision) => {
             let replaces = match decision.plan {
-                Plan::Promote { replaces, .. } => replaces,
+                ChangePlan::Promote { replaces, .. } => replaces,
                 _ => None,
             };
             let action = match replaces {
@@ -44,12 +44,12 @@ fn on_learner(view: &ClusterView, id: u64) -> Advice {
                 None => AutopilotAction::Promote,
             };
             let (before, after) = (decision.before, decision.after);
-            let place = match replaces {
+            let effect = match replaces {
                 Some(old) => format!("takes the place of node {old}, which does not answer"),
                 None => "gets a vote".to_owned(),
             };
             let why = format!(
-                "it keeps up and {place}; failures tolerated: {before} before, {after} after"
+                "it keeps up and {effect}; failures tolerated: {before} before, {after} after"
             );
             (action, replaces, why)
         }
@@ -67,7 +67,7 @@ fn on_silent_voter(view: &ClusterView, id: u64, silence: Duration, dead_after: D
         .iter()
         .find(|(other, member)| **other != id && member.record.name == name)
         .map(|(other, _member)| *other);
-    let (action, why) = match (namesake, decide(view, &Wish::Remove(id), false)) {
+    let (action, why) = match (namesake, decide(view, &ChangeRequest::Remove(id), false)) {
         (Some(other), _) => {
             wait(format!("it does not answer; node {other} takes its place when it keeps up"))
         }
@@ -103,21 +103,29 @@ mod tests {
 
     const DEAD_AFTER: Duration = Duration::from_secs(600);
 
-    /// Voters with whether they answer, and learners with what they lack; names by id.
+    /// Voters with whether they respond, and learners with what they lack; names by id.
     fn cluster(voters: &[(u64, bool)], learners: &[(u64, &str, Option<&str>)]) -> ClusterView {
-        let member = |id: u64, name: String, answers, lacks: Option<&str>| {
+        let member = |id: u64, name: String, responds, not_ready_reason: Option<&str>| {
             let record = MemberRecord { name, folder_id: id, ..MemberRecord::default() };
-            (id, MemberView { record, answers, lacks: lacks.map(str::to_owned) })
+            (
+                id,
+                MemberView {
+                    record,
+                    responds,
+                    not_ready_reason: not_ready_reason.map(str::to_owned),
+                },
+            )
         };
         let named =
-            voters.iter().map(|(id, answers)| member(*id, format!("n{id}"), *answers, None));
-        let learning =
-            learners.iter().map(|(id, name, lacks)| member(*id, (*name).to_owned(), true, *lacks));
+            voters.iter().map(|(id, responds)| member(*id, format!("n{id}"), *responds, None));
+        let learning = learners.iter().map(|(id, name, not_ready_reason)| {
+            member(*id, (*name).to_owned(), true, *not_ready_reason)
+        });
         ClusterView {
             cluster_id: 7,
             format: 1,
             leader: 1,
-            voters: vec![voters.iter().map(|(id, _answers)| *id).collect()],
+            voters: vec![voters.iter().map(|(id, _responds)| *id).collect()],
             members: named.chain(learning).collect(),
             removed: BTreeSet::new(),
         }

@@ -1,8 +1,8 @@
 //! Decides on changes of members: from a view of the cluster and a request to a plan or a refusal.
 //!
 //! Pure: no clock, no network, no openraft. The number of *failures tolerated* is the number of
-//! voters that answer minus the quorum. No plan lowers it without force, and even with force the
-//! remaining voters that answer must be a quorum. openraft changes voters through a joint
+//! voters that respond minus the quorum. No plan lowers it without force, and even with force the
+//! remaining voters that respond must be a quorum. openraft changes voters through a joint
 //! configuration, in which the old and the new voters must both agree; meanwhile the smaller of the
 //! two numbers is tolerated, so it is enough to compare before and after.
 
@@ -39,15 +39,15 @@ pub(crate) struct ClusterView {
 pub(crate) struct MemberView {
     /// What the cluster records about it.
     pub(crate) record: MemberRecord,
-    /// Whether it answers.
-    pub(crate) answers: bool,
+    /// Whether it responds.
+    pub(crate) responds: bool,
     /// Why a learner cannot be promoted yet, as a clause.
-    pub(crate) lacks: Option<String>,
+    pub(crate) not_ready_reason: Option<String>,
 }
 
 /// A node that asks to be added, as it describes itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Candidate {
+pub(crate) struct JoiningNode {
     /// Its member record; the folder id is the node id.
     pub(crate) record: MemberRecord,
     /// Its cluster, 0 for none.
@@ -58,9 +58,9 @@ pub(crate) struct Candidate {
 
 /// A requested change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Wish {
+pub(crate) enum ChangeRequest {
     /// Add a node as a learner.
-    Add(Candidate),
+    Add(JoiningNode),
     /// Promote a learner to a voter.
     Promote(u64),
     /// Remove a member for ever.
@@ -71,14 +71,14 @@ pub(crate) enum Wish {
 
 /// The change to make.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Plan {
+pub(crate) enum ChangePlan {
     /// Nothing: the request is fulfilled already.
     Nothing,
-    /// Add a learner, and remove learners of the same name that never answered.
+    /// Add a learner, and remove learners of the same name that never responded.
     Add {
         /// The learner.
         record: MemberRecord,
-        /// Learners of the same name that do not answer.
+        /// Learners of the same name that do not respond.
         instead_of: BTreeSet<u64>,
         /// The voter of the same name, which it replaces when it is promoted.
         replaces: Option<u64>,
@@ -87,7 +87,7 @@ pub(crate) enum Plan {
     Promote {
         /// The learner.
         id: u64,
-        /// The voter of the same name, which does not answer.
+        /// The voter of the same name, which does not respond.
         replaces: Option<u64>,
     },
     /// Remove a member.
@@ -105,9 +105,9 @@ pub(crate) enum Plan {
 
 /// A plan, with the failures tolerated before and after it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Decision {
+pub(crate) struct ChangeDecision {
     /// The change to make.
-    pub(crate) plan: Plan,
+    pub(crate) plan: ChangePlan,
     /// Failures tolerated before.
     pub(crate) before: i64,
     /// Failures tolerated after. Invariant: not negative, so a quorum remains.
@@ -117,9 +117,9 @@ pub(crate) struct Decision {
 /// Decides on a request. `force` only allows that fewer failures are tolerated.
 pub(crate) fn decide(
     view: &ClusterView,
-    wish: &Wish,
+    request: &ChangeRequest,
     force: bool,
-) -> Result<Decision, MembershipError> {
+) -> Result<ChangeDecision, MembershipError> {
     let before = view.failures_tolerated();
     if view.voters.len() > 1 {
         return Err(MembershipError::Busy);
@@ -127,27 +127,27 @@ pub(crate) fn decide(
     if before < 0 {
         return Err(MembershipError::NoQuorum);
     }
-    let plan = match wish {
-        Wish::Add(candidate) => view.add(candidate)?,
-        Wish::Promote(id) => view.promote(*id)?,
-        Wish::Remove(id) => view.remove(*id)?,
-        Wish::Describe(record) => view.describe(record)?,
+    let plan = match request {
+        ChangeRequest::Add(candidate) => view.add(candidate)?,
+        ChangeRequest::Promote(id) => view.promote(*id)?,
+        ChangeRequest::Remove(id) => view.remove(*id)?,
+        ChangeRequest::Describe(record) => view.describe(record)?,
     };
     let after = view.tolerated_after(&plan)?;
     if after < before && !force {
         return Err(MembershipError::LowersFailuresTolerated {
-            what: view.spoken(&plan),
+            what: view.description(&plan),
             before,
             after,
         });
     }
-    Ok(Decision { plan, before, after })
+    Ok(ChangeDecision { plan, before, after })
 }
 
 impl ClusterView {
-    /// Voters that answer minus quorum.
+    /// Voters that respond minus quorum.
     pub(crate) fn failures_tolerated(&self) -> i64 {
-        failures_tolerated(&self.voters, |id| self.answers(id))
+        failures_tolerated(&self.voters, |id| self.responds(id))
     }
 
     /// Whether the member has a vote.
@@ -160,8 +160,8 @@ impl ClusterView {
         self.members.get(&id).map_or_else(|| format!("node {id}"), |m| m.record.name.clone())
     }
 
-    fn answers(&self, id: u64) -> bool {
-        self.members.get(&id).is_some_and(|member| member.answers)
+    fn responds(&self, id: u64) -> bool {
+        self.members.get(&id).is_some_and(|member| member.responds)
     }
 
     fn member(&self, id: u64) -> Result<&MemberView, MembershipError> {
@@ -172,7 +172,7 @@ impl ClusterView {
         self.members.get(&id).ok_or_else(unknown)
     }
 
-    fn add(&self, candidate: &Candidate) -> Result<Plan, MembershipError> {
+    fn add(&self, candidate: &JoiningNode) -> Result<ChangePlan, MembershipError> {
         let record = &candidate.record;
         let id = record.folder_id;
         let name = || record.name.clone();
@@ -192,7 +192,7 @@ impl ClusterView {
             return self.describe(record);
         }
         let of_name: Vec<u64> = self.of_name(&record.name).collect();
-        if let Some(id) = of_name.iter().copied().find(|id| self.answers(*id)) {
+        if let Some(id) = of_name.iter().copied().find(|id| self.responds(*id)) {
             return Err(MembershipError::NameTaken { name: name(), id });
         }
         self.check_address(record, &of_name)?;
@@ -202,50 +202,50 @@ impl ClusterView {
             return Err(MembershipError::TooMany { max: MEMBERS_MAX });
         }
         let replaces = of_name.into_iter().find(|id| self.is_voter(*id));
-        Ok(Plan::Add { record: record.clone(), instead_of, replaces })
+        Ok(ChangePlan::Add { record: record.clone(), instead_of, replaces })
     }
 
-    fn promote(&self, id: u64) -> Result<Plan, MembershipError> {
+    fn promote(&self, id: u64) -> Result<ChangePlan, MembershipError> {
         let member = self.member(id)?;
         if self.is_voter(id) {
-            return Ok(Plan::Nothing);
+            return Ok(ChangePlan::Nothing);
         }
         let name = || member.record.name.clone();
-        if !member.answers {
+        if !member.responds {
             return Err(MembershipError::Silent { name: name() });
         }
         let others = self.of_name(&member.record.name).filter(|other| *other != id);
         let replaces: Vec<u64> = others.filter(|other| self.is_voter(*other)).collect();
-        if let Some(id) = replaces.iter().copied().find(|other| self.answers(*other)) {
+        if let Some(id) = replaces.iter().copied().find(|other| self.responds(*other)) {
             return Err(MembershipError::NameTaken { name: name(), id });
         }
-        if let Some(why) = &member.lacks {
+        if let Some(why) = &member.not_ready_reason {
             return Err(MembershipError::LearnerLags { name: name(), why: why.clone() });
         }
-        Ok(Plan::Promote { id, replaces: replaces.first().copied() })
+        Ok(ChangePlan::Promote { id, replaces: replaces.first().copied() })
     }
 
-    fn remove(&self, id: u64) -> Result<Plan, MembershipError> {
+    fn remove(&self, id: u64) -> Result<ChangePlan, MembershipError> {
         let member = self.member(id)?;
         let voter = self.is_voter(id);
         if voter && self.voters.iter().any(|set| set.len() == 1) {
             return Err(MembershipError::LastVoter { name: member.record.name.clone() });
         }
-        Ok(Plan::Remove { id, voter, leads: self.leader == id })
+        Ok(ChangePlan::Remove { id, voter, leads: self.leader == id })
     }
 
-    fn describe(&self, record: &MemberRecord) -> Result<Plan, MembershipError> {
+    fn describe(&self, record: &MemberRecord) -> Result<ChangePlan, MembershipError> {
         let id = record.folder_id;
         let known = &self.member(id)?.record;
         if known.name != record.name {
             return Err(MembershipError::IdTaken { id, name: known.name.clone() });
         }
         if known == record {
-            return Ok(Plan::Nothing);
+            return Ok(ChangePlan::Nothing);
         }
         let same_name: Vec<u64> = self.of_name(&record.name).collect();
         self.check_address(record, &same_name)?;
-        Ok(Plan::Describe(record.clone()))
+        Ok(ChangePlan::Describe(record.clone()))
     }
 
     /// Two members cannot have the same address, unless one replaces the other.
@@ -266,13 +266,13 @@ impl ClusterView {
         }
     }
 
-    /// Failures tolerated after `plan`, which must leave a quorum that answers.
-    fn tolerated_after(&self, plan: &Plan) -> Result<i64, MembershipError> {
-        let (Plan::Promote { id, .. } | Plan::Remove { id, .. }) = plan else {
+    /// Failures tolerated after `plan`, which must leave a quorum that responds.
+    fn tolerated_after(&self, plan: &ChangePlan) -> Result<i64, MembershipError> {
+        let (ChangePlan::Promote { id, .. } | ChangePlan::Remove { id, .. }) = plan else {
             return Ok(self.failures_tolerated());
         };
         let voters = self.voters_after(plan);
-        let after = failures_tolerated(std::slice::from_ref(&voters), |id| self.answers(id));
+        let after = failures_tolerated(std::slice::from_ref(&voters), |id| self.responds(id));
         if after < 0 {
             let quorum = quorum(voters.len());
             let healthy = signed(quorum) + after;
@@ -286,19 +286,19 @@ impl ClusterView {
     }
 
     /// The voters after `plan`.
-    pub(crate) fn voters_after(&self, plan: &Plan) -> BTreeSet<u64> {
+    pub(crate) fn voters_after(&self, plan: &ChangePlan) -> BTreeSet<u64> {
         let mut voters = self.voters.last().cloned().unwrap_or_default();
         match plan {
-            Plan::Promote { id, replaces } => {
+            ChangePlan::Promote { id, replaces } => {
                 voters.insert(*id);
                 if let Some(old) = replaces {
                     voters.remove(old);
                 }
             }
-            Plan::Remove { id, .. } => {
+            ChangePlan::Remove { id, .. } => {
                 voters.remove(id);
             }
-            Plan::Nothing | Plan::Add { .. } | Plan::Describe(_) => {}
+            ChangePlan::Nothing | ChangePlan::Add { .. } | ChangePlan::Describe(_) => {}
         }
         voters
     }
@@ -308,11 +308,13 @@ impl ClusterView {
         named.map(|(id, _member)| *id)
     }
 
-    fn spoken(&self, plan: &Plan) -> String {
+    fn description(&self, plan: &ChangePlan) -> String {
         match plan {
-            Plan::Remove { id, .. } => format!("the removal of {}", self.name(*id)),
-            Plan::Promote { id, .. } => format!("the promotion of {}", self.name(*id)),
-            Plan::Nothing | Plan::Add { .. } | Plan::Describe(_) => "that".to_owned(),
+            ChangePlan::Remove { id, .. } => format!("the removal of {}", self.name(*id)),
+            ChangePlan::Promote { id, .. } => format!("the promotion of {}", self.name(*id)),
+            ChangePlan::Nothing | ChangePlan::Add { .. } | ChangePlan::Describe(_) => {
+                "that".to_owned()
+            }
         }
     }
 }

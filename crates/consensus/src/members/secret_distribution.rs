@@ -1,9 +1,9 @@
 //! Agrees on the secret of the cluster, and supplies new members with it.
 //!
-//! The leader checks periodically. When all members answer and speak a protocol with proofs, which
-//! is right after the birth of a cluster and at the end of an upgrade, it lets them choose a secret.
-//! The secret is in force only when every member has stored it, so nobody is shut out. Later members
-//! get it from the leader when they are added.
+//! The leader checks periodically. When all members respond and speak a protocol with proofs, which
+//! is right after the bootstrap of a cluster and at the end of an upgrade, it lets them choose a
+//! secret. The secret is in force only when every member has stored it, so nobody is shut out.
+//! Later members get it from the leader when they are added.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use crate::{
     leader::Leadership,
     peer::{
-        message::{Answer, Call, SecretAnswer, SecretCall},
+        message::{PeerRequest, PeerResponse, SecretRequest, SecretResponse},
         peers::Peers,
         secret::{ClusterSecret, SecretBytes},
     },
@@ -29,17 +29,17 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// full.
 const AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-/// The longest wait for a member, which stores the secret before it answers.
+/// The longest wait for a member, which stores the secret before it responds.
 const CALL_DEADLINE: Duration = Duration::from_secs(2);
 
-/// The task.
-pub(crate) struct SecretTask {
+/// The background task.
+pub(crate) struct SecretDistributor {
     pub(crate) peers: Peers,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) secret: ClusterSecret,
 }
 
-impl SecretTask {
+impl SecretDistributor {
     pub(crate) async fn run(self) {
         // The members that are known to demand the secret, in the present term.
         let (mut term, mut informed) = (0, BTreeSet::new());
@@ -71,20 +71,20 @@ impl SecretTask {
         ids.filter(|id| *id != self.peers.node_id).collect()
     }
 
-    /// The other members, if all of them answer and can prove that they know a secret.
+    /// The other members, if all of them respond and can prove that they know a secret.
     fn able_others(&self) -> Option<BTreeSet<u64>> {
         let others = self.others();
         let links = &self.peers.links;
         let can_prove =
-            |id: &u64| links.is_healthy(*id) && links.announced().speaks(*id, PROOFS_SINCE);
+            |id: &u64| links.is_healthy(*id) && links.peer_versions().speaks(*id, PROOFS_SINCE);
         others.iter().all(can_prove).then_some(others)
     }
 
     /// Lets this node and `others`, which are all members, choose a secret; whether it is in force.
     async fn agree(&self, term: u64, others: &BTreeSet<u64>) -> bool {
         let mut accepted = BTreeSet::new();
-        for answer in self.ask_all(others, &SecretCall::Prepare { term }).await {
-            let Some(SecretAnswer::Promised(known)) = answer else { return false };
+        for response in self.query_all(others, &SecretRequest::Prepare { term }).await {
+            let Some(SecretResponse::Promised(known)) = response else { return false };
             accepted.extend(known.map(|(term, secret)| (term, secret.0)));
         }
         let newest = accepted.last().map(|(_term, secret)| SecretBytes(*secret));
@@ -93,18 +93,20 @@ impl SecretTask {
             world::secret_bytes(&mut secret);
             SecretBytes(secret)
         });
-        let answers = self.ask_all(others, &SecretCall::Accept { term, secret }).await;
+        let responses = self.query_all(others, &SecretRequest::Accept { term, secret }).await;
         // A member that was added meanwhile does not have the secret yet.
-        if answers.iter().any(|answer| !is_taken(answer)) || self.others() != *others {
+        if responses.iter().any(|response| !is_accepted(response)) || self.others() != *others {
             return false;
         }
-        let Some(mark) = self.secret.mark() else { return false };
-        self.secret.answer(SecretCall::Enforce { mark }).await == SecretAnswer::Taken(true)
+        let Some(fingerprint) = self.secret.fingerprint() else { return false };
+        self.secret.handle(SecretRequest::Enforce { fingerprint }).await
+            == SecretResponse::Accepted(true)
     }
 
     /// Tells the members that the secret is in force, and supplies those that do not know it.
     async fn inform(&self, informed: &mut BTreeSet<u64>) {
-        let (Some((term, secret)), Some(mark)) = (self.secret.accepted(), self.secret.mark())
+        let (Some((term, secret)), Some(fingerprint)) =
+            (self.secret.accepted(), self.secret.fingerprint())
         else {
             return;
         };
@@ -112,38 +114,38 @@ impl SecretTask {
             if !self.peers.links.is_healthy(id) {
                 continue;
             }
-            let mut answer = self.ask(id, SecretCall::Enforce { mark }).await;
-            if answer == Some(SecretAnswer::Taken(false)) {
-                answer = self.ask(id, SecretCall::Supply { term, secret }).await;
+            let mut response = self.call(id, SecretRequest::Enforce { fingerprint }).await;
+            if response == Some(SecretResponse::Accepted(false)) {
+                response = self.call(id, SecretRequest::Supply { term, secret }).await;
             }
-            if is_taken(&answer) {
+            if is_accepted(&response) {
                 informed.insert(id);
-            } else if answer.is_some() {
+            } else if response.is_some() {
                 warn!(member = id, "a member has another secret than its cluster");
             }
         }
     }
 
-    /// The answers of this node and all others, in no particular order.
-    async fn ask_all(
+    /// The responses of this node and all others, in no particular order.
+    async fn query_all(
         &self,
         others: &BTreeSet<u64>,
-        call: &SecretCall,
-    ) -> Vec<Option<SecretAnswer>> {
-        let mut answers = join_all(others.iter().map(|id| self.ask(*id, call.clone()))).await;
-        answers.push(Some(self.secret.answer(call.clone()).await));
-        answers
+        call: &SecretRequest,
+    ) -> Vec<Option<SecretResponse>> {
+        let mut responses = join_all(others.iter().map(|id| self.call(*id, call.clone()))).await;
+        responses.push(Some(self.secret.handle(call.clone()).await));
+        responses
     }
 
-    async fn ask(&self, id: u64, call: SecretCall) -> Option<SecretAnswer> {
+    async fn call(&self, id: u64, call: SecretRequest) -> Option<SecretResponse> {
         let link = self.peers.links.find(id)?;
-        match link.control.call(&Call::Secret(call), CALL_DEADLINE).await {
-            Ok(Answer::Secret(answer)) => Some(answer),
+        match link.control.call(&PeerRequest::Secret(call), CALL_DEADLINE).await {
+            Ok(PeerResponse::Secret(response)) => Some(response),
             Ok(_) | Err(_) => None,
         }
     }
 }
 
-fn is_taken(answer: &Option<SecretAnswer>) -> bool {
-    *answer == Some(SecretAnswer::Taken(true))
+fn is_accepted(response: &Option<SecretResponse>) -> bool {
+    *response == Some(SecretResponse::Accepted(true))
 }

@@ -7,20 +7,20 @@ use mainstay_world::{BoxFuture, Instant};
 
 use crate::{
     leader::Leadership,
-    node::{Consensus, raft_node::Running, wait_for_change},
+    node::{Consensus, raft_node::RaftNode, wait_for_change},
     peer::{
-        channel::CallError,
-        leader_call::Called,
-        link::Link,
+        channel::RpcFailure,
+        leader_call::LeaderCall,
+        link::PeerLink,
         message::{
-            Answer, AutopilotState, Call, ElectionCause, HandOver, HandOverError, MemberChange,
-            MemberRequest, MembershipError,
+            AutopilotState, ElectionCause, HandOver, HandOverError, MemberChange, MemberRequest,
+            MembershipError, PeerRequest, PeerResponse,
         },
     },
 };
 
-/// After the leader was deposed, its answer is awaited for this long.
-const LAST_WORD: Duration = Duration::from_secs(1);
+/// After the leader was deposed, its response is awaited for this long.
+const DEPOSED_GRACE: Duration = Duration::from_secs(1);
 
 impl Consensus {
     /// Transfers leadership to `to`, or to the most suitable voter. A follower forwards the
@@ -40,19 +40,20 @@ impl Consensus {
             }
             let leadership = *self.core.signals.leadership.borrow();
             if leadership.leads {
-                return running.hand_overs.run(to, ElectionCause::Operator, deadline).await;
+                return running.transfer.run(to, ElectionCause::Operator, deadline).await;
             }
             let leader = leadership.leader.ok_or(HandOverError::NoLeader)?;
             if to == Some(leader) {
                 return Err(HandOverError::AlreadyLeads { id: leader });
             }
             let link = running.peers.links.find(leader).ok_or(HandOverError::NoLeader)?;
-            match self.ask_leader(&link, leadership, Call::HandOver(to), deadline).await {
-                Ok(Answer::HandedOver(outcome)) => outcome,
-                Ok(_) | Err(CallError::NotSent(_) | CallError::Refused(_) | CallError::Removed) => {
+            match self.call_leader(&link, leadership, PeerRequest::HandOver(to), deadline).await {
+                Ok(PeerResponse::HandedOver(outcome)) => outcome,
+                Ok(_)
+                | Err(RpcFailure::NotSent(_) | RpcFailure::Refused(_) | RpcFailure::Removed) => {
                     Err(HandOverError::NoLeader)
                 }
-                Err(CallError::Lost | CallError::Timeout) => Err(HandOverError::OutcomeUnknown),
+                Err(RpcFailure::Lost | RpcFailure::Timeout) => Err(HandOverError::OutcomeUnknown),
             }
         })
     }
@@ -72,7 +73,7 @@ impl Consensus {
             if to == Some(from) {
                 return Err(HandOverError::AlreadyLeads { id: from });
             }
-            let wanted = running.hand_overs.dry_run(to, from).await?;
+            let wanted = running.transfer.dry_run(to, from).await?;
             Ok(HandOver { from, wanted, leader: wanted, term, took: Duration::ZERO })
         })
     }
@@ -113,20 +114,20 @@ impl Consensus {
             return running.member_changes.run(request, deadline).await;
         }
         let link = leader_link(leadership, &running).ok_or(MembershipError::NoLeader)?;
-        let call = Call::ChangeMembers(request.clone());
-        match self.ask_leader(&link, leadership, call, deadline).await {
-            Ok(Answer::MembersChanged(outcome)) => *outcome,
-            Ok(_) | Err(CallError::NotSent(_) | CallError::Refused(_) | CallError::Removed) => {
+        let call = PeerRequest::ChangeMembers(request.clone());
+        match self.call_leader(&link, leadership, call, deadline).await {
+            Ok(PeerResponse::MembersChanged(outcome)) => *outcome,
+            Ok(_) | Err(RpcFailure::NotSent(_) | RpcFailure::Refused(_) | RpcFailure::Removed) => {
                 Err(MembershipError::NoLeader)
             }
-            Err(CallError::Lost | CallError::Timeout) => Err(MembershipError::OutcomeUnknown),
+            Err(RpcFailure::Lost | RpcFailure::Timeout) => Err(MembershipError::OutcomeUnknown),
         }
     }
 
     /// The leader's automatic decisions about members, at most `limit` of the latest ones.
     ///
     /// # Errors
-    /// [`MembershipError`]: no leader answers.
+    /// [`MembershipError`]: no leader responds.
     pub fn autopilot(
         &self,
         limit: usize,
@@ -139,34 +140,36 @@ impl Consensus {
                 return running.autopilot_here(limit);
             }
             let link = leader_link(leadership, &running).ok_or(MembershipError::NoLeader)?;
-            match self.ask_leader(&link, leadership, Call::Autopilot(limit as u64), deadline).await
+            match self
+                .call_leader(&link, leadership, PeerRequest::Autopilot(limit as u64), deadline)
+                .await
             {
-                Ok(Answer::Autopilot(state)) => *state,
+                Ok(PeerResponse::Autopilot(state)) => *state,
                 Ok(_) | Err(_) => Err(MembershipError::NoLeader),
             }
         })
     }
 
-    /// Sends a request to the leader at the other end of `link`, and awaits the answer until
+    /// Sends a request to the leader at the other end of `link`, and awaits the response until
     /// shortly after that node is deposed.
-    async fn ask_leader(
+    async fn call_leader(
         &self,
-        link: &Link,
+        link: &PeerLink,
         seen: Leadership,
-        call: Call,
+        call: PeerRequest,
         deadline: Instant,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<PeerResponse, RpcFailure> {
         let leadership = self.core.signals.leadership.subscribe();
-        let called = Called { node: link.node_id, seen, leadership };
+        let called = LeaderCall { node: link.node_id, seen, leadership };
         let call = link.forward.call(&call, deadline.since(Instant::now()));
-        called.answer(call, LAST_WORD, || ()).await
+        called.response(call, DEPOSED_GRACE, || ()).await
     }
 }
 
 /// The link to the leader. A node whose address changed is not contacted by the leader, and finds
 /// it only by asking all members.
-fn leader_link(leadership: Leadership, running: &Running) -> Option<Link> {
-    let claims = || running.peers.links.all().into_iter().find(Link::claims_to_lead);
+fn leader_link(leadership: Leadership, running: &RaftNode) -> Option<PeerLink> {
+    let claims = || running.peers.links.all().into_iter().find(PeerLink::claims_to_lead);
     let named = leadership.leader.and_then(|leader| running.peers.links.find(leader));
     named.or_else(claims)
 }

@@ -2,7 +2,7 @@
 //!
 //! Every accepted connection is a task: a handshake within a deadline, then the one purpose it was
 //! opened for. Invalid input closes its own connection and nothing else. Calls on a connection are
-//! processed concurrently, up to a limit, and answered as they finish.
+//! processed concurrently, up to a limit, and completed as they finish.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -15,17 +15,18 @@ use tracing::{debug, warn};
 
 use crate::{
     apply::SnapshotData,
-    node::state::Core,
+    node::state::NodeState,
     peer::{
         authentication,
         frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter, split},
         handshake::{self, ConnectionKind, HandshakeError, HandshakeRefusal, Hello},
-        in_flight::PeerCall,
+        in_flight::InFlightGuard,
         message::{
-            ANSWER, APPEND, APPEND_ANSWER, Answer, CALL, Call, put_append_outcome, take_append,
+            APPEND, APPEND_RESPONSE, PeerRequest, PeerResponse, REQUEST, RESPONSE,
+            put_append_outcome, take_append,
         },
         rejections,
-        snapshot_stream::{self, SnapshotAnswer},
+        snapshot_stream::{self, SnapshotReply},
     },
     raft::type_config::TypeConfig,
 };
@@ -46,8 +47,8 @@ const APPENDS_MAX: usize = 64;
 const IDLE_DEADLINE: Duration = Duration::from_secs(300);
 
 /// Accepts peers until the task is dropped.
-pub(crate) async fn accept(core: Arc<Core>, mut listener: Box<dyn Listener>) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+pub(crate) async fn accept(core: Arc<NodeState>, mut listener: Box<dyn Listener>) {
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -57,7 +58,7 @@ pub(crate) async fn accept(core: Arc<Core>, mut listener: Box<dyn Listener>) {
                 continue;
             }
         };
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             warn!(%from, "a peer connection was refused: {CONNECTIONS_MAX} are open");
             continue;
         };
@@ -66,20 +67,24 @@ pub(crate) async fn accept(core: Arc<Core>, mut listener: Box<dyn Listener>) {
             if let Err(error) = serve(&core, stream, from).await {
                 debug!(%from, error = %with_causes(&error), "a peer connection ended");
             }
-            drop(place);
+            drop(permit);
         });
     }
 }
 
-async fn serve(core: &Arc<Core>, stream: Stream, from: SocketAddr) -> Result<(), HandshakeError> {
+async fn serve(
+    core: &Arc<NodeState>,
+    stream: Stream,
+    from: SocketAddr,
+) -> Result<(), HandshakeError> {
     let (mut reader, mut writer) = split(stream);
     let greeted = world::timeout(HANDSHAKE_DEADLINE, async {
-        let ours = core.introduction();
+        let ours = core.local_identity();
         let theirs = match handshake::listen(&mut reader, ours.versions).await {
             Err(refusal @ HandshakeError::Protocol { .. }) => {
                 warn!(%from, %refusal, "a peer was turned away");
                 let versions = ours.versions;
-                handshake::answer_without_a_common_protocol(&mut writer, versions).await?;
+                handshake::reject_protocol(&mut writer, versions).await?;
                 return Err(refusal);
             }
             greeting => greeting?,
@@ -89,34 +94,36 @@ async fn serve(core: &Arc<Core>, stream: Stream, from: SocketAddr) -> Result<(),
         } else if core.store.is_removed(theirs.node_id) {
             Err(HandshakeRefusal::Removed)
         } else {
-            handshake::judge(&ours, &theirs)
-                .and_then(|common| authentication::judge(common, &ours, &theirs))
+            handshake::negotiate(&ours, &theirs)
+                .and_then(|common| authentication::negotiate(common, &ours, &theirs))
         };
         match &verdict {
             Ok(_protocol) => {}
             // This node contacted the member that it is about to replace, which is recorded at its
             // own address.
-            Err(HandshakeRefusal::Myself) if core.has_taken_a_place() => {}
-            Err(refusal) => rejections::tell(&core.told, &from, &theirs, refusal),
+            Err(HandshakeRefusal::Myself) if core.replaces_a_member() => {}
+            Err(refusal) => rejections::log_rejection(&core.log_throttle, &from, &theirs, refusal),
         }
-        handshake::answer(&mut writer, ours.hello(theirs.kind), verdict.clone()).await?;
+        handshake::respond(&mut writer, ours.hello(theirs.kind), verdict.clone()).await?;
         let Ok(protocol) = verdict else { return Ok(None) };
         let is_due = authentication::is_due(protocol, ours.cluster_id, theirs.cluster_id);
-        if is_due && !authentication::demand(&mut reader, &mut writer, &ours, &theirs).await? {
-            rejections::tell_of_no_proof(&core.told, &from, &theirs);
+        if is_due
+            && !authentication::challenge_caller(&mut reader, &mut writer, &ours, &theirs).await?
+        {
+            rejections::log_missing_proof(&core.log_throttle, &from, &theirs);
             return Ok(None);
         }
         if let Some(running) = core.running()
             && theirs.cluster_id == ours.cluster_id
         {
-            let announced = running.peers.links.announced();
-            announced.note(theirs.node_id, theirs.versions(protocol));
+            let peer_versions = running.peers.links.peer_versions();
+            peer_versions.note(theirs.node_id, theirs.versions(protocol));
         }
         Ok::<_, HandshakeError>(Some(theirs))
     });
     let timed_out = || FrameError::Connection(std::io::ErrorKind::TimedOut.into());
     let Some(theirs) = greeted.await.map_err(|_elapsed| timed_out())?? else { return Ok(()) };
-    rejections::tell_of_timings(&core.told, &core.introduction(), &theirs);
+    rejections::log_timing_mismatch(&core.log_throttle, &core.local_identity(), &theirs);
     if let Some(running) = core.running() {
         let traffic = running.peers.links.traffic().of(theirs.node_id);
         reader.count_in(&traffic);
@@ -133,26 +140,26 @@ async fn serve(core: &Arc<Core>, stream: Stream, from: SocketAddr) -> Result<(),
 }
 
 async fn serve_calls(
-    core: &Arc<Core>,
+    core: &Arc<NodeState>,
     theirs: &Hello,
     mut reader: FrameReader,
     mut writer: FrameWriter,
 ) -> Result<(), FrameError> {
     // A node without a cluster cannot prove anything, and may only ask about the creation of one.
     let peer = (theirs.cluster_id != 0).then_some(theirs.node_id);
-    let (answers, mut ready) = mpsc::channel::<(u64, Answer, PeerCall)>(CALLS_MAX);
-    let places = Arc::new(Semaphore::new(CALLS_MAX));
+    let (responses, mut ready) = mpsc::channel::<(u64, PeerResponse, InFlightGuard)>(CALLS_MAX);
+    let permits = Arc::new(Semaphore::new(CALLS_MAX));
     loop {
         tokio::select! {
             biased;
-            answer = ready.recv() => {
+            response = ready.recv() => {
                 // The sender is ours, so the channel never closes here.
-                let Some((number, answer, call)) = answer else { return Ok(()) };
-                // A call is over when its answer is written.
+                let Some((number, response, call)) = response else { return Ok(()) };
+                // A call is over when its response is written.
                 let mut over = vec![call];
-                push_answer(&mut writer, number, &answer)?;
-                while let Ok((number, answer, call)) = ready.try_recv() {
-                    push_answer(&mut writer, number, &answer)?;
+                push_response(&mut writer, number, &response)?;
+                while let Ok((number, response, call)) = ready.try_recv() {
+                    push_response(&mut writer, number, &response)?;
                     over.push(call);
                 }
                 writer.flush().await?;
@@ -160,26 +167,26 @@ async fn serve_calls(
             }
             frame = next_frame(&mut reader) => {
                 let mut body = frame?;
-                if body.kind != CALL || body.body.len() < 8 {
+                if body.kind != REQUEST || body.body.len() < 8 {
                     return Err(malformed());
                 }
                 let number = body.body.get_u64_le();
-                let call: Call = mainstay_codec::decode(&body.body, FRAME_BYTES_MAX)
+                let call: PeerRequest = mainstay_codec::decode(&body.body, FRAME_BYTES_MAX)
                     .map_err(|_malformed| malformed())?;
                 if call.first_protocol() > core.options().versions.protocols.1 {
                     return Err(malformed());
                 }
-                let place = Arc::clone(&places)
+                let permit = Arc::clone(&permits)
                     .acquire_owned()
                     .await
                     .expect("the semaphore is never closed");
-                let (core, answers) = (Arc::clone(core), answers.clone());
-                let under_way = core.peer_calls.enter();
+                let (core, responses) = (Arc::clone(core), responses.clone());
+                let in_flight = core.in_flight.enter();
                 world::spawn(async move {
-                    let answer = answer(&core, peer, call).await;
-                    // If the connection is gone, the answer is not needed.
-                    let _ = answers.send((number, answer, under_way)).await;
-                    drop(place);
+                    let response = handle(&core, peer, call).await;
+                    // If the connection is gone, the response is not needed.
+                    let _ = responses.send((number, response, in_flight)).await;
+                    drop(permit);
                 });
             }
         }
@@ -190,47 +197,53 @@ async fn next_frame(reader: &mut FrameReader) -> Result<Frame, FrameError> {
     world::timeout(IDLE_DEADLINE, reader.next()).await.unwrap_or(Err(FrameError::Closed))
 }
 
-fn push_answer(writer: &mut FrameWriter, number: u64, answer: &Answer) -> Result<(), FrameError> {
-    let body = mainstay_codec::encode(answer).map_err(std::io::Error::other)?;
-    match writer.push_numbered(ANSWER, number, &body) {
+fn push_response(
+    writer: &mut FrameWriter,
+    number: u64,
+    response: &PeerResponse,
+) -> Result<(), FrameError> {
+    let body = mainstay_codec::encode(response).map_err(std::io::Error::other)?;
+    match writer.push_numbered(RESPONSE, number, &body) {
         Err(FrameError::TooLong { .. }) => {
-            let refusal = Answer::Refused("the answer is too large for a frame".to_owned());
+            let refusal = PeerResponse::Refused("the answer is too large for a frame".to_owned());
             let body = mainstay_codec::encode(&refusal).map_err(std::io::Error::other)?;
-            writer.push_numbered(ANSWER, number, &body)
+            writer.push_numbered(RESPONSE, number, &body)
         }
         other => other,
     }
 }
 
 /// Processes one call of `peer`, which is `None` for a node without a cluster.
-async fn answer(core: &Arc<Core>, peer: Option<u64>, call: Call) -> Answer {
+async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> PeerResponse {
     if core.is_storage_failed() {
-        return Answer::Refused("this node's storage failed".to_owned());
+        return PeerResponse::Refused("this node's storage failed".to_owned());
     }
     match call {
-        Call::BirthQuery => return Answer::Birth(core.birth_state()),
-        Call::BirthNotice(notice) => return core.take_birth_notice(notice).await,
+        PeerRequest::BootstrapQuery => return PeerResponse::Bootstrap(core.bootstrap_state()),
+        PeerRequest::ClusterAssignment(notice) => return core.accept_assignment(notice).await,
         // A leader pings before it hands over; a node that is stopping must not be chosen.
-        Call::Ping if *core.signals.leaving.borrow() => {
-            return Answer::Refused("this node is shutting down".to_owned());
+        PeerRequest::Ping if *core.signals.leaving.borrow() => {
+            return PeerResponse::Refused("this node is shutting down".to_owned());
         }
-        Call::TransferLeader(..) => core.world().buggify.pause("consensus.before-takeover").await,
+        PeerRequest::TransferLeader(..) => {
+            core.world().buggify.pause("consensus.before-takeover").await
+        }
         _ => {}
     }
     let Some(running) = core.running() else {
-        return Answer::Refused("this node is not in a cluster yet".to_owned());
+        return PeerResponse::Refused("this node is not in a cluster yet".to_owned());
     };
     let Some(peer) = peer else {
-        return Answer::Refused("the calling node is in no cluster".to_owned());
+        return PeerResponse::Refused("the calling node is in no cluster".to_owned());
     };
     if core.store.is_removed(peer) {
-        return Answer::Removed;
+        return PeerResponse::Removed;
     }
-    running.answer(peer, call).await
+    running.handle(peer, call).await
 }
 
 async fn serve_log(
-    core: &Arc<Core>,
+    core: &Arc<NodeState>,
     peer: u64,
     mut reader: FrameReader,
     mut writer: FrameWriter,
@@ -240,14 +253,14 @@ async fn serve_log(
     let input = stream::unfold(appends, |mut appends| async move {
         appends.recv().await.map(|request| (request, appends))
     });
-    let answers = running.raft.stream_append(Box::pin(input));
-    let mut answers = std::pin::pin!(answers);
+    let responses = running.raft.stream_append(Box::pin(input));
+    let mut responses = std::pin::pin!(responses);
     loop {
         tokio::select! {
             biased;
-            answer = answers.next() => {
-                let Some(Ok(outcome)) = answer else { return Ok(()) };
-                writer.push(APPEND_ANSWER, |buffer| put_append_outcome(&outcome, buffer))?;
+            response = responses.next() => {
+                let Some(Ok(outcome)) = response else { return Ok(()) };
+                writer.push(APPEND_RESPONSE, |buffer| put_append_outcome(&outcome, buffer))?;
                 writer.flush().await?;
                 if outcome.is_err() {
                     return Ok(());
@@ -261,7 +274,7 @@ async fn serve_log(
                 }
                 let request = take_append(frame.body).map_err(FrameError::from)?;
                 running.note_append(peer, &request.vote);
-                // There is room: only this task sends.
+                // There is capacity: only this task sends.
                 if requests.try_send(request).is_err() {
                     return Ok(());
                 }
@@ -271,14 +284,14 @@ async fn serve_log(
 }
 
 async fn serve_snapshot(
-    core: &Arc<Core>,
+    core: &Arc<NodeState>,
     mut reader: FrameReader,
     mut writer: FrameWriter,
 ) -> Result<(), FrameError> {
     let Some(running) = core.running() else { return Ok(()) };
     // One snapshot at a time: a second sender is refused and retries.
-    let Ok(_place) = running.snapshot_place.try_acquire() else {
-        let busy = SnapshotAnswer::Failed("another snapshot is being received".to_owned());
+    let Ok(_permit) = running.snapshot_permit.try_acquire() else {
+        let busy = SnapshotReply::Failed("another snapshot is being received".to_owned());
         return Ok(snapshot_stream::reply(&mut writer, &busy).await?);
     };
     let received = async {
@@ -288,12 +301,12 @@ async fn serve_snapshot(
         let received = snapshot_stream::receive(&mut reader, &mut writer, &running.storage, begin);
         received.await.map(Some)
     };
-    let answer = match received.await {
+    let response = match received.await {
         Ok(None) => return Ok(()),
         Ok(Some(arrived)) => {
             if let Err(unknown) = core.options().versions.check_store(&arrived.store) {
                 warn!(error = %unknown, "a snapshot was refused");
-                let refusal = SnapshotAnswer::Failed(unknown.to_string());
+                let refusal = SnapshotReply::Failed(unknown.to_string());
                 return Ok(snapshot_stream::reply(&mut writer, &refusal).await?);
             }
             let snapshot = openraft::Snapshot {
@@ -301,17 +314,17 @@ async fn serve_snapshot(
                 snapshot: SnapshotData::Received { store: arrived.store, removed: arrived.removed },
             };
             let installing = running.raft.install_full_snapshot(arrived.vote, snapshot);
-            match snapshot_stream::working(&mut writer, installing).await? {
-                Ok(response) => SnapshotAnswer::Done(response.vote.into()),
-                Err(error) => SnapshotAnswer::Failed(with_causes(&error)),
+            match snapshot_stream::with_keep_alive(&mut writer, installing).await? {
+                Ok(response) => SnapshotReply::Done(response.vote.into()),
+                Err(error) => SnapshotReply::Failed(with_causes(&error)),
             }
         }
         Err(error) => {
             warn!(error = %with_causes(&error), "a snapshot could not be received");
-            SnapshotAnswer::Failed(with_causes(&error))
+            SnapshotReply::Failed(with_causes(&error))
         }
     };
-    Ok(snapshot_stream::reply(&mut writer, &answer).await?)
+    Ok(snapshot_stream::reply(&mut writer, &response).await?)
 }
 
 fn malformed() -> FrameError {

@@ -1,8 +1,8 @@
 //! Accepts proposals on any node.
 //!
-//! On the leader they go to `propose::batcher`, elsewhere to `propose::forwarding`. While a proposal has
-//! certainly not been appended anywhere, it waits for a leader and is retried; after that it is
-//! only waited for, and may end with an unknown outcome.
+//! On the leader they go to `propose::batcher`, elsewhere to `propose::forwarding`. While a
+//! proposal has certainly not been appended anywhere, it waits for a leader and is retried; after
+//! that it is only waited for, and may end with an unknown outcome.
 
 use std::{
     sync::{
@@ -20,15 +20,15 @@ use mainstay_world::{self as world, Instant, with_causes};
 use crate::{
     error::{NotTaken, ProposeError},
     node::{Consensus, PAUSE, wait_for_change},
-    peer::message::Unapplied,
+    peer::message::ProposalFailure,
     propose::priority_lanes::Handling,
     status::ReadOnlyReason,
     write_trace::Recorder,
 };
 
 /// Extra time for the outcome of a proposal that was sent just before its deadline: a definite
-/// answer is worth a short wait.
-const LAST_MOMENT: Duration = Duration::from_millis(100);
+/// response is worth a short wait.
+const DEADLINE_GRACE: Duration = Duration::from_millis(100);
 
 const TOO_LATE: ProposeError =
     ProposeError::OutcomeUnknown { why: "no outcome came within the deadline" };
@@ -117,35 +117,35 @@ impl Consensus {
                     self.core.world().buggify.note("proposal.forwarded", || []);
                     running.forwarding.submit(body.clone(), handling.clone())
                 }
-                None => Err(Unapplied::NotLeader),
+                None => Err(ProposalFailure::NotLeader),
             };
             let outcome = match submitted {
                 Ok(submitted) => {
                     let left = deadline.since(Instant::now());
                     let mut outcome = submitted.outcome;
                     match world::timeout(left, &mut outcome).await {
-                        Ok(outcome) => outcome.unwrap_or(Err(Unapplied::Unknown)),
-                        Err(_elapsed) if submitted.ticket.revoke() => {
-                            return Err(self.why_it_waited().into());
+                        Ok(outcome) => outcome.unwrap_or(Err(ProposalFailure::Unknown)),
+                        Err(_elapsed) if submitted.cancel_token.revoke() => {
+                            return Err(self.queue_timeout_cause().into());
                         }
                         // It was sent at the last moment: a short wait may still bring a definite
                         // outcome.
-                        Err(_elapsed) => match world::timeout(LAST_MOMENT, outcome).await {
-                            Ok(outcome) => outcome.unwrap_or(Err(Unapplied::Unknown)),
+                        Err(_elapsed) => match world::timeout(DEADLINE_GRACE, outcome).await {
+                            Ok(outcome) => outcome.unwrap_or(Err(ProposalFailure::Unknown)),
                             Err(_elapsed) => return Err(TOO_LATE),
                         },
                     }
                 }
-                Err(unapplied) => Err(unapplied),
+                Err(failure) => Err(failure),
             };
             match outcome {
                 Ok(Applied { result: Err(Refusal::NotPrimary), .. }) => {
                     return Err(NotTaken::SITE_CLOSED.into());
                 }
                 Ok(applied) => return Ok(applied),
-                Err(Unapplied::NotLeader) => {
+                Err(ProposalFailure::NotLeader) => {
                     if !wait_for_change(&mut leadership, deadline).await {
-                        return Err(self.why_nobody_led().into());
+                        return Err(self.no_leader_cause().into());
                     }
                 }
                 Err(failure) => return Err(failure.into()),
@@ -164,7 +164,7 @@ impl Consensus {
     }
 
     /// Why a proposal was still in the queue at its deadline.
-    fn why_it_waited(&self) -> NotTaken {
+    fn queue_timeout_cause(&self) -> NotTaken {
         match self.read_only_reason() {
             Some(reason) => NotTaken::ReadOnly { reason },
             None => NotTaken::Overloaded { retry_after: PAUSE },
@@ -172,13 +172,13 @@ impl Consensus {
     }
 
     /// Why no leader was found before the deadline: a slow election, or a lasting problem.
-    fn why_nobody_led(&self) -> NotTaken {
+    fn no_leader_cause(&self) -> NotTaken {
         let reason = self.read_only_reason();
         reason.map_or(NotTaken::NoLeader, |reason| NotTaken::ReadOnly { reason })
     }
 }
 
-/// Counts a proposal as pending until it is answered or its client goes away.
+/// Counts a proposal as pending until it is served or its client goes away.
 struct Pending<'a>(&'a AtomicU64);
 
 impl<'a> Pending<'a> {

@@ -22,12 +22,12 @@ use crate::{
     leader::Leadership,
     leadership::{
         campaign::CampaignTask,
-        election_history::Elections,
-        failure_detection::Detector,
-        heartbeats::Heartbeats,
-        local_health::Fitness,
+        election_history::ElectionHistory,
+        failure_detection::PeerMonitor,
+        heartbeats::HeartbeatTask,
+        local_health::LocalHealth,
         raft_observer,
-        transfer::{HandOverContext, HandOvers},
+        transfer::{LeaderTransfer, TransferContext},
     },
     log::{
         disk_space::DiskSpace,
@@ -35,14 +35,14 @@ use crate::{
     },
     members::{
         autopilot::Autopilot,
-        autopilot_history::AutopilotRecord,
-        changes::{ChangeContext, MemberChanges},
-        secret_distribution::SecretTask,
+        autopilot_history::AutopilotHistory,
+        changes::{ChangeContext, MembershipChanger},
+        secret_distribution::SecretDistributor,
     },
-    node::{options::Options, signals::Signals},
+    node::{options::Options, signals::NodeSignals},
     peer::{
-        handshake::Introduction,
-        link::Links,
+        handshake::LocalIdentity,
+        link::PeerLinks,
         message::ElectionCause,
         peers::Peers,
         raft_network::{PeerNetworkFactory, TransferCause},
@@ -50,12 +50,12 @@ use crate::{
     },
     propose::{
         auto_compaction::AutoCompaction,
-        batcher::{BatchCounters, BatchingTask, Proposals},
-        format_upgrade::{FormatRecord, FormatTask},
+        batcher::{BatchCounters, BatchingTask, ProposalQueue},
+        format_upgrade::{FormatUpgradeStatus, FormatUpgradeTask},
         forwarding::{Forwarding, ForwardingTask},
     },
     raft::log_store::LogStore,
-    read::{ReadTask, Reads},
+    read::{ReadQueue, ReadTask},
     write_trace::Recorder,
 };
 
@@ -63,36 +63,36 @@ use crate::{
 const DIAL_DEADLINE: Duration = Duration::from_millis(250);
 
 /// The state of a node in a cluster.
-pub(crate) struct Running {
+pub(crate) struct RaftNode {
     pub(crate) peers: Peers,
     pub(crate) raft: RaftHandle,
     pub(crate) storage: Storage,
     pub(crate) store: SharedStore,
     pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) proposals: Proposals,
+    pub(crate) proposals: ProposalQueue,
     pub(crate) forwarding: Forwarding,
     pub(crate) recorder: Arc<Recorder>,
-    pub(crate) reads: Reads,
+    pub(crate) reads: ReadQueue,
     pub(crate) retention: Arc<Retention>,
     pub(crate) batch_counters: Arc<BatchCounters>,
-    pub(crate) snapshot_place: Semaphore,
-    pub(crate) detector: Detector,
-    pub(crate) elections: Elections,
-    pub(crate) hand_overs: HandOvers,
-    pub(crate) member_changes: MemberChanges,
-    pub(crate) autopilot: AutopilotRecord,
+    pub(crate) snapshot_permit: Semaphore,
+    pub(crate) detector: PeerMonitor,
+    pub(crate) elections: ElectionHistory,
+    pub(crate) transfer: LeaderTransfer,
+    pub(crate) member_changes: MembershipChanger,
+    pub(crate) autopilot: AutopilotHistory,
     pub(crate) campaigns: Arc<AtomicU64>,
-    pub(crate) format: FormatRecord,
+    pub(crate) format: FormatUpgradeStatus,
     pub(crate) disk_space: DiskSpace,
     pub(crate) secret: ClusterSecret,
 }
 
 /// Everything that the tasks need; each task gets only a part.
-struct Wiring<'a> {
+struct TaskSpawner<'a> {
     options: &'a Options,
     world: &'a World,
-    signals: &'a Signals,
-    introduction: Arc<Introduction>,
+    signals: &'a NodeSignals,
+    local_identity: Arc<LocalIdentity>,
     cause: TransferCause,
     lease: Duration,
     peers: Peers,
@@ -100,37 +100,46 @@ struct Wiring<'a> {
     storage: Storage,
     store: SharedStore,
     leadership: watch::Receiver<Leadership>,
-    detector: Detector,
-    elections: Elections,
+    detector: PeerMonitor,
+    elections: ElectionHistory,
     disk_space: DiskSpace,
 }
 
-impl Running {
+impl RaftNode {
     /// Starts openraft on `storage`, and all tasks.
     pub(crate) async fn start(
         options: &Options,
         world: &World,
-        signals: &Signals,
+        signals: &NodeSignals,
         store: SharedStore,
         storage: Storage,
-        introduction: Arc<Introduction>,
+        local_identity: Arc<LocalIdentity>,
     ) -> Result<Arc<Self>, StartError> {
-        let wiring = Wiring::begin(options, world, signals, store, storage, introduction).await?;
+        let wiring =
+            TaskSpawner::begin(options, world, signals, store, storage, local_identity).await?;
         let batch_counters = Arc::new(BatchCounters::default());
         let proposals = wiring.proposals(Arc::clone(&batch_counters));
         let reads = wiring.reads();
         let retention = wiring.retention();
         wiring.compact(&proposals);
-        let hand_overs = wiring.hand_overs(&proposals);
-        let member_changes = wiring.member_changes(&hand_overs);
+        let transfer = wiring.transfer(&proposals);
+        let member_changes = wiring.member_changes(&transfer);
         let autopilot = wiring.autopilot(&member_changes);
-        let campaigns = wiring.campaign(&hand_overs);
-        wiring.beat();
+        let campaigns = wiring.campaign(&transfer);
+        wiring.heartbeats();
         let format = wiring.format(&proposals);
         let forwarding = wiring.forwarding();
         let secret = wiring.secret();
-        let Wiring {
-            peers, raft, storage, store, leadership, detector, elections, disk_space, ..
+        let TaskSpawner {
+            peers,
+            raft,
+            storage,
+            store,
+            leadership,
+            detector,
+            elections,
+            disk_space,
+            ..
         } = wiring;
         Ok(Arc::new(Self {
             peers,
@@ -144,10 +153,10 @@ impl Running {
             reads,
             retention,
             batch_counters,
-            snapshot_place: Semaphore::new(1),
+            snapshot_permit: Semaphore::new(1),
             detector,
             elections,
-            hand_overs,
+            transfer,
             member_changes,
             autopilot,
             campaigns,
@@ -158,27 +167,27 @@ impl Running {
     }
 }
 
-impl<'a> Wiring<'a> {
+impl<'a> TaskSpawner<'a> {
     /// Starts openraft, and the task that observes its metrics.
     async fn begin(
         options: &'a Options,
         world: &'a World,
-        signals: &'a Signals,
+        signals: &'a NodeSignals,
         store: SharedStore,
         storage: Storage,
-        introduction: Arc<Introduction>,
+        local_identity: Arc<LocalIdentity>,
     ) -> Result<Self, StartError> {
         let lease = Duration::from_millis(options.settings.election_timeout_ms_max);
-        let node_id = introduction.node_id;
+        let node_id = local_identity.node_id;
         let dial_deadline = DIAL_DEADLINE.min(lease);
-        let (net, own) = (Arc::clone(&world.net), Arc::clone(&introduction));
-        let links = Arc::new(Links::new(net, own, dial_deadline));
+        let (net, own) = (Arc::clone(&world.net), Arc::clone(&local_identity));
+        let links = Arc::new(PeerLinks::new(net, own, dial_deadline));
         let cause: TransferCause = Arc::new(Mutex::new(ElectionCause::Operator));
         let network = PeerNetworkFactory {
             links: Arc::clone(&links),
             buggify: world.buggify.clone(),
             recorder: Arc::clone(&signals.recorder),
-            answer_deadline: (2 * lease).max(Duration::from_millis(500)),
+            response_deadline: (2 * lease).max(Duration::from_millis(500)),
             cause: Arc::clone(&cause),
         };
         let machine = StateMachine::new(
@@ -194,7 +203,7 @@ impl<'a> Wiring<'a> {
         let raft: RaftHandle = Raft::new(node_id, config, network, log, machine)
             .await
             .map_err(|error| StartError::Consensus(Box::new(error)))?;
-        let detector = Detector::new();
+        let detector = PeerMonitor::new();
         let following = raft_observer::follow(
             raft.clone(),
             node_id,
@@ -215,7 +224,7 @@ impl<'a> Wiring<'a> {
             options,
             world,
             signals,
-            introduction,
+            local_identity,
             cause,
             lease,
             peers: Peers { node_id, links, membership: signals.membership.subscribe() },
@@ -225,16 +234,16 @@ impl<'a> Wiring<'a> {
             store,
             leadership: signals.leadership.subscribe(),
             detector,
-            elections: Elections::new(Arc::clone(&world.history)),
+            elections: ElectionHistory::new(Arc::clone(&world.history)),
         })
     }
 
-    fn proposals(&self, counters: Arc<BatchCounters>) -> Proposals {
+    fn proposals(&self, counters: Arc<BatchCounters>) -> ProposalQueue {
         let task = BatchingTask {
             raft: self.raft.clone(),
             store: self.store.clone(),
             leadership: self.leadership.clone(),
-            epoch: self.introduction.epoch,
+            epoch: self.local_identity.epoch,
             lease: self.lease,
             gate: self.options.gate.clone(),
             // A new cluster starts with the oldest format that its founders support.
@@ -245,11 +254,11 @@ impl<'a> Wiring<'a> {
             counters,
             buggify: self.world.buggify.clone(),
         };
-        task.start(self.disk_space.intake())
+        task.start(self.disk_space.write_policy())
     }
 
-    fn reads(&self) -> Reads {
-        Reads::start(ReadTask {
+    fn reads(&self) -> ReadQueue {
+        ReadQueue::start(ReadTask {
             raft: self.raft.clone(),
             node_id: self.peers.node_id,
             links: Arc::clone(&self.peers.links),
@@ -273,7 +282,7 @@ impl<'a> Wiring<'a> {
         })
     }
 
-    fn compact(&self, proposals: &Proposals) {
+    fn compact(&self, proposals: &ProposalQueue) {
         let task = AutoCompaction {
             leadership: self.leadership.clone(),
             store: self.store.clone(),
@@ -282,8 +291,8 @@ impl<'a> Wiring<'a> {
         world::spawn_critical("compaction", task.run());
     }
 
-    fn hand_overs(&self, proposals: &Proposals) -> HandOvers {
-        HandOvers::new(HandOverContext {
+    fn transfer(&self, proposals: &ProposalQueue) -> LeaderTransfer {
+        LeaderTransfer::new(TransferContext {
             peers: self.peers.clone(),
             raft: self.raft.clone(),
             storage: self.storage.clone(),
@@ -296,21 +305,21 @@ impl<'a> Wiring<'a> {
         })
     }
 
-    fn member_changes(&self, hand_overs: &HandOvers) -> MemberChanges {
-        MemberChanges::new(ChangeContext {
+    fn member_changes(&self, transfer: &LeaderTransfer) -> MembershipChanger {
+        MembershipChanger::new(ChangeContext {
             peers: self.peers.clone(),
             raft: self.raft.clone(),
             storage: self.storage.clone(),
             store: self.store.clone(),
             leadership: self.leadership.clone(),
-            hand_overs: hand_overs.clone(),
-            introduction: Arc::clone(&self.introduction),
+            transfer: transfer.clone(),
+            local_identity: Arc::clone(&self.local_identity),
             buggify: self.world.buggify.clone(),
         })
     }
 
-    fn autopilot(&self, changes: &MemberChanges) -> AutopilotRecord {
-        let record = AutopilotRecord::new(Arc::clone(&self.world.history));
+    fn autopilot(&self, changes: &MembershipChanger) -> AutopilotHistory {
+        let record = AutopilotHistory::new(Arc::clone(&self.world.history));
         let task = Autopilot {
             peers: self.peers.clone(),
             raft: self.raft.clone(),
@@ -327,14 +336,14 @@ impl<'a> Wiring<'a> {
     }
 
     /// Starts the task that requests elections. Returns the counter of its requests.
-    fn campaign(&self, hand_overs: &HandOvers) -> Arc<AtomicU64> {
+    fn campaign(&self, transfer: &LeaderTransfer) -> Arc<AtomicU64> {
         let campaigns = Arc::new(AtomicU64::new(0));
         let task = CampaignTask {
             peers: self.peers.clone(),
             raft: self.raft.clone(),
             storage: self.storage.clone(),
             store: self.store.clone(),
-            fitness: Fitness::new(
+            local_health: LocalHealth::new(
                 self.peers.clone(),
                 self.raft.clone(),
                 self.storage.clone(),
@@ -346,7 +355,7 @@ impl<'a> Wiring<'a> {
             elections: self.elections.clone(),
             leadership: self.leadership.clone(),
             buggify: self.world.buggify.clone(),
-            hand_overs: hand_overs.clone(),
+            transfer: transfer.clone(),
             lease: self.lease,
             candidacy: Duration::from_millis(self.options.settings.election_timeout_ms_min),
             campaigns: Arc::clone(&campaigns),
@@ -356,8 +365,8 @@ impl<'a> Wiring<'a> {
         campaigns
     }
 
-    fn beat(&self) {
-        let task = Heartbeats {
+    fn heartbeats(&self) {
+        let task = HeartbeatTask {
             peers: self.peers.clone(),
             raft: self.raft.clone(),
             storage: self.storage.clone(),
@@ -370,9 +379,9 @@ impl<'a> Wiring<'a> {
         world::spawn_critical_job("heartbeats", task.run());
     }
 
-    fn format(&self, proposals: &Proposals) -> FormatRecord {
-        let record = FormatRecord::default();
-        let task = FormatTask {
+    fn format(&self, proposals: &ProposalQueue) -> FormatUpgradeStatus {
+        let record = FormatUpgradeStatus::default();
+        let task = FormatUpgradeTask {
             peers: self.peers.clone(),
             store: self.store.clone(),
             leadership: self.leadership.clone(),
@@ -387,8 +396,8 @@ impl<'a> Wiring<'a> {
 
     /// Starts the task by which the members agree on the secret of the cluster.
     fn secret(&self) -> ClusterSecret {
-        let secret = self.introduction.secret.clone();
-        let task = SecretTask {
+        let secret = self.local_identity.secret.clone();
+        let task = SecretDistributor {
             peers: self.peers.clone(),
             leadership: self.leadership.clone(),
             secret: secret.clone(),
@@ -401,7 +410,7 @@ impl<'a> Wiring<'a> {
         Forwarding::start(ForwardingTask {
             links: Arc::clone(&self.peers.links),
             leadership: self.leadership.clone(),
-            last_word: self.lease,
+            deposed_grace: self.lease,
             buggify: self.world.buggify.clone(),
         })
     }

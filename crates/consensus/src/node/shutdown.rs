@@ -3,8 +3,8 @@
 //! A node that is told to stop hands leadership over at once, while it finishes its own requests;
 //! queued proposals go to the next leader. From then on it neither campaigns nor accepts
 //! leadership. Before consensus ends, it waits briefly until every living peer knows the next
-//! leader, and so sends nothing here any more, and until the calls of peers are answered. Remaining
-//! calls get no answer, and their callers report an unknown outcome.
+//! leader, and so sends nothing here any more, and until the calls of peers are served. Remaining
+//! calls get no response, and their callers report an unknown outcome.
 //!
 //! Safety does not depend on this: a node that ends halfway is like one that crashed.
 
@@ -15,7 +15,7 @@ use tracing::{info, warn};
 
 use crate::{
     leader::Leadership,
-    node::{raft_node::Running, state::Core},
+    node::{raft_node::RaftNode, state::NodeState},
     peer::message::{ElectionCause, HandOverError},
 };
 
@@ -23,22 +23,22 @@ use crate::{
 const HAND_OVER_DEADLINE: Duration = Duration::from_secs(1);
 
 /// How long a leader looks for a successor while other voters are alive but cannot take over yet.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(5);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The same while no other voter is healthy: they may be stopping as well.
-const NOBODY_PATIENCE: Duration = Duration::from_millis(500);
+const NO_CANDIDATE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// How long to wait until peers know the next leader.
-const TOLD_MAX: Duration = Duration::from_millis(500);
+const PEER_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// How long to wait until peers have their answers.
-const ANSWERS_MAX: Duration = Duration::from_secs(1);
+/// How long to wait until peers have their responses.
+const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Hands leadership over, if this node leads, and accepts none from now on.
-pub(crate) async fn step_down(core: &Core) {
+pub(crate) async fn step_down(core: &NodeState) {
     core.signals.leaving.send_replace(true);
     let Some(running) = core.running() else { return };
     let started = Instant::now();
@@ -49,15 +49,15 @@ pub(crate) async fn step_down(core: &Core) {
             return;
         }
         let deadline = Instant::now() + HAND_OVER_DEADLINE;
-        let error = match running.hand_overs.run(None, ElectionCause::Shutdown, deadline).await {
+        let error = match running.transfer.run(None, ElectionCause::Shutdown, deadline).await {
             Ok(_handed_over) => return,
             Err(error) => error,
         };
-        let patience = match error {
-            HandOverError::NoCandidate => NOBODY_PATIENCE,
-            _ => HAND_OVER_PATIENCE,
+        let timeout = match error {
+            HandOverError::NoCandidate => NO_CANDIDATE_TIMEOUT,
+            _ => HAND_OVER_TIMEOUT,
         };
-        if started.elapsed() >= patience {
+        if started.elapsed() >= timeout {
             warn!(%error, "this node stops without handing over: the others will elect a leader");
             return;
         }
@@ -69,26 +69,26 @@ pub(crate) async fn step_down(core: &Core) {
 }
 
 /// Waits until no peer depends on this node any more.
-pub(crate) async fn part(core: &Core, running: &Running) {
+pub(crate) async fn drain_peers(core: &NodeState, running: &RaftNode) {
     let leadership = *core.signals.leadership.borrow();
-    let told = async {
-        while !all_have_heard(running, leadership) {
+    let informed = async {
+        while !all_know_next_leader(running, leadership) {
             world::sleep(PAUSE / 5).await;
         }
     };
-    if !leadership.alone && world::timeout(TOLD_MAX, told).await.is_err() {
+    if !leadership.alone && world::timeout(PEER_WAIT_MAX, informed).await.is_err() {
         info!("a peer has not heard of the next leader yet");
     }
-    if world::timeout(ANSWERS_MAX, core.peer_calls.idle()).await.is_err() {
+    if world::timeout(RESPONSE_WAIT_MAX, core.in_flight.idle()).await.is_err() {
         warn!("forwarded requests are not answered yet; their outcome is unknown to the peers");
     }
 }
 
-/// Whether every peer that answers is in this node's term, in which another one leads.
-fn all_have_heard(running: &Running, leadership: Leadership) -> bool {
+/// Whether every peer that responds is in this node's term, in which another one leads.
+fn all_know_next_leader(running: &RaftNode, leadership: Leadership) -> bool {
     !leadership.leads
         && running.peers.links.all().iter().filter(|link| link.is_healthy()).all(|link| {
-            let pong = link.pulse().pong;
+            let pong = link.last_heartbeat().pong;
             pong.is_some_and(|pong| pong.term >= leadership.term)
         })
 }

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use crate::{leader::Leadership, raft::type_config::StoredMembership, write_trace::Recorder};
 
 /// The senders; readers subscribe.
-pub(crate) struct Signals {
+pub(crate) struct NodeSignals {
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) membership: watch::Sender<Arc<StoredMembership>>,
     /// What prevents the node from taking part, as a sentence.
@@ -26,7 +26,7 @@ pub(crate) struct Signals {
     pub(crate) recorder: Arc<Recorder>,
 }
 
-impl Signals {
+impl NodeSignals {
     pub(crate) fn new() -> Self {
         Self {
             leadership: watch::Sender::new(Leadership::UNKNOWN),

@@ -57,7 +57,7 @@ impl Consensus {
     /// [`crate::Status::epoch`], which identifies the data folders and never changes.
     #[must_use]
     pub fn site_epoch(&self) -> u64 {
-        self.core.introduction().epoch.max(self.site().chain.epoch)
+        self.core.local_identity().epoch.max(self.site().chain.epoch)
     }
 
     /// The epoch for [`Self::confirm_read`]; call it between the read index and the read.
@@ -70,8 +70,8 @@ impl Consensus {
         is_primary.then_some(site.chain.epoch).ok_or(NotTaken::SITE_CLOSED)
     }
 
-    /// Returns when it is certain that no other site had taken over when a read was made, which a read
-    /// index alone does not prove. With the permit, that is at once.
+    /// Returns when it is certain that no other site had taken over when a read was made, which a
+    /// read index alone does not prove. With the permit, that is at once.
     ///
     /// # Errors
     /// [`ReadIndexError`]; the result of the read must not be used.

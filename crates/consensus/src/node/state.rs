@@ -1,7 +1,7 @@
 //! The state of a node, before and after it is in a cluster.
 //!
-//! A [`Core`] exists once the data folder was read. When the node enters a cluster, storage is
-//! opened, openraft is started, and a [`Running`] is set; until then, requests that need one are
+//! A [`NodeState`] exists once the data folder was read. When the node enters a cluster, storage is
+//! opened, openraft is started, and a [`RaftNode`] is set; until then, requests that need one are
 //! refused.
 
 use std::{
@@ -16,38 +16,38 @@ use tracing::{error, info, warn};
 use crate::{
     apply::SharedStore,
     error::StartError,
-    log_throttle::Told,
+    log_throttle::LogThrottle,
     node::{
         options::{Birth, Options},
-        raft_node::Running,
-        signals::Signals,
+        raft_node::RaftNode,
+        signals::NodeSignals,
     },
     peer::{
-        handshake::Introduction,
-        in_flight::PeerCalls,
-        message::{Answer, BirthNotice, BirthState},
+        handshake::LocalIdentity,
+        in_flight::InFlightRequests,
+        message::{BootstrapState, ClusterAssignment, PeerResponse},
         secret::ClusterSecret,
     },
     sabotage,
     status::MemberRecord,
-    versions::FormatInForce,
+    versions::ActiveFormat,
 };
 
-/// See the module comment.
-pub(crate) struct Core {
+/// What a node has from its start: its options, identity and store.
+pub(crate) struct NodeState {
     options: Options,
     world: World,
     folder: Mutex<Folder>,
-    introduction: RwLock<Arc<Introduction>>,
-    running: OnceLock<Arc<Running>>,
+    local_identity: RwLock<Arc<LocalIdentity>>,
+    running: OnceLock<Arc<RaftNode>>,
     entering: tokio::sync::Mutex<()>,
     pub(crate) store: SharedStore,
-    pub(crate) signals: Signals,
-    pub(crate) peer_calls: Arc<PeerCalls>,
-    pub(crate) told: Told,
+    pub(crate) signals: NodeSignals,
+    pub(crate) in_flight: Arc<InFlightRequests>,
+    pub(crate) log_throttle: LogThrottle,
 }
 
-impl Core {
+impl NodeState {
     /// Reads the identity in the data folder, or creates one.
     pub(crate) async fn open(options: Options, world: World) -> Result<Arc<Self>, StartError> {
         let folder = match Folder::load(&world.log_disk).await? {
@@ -60,18 +60,18 @@ impl Core {
             None => new_folder(&options, &world).await?,
         };
         let store = SharedStore::new();
-        let introduction = introduction(&options, &folder, store.format());
+        let local_identity = local_identity(&options, &folder, store.format());
         Ok(Arc::new(Self {
             options,
             world,
             folder: Mutex::new(folder),
-            introduction: RwLock::new(Arc::new(introduction)),
+            local_identity: RwLock::new(Arc::new(local_identity)),
             running: OnceLock::new(),
             entering: tokio::sync::Mutex::default(),
             store,
-            signals: Signals::new(),
-            peer_calls: Arc::default(),
-            told: Told::default(),
+            signals: NodeSignals::new(),
+            in_flight: Arc::default(),
+            log_throttle: LogThrottle::default(),
         }))
     }
 
@@ -84,7 +84,7 @@ impl Core {
     }
 
     /// The running consensus, if the node is in a cluster.
-    pub(crate) fn running(&self) -> Option<Arc<Running>> {
+    pub(crate) fn running(&self) -> Option<Arc<RaftNode>> {
         self.running.get().cloned()
     }
 
@@ -106,19 +106,19 @@ impl Core {
     }
 
     /// How this node introduces itself to peers.
-    pub(crate) fn introduction(&self) -> Arc<Introduction> {
-        Arc::clone(&self.introduction.read().unwrap_or_else(PoisonError::into_inner))
+    pub(crate) fn local_identity(&self) -> Arc<LocalIdentity> {
+        Arc::clone(&self.local_identity.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// The same for peers that may be in no cluster.
-    pub(crate) fn unborn_introduction(&self) -> Introduction {
-        Introduction { cluster_id: 0, epoch: 0, ..(*self.introduction()).clone() }
+    pub(crate) fn bootstrap_identity(&self) -> LocalIdentity {
+        LocalIdentity { cluster_id: 0, epoch: 0, ..(*self.local_identity()).clone() }
     }
 
     /// Whether another member is recorded at this node's address: the earlier node whose folder was
     /// lost, which this one will replace.
-    pub(crate) fn has_taken_a_place(&self) -> bool {
-        let own = self.introduction().node_id;
+    pub(crate) fn replaces_a_member(&self) -> bool {
+        let own = self.local_identity().node_id;
         let membership = self.signals.membership.borrow();
         membership
             .nodes()
@@ -134,7 +134,7 @@ impl Core {
             new
         });
         // Two causes can alternate, so each is logged only once a minute.
-        if changed && self.told.is_news(0, text.to_owned()) {
+        if changed && self.log_throttle.should_log(0, text.to_owned()) {
             warn!("{text}");
         }
     }
@@ -154,12 +154,12 @@ impl Core {
     }
 
     /// What this node reports to peers that create a cluster.
-    pub(crate) fn birth_state(&self) -> BirthState {
+    pub(crate) fn bootstrap_state(&self) -> BootstrapState {
         let (node_id, cluster_id) = {
             let folder = self.folder();
             (folder.node_id, folder.cluster_id)
         };
-        BirthState {
+        BootstrapState {
             node_id,
             cluster_id,
             record: self.record(),
@@ -184,21 +184,24 @@ impl Core {
     }
 
     /// Enters the cluster of a founder, if this node is one of the founding members.
-    pub(crate) async fn take_birth_notice(self: &Arc<Self>, notice: BirthNotice) -> Answer {
+    pub(crate) async fn accept_assignment(
+        self: &Arc<Self>,
+        notice: ClusterAssignment,
+    ) -> PeerResponse {
         let node_id = self.folder().node_id;
         if !notice.founders.contains_key(&node_id) {
-            return Answer::Refused("this node is not among those that are meant".to_owned());
+            return PeerResponse::Refused("this node is not among those that are meant".to_owned());
         }
         match self.enter(&notice).await {
-            Ok(()) => Answer::Birth(self.birth_state()),
-            Err(why) => Answer::Refused(why),
+            Ok(()) => PeerResponse::Bootstrap(self.bootstrap_state()),
+            Err(why) => PeerResponse::Refused(why),
         }
     }
 
     /// Stores the cluster in the folder and starts consensus. Does nothing if that was done
     /// already.
-    pub(crate) async fn enter(self: &Arc<Self>, notice: &BirthNotice) -> Result<(), String> {
-        let _turn = self.entering.lock().await;
+    pub(crate) async fn enter(self: &Arc<Self>, notice: &ClusterAssignment) -> Result<(), String> {
+        let _guard = self.entering.lock().await;
         let folder = self.folder().clone();
         if folder.cluster_id != 0 && folder.cluster_id != notice.cluster_id {
             return Err(format!("the folder is in cluster {}", folder.cluster_id));
@@ -206,26 +209,26 @@ impl Core {
         if folder.cluster_id == 0 {
             let folder = Folder { cluster_id: notice.cluster_id, epoch: notice.epoch, ..folder };
             folder.save(&self.world.log_disk).await.map_err(|error| with_causes(&error))?;
-            *self.introduction.write().unwrap_or_else(PoisonError::into_inner) =
-                Arc::new(introduction(&self.options, &folder, self.store.format()));
+            *self.local_identity.write().unwrap_or_else(PoisonError::into_inner) =
+                Arc::new(local_identity(&self.options, &folder, self.store.format()));
             *self.folder() = folder;
         }
         if self.running.get().is_some() {
             return Ok(());
         }
-        self.take_part().await.map_err(|error| with_causes(&error))
+        self.start_raft().await.map_err(|error| with_causes(&error))
     }
 
     /// Opens the storage and starts openraft and all tasks; the folder is in a cluster.
-    pub(crate) async fn take_part(self: &Arc<Self>) -> Result<(), StartError> {
-        let introduction = self.introduction();
+    pub(crate) async fn start_raft(self: &Arc<Self>) -> Result<(), StartError> {
+        let local_identity = self.local_identity();
         let identity = Identity {
-            cluster_id: introduction.cluster_id,
-            node_id: introduction.node_id,
-            epoch: introduction.epoch,
+            cluster_id: local_identity.cluster_id,
+            node_id: local_identity.node_id,
+            epoch: local_identity.epoch,
         };
         let world = &self.world;
-        let secret = &introduction.secret;
+        let secret = &local_identity.secret;
         secret.open(&world.log_disk, identity).await.map_err(StartError::FolderWrite)?;
         let (storage, recovered) = Storage::open(
             Arc::clone(&world.log_disk),
@@ -246,13 +249,13 @@ impl Core {
             warn!(?tail, "the log ended in a torn write, which was cut");
             world.buggify.note("storage.torn-tail", || []);
         }
-        let running = Running::start(
+        let running = RaftNode::start(
             &self.options,
             world,
             &self.signals,
             self.store.clone(),
             storage,
-            introduction,
+            local_identity,
         )
         .await
         .map_err(|error| match self.signals.storage_failure.borrow().clone() {
@@ -267,7 +270,7 @@ impl Core {
     }
 
     /// Reports when the storage has failed for good.
-    fn watch_storage(self: &Arc<Self>, running: &Running) {
+    fn watch_storage(self: &Arc<Self>, running: &RaftNode) {
         let mut failure = running.storage.failure();
         let core = Arc::clone(self);
         world::spawn_critical_job("storage-watch", async move {
@@ -281,17 +284,17 @@ impl Core {
 
     /// Detects that this node was removed from its cluster, from its own log or because a member
     /// says so.
-    fn watch_removal(self: &Arc<Self>, running: &Running) {
-        let mut told = running.peers.links.removal();
+    fn watch_removal(self: &Arc<Self>, running: &RaftNode) {
+        let mut reported = running.peers.links.removal();
         let mut removed = self.store.removals();
-        let node_id = self.introduction().node_id;
+        let node_id = self.local_identity().node_id;
         let core = Arc::clone(self);
         world::spawn_critical_job("removal-watch", async move {
             tokio::select! {
                 removed = removed.wait_for(|removed| removed.contains(&node_id)) => {
                     if removed.is_err() { return }
                 }
-                told = told.wait_for(|told| *told) => if told.is_err() { return },
+                reported = reported.wait_for(|is_removed| *is_removed) => if reported.is_err() { return },
             }
             core.note_removal().await;
         });
@@ -315,8 +318,8 @@ async fn new_folder(options: &Options, world: &World) -> Result<Folder, StartErr
     Ok(folder)
 }
 
-fn introduction(options: &Options, folder: &Folder, format: FormatInForce) -> Introduction {
-    Introduction {
+fn local_identity(options: &Options, folder: &Folder, format: ActiveFormat) -> LocalIdentity {
+    LocalIdentity {
         cluster_id: folder.cluster_id,
         epoch: folder.epoch,
         node_id: folder.node_id,

@@ -11,8 +11,8 @@ use openraft::async_runtime::WatchReceiver as _;
 use crate::{
     leader::Leadership,
     leadership::failure_detection::{self, Detection},
-    log::disk_space::Intake,
-    node::{Consensus, raft_node::Running},
+    log::disk_space::WritePolicy,
+    node::{Consensus, raft_node::RaftNode},
     peer::message::Election,
     quorum::failures_tolerated,
     raft::type_config::LogId,
@@ -26,20 +26,20 @@ impl Consensus {
     /// The status of this node and its cluster.
     #[must_use]
     pub fn status(&self) -> Status {
-        let introduction = self.core.introduction();
+        let local_identity = self.core.local_identity();
         let leadership = *self.core.signals.leadership.borrow();
         let running = self.core.running();
-        let members = self.members(introduction.node_id, running.as_deref());
+        let members = self.members(local_identity.node_id, running.as_deref());
         let voters = self.core.signals.membership.borrow().get_joint_config().clone();
         let failures_tolerated =
             failures_tolerated(&voters, |id| members.get(&id).is_some_and(|member| member.healthy));
         let mut status = Status {
-            cluster_id: introduction.cluster_id,
-            epoch: introduction.epoch,
-            node_id: introduction.node_id,
+            cluster_id: local_identity.cluster_id,
+            epoch: local_identity.epoch,
+            node_id: local_identity.node_id,
             role: leadership.role,
             term: leadership.term,
-            leader: leader_that_answers(leadership, running.as_deref()),
+            leader: responsive_leader(leadership, running.as_deref()),
             members: Arc::new(members),
             last_log_index: 0,
             committed_index: 0,
@@ -51,7 +51,7 @@ impl Consensus {
                 .is_some_and(|running| self.has_quorum(leadership, running)),
             disk_nearly_full: running
                 .as_deref()
-                .is_some_and(|running| running.disk_space.is_short()),
+                .is_some_and(|running| running.disk_space.is_nearly_full()),
             read_only: self.read_only(leadership, running.as_deref()),
             leader_changes: leadership.changes,
             trouble: self.core.signals.trouble.borrow().clone(),
@@ -59,16 +59,17 @@ impl Consensus {
         if let Some(running) = running {
             if status.leader.is_none() {
                 // If no peer accepts connections, the reason is reported.
-                status.trouble =
-                    status.trouble.or_else(|| running.peers.links.announced().obstacle());
+                status.trouble = status
+                    .trouble
+                    .or_else(|| running.peers.links.peer_versions().incompatibility());
             }
             // Right after a leader change, there has not been enough time to hear from the voters.
             let has_listened = !leadership.changed_within(LISTENING);
             if status.read_only == Some(ReadOnlyReason::NoQuorum) && has_listened {
                 let voters = status.members.values().filter(|member| member.voter);
                 let voters = voters.map(|member| (member.id, member.healthy));
-                let told = isolation(voters, status.node_id).map(Arc::from);
-                status.trouble = status.trouble.or(told);
+                let cause = isolation(voters, status.node_id).map(Arc::from);
+                status.trouble = status.trouble.or(cause);
             }
             let metrics = running.raft.data_metrics();
             let metrics = metrics.borrow_watched();
@@ -114,9 +115,9 @@ impl Consensus {
     /// The maximum time by which this node's store may be behind the cluster; `None` if there is no
     /// bound.
     ///
-    /// On a follower, it is the age of the newest request to the leader whose answered commit index
-    /// is applied here, plus the time since a quorum had confirmed that leader when it answered. It
-    /// needs no synchronised clocks.
+    /// On a follower, it is the age of the newest request to the leader whose returned commit index
+    /// is applied here, plus the time since a quorum had confirmed that leader when it responded.
+    /// It needs no synchronised clocks.
     #[must_use]
     pub fn staleness(&self) -> Option<Duration> {
         let running = self.core.running()?;
@@ -128,13 +129,13 @@ impl Consensus {
             let age_ms = running.pong().quorum_age_ms.filter(|_age| has_all);
             return age_ms.map(Duration::from_millis);
         }
-        let pulse = running.peers.links.find(leadership.leader?)?.pulse();
-        let (asked_at, pong) = (pulse.asked_at?, pulse.pong?);
+        let last_heartbeat = running.peers.links.find(leadership.leader?)?.last_heartbeat();
+        let (sent_at, pong) = (last_heartbeat.sent_at?, last_heartbeat.pong?);
         let applied = *self.core.store.applied_index().borrow();
         if !pong.leads || pong.committed_index > applied {
             return None;
         }
-        Some(asked_at.elapsed() + Duration::from_millis(pong.quorum_age_ms?))
+        Some(sent_at.elapsed() + Duration::from_millis(pong.quorum_age_ms?))
     }
 
     /// Counters for metrics.
@@ -153,14 +154,14 @@ impl Consensus {
             (counters.batches, counters.batched_entries) = running.batch_counters.totals();
             counters.elections_by_cause = running.elections.counts();
             counters.campaigns = running.campaigns.load(Relaxed);
-            counters.hand_overs_refused = running.hand_overs.refused();
+            counters.hand_overs_refused = running.transfer.refused();
             counters.autopilot_actions = running.autopilot.counts();
             counters.heartbeats_sent = running.detector.sent();
             counters.heartbeats_ignored = running.detector.ignored();
-            counters.peer_versions = running.peers.links.announced().all();
+            counters.peer_versions = running.peers.links.peer_versions().all();
             counters.peer_bytes = running.peers.links.traffic().totals();
             for link in running.peers.links.all() {
-                counters.peer_round_trips.insert(link.node_id, link.pulse().round_trip);
+                counters.peer_round_trips.insert(link.node_id, link.last_heartbeat().round_trip);
                 counters.peer_round_trip_times.insert(link.node_id, link.round_trips());
                 let failures = link.control.failures() + link.forward.failures();
                 counters.peer_failures.insert(link.node_id, failures);
@@ -173,7 +174,7 @@ impl Consensus {
     #[must_use]
     pub fn detection(&self) -> Option<Detection> {
         let running = self.core.running()?;
-        Some(running.detector.tell(failure_detection::stall_budget(&running.storage)))
+        Some(running.detector.report(failure_detection::stall_budget(&running.storage)))
     }
 
     /// The newest elections that this node knows of, at most `limit`, newest first, including those
@@ -190,7 +191,7 @@ impl Consensus {
         self.read_only(leadership, self.core.running().as_deref())
     }
 
-    fn members(&self, node_id: u64, running: Option<&Running>) -> BTreeMap<u64, MemberStatus> {
+    fn members(&self, node_id: u64, running: Option<&RaftNode>) -> BTreeMap<u64, MemberStatus> {
         let membership = Arc::clone(&self.core.signals.membership.borrow());
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         membership
@@ -212,13 +213,13 @@ impl Consensus {
     fn read_only(
         &self,
         leadership: Leadership,
-        running: Option<&Running>,
+        running: Option<&RaftNode>,
     ) -> Option<ReadOnlyReason> {
         if self.core.is_storage_failed() {
             return Some(ReadOnlyReason::StorageFailed);
         }
         let running = running?;
-        if self.refuses_for_room(leadership, running) {
+        if self.rejects_for_disk_space(leadership, running) {
             return Some(ReadOnlyReason::DiskReserve);
         }
         // A brief election does not make the node read-only.
@@ -227,23 +228,25 @@ impl Consensus {
     }
 
     /// Whether the leader, which may be this node, refuses requests that need disk space.
-    fn refuses_for_room(&self, leadership: Leadership, running: &Running) -> bool {
+    fn rejects_for_disk_space(&self, leadership: Leadership, running: &RaftNode) -> bool {
         if leadership.leads {
-            return *running.disk_space.intake().borrow() != Intake::All;
+            return *running.disk_space.write_policy().borrow() != WritePolicy::All;
         }
-        let said = leadership.leader.and_then(|leader| running.detector.said(leader));
-        said.is_some_and(|said| said.leads && said.troubles.shortage.refuses)
+        let peer_health = leadership.leader.and_then(|leader| running.detector.peer_health(leader));
+        peer_health.is_some_and(|peer_health| {
+            peer_health.leads && peer_health.faults.disk_pressure.rejects_writes
+        })
     }
 
     /// See [`Status::has_quorum`].
-    fn has_quorum(&self, leadership: Leadership, running: &Running) -> bool {
+    fn has_quorum(&self, leadership: Leadership, running: &RaftNode) -> bool {
         let is_recent = |age_ms| Duration::from_millis(age_ms) <= self.lease();
         if leadership.leads {
             return running.pong().quorum_age_ms.is_some_and(is_recent);
         }
-        let leader = leader_that_answers(leadership, Some(running));
+        let leader = responsive_leader(leadership, Some(running));
         let link = leader.and_then(|leader| running.peers.links.find(leader));
-        let pong = link.and_then(|link| link.pulse().pong);
+        let pong = link.and_then(|link| link.last_heartbeat().pong);
         // A leader that was just elected has not contacted a quorum yet.
         pong.is_some_and(|pong| pong.quorum_age_ms.is_none_or(is_recent))
     }
@@ -254,29 +257,29 @@ impl Consensus {
 }
 
 /// Why this node knows of no leader with a quorum. `voters` are all voters, and whether each
-/// answers; one that does not may be down or cut off.
+/// responds; one that does not may be down or cut off.
 fn isolation(voters: impl Iterator<Item = (u64, bool)>, own: u64) -> Option<String> {
-    let (mut others, mut answering, mut has_vote) = (0, 0, 0);
-    for (id, answers) in voters {
+    let (mut others, mut responding, mut has_vote) = (0, 0, 0);
+    for (id, responds) in voters {
         if id == own {
             has_vote = 1;
         } else {
             others += 1;
-            answering += usize::from(answers);
+            responding += usize::from(responds);
         }
     }
     if others == 0 {
         return None;
     }
     let needed = (others + has_vote) / 2 + 1;
-    Some(if answering == 0 {
+    Some(if responding == 0 {
         format!(
             "none of the {others} other voters answers this node: it is cut off, or they are down; ask \
              another node, and if none takes writes bring voters back"
         )
-    } else if answering + has_vote < needed {
+    } else if responding + has_vote < needed {
         format!(
-            "only {answering} of the {others} other voters answer this node, and {needed} voters are \
+            "only {responding} of the {others} other voters answer this node, and {needed} voters are \
              a quorum; ask one that is missing here, and if none takes writes bring voters back"
         )
     } else {
@@ -286,12 +289,12 @@ fn isolation(voters: impl Iterator<Item = (u64, bool)>, own: u64) -> Option<Stri
     })
 }
 
-/// The leader, if it is this node or answers. openraft reports the last leader until there is
+/// The leader, if it is this node or responds. openraft reports the last leader until there is
 /// another one, and after a restart the one that this node voted for.
-fn leader_that_answers(leadership: Leadership, running: Option<&Running>) -> Option<u64> {
+fn responsive_leader(leadership: Leadership, running: Option<&RaftNode>) -> Option<u64> {
     leadership.leader.filter(|leader| {
         let link = running.and_then(|running| running.peers.links.find(*leader));
-        leadership.leads || link.is_some_and(|link| link.pulse().leads(leadership.term))
+        leadership.leads || link.is_some_and(|link| link.last_heartbeat().leads(leadership.term))
     })
 }
 
@@ -301,19 +304,19 @@ mod tests {
 
     #[test]
     fn an_isolated_node_is_distinguished_from_a_cluster_that_lacks_voters() {
-        let told = |voters: &[(u64, bool)]| {
+        let cause = |voters: &[(u64, bool)]| {
             isolation(voters.iter().copied(), 1).expect("there are other voters")
         };
-        let alone = told(&[(1, true), (2, false), (3, false)]);
+        let alone = cause(&[(1, true), (2, false), (3, false)]);
         assert!(
             alone.contains("none of the 2 other voters answers this node: it is cut off"),
             "{alone}"
         );
-        let few = told(&[(1, true), (2, true), (3, false), (4, false), (5, false)]);
+        let few = cause(&[(1, true), (2, true), (3, false), (4, false), (5, false)]);
         assert!(few.contains("only 1 of the 4") && few.contains("3 voters are a quorum"), "{few}");
-        let enough = told(&[(1, true), (2, true), (3, false)]);
+        let enough = cause(&[(1, true), (2, true), (3, false)]);
         assert!(enough.contains("no leader with a quorum"), "{enough}");
         // A learner has no vote to add.
-        assert!(told(&[(2, true), (3, false), (4, false)]).contains("only 1 of the 3"));
+        assert!(cause(&[(2, true), (3, false), (4, false)]).contains("only 1 of the 3"));
     }
 }

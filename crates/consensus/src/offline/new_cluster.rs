@@ -24,7 +24,7 @@ use mainstay_world::{self as world, BoxFuture, Buggify, Disk};
 use openraft::Membership;
 
 use crate::{
-    apply::{SNAPSHOT_CHUNK_BYTES, SnapshotMark},
+    apply::{SNAPSHOT_CHUNK_BYTES, SnapshotHeader},
     raft::type_config::{StoredMembership, log_id},
     sabotage,
     status::MemberRecord,
@@ -121,8 +121,8 @@ impl NewCluster {
             let (log, side) = (Arc::clone(disk), Arc::clone(disk));
             let (storage, _new) = Storage::open(log, side, identity, options, buggify).await?;
             let member = MemberRecord { folder_id: identity.node_id, ..member };
-            let mark = sole_member(last, identity.node_id, member);
-            let written = write_snapshot(&storage, &mut store, last, &mark, on_written).await;
+            let header = sole_member(last, identity.node_id, member);
+            let written = write_snapshot(&storage, &mut store, last, &header, on_written).await;
             written.map_err(|source| NewClusterError::Write { what: "snapshot", source })?;
             storage.install_mark(last).await?;
             let term = term.max(last.term).saturating_add(EPOCH_JUMP);
@@ -145,24 +145,24 @@ impl NewCluster {
 }
 
 /// The snapshot's metadata: its position, and a membership of one.
-fn sole_member(last: LogPosition, node_id: u64, member: MemberRecord) -> SnapshotMark {
+fn sole_member(last: LogPosition, node_id: u64, member: MemberRecord) -> SnapshotHeader {
     let members = BTreeMap::from([(node_id, member)]);
     let voters = vec![members.keys().copied().collect()];
     let membership = Membership::new(voters, members).expect("the one voter is a member");
     let last = log_id(last);
     let membership = StoredMembership::new(Some(last), membership);
     // Ids of the old cluster mean nothing in the new one.
-    SnapshotMark::new(Some(last), &membership, BTreeSet::new())
+    SnapshotHeader::new(Some(last), &membership, BTreeSet::new())
 }
 
 async fn write_snapshot(
     storage: &Storage,
     store: &mut Store,
     last: LogPosition,
-    mark: &SnapshotMark,
+    header: &SnapshotHeader,
     on_written: &(dyn Fn(u64) + Sync),
 ) -> io::Result<()> {
-    let mut writer = storage.snapshot_writer(Some(last), mark.to_bytes()?).await?;
+    let mut writer = storage.snapshot_writer(Some(last), header.to_bytes()?).await?;
     let mut walk = store.snapshot_begin();
     while let Some(chunk) = store.snapshot_next(&mut walk, SNAPSHOT_CHUNK_BYTES) {
         let len = chunk.len() as u64;

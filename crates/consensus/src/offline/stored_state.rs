@@ -21,7 +21,7 @@ use mainstay_storage::{FolderReading, LogEntry, LogPosition, ReadError, Snapshot
 use mainstay_world::BoxFuture;
 
 use crate::{
-    apply::{SnapshotMark, restore},
+    apply::{SnapshotHeader, restore},
     quorum::has_quorum,
     raft::{
         entry::entry_of,
@@ -112,7 +112,7 @@ impl Survivor {
     pub fn of(reading: &FolderReading) -> BoxFuture<'_, Result<Self, SurvivorError>> {
         Box::pin(async move {
             let last = reading.last().ok_or(SurvivorError::Nothing)?;
-            let mut survivor = Self {
+            let mut state = Self {
                 store: Store::new(),
                 last,
                 members: BTreeMap::new(),
@@ -122,13 +122,13 @@ impl Survivor {
             let reader = reading.snapshot_reader().await.map_err(SurvivorError::Snapshot)?;
             let mut applied: Option<LogPosition> = None;
             if let Some(reader) = reader {
-                let mark = SnapshotMark::from_bytes(&reader.info().meta);
-                let mark = mark.map_err(SurvivorError::SnapshotContent)?;
-                survivor.store = restore(reader, Versions::default())
+                let header = SnapshotHeader::from_bytes(&reader.info().meta);
+                let header = header.map_err(SurvivorError::SnapshotContent)?;
+                state.store = restore(reader, Versions::default())
                     .await
                     .map_err(SurvivorError::SnapshotContent)?;
-                survivor.note_membership(&mark.membership());
-                applied = mark.last_position();
+                state.note_membership(&header.membership());
+                applied = header.last_position();
             }
             let mut next = match applied {
                 Some(applied) => applied.index + 1,
@@ -145,10 +145,10 @@ impl Survivor {
                         return Err(SurvivorError::Gap { index: next });
                     }
                     next += 1;
-                    survivor.apply(entry)?;
+                    state.apply(entry)?;
                 }
             }
-            Ok(survivor)
+            Ok(state)
         })
     }
 
@@ -200,7 +200,7 @@ impl Survivor {
 mod tests {
     use super::*;
 
-    fn survivor(voters: &[&[u64]]) -> Survivor {
+    fn state(voters: &[&[u64]]) -> Survivor {
         Survivor {
             store: Store::new(),
             last: LogPosition { index: 1, term: 1 },
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn a_quorum_is_needed_in_both_halves_of_a_changing_membership() {
         let is_quorum = |voters: &[&[u64]], ids: &[u64]| {
-            survivor(voters).is_quorum(&ids.iter().copied().collect())
+            state(voters).is_quorum(&ids.iter().copied().collect())
         };
         assert!(is_quorum(&[&[1]], &[1]));
         assert!(!is_quorum(&[&[1, 2]], &[1]));

@@ -1,7 +1,7 @@
 //! After the handshake of two members: the caller proves that it knows the secret of the cluster.
 //!
 //! ```text
-//! answering node   CHALLENGE   32 random bytes
+//! responding node  CHALLENGE   32 random bytes
 //! caller           PROOF       the code of the challenge and of both nodes' ids, or nothing
 //! ```
 //!
@@ -13,7 +13,7 @@
 use crate::{
     peer::{
         frame::{FrameReader, FrameWriter},
-        handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, Hello, Introduction},
+        handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, Hello, LocalIdentity},
     },
     versions::PROOFS_SINCE,
 };
@@ -27,15 +27,15 @@ const PROOF: u8 = 12;
 const CHALLENGE_LEN: usize = 32;
 
 /// Whether the caller of a connection with this protocol has to prove itself. A node without a
-/// cluster cannot, and may only ask about the birth of one.
+/// cluster cannot, and may only ask about the bootstrap of one.
 pub(crate) const fn is_due(protocol: u16, one_cluster: u64, other_cluster: u64) -> bool {
     protocol >= PROOFS_SINCE && one_cluster != 0 && other_cluster != 0
 }
 
 /// Refuses a node that cannot prove itself because of its protocol, once the secret is in force.
-pub(crate) fn judge(
+pub(crate) fn negotiate(
     protocol: u16,
-    ours: &Introduction,
+    ours: &LocalIdentity,
     theirs: &Hello,
 ) -> Result<u16, HandshakeRefusal> {
     if protocol >= PROOFS_SINCE || theirs.cluster_id == 0 || !ours.secret.is_in_force() {
@@ -49,13 +49,13 @@ pub(crate) fn judge(
 pub(crate) async fn prove(
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
-    ours: &Introduction,
+    ours: &LocalIdentity,
     kind: ConnectionKind,
     theirs: &Hello,
 ) -> Result<(), HandshakeError> {
     let frame = reader.next().await?;
     if frame.kind != CHALLENGE || frame.body.len() != CHALLENGE_LEN {
-        return Err(HandshakeError::Stranger);
+        return Err(HandshakeError::NotAPeer);
     }
     let message = message(&frame.body, ours, kind, (ours.node_id, theirs.node_id));
     let proof = ours.secret.prove(&message);
@@ -67,10 +67,10 @@ pub(crate) async fn prove(
 }
 
 /// Demands a proof from the caller `theirs`; returns whether the connection may proceed.
-pub(crate) async fn demand(
+pub(crate) async fn challenge_caller(
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
-    ours: &Introduction,
+    ours: &LocalIdentity,
     theirs: &Hello,
 ) -> Result<bool, HandshakeError> {
     let mut challenge = [0; CHALLENGE_LEN];
@@ -79,7 +79,7 @@ pub(crate) async fn demand(
     writer.flush().await?;
     let frame = reader.next().await?;
     if frame.kind != PROOF {
-        return Err(HandshakeError::Stranger);
+        return Err(HandshakeError::NotAPeer);
     }
     let message = message(&challenge, ours, theirs.kind, (theirs.node_id, ours.node_id));
     Ok(!ours.secret.is_in_force() || ours.secret.verify(&message, &frame.body))
@@ -89,14 +89,14 @@ pub(crate) async fn demand(
 /// one node cannot be replayed to another.
 fn message(
     challenge: &[u8],
-    introduction: &Introduction,
+    local_identity: &LocalIdentity,
     kind: ConnectionKind,
-    (caller, answering): (u64, u64),
+    (caller, responding): (u64, u64),
 ) -> Vec<u8> {
-    let Introduction { cluster_id, epoch, .. } = introduction;
+    let LocalIdentity { cluster_id, epoch, .. } = local_identity;
     let mut message = b"mainstay peer proof".to_vec();
     message.extend_from_slice(challenge);
-    for number in [*cluster_id, *epoch, caller, answering, kind as u64] {
+    for number in [*cluster_id, *epoch, caller, responding, kind as u64] {
         message.extend_from_slice(&number.to_le_bytes());
     }
     message

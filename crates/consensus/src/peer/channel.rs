@@ -2,7 +2,7 @@
 //!
 //! A channel connects when it is first used and again after the connection was lost; calls wait
 //! meanwhile. Many calls share the connection and are identified by number. An error states what it
-//! proves: only after [`CallError::NotSent`] may a caller assume that the peer has seen nothing.
+//! proves: only after [`RpcFailure::NotSent`] may a caller assume that the peer has seen nothing.
 
 use std::{
     collections::BTreeMap,
@@ -22,11 +22,11 @@ use crate::{
     peer::{
         authentication,
         frame::{Frame, FrameError, FrameReader, FrameWriter, split},
-        handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, Introduction, greet},
-        message::{ANSWER, Answer, CALL, Call},
+        handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, LocalIdentity, connect},
+        message::{PeerRequest, PeerResponse, REQUEST, RESPONSE},
         traffic::Traffic,
     },
-    versions::Announced,
+    versions::PeerVersionTable,
 };
 
 /// The number of calls that may wait to be written.
@@ -43,12 +43,12 @@ const WRITE_DEADLINE: Duration = Duration::from_secs(2);
 /// takes minutes to notice.
 const SILENCE_MAX: Duration = Duration::from_millis(500);
 
-/// The largest answer in bytes.
-const ANSWER_BYTES_MAX: usize = super::frame::FRAME_BYTES_MAX;
+/// The largest response in bytes.
+const RESPONSE_BYTES_MAX: usize = super::frame::FRAME_BYTES_MAX;
 
-/// Why a call has no answer.
+/// Why a call has no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum CallError {
+pub(crate) enum RpcFailure {
     /// The peer has certainly not received the call.
     #[error("the peer cannot be reached: {0}")]
     NotSent(Arc<str>),
@@ -68,22 +68,22 @@ pub(crate) enum CallError {
 
 /// How to connect to one peer for one purpose.
 #[derive(Clone)]
-pub(crate) struct Route {
+pub(crate) struct Dialer {
     pub(crate) net: Arc<dyn Net>,
     pub(crate) address: String,
-    pub(crate) introduction: Arc<Introduction>,
-    /// The node that must answer; `None` while ids are not known yet.
+    pub(crate) local_identity: Arc<LocalIdentity>,
+    /// The node that must respond; `None` while ids are not known yet.
     pub(crate) expected: Option<u64>,
     pub(crate) kind: ConnectionKind,
     /// Set when the peer says that this node was removed from the cluster.
     pub(crate) removal: watch::Sender<bool>,
     /// The announced versions of the peers, and why some cannot be connected to.
-    pub(crate) announced: Announced,
+    pub(crate) peer_versions: PeerVersionTable,
     /// The bytes exchanged with each node.
     pub(crate) traffic: Traffic,
 }
 
-impl Route {
+impl Dialer {
     /// Connects and performs the handshake within `deadline`.
     pub(crate) async fn dial(
         &self,
@@ -92,10 +92,10 @@ impl Route {
         let dialled = world::timeout(deadline, async {
             let stream = self.net.connect(&self.address).await.map_err(FrameError::from)?;
             let (mut reader, mut writer) = split(stream);
-            let hello = self.introduction.hello(self.kind);
-            let theirs = greet(&mut reader, &mut writer, &hello).await?;
+            let hello = self.local_identity.hello(self.kind);
+            let theirs = connect(&mut reader, &mut writer, &hello).await?;
             if authentication::is_due(theirs.1.protocol, hello.cluster_id, theirs.0.cluster_id) {
-                let ours = &self.introduction;
+                let ours = &self.local_identity;
                 authentication::prove(&mut reader, &mut writer, ours, self.kind, &theirs.0).await?;
             }
             Ok::<_, HandshakeError>((reader, writer, theirs))
@@ -108,13 +108,13 @@ impl Route {
                 let traffic = self.traffic.of(theirs.0.node_id);
                 reader.count_in(&traffic);
                 writer.count_in(&traffic);
-                self.announced.clear(&self.address);
-                self.announced.note(theirs.0.node_id, theirs.1);
+                self.peer_versions.clear(&self.address);
+                self.peer_versions.note(theirs.0.node_id, theirs.1);
                 Ok((reader, writer))
             }
-            Ok(Err(error)) if error.is_of_versions() => {
+            Ok(Err(error)) if error.is_version_mismatch() => {
                 let why: Arc<str> = with_causes(&error).into();
-                if self.announced.note_obstacle(&self.address, &why) {
+                if self.peer_versions.record_incompatibility(&self.address, &why) {
                     warn!(peer = %self.address, %why, "no connection to a peer can be established");
                 }
                 Err(why)
@@ -132,24 +132,24 @@ impl Route {
 
 /// A handle to the task that owns the connection.
 #[derive(Clone)]
-pub(crate) struct Channel {
-    calls: mpsc::Sender<Waiting>,
+pub(crate) struct RpcChannel {
+    calls: mpsc::Sender<QueuedCall>,
     timeouts: Arc<AtomicU32>,
     timeouts_max: u32,
     failures: Arc<AtomicU64>,
 }
 
-struct Waiting {
+struct QueuedCall {
     body: Vec<u8>,
-    answer: oneshot::Sender<Result<Answer, CallError>>,
+    response: oneshot::Sender<Result<PeerResponse, RpcFailure>>,
 }
 
-impl Channel {
+impl RpcChannel {
     /// Starts the task. The connection is dropped after `timeouts_max` timeouts in a row.
-    pub(crate) fn start(route: Route, dial_deadline: Duration, timeouts_max: u32) -> Self {
+    pub(crate) fn start(route: Dialer, dial_deadline: Duration, timeouts_max: u32) -> Self {
         let (calls, waiting) = mpsc::channel(CALLS_WAITING_MAX);
         let timeouts = Arc::new(AtomicU32::new(0));
-        let task = ChannelTask {
+        let task = RpcChannelTask {
             route,
             dial_deadline,
             waiting,
@@ -157,14 +157,18 @@ impl Channel {
             timeouts_max,
             pending: BTreeMap::new(),
             next_number: 0,
-            silence: Silence::begin(0),
+            silence: IdleTimer::begin(0),
         };
         world::spawn_critical_job("peer-channel", task.run());
         Self { calls, timeouts, timeouts_max, failures: Arc::default() }
     }
 
-    /// Sends a call and awaits the answer until `deadline`.
-    pub(crate) async fn call(&self, call: &Call, deadline: Duration) -> Result<Answer, CallError> {
+    /// Sends a call and awaits the response until `deadline`.
+    pub(crate) async fn call(
+        &self,
+        call: &PeerRequest,
+        deadline: Duration,
+    ) -> Result<PeerResponse, RpcFailure> {
         let outcome = self.try_call(call, deadline).await;
         if outcome.is_err() {
             self.failures.fetch_add(1, Ordering::Relaxed);
@@ -177,48 +181,52 @@ impl Channel {
         self.failures.load(Ordering::Relaxed)
     }
 
-    async fn try_call(&self, call: &Call, deadline: Duration) -> Result<Answer, CallError> {
+    async fn try_call(
+        &self,
+        call: &PeerRequest,
+        deadline: Duration,
+    ) -> Result<PeerResponse, RpcFailure> {
         let body = mainstay_codec::encode(call)
-            .map_err(|error| CallError::NotSent(error.to_string().into()))?;
-        let (answer, outcome) = oneshot::channel();
-        if self.calls.try_send(Waiting { body, answer }).is_err() {
-            return Err(CallError::NotSent("too many calls wait for it".into()));
+            .map_err(|error| RpcFailure::NotSent(error.to_string().into()))?;
+        let (response, outcome) = oneshot::channel();
+        if self.calls.try_send(QueuedCall { body, response }).is_err() {
+            return Err(RpcFailure::NotSent("too many calls wait for it".into()));
         }
         match world::timeout(deadline, outcome).await {
-            Ok(Ok(Ok(Answer::Refused(why)))) => {
+            Ok(Ok(Ok(PeerResponse::Refused(why)))) => {
                 self.timeouts.store(0, Ordering::Relaxed);
-                Err(CallError::Refused(why))
+                Err(RpcFailure::Refused(why))
             }
-            Ok(Ok(Ok(Answer::Removed))) => Err(CallError::Removed),
+            Ok(Ok(Ok(PeerResponse::Removed))) => Err(RpcFailure::Removed),
             Ok(Ok(outcome)) => {
                 self.timeouts.store(0, Ordering::Relaxed);
                 outcome
             }
-            Ok(Err(_task_ended)) => Err(CallError::Lost),
+            Ok(Err(_task_ended)) => Err(RpcFailure::Lost),
             Err(_elapsed) => {
                 let _ = self.timeouts.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| {
                     Some(n.saturating_add(1).min(self.timeouts_max))
                 });
-                Err(CallError::Timeout)
+                Err(RpcFailure::Timeout)
             }
         }
     }
 }
 
 /// Owns the connection.
-struct ChannelTask {
-    route: Route,
+struct RpcChannelTask {
+    route: Dialer,
     dial_deadline: Duration,
-    waiting: mpsc::Receiver<Waiting>,
+    waiting: mpsc::Receiver<QueuedCall>,
     timeouts: Arc<AtomicU32>,
     timeouts_max: u32,
-    pending: BTreeMap<u64, oneshot::Sender<Result<Answer, CallError>>>,
+    pending: BTreeMap<u64, oneshot::Sender<Result<PeerResponse, RpcFailure>>>,
     next_number: u64,
-    silence: Silence,
+    silence: IdleTimer,
 }
 
 /// Since when nothing arrived although calls are open.
-struct Silence {
+struct IdleTimer {
     since: Instant,
     /// Bytes that had arrived by then.
     received: u64,
@@ -226,7 +234,7 @@ struct Silence {
     pinged: bool,
 }
 
-impl Silence {
+impl IdleTimer {
     fn begin(received: u64) -> Self {
         Self { since: Instant::now(), received, pinged: false }
     }
@@ -236,7 +244,7 @@ impl Silence {
     }
 }
 
-impl ChannelTask {
+impl RpcChannelTask {
     async fn run(mut self) {
         while let Some(first) = self.waiting.recv().await {
             match self.route.dial(self.dial_deadline).await {
@@ -254,11 +262,11 @@ impl ChannelTask {
     /// Serves one connection until it is lost; returns why.
     async fn serve(
         &mut self,
-        first: Waiting,
+        first: QueuedCall,
         mut reader: FrameReader,
         mut writer: FrameWriter,
     ) -> FrameError {
-        self.silence = Silence::begin(reader.received());
+        self.silence = IdleTimer::begin(reader.received());
         if let Err(error) = self.write(first, &mut writer).await {
             return error;
         }
@@ -275,7 +283,7 @@ impl ChannelTask {
                 waiting = self.waiting.recv() => {
                     let Some(waiting) = waiting else { return FrameError::Closed };
                     if self.pending.is_empty() {
-                        self.silence = Silence::begin(reader.received());
+                        self.silence = IdleTimer::begin(reader.received());
                     }
                     if let Err(error) = self.write(waiting, &mut writer).await {
                         return error;
@@ -283,8 +291,8 @@ impl ChannelTask {
                 }
                 () = world::sleep_until(silence_end), if !self.pending.is_empty() => {
                     if self.silence.is_over(reader.received()) {
-                        self.silence = Silence::begin(reader.received());
-                        self.pending.retain(|_number, answer| !answer.is_closed());
+                        self.silence = IdleTimer::begin(reader.received());
+                        self.pending.retain(|_number, response| !response.is_closed());
                     } else if self.silence.pinged {
                         return FrameError::Connection(std::io::ErrorKind::TimedOut.into());
                     } else if let Err(error) = self.ping(&mut writer).await {
@@ -295,20 +303,24 @@ impl ChannelTask {
         }
     }
 
-    /// Sends a ping; any answer counts.
+    /// Sends a ping; any response counts.
     async fn ping(&mut self, writer: &mut FrameWriter) -> Result<(), FrameError> {
-        self.silence = Silence { since: Instant::now(), pinged: true, ..self.silence };
-        let body = mainstay_codec::encode(&Call::Ping).map_err(std::io::Error::other)?;
+        self.silence = IdleTimer { since: Instant::now(), pinged: true, ..self.silence };
+        let body = mainstay_codec::encode(&PeerRequest::Ping).map_err(std::io::Error::other)?;
         let number = self.next_number;
         self.next_number += 1;
-        writer.push_numbered(CALL, number, &body)?;
+        writer.push_numbered(REQUEST, number, &body)?;
         flush(writer).await
     }
 
     /// Writes a call and all others that wait.
-    async fn write(&mut self, first: Waiting, writer: &mut FrameWriter) -> Result<(), FrameError> {
+    async fn write(
+        &mut self,
+        first: QueuedCall,
+        writer: &mut FrameWriter,
+    ) -> Result<(), FrameError> {
         if self.timeouts.load(Ordering::Relaxed) >= self.timeouts_max {
-            let _ = first.answer.send(Err(CallError::NotSent("it stopped answering".into())));
+            let _ = first.response.send(Err(RpcFailure::NotSent("it stopped answering".into())));
             return Err(FrameError::Connection(std::io::ErrorKind::TimedOut.into()));
         }
         self.push(first, writer);
@@ -319,18 +331,18 @@ impl ChannelTask {
         flush(writer).await
     }
 
-    fn push(&mut self, waiting: Waiting, writer: &mut FrameWriter) {
-        if waiting.answer.is_closed() {
+    fn push(&mut self, waiting: QueuedCall, writer: &mut FrameWriter) {
+        if waiting.response.is_closed() {
             return;
         }
         let number = self.next_number;
         self.next_number += 1;
-        match writer.push_numbered(CALL, number, &waiting.body) {
+        match writer.push_numbered(REQUEST, number, &waiting.body) {
             Ok(()) => {
-                self.pending.insert(number, waiting.answer);
+                self.pending.insert(number, waiting.response);
             }
             Err(error) => {
-                let _ = waiting.answer.send(Err(CallError::NotSent(error.to_string().into())));
+                let _ = waiting.response.send(Err(RpcFailure::NotSent(error.to_string().into())));
             }
         }
     }
@@ -339,31 +351,31 @@ impl ChannelTask {
         let malformed =
             || FrameError::Connection(std::io::Error::from(std::io::ErrorKind::InvalidData));
         let mut body = frame.body;
-        if frame.kind != ANSWER || body.len() < 8 {
+        if frame.kind != RESPONSE || body.len() < 8 {
             return Err(malformed());
         }
         let number = body.get_u64_le();
-        // The caller may have given up before the answer came.
-        let Some(answer) = self.pending.remove(&number) else { return Ok(()) };
-        let decoded: Answer =
-            mainstay_codec::decode(&body, ANSWER_BYTES_MAX).map_err(|_malformed| malformed())?;
-        if matches!(decoded, Answer::Removed) {
+        // The caller may have given up before the response came.
+        let Some(response) = self.pending.remove(&number) else { return Ok(()) };
+        let decoded: PeerResponse =
+            mainstay_codec::decode(&body, RESPONSE_BYTES_MAX).map_err(|_malformed| malformed())?;
+        if matches!(decoded, PeerResponse::Removed) {
             self.route.removal.send_replace(true);
         }
-        let _ = answer.send(Ok(decoded));
+        let _ = response.send(Ok(decoded));
         Ok(())
     }
 
     fn fail_pending(&mut self) {
-        for (_number, answer) in std::mem::take(&mut self.pending) {
-            let _ = answer.send(Err(CallError::Lost));
+        for (_number, response) in std::mem::take(&mut self.pending) {
+            let _ = response.send(Err(RpcFailure::Lost));
         }
     }
 
-    fn fail_waiting(&mut self, first: Waiting, why: &Arc<str>) {
-        let _ = first.answer.send(Err(CallError::NotSent(Arc::clone(why))));
+    fn fail_waiting(&mut self, first: QueuedCall, why: &Arc<str>) {
+        let _ = first.response.send(Err(RpcFailure::NotSent(Arc::clone(why))));
         while let Ok(next) = self.waiting.try_recv() {
-            let _ = next.answer.send(Err(CallError::NotSent(Arc::clone(why))));
+            let _ = next.response.send(Err(RpcFailure::NotSent(Arc::clone(why))));
         }
     }
 }
@@ -382,21 +394,21 @@ mod tests {
     use super::*;
     use crate::{
         peer::{handshake, secret::ClusterSecret},
-        versions::{FormatInForce, Versions},
+        versions::{ActiveFormat, Versions},
     };
 
-    /// Peers that greet, and then answer pings or nothing at all.
+    /// Peers that greet, and then respond to pings or nothing at all.
     struct Greeters {
-        answer_pings: bool,
+        serves_pings: bool,
     }
 
-    fn introduction(node_id: u64) -> Introduction {
-        Introduction {
+    fn local_identity(node_id: u64) -> LocalIdentity {
+        LocalIdentity {
             cluster_id: 1,
             epoch: 1,
             node_id,
             versions: Versions::default(),
-            format: FormatInForce::default(),
+            format: ActiveFormat::default(),
             name: "n".to_owned(),
             heartbeat_ms: 50,
             election_timeout_ms_min: 150,
@@ -408,7 +420,7 @@ mod tests {
     impl Net for Greeters {
         fn connect<'a>(&'a self, _address: &'a str) -> NetFuture<'a, Stream> {
             let (near, far) = tokio::io::duplex(64 * 1024);
-            world::spawn(serve(Box::new(far), self.answer_pings));
+            world::spawn(serve(Box::new(far), self.serves_pings));
             Box::pin(async { Ok(Box::new(near) as Stream) })
         }
 
@@ -417,51 +429,54 @@ mod tests {
         }
     }
 
-    async fn serve(stream: Stream, answer_pings: bool) -> Result<(), HandshakeError> {
+    async fn serve(stream: Stream, serves_pings: bool) -> Result<(), HandshakeError> {
         let (mut reader, mut writer) = split(stream);
-        let ours = introduction(2);
+        let ours = local_identity(2);
         let theirs = handshake::listen(&mut reader, ours.versions).await?;
-        let verdict = handshake::judge(&ours, &theirs);
-        handshake::answer(&mut writer, ours.hello(theirs.kind), verdict).await?;
-        authentication::demand(&mut reader, &mut writer, &ours, &theirs).await?;
+        let verdict = handshake::negotiate(&ours, &theirs);
+        handshake::respond(&mut writer, ours.hello(theirs.kind), verdict).await?;
+        authentication::challenge_caller(&mut reader, &mut writer, &ours, &theirs).await?;
         loop {
             let mut body = reader.next().await?.body;
             let number = body.get_u64_le();
-            let call: Call = mainstay_codec::decode(&body, body.len()).expect("a call");
-            if answer_pings && matches!(call, Call::Ping) {
-                let answer = Answer::Refused("busy".to_owned());
-                let answer = mainstay_codec::encode(&answer).expect("encodes");
-                writer.push_numbered(ANSWER, number, &answer)?;
+            let call: PeerRequest = mainstay_codec::decode(&body, body.len()).expect("a call");
+            if serves_pings && matches!(call, PeerRequest::Ping) {
+                let response = PeerResponse::Refused("busy".to_owned());
+                let response = mainstay_codec::encode(&response).expect("encodes");
+                writer.push_numbered(RESPONSE, number, &response)?;
                 writer.flush().await?;
             }
         }
     }
 
-    /// The error of a call that gets no answer, and the time until it fails.
-    async fn unanswered(answer_pings: bool) -> (CallError, Duration) {
-        let route = Route {
-            net: Arc::new(Greeters { answer_pings }),
+    /// The error of a call that gets no response, and the time until it fails.
+    async fn call_without_response(serves_pings: bool) -> (RpcFailure, Duration) {
+        let route = Dialer {
+            net: Arc::new(Greeters { serves_pings }),
             address: "peer:1".to_owned(),
-            introduction: Arc::new(introduction(1)),
+            local_identity: Arc::new(local_identity(1)),
             expected: Some(2),
             kind: ConnectionKind::Forward,
             removal: watch::Sender::new(false),
-            announced: Announced::default(),
+            peer_versions: PeerVersionTable::default(),
             traffic: Traffic::default(),
         };
-        let channel = Channel::start(route, Duration::from_secs(1), u32::MAX);
+        let channel = RpcChannel::start(route, Duration::from_secs(1), u32::MAX);
         let began = Instant::now();
-        let answer = channel.call(&Call::ReadIndex, Duration::from_secs(10)).await;
-        (answer.expect_err("nobody answers"), began.elapsed())
+        let response = channel.call(&PeerRequest::ReadIndex, Duration::from_secs(10)).await;
+        (response.expect_err("nobody answers"), began.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_to_a_host_that_does_not_answer_is_closed_soon() {
-        assert_eq!(unanswered(false).await, (CallError::Lost, 2 * SILENCE_MAX));
+    async fn a_connection_to_a_host_that_does_not_respond_is_closed_soon() {
+        assert_eq!(call_without_response(false).await, (RpcFailure::Lost, 2 * SILENCE_MAX));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_answer_does_not_close_the_connection_to_a_living_peer() {
-        assert_eq!(unanswered(true).await, (CallError::Timeout, Duration::from_secs(10)));
+    async fn a_slow_response_does_not_close_the_connection_to_a_living_peer() {
+        assert_eq!(
+            call_without_response(true).await,
+            (RpcFailure::Timeout, Duration::from_secs(10))
+        );
     }
 }

@@ -159,7 +159,7 @@ impl FrameWriter {
         Ok(())
     }
 
-    /// Adds a call or an answer: its number, then its body.
+    /// Adds a call or a response: its number, then its body.
     ///
     /// # Errors
     /// As [`Self::push`].

@@ -8,17 +8,18 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     frame::{self, FRAME_BYTES_MAX, Frame},
-    handshake::{Hello, HelloAnswer},
+    handshake::{Hello, HelloResponse},
     message::{
-        ANSWER, APPEND, APPEND_ANSWER, Answer, CALL, Call, SNAPSHOT_ANSWER, SNAPSHOT_BEGIN,
-        put_append, take_append, take_append_outcome,
+        APPEND, APPEND_RESPONSE, PeerRequest, PeerResponse, REQUEST, RESPONSE, SNAPSHOT_BEGIN,
+        SNAPSHOT_RESPONSE, put_append, take_append, take_append_outcome,
     },
-    snapshot_stream::{SnapshotAnswer, SnapshotBegin},
+    snapshot_stream::{SnapshotBegin, SnapshotReply},
 };
 
 /// Reads frames up to the first invalid one; returns how many held a valid message.
 ///
-/// The bodies of calls, answers and greetings are expected without their prefixes of fixed size.
+/// The bodies of requests, responses and greetings are expected without their prefixes of fixed
+/// size.
 ///
 /// # Panics
 /// If a message that was decoded cannot be encoded and decoded again.
@@ -27,13 +28,13 @@ pub async fn decode_frames(stream: Stream) -> usize {
     let mut valid = 0;
     while let Ok(Frame { kind, body }) = reader.next().await {
         valid += usize::from(match kind {
-            CALL => round_trip::<Call>(&body),
-            ANSWER => round_trip::<Answer>(&body),
+            REQUEST => round_trip::<PeerRequest>(&body),
+            RESPONSE => round_trip::<PeerResponse>(&body),
             APPEND => round_trip_append(body),
-            APPEND_ANSWER => take_append_outcome(body).is_ok(),
+            APPEND_RESPONSE => take_append_outcome(body).is_ok(),
             SNAPSHOT_BEGIN => round_trip::<SnapshotBegin>(&body),
-            SNAPSHOT_ANSWER => round_trip::<SnapshotAnswer>(&body),
-            _ => round_trip::<Hello>(&body) | round_trip::<HelloAnswer>(&body),
+            SNAPSHOT_RESPONSE => round_trip::<SnapshotReply>(&body),
+            _ => round_trip::<Hello>(&body) | round_trip::<HelloResponse>(&body),
         });
     }
     valid
@@ -62,8 +63,8 @@ mod tests {
     async fn only_the_frames_with_a_valid_message_are_counted() {
         let (near, far) = tokio::io::duplex(1024);
         let (reader, mut writer) = frame::split(Box::new(near));
-        let ping = mainstay_codec::encode(&Call::Ping).expect("is encoded");
-        for kind in [CALL, APPEND, CALL] {
+        let ping = mainstay_codec::encode(&PeerRequest::Ping).expect("is encoded");
+        for kind in [REQUEST, APPEND, REQUEST] {
             writer.push(kind, |body| body.extend_from_slice(&ping)).expect("fits");
         }
         writer.flush().await.expect("is written");

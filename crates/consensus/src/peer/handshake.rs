@@ -1,7 +1,7 @@
 //! The handshake of a peer connection: the identity of both nodes, and the purpose of the
 //! connection.
 //!
-//! The node that connects describes itself; the other answers with its own description and a
+//! The node that connects describes itself; the other responds with its own description and a
 //! verdict. The connection is refused with a reason if the nodes are in different clusters, have no
 //! common protocol or format, or if the caller was removed or its folder belongs to another node.
 //! Nothing else is read before.
@@ -26,15 +26,15 @@ use crate::{
         frame::{FrameReader, FrameWriter},
         secret::ClusterSecret,
     },
-    versions::{FormatInForce, PeerVersions, Versions, holds},
+    versions::{ActiveFormat, PeerVersions, Versions, holds},
 };
 
 pub(crate) use self::error::{HandshakeError, HandshakeRefusal};
 
 /// Frame kind of the caller's part.
 pub(crate) const HELLO: u8 = 1;
-/// Frame kind of the answer.
-pub(crate) const HELLO_ANSWER: u8 = 2;
+/// Frame kind of the response.
+pub(crate) const HELLO_RESPONSE: u8 = 2;
 
 /// The first bytes of a handshake.
 const MAGIC: [u8; 8] = *b"MSTYPEER";
@@ -90,12 +90,12 @@ pub(crate) struct Hello {
 
 /// The description of a node, the same in all handshakes.
 #[derive(Debug, Clone)]
-pub(crate) struct Introduction {
+pub(crate) struct LocalIdentity {
     pub(crate) cluster_id: u64,
     pub(crate) epoch: u64,
     pub(crate) node_id: u64,
     pub(crate) versions: Versions,
-    pub(crate) format: FormatInForce,
+    pub(crate) format: ActiveFormat,
     pub(crate) name: String,
     pub(crate) heartbeat_ms: u64,
     pub(crate) election_timeout_ms_min: u64,
@@ -111,7 +111,7 @@ impl Hello {
     }
 }
 
-impl Introduction {
+impl LocalIdentity {
     pub(crate) fn hello(&self, kind: ConnectionKind) -> Hello {
         Hello {
             protocols: self.versions.protocols,
@@ -130,10 +130,10 @@ impl Introduction {
     }
 }
 
-/// The answer to a handshake.
+/// The response to a handshake.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct HelloAnswer {
-    /// The answering node.
+pub(crate) struct HelloResponse {
+    /// The responding node.
     pub(crate) hello: Hello,
     /// The protocol to use, or why the connection is refused.
     pub(crate) verdict: Result<u16, HandshakeRefusal>,
@@ -141,18 +141,18 @@ pub(crate) struct HelloAnswer {
 
 /// Performs the handshake as the caller. Returns the other node's description, and the versions to
 /// use with it.
-pub(crate) async fn greet(
+pub(crate) async fn connect(
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
     hello: &Hello,
 ) -> Result<(Hello, PeerVersions), HandshakeError> {
-    let answer = exchange(reader, writer, hello).await?;
-    match answer.verdict {
+    let response = exchange(reader, writer, hello).await?;
+    match response.verdict {
         Ok(protocol) => {
-            let versions = answer.hello.versions(protocol);
-            Ok((answer.hello, versions))
+            let versions = response.hello.versions(protocol);
+            Ok((response.hello, versions))
         }
-        Err(refusal) => Err(HandshakeError::Refused { name: answer.hello.name, refusal }),
+        Err(refusal) => Err(HandshakeError::Refused { name: response.hello.name, refusal }),
     }
 }
 
@@ -163,58 +163,58 @@ pub(crate) async fn inquire(
     writer: &mut FrameWriter,
     hello: &Hello,
 ) -> Result<Hello, HandshakeError> {
-    exchange(reader, writer, hello).await.map(|answer| answer.hello)
+    exchange(reader, writer, hello).await.map(|response| response.hello)
 }
 
 async fn exchange(
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
     hello: &Hello,
-) -> Result<HelloAnswer, HandshakeError> {
+) -> Result<HelloResponse, HandshakeError> {
     send(writer, HELLO, hello.protocols, hello).await?;
     let frame = reader.next().await?;
-    if frame.kind != HELLO_ANSWER {
-        return Err(HandshakeError::Stranger);
+    if frame.kind != HELLO_RESPONSE {
+        return Err(HandshakeError::NotAPeer);
     }
-    let (theirs, mut answer): (_, HelloAnswer) = read(hello.protocols, &frame.body)?;
-    answer.hello.protocols = theirs;
-    Ok(answer)
+    let (theirs, mut response): (_, HelloResponse) = read(hello.protocols, &frame.body)?;
+    response.hello.protocols = theirs;
+    Ok(response)
 }
 
-/// Reads the caller's part of a handshake. [`HandshakeError::Protocol`] must be answered with
-/// [`answer_without_a_common_protocol`].
+/// Reads the caller's part of a handshake. [`HandshakeError::Protocol`] must be served with
+/// [`reject_protocol`].
 pub(crate) async fn listen(
     reader: &mut FrameReader,
     versions: Versions,
 ) -> Result<Hello, HandshakeError> {
     let frame = reader.next().await?;
     if frame.kind != HELLO {
-        return Err(HandshakeError::Stranger);
+        return Err(HandshakeError::NotAPeer);
     }
     let (theirs, mut hello): (_, Hello) = read(versions.protocols, &frame.body)?;
     hello.protocols = theirs;
     Ok(hello)
 }
 
-/// Answers a node without a common protocol: only the header with the supported protocols.
-pub(crate) async fn answer_without_a_common_protocol(
+/// Responds to a node without a common protocol: only the header with the supported protocols.
+pub(crate) async fn reject_protocol(
     writer: &mut FrameWriter,
     versions: Versions,
 ) -> Result<(), HandshakeError> {
     let header = header(versions.protocols);
-    writer.push(HELLO_ANSWER, |buffer| buffer.extend_from_slice(&header))?;
+    writer.push(HELLO_RESPONSE, |buffer| buffer.extend_from_slice(&header))?;
     writer.flush().await?;
     Ok(())
 }
 
-/// Sends the answer to a handshake.
-pub(crate) async fn answer(
+/// Sends the response to a handshake.
+pub(crate) async fn respond(
     writer: &mut FrameWriter,
     hello: Hello,
     verdict: Result<u16, HandshakeRefusal>,
 ) -> Result<(), HandshakeError> {
     let protocols = hello.protocols;
-    send(writer, HELLO_ANSWER, protocols, &HelloAnswer { hello, verdict }).await
+    send(writer, HELLO_RESPONSE, protocols, &HelloResponse { hello, verdict }).await
 }
 
 async fn send<T: Serialize>(
@@ -247,10 +247,10 @@ fn read<T: DeserializeOwned>(
     frame: &[u8],
 ) -> Result<((u16, u16), T), HandshakeError> {
     let Some((header, body)) = frame.split_first_chunk::<HEADER_LEN>() else {
-        return Err(HandshakeError::Stranger);
+        return Err(HandshakeError::NotAPeer);
     };
     if !header.starts_with(&MAGIC) {
-        return Err(HandshakeError::Stranger);
+        return Err(HandshakeError::NotAPeer);
     }
     let theirs =
         (u16::from_le_bytes([header[8], header[9]]), u16::from_le_bytes([header[10], header[11]]));
@@ -258,7 +258,7 @@ fn read<T: DeserializeOwned>(
         return Err(HandshakeError::Protocol { ours, theirs });
     }
     let message = mainstay_codec::decode(body, HELLO_BYTES_MAX)
-        .map_err(|_malformed| HandshakeError::Stranger)?;
+        .map_err(|_malformed| HandshakeError::NotAPeer)?;
     Ok((theirs, message))
 }
 
@@ -266,7 +266,7 @@ fn read<T: DeserializeOwned>(
 ///
 /// A node that is not in a cluster yet (id 0) may only open control connections, which are needed
 /// to create a cluster.
-pub(crate) fn judge(ours: &Introduction, theirs: &Hello) -> Result<u16, HandshakeRefusal> {
+pub(crate) fn negotiate(ours: &LocalIdentity, theirs: &Hello) -> Result<u16, HandshakeRefusal> {
     let versions = ours.versions;
     let Some(protocol) = versions.common_protocol(theirs.protocols) else {
         let (ours, theirs) = (versions.protocols, theirs.protocols);
@@ -278,8 +278,8 @@ pub(crate) fn judge(ours: &Introduction, theirs: &Hello) -> Result<u16, Handshak
     if theirs.folder_id != theirs.node_id {
         return Err(HandshakeRefusal::Folder { node_id: theirs.node_id });
     }
-    let unborn = ours.cluster_id == 0 || theirs.cluster_id == 0;
-    if unborn && theirs.kind == ConnectionKind::Control {
+    let is_bootstrapping = ours.cluster_id == 0 || theirs.cluster_id == 0;
+    if is_bootstrapping && theirs.kind == ConnectionKind::Control {
         return Ok(protocol);
     }
     if theirs.cluster_id != ours.cluster_id {
@@ -288,13 +288,13 @@ pub(crate) fn judge(ours: &Introduction, theirs: &Hello) -> Result<u16, Handshak
     if theirs.epoch != ours.epoch {
         return Err(HandshakeRefusal::Epoch { ours: ours.epoch, theirs: theirs.epoch });
     }
-    judge_formats(ours, theirs)?;
+    check_formats(ours, theirs)?;
     Ok(protocol)
 }
 
 /// Each node must support the format that the other's store follows. If both stores are empty, the
 /// nodes must have a format in common.
-fn judge_formats(ours: &Introduction, theirs: &Hello) -> Result<(), HandshakeRefusal> {
+fn check_formats(ours: &LocalIdentity, theirs: &Hello) -> Result<(), HandshakeRefusal> {
     let (known, ours_now) = (ours.versions.formats, ours.format.now());
     let applies = |range, now| now == 0 || holds(range, now);
     let overlap = known.0 <= theirs.formats.1 && theirs.formats.0 <= known.1;
@@ -314,13 +314,13 @@ mod tests {
     use super::*;
     use crate::peer::message::tests::assert_golden;
 
-    fn introduction(cluster_id: u64, node_id: u64) -> Introduction {
-        Introduction {
+    fn local_identity(cluster_id: u64, node_id: u64) -> LocalIdentity {
+        LocalIdentity {
             cluster_id,
             epoch: u64::from(cluster_id != 0),
             node_id,
             versions: Versions::default(),
-            format: FormatInForce::default(),
+            format: ActiveFormat::default(),
             name: "n".to_owned(),
             heartbeat_ms: 50,
             election_timeout_ms_min: 150,
@@ -331,33 +331,36 @@ mod tests {
 
     #[test]
     fn only_members_of_the_same_cluster_may_connect() {
-        let ours = introduction(7, 1);
-        let hello = |cluster, node, kind| introduction(cluster, node).hello(kind);
-        assert_eq!(judge(&ours, &hello(7, 2, ConnectionKind::Log)), Ok(ours.versions.protocols.1));
+        let ours = local_identity(7, 1);
+        let hello = |cluster, node, kind| local_identity(cluster, node).hello(kind);
         assert_eq!(
-            judge(&ours, &hello(8, 2, ConnectionKind::Control)),
+            negotiate(&ours, &hello(7, 2, ConnectionKind::Log)),
+            Ok(ours.versions.protocols.1)
+        );
+        assert_eq!(
+            negotiate(&ours, &hello(8, 2, ConnectionKind::Control)),
             Err(HandshakeRefusal::Cluster { ours: 7, theirs: 8 })
         );
         assert_eq!(
-            judge(&ours, &hello(7, 1, ConnectionKind::Control)),
+            negotiate(&ours, &hello(7, 1, ConnectionKind::Control)),
             Err(HandshakeRefusal::Myself)
         );
         let mut later = hello(7, 2, ConnectionKind::Log);
         later.epoch = 2;
-        assert_eq!(judge(&ours, &later), Err(HandshakeRefusal::Epoch { ours: 1, theirs: 2 }));
+        assert_eq!(negotiate(&ours, &later), Err(HandshakeRefusal::Epoch { ours: 1, theirs: 2 }));
         let mut newer = hello(7, 2, ConnectionKind::Log);
         newer.protocols = (ours.versions.protocols.1 + 1, 9);
-        assert!(matches!(judge(&ours, &newer), Err(HandshakeRefusal::Protocol { .. })));
+        assert!(matches!(negotiate(&ours, &newer), Err(HandshakeRefusal::Protocol { .. })));
     }
 
     /// 79d0e00 speaks the protocols 1 and 2.
     #[test]
     fn the_last_release_may_connect_and_programs_with_only_protocol_1_are_refused() {
-        let ours = introduction(7, 1);
+        let ours = local_identity(7, 1);
         let speaking =
-            |protocols| Hello { protocols, ..introduction(7, 2).hello(ConnectionKind::Log) };
-        assert_eq!(judge(&ours, &speaking((1, 2))), Ok(2));
-        let refusal = judge(&ours, &speaking((1, 1))).expect_err("there is no common protocol");
+            |protocols| Hello { protocols, ..local_identity(7, 2).hello(ConnectionKind::Log) };
+        assert_eq!(negotiate(&ours, &speaking((1, 2))), Ok(2));
+        let refusal = negotiate(&ours, &speaking((1, 1))).expect_err("there is no common protocol");
         assert!(refusal.to_string().contains("peer protocol 1 only"), "{refusal}");
         let read = read::<Hello>(ours.versions.protocols, &header((1, 1)));
         let error = read.expect_err("there is no common protocol").to_string();
@@ -366,18 +369,18 @@ mod tests {
 
     #[test]
     fn a_node_without_a_cluster_gets_a_control_connection_and_nothing_else() {
-        let ours = introduction(7, 1);
-        assert!(judge(&ours, &introduction(0, 2).hello(ConnectionKind::Control)).is_ok());
-        assert!(judge(&ours, &introduction(0, 2).hello(ConnectionKind::Log)).is_err());
+        let ours = local_identity(7, 1);
+        assert!(negotiate(&ours, &local_identity(0, 2).hello(ConnectionKind::Control)).is_ok());
+        assert!(negotiate(&ours, &local_identity(0, 2).hello(ConnectionKind::Log)).is_err());
     }
 
     #[test]
     fn nodes_connect_only_if_each_supports_the_format_that_the_other_follows() {
         let follows = |node_id, formats, now| {
             let mut store = mainstay_kv::Store::new();
-            let ours = Introduction {
+            let ours = LocalIdentity {
                 versions: Versions { formats, ..Versions::default() },
-                ..introduction(7, node_id)
+                ..local_identity(7, node_id)
             };
             if now > 0 {
                 let settings = mainstay_kv::Settings { format: now, ..Default::default() };
@@ -406,12 +409,12 @@ mod tests {
         ] {
             let here = follows(1, ours.0, ours.1);
             let hello = follows(2, theirs.0, theirs.1).hello(ConnectionKind::Log);
-            let verdict = judge(&here, &hello);
+            let verdict = negotiate(&here, &hello);
             assert_eq!(verdict.is_ok(), welcome, "{ours:?} {theirs:?}: {verdict:?}");
         }
         let here = follows(1, (1, 2), 2);
         let older = follows(2, (1, 1), 1).hello(ConnectionKind::Log);
-        let refusal = judge(&here, &older).expect_err("it cannot follow").to_string();
+        let refusal = negotiate(&here, &older).expect_err("it cannot follow").to_string();
         assert!(
             refusal.contains("applies format 1 only") && refusal.contains("1 to 2 and follows 2"),
             "{refusal}"
@@ -429,25 +432,25 @@ mod tests {
         }
         for stranger in [&b"GET / HTTP/1.1"[..], &header(ours)[..7], &[0; 64], &header(ours)[..]] {
             let read = read::<Hello>(ours, stranger);
-            assert!(matches!(read, Err(HandshakeError::Stranger)), "{read:?}");
+            assert!(matches!(read, Err(HandshakeError::NotAPeer)), "{read:?}");
         }
     }
 
     #[test]
     fn a_handshake_and_its_response_have_golden_bytes() {
-        let hello = introduction(7, 4).hello(ConnectionKind::Snapshot);
+        let hello = local_identity(7, 4).hello(ConnectionKind::Snapshot);
         let hello = Hello { protocols: (0, 0), formats: (2, 3), ..hello };
         let golden = [7, 1, 4, 4, 1, b'n', 50, 150, 251, 44, 1, 2, 3, 0, 2];
         assert_golden(&hello, &golden);
         for (verdict, end) in [(Ok(3), [0, 3]), (Err(HandshakeRefusal::Removed), [1, 6])] {
-            let response = HelloAnswer { hello: hello.clone(), verdict };
+            let response = HelloResponse { hello: hello.clone(), verdict };
             assert_golden(&response, &[&golden[..], &end].concat());
         }
     }
 
     #[test]
     fn a_handshake_is_decoded_as_it_was_encoded() {
-        let hello = introduction(7, 1).hello(ConnectionKind::Log);
+        let hello = local_identity(7, 1).hello(ConnectionKind::Log);
         let mut frame = header(hello.protocols).to_vec();
         mainstay_codec::encode_into(&hello, &mut frame).expect("encodes");
         let (protocols, mut found): (_, Hello) = read(hello.protocols, &frame).expect("reads");

@@ -1,4 +1,4 @@
-//! Counts calls of peers that are not answered yet, so that a stopping node can wait for them.
+//! Counts calls of peers that are not served yet, so that a stopping node can wait for them.
 
 use std::sync::{
     Arc,
@@ -7,22 +7,22 @@ use std::sync::{
 
 use tokio::sync::Notify;
 
-/// Calls of peers in progress, until their answers are written.
+/// Calls of peers in progress, until their responses are written.
 #[derive(Debug, Default)]
-pub(crate) struct PeerCalls {
+pub(crate) struct InFlightRequests {
     running: AtomicUsize,
     none: Notify,
 }
 
 /// A call in progress, until this is dropped.
 #[derive(Debug)]
-pub(crate) struct PeerCall(Arc<PeerCalls>);
+pub(crate) struct InFlightGuard(Arc<InFlightRequests>);
 
-impl PeerCalls {
+impl InFlightRequests {
     /// Counts a call.
-    pub(crate) fn enter(self: &Arc<Self>) -> PeerCall {
+    pub(crate) fn enter(self: &Arc<Self>) -> InFlightGuard {
         self.running.fetch_add(1, Ordering::AcqRel);
-        PeerCall(Arc::clone(self))
+        InFlightGuard(Arc::clone(self))
     }
 
     /// Returns when no call is in progress.
@@ -37,7 +37,7 @@ impl PeerCalls {
     }
 }
 
-impl Drop for PeerCall {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         if self.0.running.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.0.none.notify_waiters();
@@ -52,8 +52,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_node_waits_for_the_last_answer_to_a_peer() {
-        let calls = Arc::new(PeerCalls::default());
+    async fn a_node_waits_for_the_last_response_to_a_peer() {
+        let calls = Arc::new(InFlightRequests::default());
         calls.idle().await;
         let (first, second) = (calls.enter(), calls.enter());
         let waiter = {

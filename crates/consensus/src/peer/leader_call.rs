@@ -1,8 +1,8 @@
 //! A call to the leader that ends soon after that node is deposed.
 //!
-//! A leader that is cut off answers nothing while its connection stays open, so its callers would
-//! wait until the deadline although another node has long been leading. The call does not end at
-//! once, because a leader that handed over gracefully still reports the outcome.
+//! A leader that is cut off responds to nothing while its connection stays open, so its callers
+//! would wait until the deadline although another node has long been leading. The call does not end
+//! at once, because a leader that handed over gracefully still reports the outcome.
 
 use std::{future::Future, pin::pin, time::Duration};
 
@@ -11,11 +11,11 @@ use tokio::sync::watch;
 
 use crate::{
     leader::{Leadership, deposed},
-    peer::{channel::CallError, message::Answer},
+    peer::{channel::RpcFailure, message::PeerResponse},
 };
 
 /// A leader that was called.
-pub(crate) struct Called {
+pub(crate) struct LeaderCall {
     /// The node.
     pub(crate) node: u64,
     /// The known leadership when the node was chosen.
@@ -24,23 +24,23 @@ pub(crate) struct Called {
     pub(crate) leadership: watch::Receiver<Leadership>,
 }
 
-impl Called {
-    /// Awaits the answer to `call`. Once the node is deposed, `when_deposed` runs, and the answer
-    /// is awaited for at most `last_word`; without one the outcome is unknown, as after a lost
-    /// connection.
-    pub(crate) async fn answer(
+impl LeaderCall {
+    /// Awaits the response to `call`. Once the node is deposed, `when_deposed` runs, and the
+    /// response is awaited for at most `deposed_grace`; without one the outcome is unknown, as
+    /// after a lost connection.
+    pub(crate) async fn response(
         self,
-        call: impl Future<Output = Result<Answer, CallError>>,
-        last_word: Duration,
+        call: impl Future<Output = Result<PeerResponse, RpcFailure>>,
+        deposed_grace: Duration,
         when_deposed: impl FnOnce(),
-    ) -> Result<Answer, CallError> {
+    ) -> Result<PeerResponse, RpcFailure> {
         let mut call = pin!(call);
         tokio::select! {
             biased;
-            answer = &mut call => return answer,
+            response = &mut call => return response,
             () = deposed(self.leadership, self.node, self.seen) => when_deposed(),
         }
-        world::timeout(last_word, call).await.unwrap_or(Err(CallError::Lost))
+        world::timeout(deposed_grace, call).await.unwrap_or(Err(RpcFailure::Lost))
     }
 }
 
@@ -50,15 +50,15 @@ mod tests {
 
     use super::*;
 
-    const LAST_WORD: Duration = Duration::from_millis(300);
+    const DEPOSED_GRACE: Duration = Duration::from_millis(300);
 
     fn led_by(leader: u64, term: u64) -> Leadership {
         Leadership { term, leader: Some(leader), ..Leadership::UNKNOWN }
     }
 
-    fn called(leadership: &watch::Sender<Leadership>) -> Called {
+    fn called(leadership: &watch::Sender<Leadership>) -> LeaderCall {
         let seen = *leadership.borrow();
-        Called { node: 1, seen, leadership: leadership.subscribe() }
+        LeaderCall { node: 1, seen, leadership: leadership.subscribe() }
     }
 
     #[tokio::test(start_paused = true)]
@@ -71,11 +71,12 @@ mod tests {
             world::sleep(Duration::from_secs(1)).await;
             leadership.send_replace(led_by(2, 5));
         };
-        let answer = called.answer(pending(), LAST_WORD, || noticed = Some(began.elapsed()));
-        let (answer, ()) = tokio::join!(answer, election);
-        assert_eq!(answer.expect_err("nobody answered"), CallError::Lost);
+        let response =
+            called.response(pending(), DEPOSED_GRACE, || noticed = Some(began.elapsed()));
+        let (response, ()) = tokio::join!(response, election);
+        assert_eq!(response.expect_err("nobody answered"), RpcFailure::Lost);
         assert_eq!(noticed, Some(Duration::from_secs(1)), "its place is free at once");
-        assert_eq!(began.elapsed(), Duration::from_secs(1) + LAST_WORD);
+        assert_eq!(began.elapsed(), Duration::from_secs(1) + DEPOSED_GRACE);
     }
 
     #[tokio::test(start_paused = true)]
@@ -84,19 +85,20 @@ mod tests {
         let called = called(&leadership);
         leadership.send_replace(led_by(2, 5));
         let late = async {
-            world::sleep(LAST_WORD / 2).await;
-            Ok(Answer::ReadIndex(Some(7)))
+            world::sleep(DEPOSED_GRACE / 2).await;
+            Ok(PeerResponse::ReadIndex(Some(7)))
         };
-        let answer = called.answer(late, LAST_WORD, || ()).await;
-        assert!(matches!(answer, Ok(Answer::ReadIndex(Some(7)))), "{answer:?}");
+        let response = called.response(late, DEPOSED_GRACE, || ()).await;
+        assert!(matches!(response, Ok(PeerResponse::ReadIndex(Some(7)))), "{response:?}");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_call_to_a_leader_that_stays_is_awaited() {
         let leadership = watch::Sender::new(led_by(1, 4));
         let called = called(&leadership);
-        let answer = ready(Err(CallError::Timeout));
-        let answer = called.answer(answer, LAST_WORD, || panic!("it was not deposed")).await;
-        assert_eq!(answer.expect_err("late"), CallError::Timeout);
+        let response = ready(Err(RpcFailure::Timeout));
+        let response =
+            called.response(response, DEPOSED_GRACE, || panic!("it was not deposed")).await;
+        assert_eq!(response.expect_err("late"), RpcFailure::Timeout);
     }
 }

@@ -1,7 +1,7 @@
-//! The connections to each peer, and its newest heartbeat answer.
+//! The connections to each peer, and its newest heartbeat response.
 //!
 //! There is one link per peer: a control and a forward channel, which connect on demand, and the
-//! newest answer to a heartbeat. Links follow the membership; a peer whose address changes gets a
+//! newest response to a heartbeat. Links follow the membership; a peer whose address changes gets a
 //! new link.
 
 use std::{
@@ -16,166 +16,166 @@ use tokio::sync::watch;
 use crate::{
     histogram::{DurationCounts, Durations},
     peer::{
-        channel::{Channel, Route},
-        handshake::{ConnectionKind, Introduction},
-        message::Pong,
-        read_acks::Contact,
+        channel::{Dialer, RpcChannel},
+        handshake::{ConnectionKind, LocalIdentity},
+        message::HeartbeatResponse,
+        read_acks::ReadAcks,
         traffic::Traffic,
     },
     status::MemberRecord,
-    versions::Announced,
+    versions::PeerVersionTable,
 };
 
-/// A peer that answered a ping within this time is healthy.
+/// A peer that responded to a ping within this time is healthy.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(1);
 
 /// A control connection is dropped after this many consecutive timeouts, since a single late
 /// heartbeat is normal.
 const CONTROL_TIMEOUTS_MAX: u32 = 3;
 
-/// A forward connection is dropped when the peer is silent, never because one answer is late: the
+/// A forward connection is dropped when the peer is silent, never because one response is late: the
 /// outcomes of writes in flight would be lost.
 const FORWARD_TIMEOUTS_MAX: u32 = u32::MAX;
 
 /// One peer.
 #[derive(Clone)]
-pub(crate) struct Link {
+pub(crate) struct PeerLink {
     pub(crate) node_id: u64,
-    pub(crate) control: Channel,
-    pub(crate) forward: Channel,
-    log_route: Route,
-    pulse: Arc<Mutex<Pulse>>,
+    pub(crate) control: RpcChannel,
+    pub(crate) forward: RpcChannel,
+    log_route: Dialer,
+    last_heartbeat: Arc<Mutex<LastHeartbeat>>,
     round_trips: Arc<Durations>,
 }
 
-/// The newest answer to a heartbeat.
+/// The newest response to a heartbeat.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Pulse {
+pub(crate) struct LastHeartbeat {
     /// When the heartbeat was sent.
-    pub(crate) asked_at: Option<Instant>,
-    /// How long the answer took.
+    pub(crate) sent_at: Option<Instant>,
+    /// How long the response took.
     pub(crate) round_trip: Duration,
-    /// The answer.
-    pub(crate) pong: Option<Pong>,
+    /// The response.
+    pub(crate) pong: Option<HeartbeatResponse>,
 }
 
-impl Pulse {
-    /// Whether the peer answered recently.
+impl LastHeartbeat {
+    /// Whether the peer responded recently.
     fn is_fresh(&self) -> bool {
-        self.asked_at.is_some_and(|asked_at| asked_at.elapsed() < HEALTHY_WITHIN)
+        self.sent_at.is_some_and(|sent_at| sent_at.elapsed() < HEALTHY_WITHIN)
     }
 
-    /// Whether the peer may lead in `term`: it answered recently, and did not deny it in this term
+    /// Whether the peer may lead in `term`: it responded recently, and did not deny it in this term
     /// or a later one.
     pub(crate) fn leads(&self, term: u64) -> bool {
         self.is_fresh() && self.pong.is_some_and(|pong| pong.leads || pong.term < term)
     }
 }
 
-impl Link {
+impl PeerLink {
     /// The parameters for a connection of `kind`.
-    pub(crate) fn route(&self, kind: ConnectionKind) -> Route {
-        Route { kind, ..self.log_route.clone() }
+    pub(crate) fn route(&self, kind: ConnectionKind) -> Dialer {
+        Dialer { kind, ..self.log_route.clone() }
     }
 
-    /// Records the answer to a heartbeat.
-    pub(crate) fn record(&self, asked_at: Instant, pong: Pong) {
-        let round_trip = asked_at.elapsed();
+    /// Records the response to a heartbeat.
+    pub(crate) fn record(&self, sent_at: Instant, pong: HeartbeatResponse) {
+        let round_trip = sent_at.elapsed();
         self.round_trips.record(round_trip);
-        *self.lock() = Pulse { asked_at: Some(asked_at), round_trip, pong: Some(pong) };
+        *self.lock() = LastHeartbeat { sent_at: Some(sent_at), round_trip, pong: Some(pong) };
     }
 
-    /// The round trips of all answered heartbeats.
+    /// The round trips of all completed heartbeats.
     pub(crate) fn round_trips(&self) -> DurationCounts {
         self.round_trips.counts()
     }
 
-    /// The newest answer to a heartbeat.
-    pub(crate) fn pulse(&self) -> Pulse {
+    /// The newest response to a heartbeat.
+    pub(crate) fn last_heartbeat(&self) -> LastHeartbeat {
         *self.lock()
     }
 
     /// Whether the peer claimed leadership recently.
     pub(crate) fn claims_to_lead(&self) -> bool {
-        let pulse = self.pulse();
-        pulse.is_fresh() && pulse.pong.is_some_and(|pong| pong.leads)
+        let last_heartbeat = self.last_heartbeat();
+        last_heartbeat.is_fresh() && last_heartbeat.pong.is_some_and(|pong| pong.leads)
     }
 
-    /// Whether the peer answered recently.
+    /// Whether the peer responded recently.
     pub(crate) fn is_healthy(&self) -> bool {
-        self.pulse().is_fresh()
+        self.last_heartbeat().is_fresh()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Pulse> {
-        self.pulse.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, LastHeartbeat> {
+        self.last_heartbeat.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// All links of a node.
-pub(crate) struct Links {
+pub(crate) struct PeerLinks {
     net: Arc<dyn Net>,
-    introduction: Arc<Introduction>,
+    local_identity: Arc<LocalIdentity>,
     dial_deadline: Duration,
     removal: watch::Sender<bool>,
-    announced: Announced,
+    peer_versions: PeerVersionTable,
     traffic: Traffic,
     /// Which members have confirmed this node as their leader.
-    pub(crate) contact: Contact,
+    pub(crate) read_acks: ReadAcks,
     /// The last entry in the snapshot that is being sent to a peer.
     snapshots: Arc<Mutex<BTreeMap<u64, u64>>>,
     /// Entries up to this index are purged even if a peer needs them.
-    let_go: watch::Sender<u64>,
-    links: Mutex<BTreeMap<u64, (String, Link)>>,
+    force_purge: watch::Sender<u64>,
+    links: Mutex<BTreeMap<u64, (String, PeerLink)>>,
 }
 
-impl Links {
+impl PeerLinks {
     pub(crate) fn new(
         net: Arc<dyn Net>,
-        introduction: Arc<Introduction>,
+        local_identity: Arc<LocalIdentity>,
         dial_deadline: Duration,
     ) -> Self {
         let removal = watch::Sender::new(false);
         Self {
             net,
-            introduction,
+            local_identity,
             dial_deadline,
             removal,
-            announced: Announced::default(),
+            peer_versions: PeerVersionTable::default(),
             traffic: Traffic::default(),
-            contact: Contact::new(),
+            read_acks: ReadAcks::new(),
             snapshots: Arc::default(),
-            let_go: watch::Sender::new(0),
+            force_purge: watch::Sender::new(0),
             links: Mutex::default(),
         }
     }
 
     /// Records that a snapshot with the last entry `last` is being sent to a peer, until the
     /// returned value is dropped.
-    pub(crate) fn snapshot_begins(&self, peer: u64, last: u64) -> SnapshotUnderWay {
-        let under_way = SnapshotUnderWay { snapshots: Arc::clone(&self.snapshots), peer };
-        under_way.lock().insert(peer, last);
-        under_way
+    pub(crate) fn snapshot_begins(&self, peer: u64, last: u64) -> SnapshotTransferGuard {
+        let in_flight = SnapshotTransferGuard { snapshots: Arc::clone(&self.snapshots), peer };
+        in_flight.lock().insert(peer, last);
+        in_flight
     }
 
     /// The last entries of the snapshots that are being sent.
-    pub(crate) fn snapshots_under_way(&self) -> Vec<u64> {
+    pub(crate) fn snapshots_in_flight(&self) -> Vec<u64> {
         let snapshots = self.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
         snapshots.values().copied().collect()
     }
 
     /// Ends the log streams that still need an entry up to `upto`: these entries are purged, and a
     /// peer that lacks them gets a snapshot.
-    pub(crate) fn let_go(&self, upto: u64) {
-        self.let_go.send_if_modified(|before| {
-            let is_news = upto > *before;
+    pub(crate) fn force_purge(&self, upto: u64) {
+        self.force_purge.send_if_modified(|before| {
+            let is_new = upto > *before;
             *before = upto.max(*before);
-            is_news
+            is_new
         });
     }
 
     /// Entries up to this index are purged even if a peer needs them.
-    pub(crate) fn log_let_go(&self) -> watch::Receiver<u64> {
-        self.let_go.subscribe()
+    pub(crate) fn forced_purges(&self) -> watch::Receiver<u64> {
+        self.force_purge.subscribe()
     }
 
     /// Becomes true when a member says that this node was removed from the cluster.
@@ -184,8 +184,8 @@ impl Links {
     }
 
     /// The versions that the peers announced.
-    pub(crate) const fn announced(&self) -> &Announced {
-        &self.announced
+    pub(crate) const fn peer_versions(&self) -> &PeerVersionTable {
+        &self.peer_versions
     }
 
     /// The bytes exchanged with each member.
@@ -195,20 +195,21 @@ impl Links {
 
     /// A control channel to the node at `address`, which may be in no cluster, and what that node
     /// announces.
-    pub(crate) fn stranger(&self, address: &str) -> (Channel, Announced) {
-        let introduction = Introduction { cluster_id: 0, epoch: 0, ..(*self.introduction).clone() };
-        let route = Route {
+    pub(crate) fn channel_to(&self, address: &str) -> (RpcChannel, PeerVersionTable) {
+        let local_identity =
+            LocalIdentity { cluster_id: 0, epoch: 0, ..(*self.local_identity).clone() };
+        let route = Dialer {
             net: Arc::clone(&self.net),
             address: address.to_owned(),
-            introduction: Arc::new(introduction),
+            local_identity: Arc::new(local_identity),
             expected: None,
             kind: ConnectionKind::Control,
             removal: watch::Sender::new(false),
-            announced: Announced::default(),
+            peer_versions: PeerVersionTable::default(),
             traffic: Traffic::default(),
         };
-        let announced = route.announced.clone();
-        (Channel::start(route, self.dial_deadline, 1), announced)
+        let peer_versions = route.peer_versions.clone();
+        (RpcChannel::start(route, self.dial_deadline, 1), peer_versions)
     }
 
     /// The time limit for connecting.
@@ -217,31 +218,31 @@ impl Links {
     }
 
     /// The link to a member; created if there is none or its address changed.
-    pub(crate) fn to(&self, node_id: u64, record: &MemberRecord) -> Link {
+    pub(crate) fn to(&self, node_id: u64, record: &MemberRecord) -> PeerLink {
         let mut links = self.lock();
         if let Some((address, link)) = links.get(&node_id)
             && *address == record.peer_address
         {
             return link.clone();
         }
-        let route = |kind| Route {
+        let route = |kind| Dialer {
             net: Arc::clone(&self.net),
             address: record.peer_address.clone(),
-            introduction: Arc::clone(&self.introduction),
+            local_identity: Arc::clone(&self.local_identity),
             expected: Some(node_id),
             kind,
             removal: self.removal.clone(),
-            announced: self.announced.clone(),
+            peer_versions: self.peer_versions.clone(),
             traffic: self.traffic.clone(),
         };
         let channel =
-            |kind, timeouts_max| Channel::start(route(kind), self.dial_deadline, timeouts_max);
-        let link = Link {
+            |kind, timeouts_max| RpcChannel::start(route(kind), self.dial_deadline, timeouts_max);
+        let link = PeerLink {
             node_id,
             control: channel(ConnectionKind::Control, CONTROL_TIMEOUTS_MAX),
             forward: channel(ConnectionKind::Forward, FORWARD_TIMEOUTS_MAX),
             log_route: route(ConnectionKind::Log),
-            pulse: Arc::default(),
+            last_heartbeat: Arc::default(),
             round_trips: Arc::default(),
         };
         links.insert(node_id, (record.peer_address.clone(), link.clone()));
@@ -249,17 +250,17 @@ impl Links {
     }
 
     /// An existing link.
-    pub(crate) fn find(&self, node_id: u64) -> Option<Link> {
+    pub(crate) fn find(&self, node_id: u64) -> Option<PeerLink> {
         self.lock().get(&node_id).map(|(_address, link)| link.clone())
     }
 
-    /// Whether there is a link to the node and it answered recently.
+    /// Whether there is a link to the node and it responded recently.
     pub(crate) fn is_healthy(&self, node_id: u64) -> bool {
         self.find(node_id).is_some_and(|link| link.is_healthy())
     }
 
     /// All links.
-    pub(crate) fn all(&self) -> Vec<Link> {
+    pub(crate) fn all(&self) -> Vec<PeerLink> {
         self.lock().values().map(|(_address, link)| link.clone()).collect()
     }
 
@@ -269,24 +270,24 @@ impl Links {
         self.lock().retain(|node_id, _link| is_member(*node_id));
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (String, Link)>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (String, PeerLink)>> {
         self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A snapshot that is being sent to a peer.
-pub(crate) struct SnapshotUnderWay {
+pub(crate) struct SnapshotTransferGuard {
     snapshots: Arc<Mutex<BTreeMap<u64, u64>>>,
     peer: u64,
 }
 
-impl SnapshotUnderWay {
+impl SnapshotTransferGuard {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, u64>> {
         self.snapshots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for SnapshotUnderWay {
+impl Drop for SnapshotTransferGuard {
     fn drop(&mut self) {
         self.lock().remove(&self.peer);
     }

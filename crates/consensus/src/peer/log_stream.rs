@@ -1,11 +1,11 @@
 //! The leader's side of a log connection: a pipelined stream of appends.
 //!
-//! One task takes requests from openraft and writes them as fast as the window allows; answers are
-//! read in the order of the requests. The window is limited by bytes and by count, so a slow
+//! One task takes requests from openraft and writes them as fast as the window allows; responses
+//! are read in the order of the requests. The window is limited by bytes and by count, so a slow
 //! follower delays only its own stream. When the stream ends cleanly, the connection is kept for
 //! the next one; otherwise it is dropped.
 //!
-//! openraft purges no entry that a stream may still send, and a stream to a follower that answers
+//! openraft purges no entry that a stream may still send, and a stream to a follower that responds
 //! never ends by itself. One that falls ever further behind would keep the whole log, so the stream
 //! ends when retention gives up the entries that it needs.
 
@@ -18,17 +18,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
 use crate::{
     peer::{
-        channel::Route,
+        channel::Dialer,
         frame::{FrameReader, FrameWriter},
-        message::{APPEND, APPEND_ANSWER, AppendOutcome, put_append, take_append_outcome},
+        message::{APPEND, APPEND_RESPONSE, AppendOutcome, put_append, take_append_outcome},
     },
     raft::type_config::TypeConfig,
 };
 
-/// Unanswered bytes of one stream, in KiB.
+/// Unacknowledged bytes of one stream, in KiB.
 const WINDOW_KIB: u32 = 8 * 1024;
 
-/// Unanswered requests of one stream.
+/// Unacknowledged requests of one stream.
 const REQUESTS_MAX: usize = 256;
 
 /// A connection that is not in use by a stream.
@@ -43,10 +43,10 @@ pub(crate) enum LogStreamError {
     /// The peer cannot be dialled.
     #[error("the peer cannot be reached: {0}")]
     Unreachable(Arc<str>),
-    /// The connection broke, or an answer was invalid.
+    /// The connection broke, or a response was invalid.
     #[error("the log stream broke: {0}")]
     Broken(String),
-    /// No answer came in time.
+    /// No response came in time.
     #[error("the peer did not answer an append in time")]
     Timeout,
     /// The entries that the peer needs next were purged.
@@ -55,34 +55,34 @@ pub(crate) enum LogStreamError {
 }
 
 /// The parameters of a stream.
-pub(crate) struct Terms {
+pub(crate) struct LogStreamOptions {
     /// The time limit for connecting.
     pub(crate) dial_deadline: Duration,
-    /// The time limit for the answer to one append.
-    pub(crate) answer_deadline: Duration,
+    /// The time limit for the response to one append.
+    pub(crate) response_deadline: Duration,
     /// Entries up to this index are purged even if a peer needs them.
-    pub(crate) let_go: watch::Receiver<u64>,
+    pub(crate) force_purge: watch::Receiver<u64>,
 }
 
 /// A running stream. Its writing task returns the frame writer when the requests end.
-struct Session<'a> {
-    home: &'a mut Option<LogConnection>,
+struct LogStreamState<'a> {
+    idle: &'a mut Option<LogConnection>,
     reader: FrameReader,
     sent: mpsc::Receiver<OwnedSemaphorePermit>,
     writing: AbortOnDrop<io::Result<FrameWriter>>,
-    answer_deadline: Duration,
-    let_go: watch::Receiver<u64>,
+    response_deadline: Duration,
+    force_purge: watch::Receiver<u64>,
     /// The last entry that the peer is known to have, or is asked about.
     matched: u64,
     over: bool,
 }
 
-/// Sends `requests` over the connection in `home`, dialling one if there is none, and streams the
-/// answers.
+/// Sends `requests` over the connection in `idle`, dialling one if there is none, and streams the
+/// responses.
 pub(crate) async fn run<'a, S>(
-    home: &'a mut Option<LogConnection>,
-    route: &Route,
-    terms: Terms,
+    idle: &'a mut Option<LogConnection>,
+    route: &Dialer,
+    options: LogStreamOptions,
     mut requests: S,
 ) -> Result<impl Stream<Item = Result<AppendOutcome, LogStreamError>> + Send + 'a, LogStreamError>
 where
@@ -94,8 +94,8 @@ where
     let Some(first) = requests.next().await else { return Ok(stream::empty().left_stream()) };
     let matched = first.prev_log_id.as_ref().map_or(0, |last| last.index);
     let requests = stream::iter([first]).chain(requests);
-    let Terms { dial_deadline, answer_deadline, let_go } = terms;
-    let LogConnection { reader, writer } = match home.take() {
+    let LogStreamOptions { dial_deadline, response_deadline, force_purge } = options;
+    let LogConnection { reader, writer } = match idle.take() {
         Some(connection) => connection,
         None => {
             let (reader, writer) =
@@ -105,12 +105,20 @@ where
     };
     let (sent_tx, sent) = mpsc::channel(REQUESTS_MAX);
     let writing = AbortOnDrop(world::spawn(write(requests, writer, sent_tx)));
-    let session =
-        Session { home, reader, sent, writing, answer_deadline, let_go, matched, over: false };
-    Ok(stream::unfold(session, Session::next).right_stream())
+    let session = LogStreamState {
+        idle,
+        reader,
+        sent,
+        writing,
+        response_deadline,
+        force_purge,
+        matched,
+        over: false,
+    };
+    Ok(stream::unfold(session, LogStreamState::next).right_stream())
 }
 
-impl Session<'_> {
+impl LogStreamState<'_> {
     async fn next(mut self) -> Option<(Result<AppendOutcome, LogStreamError>, Self)> {
         if self.over {
             return None;
@@ -119,19 +127,19 @@ impl Session<'_> {
             return self.finish().await;
         };
         let matched = self.matched;
-        let answer = tokio::select! {
+        let response = tokio::select! {
             biased;
             // The sender lives as long as the node.
-            _let_go = self.let_go.wait_for(|upto| *upto > matched) => None,
-            answer = world::timeout(self.answer_deadline, self.reader.next()) => Some(answer),
+            _purged = self.force_purge.wait_for(|upto| *upto > matched) => None,
+            response = world::timeout(self.response_deadline, self.reader.next()) => Some(response),
         };
         drop(permit);
-        let Some(answer) = answer else {
+        let Some(response) = response else {
             self.over = true;
             return Some((Err(LogStreamError::Behind), self));
         };
-        let outcome = match answer {
-            Ok(Ok(frame)) if frame.kind == APPEND_ANSWER => take_append_outcome(frame.body)
+        let outcome = match response {
+            Ok(Ok(frame)) if frame.kind == APPEND_RESPONSE => take_append_outcome(frame.body)
                 .map_err(|error| LogStreamError::Broken(error.to_string())),
             Ok(Ok(_other)) => Err(LogStreamError::Broken("an answer of another kind".to_owned())),
             Ok(Err(error)) => Err(LogStreamError::Broken(error.to_string())),
@@ -145,11 +153,11 @@ impl Session<'_> {
         Some((outcome, self))
     }
 
-    /// The requests ended and all are answered.
+    /// The requests ended and all are served.
     async fn finish(mut self) -> Option<(Result<AppendOutcome, LogStreamError>, Self)> {
         match (&mut self.writing.0).await {
             Ok(Ok(writer)) => {
-                *self.home = Some(LogConnection { reader: self.reader, writer });
+                *self.idle = Some(LogConnection { reader: self.reader, writer });
                 None
             }
             Ok(Err(error)) => {
@@ -180,7 +188,7 @@ where
         }
         let kib = u32::try_from(writer.waiting() / 1024 + 1).unwrap_or(u32::MAX).min(WINDOW_KIB);
         let permit = Arc::clone(&window).acquire_many_owned(kib).await.map_err(io::Error::other)?;
-        // Recorded before the write, so that the deadline for the answer also covers the write.
+        // Recorded before the write, so that the deadline for the response also covers the write.
         if sent.send(permit).await.is_err() {
             break;
         }

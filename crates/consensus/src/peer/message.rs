@@ -1,6 +1,6 @@
 //! The messages of the peer protocol, as data.
 //!
-//! Calls on control and forward connections are answered one to one, identified by the caller's
+//! Calls on control and forward connections are served one to one, identified by the caller's
 //! number. The types that they carry are defined here too, so that features import the messages and
 //! not the other way round. Other versions read and send the same bytes: the order of variants and
 //! fields never changes.
@@ -25,13 +25,13 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::{
     append::{AppendOutcome, put_append, put_append_outcome, take_append, take_append_outcome},
-    autopilot::SilenceReport,
-    bootstrap::{BirthNotice, BirthState},
-    heartbeat::{Beat, Shortage, Troubles},
+    autopilot::DowntimeReport,
+    bootstrap::{BootstrapState, ClusterAssignment},
+    heartbeat::{DiskPressure, FaultReport, HeartbeatRequest},
     raft::{
         AppendRequest, AppendResponse, TransferError, TransferRequest, VoteRequest, VoteResponse,
     },
-    secret::{SecretAnswer, SecretCall},
+    secret::{SecretRequest, SecretResponse},
 };
 pub use self::{
     autopilot::{Advice, AutopilotAction, AutopilotDecision, AutopilotState},
@@ -45,30 +45,30 @@ use crate::{
     error::{NotTaken, ProposeError},
     quorum::has_quorum,
     status::ReadOnlyReason,
-    versions::{MARKS_SINCE, PROOFS_SINCE, TROUBLES_SINCE},
+    versions::{FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE, PROOFS_SINCE},
     write_trace::SpanContext,
 };
 
 /// Frame kind of a call on a control or forward connection.
-pub(crate) const CALL: u8 = 3;
-/// Frame kind of the answer to a call.
-pub(crate) const ANSWER: u8 = 4;
+pub(crate) const REQUEST: u8 = 3;
+/// Frame kind of the response to a call.
+pub(crate) const RESPONSE: u8 = 4;
 /// Frame kind of an append on a log connection.
 pub(crate) const APPEND: u8 = 5;
-/// Frame kind of the answer to an append.
-pub(crate) const APPEND_ANSWER: u8 = 6;
+/// Frame kind of the response to an append.
+pub(crate) const APPEND_RESPONSE: u8 = 6;
 /// Frame kind that opens a snapshot.
 pub(crate) const SNAPSHOT_BEGIN: u8 = 7;
 /// Frame kind of one chunk of a snapshot.
 pub(crate) const SNAPSHOT_CHUNK: u8 = 8;
 /// Frame kind that ends a snapshot.
 pub(crate) const SNAPSHOT_END: u8 = 9;
-/// Frame kind of every answer on a snapshot connection.
-pub(crate) const SNAPSHOT_ANSWER: u8 = 10;
+/// Frame kind of every response on a snapshot connection.
+pub(crate) const SNAPSHOT_RESPONSE: u8 = 10;
 
-/// A call.
+/// A request to a peer.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Call {
+pub(crate) enum PeerRequest {
     /// A heartbeat, or any append that is not worth a stream.
     Append(AppendRequest),
     /// A candidate asks for a vote.
@@ -78,97 +78,99 @@ pub(crate) enum Call {
     /// The leader hands over, and says why.
     TransferLeader(TransferRequest, ElectionCause),
     /// A heartbeat, with the state of the sender.
-    Heartbeat(Beat),
-    /// Does the node answer right now?
+    Heartbeat(HeartbeatRequest),
+    /// Checks that the node responds.
     Ping,
     /// An operator wants another leader: this member, or whichever is fittest.
     HandOver(Option<u64>),
-    /// Is the node in a cluster, and in which?
-    BirthQuery,
+    /// Requests the node's identity and cluster.
+    BootstrapQuery,
     /// The node is a founding member of this cluster, or was added to it.
-    BirthNotice(BirthNotice),
+    ClusterAssignment(ClusterAssignment),
     /// Encoded proposals for the leader's log.
     Forward(Vec<Bytes>),
-    /// Up to which index must a linearizable read see the log?
+    /// Requests the read index from the leader.
     ReadIndex,
     /// A membership change; only the leader executes it.
     ChangeMembers(MemberRequest),
     /// Autopilot's advice and decisions on the leader, with at most this many decisions.
     Autopilot(u64),
-    /// The members that do not answer: from the leader to the others, or back to a new leader as a
+    /// The members that do not respond: from the leader to the others, or back to a new leader as a
     /// reminder.
-    Silences(SilenceReport),
+    Downtimes(DowntimeReport),
     /// As [`Self::ReadIndex`], with the leader that the caller follows.
-    ReadIndexFor(Following),
-    /// Does the node still follow this leader?
-    Confirm(Following),
+    ReadIndexFor(FollowedLeader),
+    /// Checks that the node still follows this leader.
+    Confirm(FollowedLeader),
     /// As [`Self::Heartbeat`], from a node that is short of disk space or does not hear every
     /// voter.
-    TroubledHeartbeat(Beat, Troubles),
+    HeartbeatWithFaults(HeartbeatRequest, FaultReport),
     /// A step of the agreement on the secret of the cluster.
-    Secret(SecretCall),
+    Secret(SecretRequest),
     /// As [`Self::Forward`], for proposals that are urgent or traced.
-    ForwardMarked(Vec<Bytes>, Marks),
+    ForwardWithOptions(Vec<Bytes>, ForwardOptions),
 }
 
 /// What the leader is told about a batch of forwarded proposals.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Marks {
+pub(crate) struct ForwardOptions {
     /// Whether all of them take the urgent lane.
     pub(crate) is_urgent: bool,
     /// The request spans of the traced proposals, by ascending position in the batch.
     pub(crate) traced: Vec<(u32, SpanContext)>,
 }
 
-impl Call {
+impl PeerRequest {
     /// The first protocol that has this call, 0 if all supported ones do. Peers with an older one
     /// are not sent it.
     pub(crate) const fn first_protocol(&self) -> u16 {
         match self {
-            Self::TroubledHeartbeat(..) => TROUBLES_SINCE,
+            Self::HeartbeatWithFaults(..) => FAULT_REPORTS_SINCE,
             Self::Secret(_) => PROOFS_SINCE,
-            Self::ForwardMarked(..) => MARKS_SINCE,
+            Self::ForwardWithOptions(..) => FORWARD_OPTIONS_SINCE,
             _ => 0,
         }
     }
 }
 
-/// An answer.
+/// The response to a [`PeerRequest`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Answer {
-    /// To [`Call::Append`].
+pub(crate) enum PeerResponse {
+    /// To [`PeerRequest::Append`].
     Append(AppendResponse),
-    /// To [`Call::Vote`] and [`Call::PreVote`].
+    /// To [`PeerRequest::Vote`] and [`PeerRequest::PreVote`].
     Vote(VoteResponse),
-    /// To [`Call::TransferLeader`].
+    /// To [`PeerRequest::TransferLeader`].
     TransferLeader(Result<(), TransferError>),
-    /// To [`Call::Heartbeat`], [`Call::TroubledHeartbeat`], [`Call::Ping`] and [`Call::Silences`].
-    Pong(Pong),
-    /// To [`Call::HandOver`].
+    /// To [`PeerRequest::Heartbeat`], [`PeerRequest::HeartbeatWithFaults`], [`PeerRequest::Ping`]
+    /// and [`PeerRequest::Downtimes`].
+    Heartbeat(HeartbeatResponse),
+    /// To [`PeerRequest::HandOver`].
     HandedOver(Result<HandOver, HandOverError>),
-    /// To [`Call::BirthQuery`] and [`Call::BirthNotice`].
-    Birth(BirthState),
-    /// To [`Call::Forward`] and [`Call::ForwardMarked`], one for each proposal, in order.
-    Forwarded(Vec<Result<Applied, Unapplied>>),
-    /// To [`Call::ReadIndex`] and [`Call::ReadIndexFor`].
+    /// To [`PeerRequest::BootstrapQuery`] and [`PeerRequest::ClusterAssignment`].
+    Bootstrap(BootstrapState),
+    /// To [`PeerRequest::Forward`] and [`PeerRequest::ForwardWithOptions`], one for each proposal,
+    /// in order.
+    Forwarded(Vec<Result<Applied, ProposalFailure>>),
+    /// To [`PeerRequest::ReadIndex`] and [`PeerRequest::ReadIndexFor`].
     ReadIndex(Option<u64>),
     /// The call cannot be served now, for the reason given.
     Refused(String),
-    /// To [`Call::ChangeMembers`].
+    /// To [`PeerRequest::ChangeMembers`].
     MembersChanged(Box<Result<MemberChange, MembershipError>>),
-    /// To [`Call::Autopilot`].
+    /// To [`PeerRequest::Autopilot`].
     Autopilot(Box<Result<AutopilotState, MembershipError>>),
     /// To anything: the caller was removed from the cluster.
     Removed,
-    /// To [`Call::Confirm`].
+    /// To [`PeerRequest::Confirm`].
     Confirmed(bool),
-    /// To [`Call::Secret`].
-    Secret(SecretAnswer),
+    /// To [`PeerRequest::Secret`].
+    Secret(SecretResponse),
 }
 
-/// A node's state, as the answer to a ping or a heartbeat.
+/// A node's state, as the response to a ping or a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Pong {
+pub(crate) struct HeartbeatResponse {
     /// The node's term.
     pub(crate) term: u64,
     /// Whether it leads.
@@ -183,7 +185,7 @@ pub(crate) struct Pong {
 
 /// The wire form of [`ProposeError`], in which a leader reports a failed proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Unapplied {
+pub(crate) enum ProposalFailure {
     /// It was certainly not appended: the node does not lead, or has no quorum.
     NotLeader,
     /// It was certainly not appended: too many proposals wait.
@@ -201,39 +203,39 @@ pub(crate) enum Unapplied {
     Unarchived,
 }
 
-impl Unapplied {
+impl ProposalFailure {
     /// A queue is full.
     pub(crate) const OVERLOADED: Self = Self::Overloaded { retry_after_ms: 100 };
 }
 
-impl From<Unapplied> for ProposeError {
-    fn from(failure: Unapplied) -> Self {
+impl From<ProposalFailure> for ProposeError {
+    fn from(failure: ProposalFailure) -> Self {
         match failure {
-            Unapplied::NotLeader => NotTaken::NoLeader.into(),
-            Unapplied::Overloaded { retry_after_ms } => {
+            ProposalFailure::NotLeader => NotTaken::NoLeader.into(),
+            ProposalFailure::Overloaded { retry_after_ms } => {
                 NotTaken::Overloaded { retry_after: Duration::from_millis(retry_after_ms) }.into()
             }
-            Unapplied::DiskReserve => {
+            ProposalFailure::DiskReserve => {
                 NotTaken::ReadOnly { reason: ReadOnlyReason::DiskReserve }.into()
             }
-            Unapplied::Unknown => Self::OutcomeUnknown {
+            ProposalFailure::Unknown => Self::OutcomeUnknown {
                 why: "the leader changed or was lost while the write was on its way",
             },
-            Unapplied::SiteClosed => NotTaken::SITE_CLOSED.into(),
-            Unapplied::Unarchived => Self::UNARCHIVED,
+            ProposalFailure::SiteClosed => NotTaken::SITE_CLOSED.into(),
+            ProposalFailure::Unarchived => Self::UNARCHIVED,
         }
     }
 }
 
-/// The leader that a node follows, by its durable vote: the node has answered no vote and no append
-/// of a later one.
+/// The leader that a node follows, by its durable vote: the node has responded to no vote and no
+/// append of a later one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Following {
+pub(crate) struct FollowedLeader {
     pub(crate) term: u64,
     pub(crate) leader: u64,
 }
 
-impl Following {
+impl FollowedLeader {
     /// The leader that the node of `storage` follows; `None` before its first vote.
     pub(crate) fn of(storage: &Storage) -> Option<Self> {
         storage.vote().map(|vote| Self { term: vote.term, leader: vote.node_id })

@@ -1,8 +1,8 @@
 //! Finds out which node has a peer address, without being in a cluster.
 //!
 //! For tools that must know whether a node is alive before they do something irreversible. Every
-//! reaction counts: a node that refuses the caller has answered, and an address that accepts
-//! connections without answering may be a paused node.
+//! reaction counts: a node that refuses the caller has responded, and an address that accepts
+//! connections without responding may be a paused node.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,10 +11,10 @@ use mainstay_world::{self as world, BoxFuture, Net};
 use crate::{
     peer::{
         frame::split,
-        handshake::{self, ConnectionKind, Introduction},
+        handshake::{self, ConnectionKind, LocalIdentity},
         secret::ClusterSecret,
     },
-    versions::{FormatInForce, Versions},
+    versions::{ActiveFormat, Versions},
 };
 
 /// What was found at a peer address.
@@ -22,7 +22,7 @@ use crate::{
 pub enum PeerAnswer {
     /// Nothing accepts connections there.
     Nobody,
-    /// A connection was accepted, but no valid answer came: a node that is paused, or another
+    /// A connection was accepted, but no valid response came: a node that is paused, or another
     /// program.
     Silent,
     /// A node.
@@ -38,7 +38,7 @@ pub enum PeerAnswer {
     },
 }
 
-/// Contacts the peer address `address`; `deadline` applies to connecting and to the answer.
+/// Contacts the peer address `address`; `deadline` applies to connecting and to the response.
 pub fn ask_peer<'a>(
     net: &'a Arc<dyn Net>,
     address: &'a str,
@@ -48,12 +48,12 @@ pub fn ask_peer<'a>(
         let Ok(Ok(stream)) = world::timeout(deadline, net.connect(address)).await else {
             return PeerAnswer::Nobody;
         };
-        let introduction = Introduction {
+        let local_identity = LocalIdentity {
             cluster_id: 0,
             epoch: 0,
             node_id: world::random_u64().max(1),
             versions: Versions::default(),
-            format: FormatInForce::default(),
+            format: ActiveFormat::default(),
             name: "inquiry".to_owned(),
             heartbeat_ms: 0,
             election_timeout_ms_min: 0,
@@ -61,9 +61,9 @@ pub fn ask_peer<'a>(
             secret: ClusterSecret::default(),
         };
         let (mut reader, mut writer) = split(stream);
-        let hello = introduction.hello(ConnectionKind::Control);
-        let answer = handshake::inquire(&mut reader, &mut writer, &hello);
-        match world::timeout(deadline, answer).await {
+        let hello = local_identity.hello(ConnectionKind::Control);
+        let response = handshake::inquire(&mut reader, &mut writer, &hello);
+        match world::timeout(deadline, response).await {
             Ok(Ok(theirs)) => PeerAnswer::Node {
                 node_id: theirs.node_id,
                 name: theirs.name,

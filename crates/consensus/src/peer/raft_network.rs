@@ -26,18 +26,18 @@ use openraft::{
 use crate::{
     apply::SnapshotData,
     peer::{
-        channel::CallError,
+        channel::RpcFailure,
         handshake::ConnectionKind,
-        link::{Link, Links},
-        log_stream::{self, LogConnection, LogStreamError, Terms},
-        message::{self, Answer, AppendResponse, Call, ElectionCause},
-        snapshot_stream::{self, SendError},
+        link::{PeerLink, PeerLinks},
+        log_stream::{self, LogConnection, LogStreamError, LogStreamOptions},
+        message::{self, AppendResponse, ElectionCause, PeerRequest, PeerResponse},
+        snapshot_stream::{self, SnapshotSendError},
     },
     raft::type_config::{RpcError, TypeConfig, Vote},
     sabotage,
     status::MemberRecord,
-    versions::TROUBLES_SINCE,
-    write_trace::{Milestone, Recorder},
+    versions::FAULT_REPORTS_SINCE,
+    write_trace::{LogMilestone, Recorder},
 };
 
 /// The cause of the current hand-over, for the message to the next leader.
@@ -45,11 +45,11 @@ pub(crate) type TransferCause = Arc<Mutex<ElectionCause>>;
 
 /// Makes openraft's connections to the other members.
 pub(crate) struct PeerNetworkFactory {
-    pub(crate) links: Arc<Links>,
+    pub(crate) links: Arc<PeerLinks>,
     pub(crate) buggify: Buggify,
     pub(crate) recorder: Arc<Recorder>,
-    /// The longest wait for the answer to one append; after it the stream is dropped.
-    pub(crate) answer_deadline: Duration,
+    /// The longest wait for the response to one append; after it the stream is dropped.
+    pub(crate) response_deadline: Duration,
     /// The cause of the current hand-over, if there is one.
     pub(crate) cause: TransferCause,
 }
@@ -58,23 +58,23 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
     type Network = PeerNetwork;
 
     async fn new_client(&mut self, target: u64, node: &MemberRecord) -> PeerNetwork {
-        self.network(target, node, Use::Stream)
+        self.network(target, node, ClientKind::Stream)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &MemberRecord) -> PeerNetwork {
-        self.network(target, node, Use::Calls)
+        self.network(target, node, ClientKind::Calls)
     }
 }
 
 impl PeerNetworkFactory {
-    fn network(&self, target: u64, node: &MemberRecord, purpose: Use) -> PeerNetwork {
+    fn network(&self, target: u64, node: &MemberRecord, purpose: ClientKind) -> PeerNetwork {
         PeerNetwork {
             link: self.links.to(target, node),
             links: Arc::clone(&self.links),
             buggify: self.buggify.clone(),
             recorder: Arc::clone(&self.recorder),
             dial_deadline: self.links.dial_deadline(),
-            answer_deadline: self.answer_deadline,
+            response_deadline: self.response_deadline,
             cause: Arc::clone(&self.cause),
             purpose,
             connection: None,
@@ -84,7 +84,7 @@ impl PeerNetworkFactory {
 
 /// The purpose of a client of openraft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Use {
+enum ClientKind {
     /// Log replication, pipelined on a connection of its own.
     Stream,
     /// Heartbeats, one call each on the control connection.
@@ -94,36 +94,36 @@ enum Use {
 /// openraft's connection to one member.
 pub(crate) struct PeerNetwork {
     /// The link at the time when the client was created.
-    link: Link,
-    links: Arc<Links>,
+    link: PeerLink,
+    links: Arc<PeerLinks>,
     buggify: Buggify,
     recorder: Arc<Recorder>,
     dial_deadline: Duration,
-    answer_deadline: Duration,
+    response_deadline: Duration,
     cause: TransferCause,
-    purpose: Use,
+    purpose: ClientKind,
     connection: Option<LogConnection>,
 }
 
 impl PeerNetwork {
     /// The current link: openraft keeps its clients when a member moves to another address.
-    fn link(&self) -> Link {
+    fn link(&self) -> PeerLink {
         self.links.find(self.link.node_id).unwrap_or_else(|| self.link.clone())
     }
 
-    async fn call(&self, call: Call, option: &RPCOption) -> Result<Answer, RpcError> {
+    async fn call(&self, call: PeerRequest, option: &RPCOption) -> Result<PeerResponse, RpcError> {
         self.link().control.call(&call, option.soft_ttl()).await.map_err(rpc_error)
     }
 
     async fn request_vote(
         &self,
-        call: fn(message::VoteRequest) -> Call,
+        call: fn(message::VoteRequest) -> PeerRequest,
         rpc: VoteRequest<TypeConfig>,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let response = match self.call(call(rpc.clone().into()), option).await {
-            Ok(Answer::Vote(response)) => Ok(response.into()),
-            Ok(_) => Err(out_of_turn()),
+            Ok(PeerResponse::Vote(response)) => Ok(response.into()),
+            Ok(_) => Err(unexpected_response()),
             Err(error) => Err(error),
         };
         sabotage::vote_response(&self.buggify, &rpc, response)
@@ -138,15 +138,15 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        let (term, number) = (rpc.vote.leader_id.term, self.links.contact.draw());
-        match self.call(Call::Append(rpc.into()), &option).await? {
-            Answer::Append(response) => {
+        let (term, number) = (rpc.vote.leader_id.term, self.links.read_acks.next_number());
+        match self.call(PeerRequest::Append(rpc.into()), &option).await? {
+            PeerResponse::Append(response) => {
                 if !matches!(response, AppendResponse::HigherVote(_)) {
-                    self.links.contact.answered(self.link.node_id, term, number);
+                    self.links.read_acks.acknowledged(self.link.node_id, term, number);
                 }
                 Ok(response.into())
             }
-            _ => Err(out_of_turn()),
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -161,28 +161,28 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        if self.purpose == Use::Calls {
+        if self.purpose == ClientKind::Calls {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
             let route = self.link().route(ConnectionKind::Log);
-            let terms = Terms {
+            let options = LogStreamOptions {
                 dial_deadline: self.dial_deadline,
-                answer_deadline: self.answer_deadline,
-                let_go: self.links.log_let_go(),
+                response_deadline: self.response_deadline,
+                force_purge: self.links.forced_purges(),
             };
-            let answers = log_stream::run(&mut self.connection, &route, terms, input)
+            let responses = log_stream::run(&mut self.connection, &route, options, input)
                 .await
                 .map_err(stream_error)?;
-            let (recorder, synced) = (&self.recorder, Milestone::SyncedBy(self.link.node_id));
-            let answers = answers.inspect(move |answer| {
-                if let Ok(Ok(Some(last))) = answer {
+            let (recorder, synced) = (&self.recorder, LogMilestone::SyncedBy(self.link.node_id));
+            let responses = responses.inspect(move |response| {
+                if let Ok(Ok(Some(last))) = response {
                     recorder.reached(synced, last.index);
                 }
             });
-            let answers: BoxStream<'s, _> =
-                Box::pin(answers.map(|answer| answer.map_err(stream_error)));
-            Ok(answers)
+            let responses: BoxStream<'s, _> =
+                Box::pin(responses.map(|response| response.map_err(stream_error)));
+            Ok(responses)
         })
     }
 
@@ -191,7 +191,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.request_vote(Call::Vote, rpc, &option).await
+        self.request_vote(PeerRequest::Vote, rpc, &option).await
     }
 
     async fn pre_vote(
@@ -199,7 +199,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.request_vote(Call::PreVote, rpc, &option).await
+        self.request_vote(PeerRequest::PreVote, rpc, &option).await
     }
 
     async fn full_snapshot(
@@ -214,18 +214,18 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         };
         let route = self.link().route(ConnectionKind::Snapshot);
         let last = snapshot.meta.last_log_id.as_ref().map_or(0, |last| last.index);
-        let _under_way = self.links.snapshot_begins(self.link.node_id, last);
+        let _in_flight = self.links.snapshot_begins(self.link.node_id, last);
         let sending = snapshot_stream::send(&route, self.dial_deadline, vote, file);
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = sending => sent.map_err(|error| match error {
-                SendError::Frame(_) => network_error(&error).into(),
-                SendError::Unreachable(_)
-                | SendError::Timeout
-                | SendError::Read(_)
-                | SendError::Mark(_)
-                | SendError::Refused(_) => unreachable_peer(&error).into(),
+                SnapshotSendError::Frame(_) => network_error(&error).into(),
+                SnapshotSendError::Unreachable(_)
+                | SnapshotSendError::Timeout
+                | SnapshotSendError::Read(_)
+                | SnapshotSendError::Header(_)
+                | SnapshotSendError::Refused(_) => unreachable_peer(&error).into(),
             }),
         }
     }
@@ -236,21 +236,21 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let cause = *self.cause.lock().unwrap_or_else(PoisonError::into_inner);
-        let speaks = self.links.announced().speaks(self.link.node_id, TROUBLES_SINCE);
-        let cause = cause.told_to(speaks);
-        match self.call(Call::TransferLeader(request.into(), cause), &option).await? {
-            Answer::TransferLeader(response) => Ok(response.map_err(Into::into)),
-            _ => Err(out_of_turn()),
+        let speaks = self.links.peer_versions().speaks(self.link.node_id, FAULT_REPORTS_SINCE);
+        let cause = cause.for_peer(speaks);
+        match self.call(PeerRequest::TransferLeader(request.into(), cause), &option).await? {
+            PeerResponse::TransferLeader(response) => Ok(response.map_err(Into::into)),
+            _ => Err(unexpected_response()),
         }
     }
 }
 
-fn rpc_error(error: CallError) -> RpcError {
+fn rpc_error(error: RpcFailure) -> RpcError {
     match error {
-        CallError::NotSent(_) | CallError::Refused(_) | CallError::Removed => {
+        RpcFailure::NotSent(_) | RpcFailure::Refused(_) | RpcFailure::Removed => {
             RPCError::Unreachable(unreachable_peer(&error))
         }
-        CallError::Lost | CallError::Timeout => RPCError::Network(network_error(&error)),
+        RpcFailure::Lost | RpcFailure::Timeout => RPCError::Network(network_error(&error)),
     }
 }
 
@@ -265,7 +265,7 @@ fn stream_error(error: LogStreamError) -> RpcError {
     }
 }
 
-fn out_of_turn() -> RpcError {
+fn unexpected_response() -> RpcError {
     RPCError::Network(network_error("the peer gave an answer of another kind"))
 }
 

@@ -1,10 +1,10 @@
-//! Records which members have confirmed this leader, and by the answer to which message.
+//! Records which members have confirmed this leader, and by the response to which message.
 //!
 //! A linearizable read needs a quorum that still followed this leader after the read began
 //! (Ongaro's thesis, section 6.4, step 3). openraft counts acknowledgements by log position: if
-//! nothing was written meanwhile, the late answer to an old append also counts for a recent one, so
-//! a leader that was paused may take an old answer for a fresh one. Here every message gets a
-//! number before it is sent, and its answer counts for that number alone.
+//! nothing was written meanwhile, the late response to an old append also counts for a recent one,
+//! so a leader that was paused may take an old response for a fresh one. Here every message gets a
+//! number before it is sent, and its response counts for that number alone.
 //!
 //! It does not know the log and does not decide who leads.
 
@@ -16,44 +16,44 @@ use crate::quorum::has_quorum;
 
 /// The confirmations of this leader in its present term.
 #[derive(Debug)]
-pub(crate) struct Contact(watch::Sender<Answers>);
+pub(crate) struct ReadAcks(watch::Sender<AckState>);
 
 #[derive(Debug, Default)]
-struct Answers {
+struct AckState {
     /// The number drawn last.
     last: u64,
-    /// The term of the answers.
+    /// The term of the responses.
     term: u64,
     /// By member, the highest number that it acknowledged. Invariant: none is above `last`, since it
     /// would confirm reads that have not begun.
-    answered: BTreeMap<u64, u64>,
+    acknowledged: BTreeMap<u64, u64>,
 }
 
-impl Contact {
+impl ReadAcks {
     pub(crate) fn new() -> Self {
-        Self(watch::Sender::new(Answers::default()))
+        Self(watch::Sender::new(AckState::default()))
     }
 
     /// A number above all that were drawn before.
-    pub(crate) fn draw(&self) -> u64 {
+    pub(crate) fn next_number(&self) -> u64 {
         let mut drawn = 0;
         // No reader waits for a number to be drawn.
-        self.0.send_if_modified(|answers| {
-            answers.last += 1;
-            drawn = answers.last;
+        self.0.send_if_modified(|state| {
+            state.last += 1;
+            drawn = state.last;
             false
         });
         drawn
     }
 
-    /// Notes that `member` answered as a follower of this leader in `term` to what was sent under
+    /// Notes that `member` responded as a follower of this leader in `term` to what was sent under
     /// `number`.
-    pub(crate) fn answered(&self, member: u64, term: u64, number: u64) {
-        self.0.send_if_modified(|answers| answers.note(member, term, number));
+    pub(crate) fn acknowledged(&self, member: u64, term: u64, number: u64) {
+        self.0.send_if_modified(|state| state.note(member, term, number));
     }
 
-    /// Returns when a quorum of each of `voters`, this leader included, has answered in `term` to a
-    /// message sent after `number` was drawn. That may never happen: the caller sets a deadline.
+    /// Returns when a quorum of each of `voters`, this leader included, has responded in `term` to
+    /// a message sent after `number` was drawn. That may never happen: the caller sets a deadline.
     pub(crate) async fn quorum_since(
         &self,
         number: u64,
@@ -61,15 +61,15 @@ impl Contact {
         own: u64,
         voters: &[BTreeSet<u64>],
     ) {
-        let mut answers = self.0.subscribe();
-        let proved = |answers: &Answers| answers.prove(number, term, own, voters);
+        let mut state = self.0.subscribe();
+        let proved = |state: &AckState| state.prove(number, term, own, voters);
         // The wait fails only if the sender is dropped, and `self` owns the sender.
-        let _proof = answers.wait_for(proved).await;
+        let _proof = state.wait_for(proved).await;
     }
 }
 
-impl Answers {
-    /// Records an answer; returns whether it changed the state.
+impl AckState {
+    /// Records a response; returns whether it changed the state.
     fn note(&mut self, member: u64, term: u64, number: u64) -> bool {
         assert!(number <= self.last, "message {number} is acknowledged before it was sent");
         if term < self.term {
@@ -77,9 +77,9 @@ impl Answers {
         }
         if term > self.term {
             self.term = term;
-            self.answered.clear();
+            self.acknowledged.clear();
         }
-        let highest = self.answered.entry(member).or_default();
+        let highest = self.acknowledged.entry(member).or_default();
         let is_new = number > *highest;
         *highest = number.max(*highest);
         is_new
@@ -88,7 +88,8 @@ impl Answers {
     fn prove(&self, number: u64, term: u64, own: u64, voters: &[BTreeSet<u64>]) -> bool {
         has_quorum(voters, |member| {
             member == own
-                || (self.term == term && self.answered.get(&member).is_some_and(|at| *at > number))
+                || (self.term == term
+                    && self.acknowledged.get(&member).is_some_and(|at| *at > number))
         })
     }
 }
@@ -119,59 +120,59 @@ mod tests {
         sets.iter().map(|set| set.iter().copied().collect()).collect()
     }
 
-    fn proved(contact: &Contact, number: u64, term: u64, voters: &[&[u64]]) -> bool {
-        contact.0.borrow().prove(number, term, 1, &sets(voters))
+    fn proved(acks: &ReadAcks, number: u64, term: u64, voters: &[&[u64]]) -> bool {
+        acks.0.borrow().prove(number, term, 1, &sets(voters))
     }
 
     #[test]
-    fn an_answer_to_an_earlier_message_confirms_nothing() {
-        let contact = Contact::new();
-        let early = contact.draw();
-        let round = contact.draw();
-        let late = contact.draw();
-        contact.answered(2, 7, early);
-        assert!(!proved(&contact, round, 7, &[&[1, 2, 3]]));
-        contact.answered(2, 7, late);
-        assert!(proved(&contact, round, 7, &[&[1, 2, 3]]));
-        assert!(!proved(&contact, round, 7, &[&[1, 2, 3, 4, 5]]));
-        // A late answer to an older message does not undo a newer confirmation.
-        contact.answered(2, 7, early);
-        assert!(proved(&contact, round, 7, &[&[1, 2, 3]]));
+    fn a_response_to_an_earlier_message_confirms_nothing() {
+        let acks = ReadAcks::new();
+        let early = acks.next_number();
+        let round = acks.next_number();
+        let late = acks.next_number();
+        acks.acknowledged(2, 7, early);
+        assert!(!proved(&acks, round, 7, &[&[1, 2, 3]]));
+        acks.acknowledged(2, 7, late);
+        assert!(proved(&acks, round, 7, &[&[1, 2, 3]]));
+        assert!(!proved(&acks, round, 7, &[&[1, 2, 3, 4, 5]]));
+        // A late response to an older message does not undo a newer confirmation.
+        acks.acknowledged(2, 7, early);
+        assert!(proved(&acks, round, 7, &[&[1, 2, 3]]));
     }
 
     #[test]
-    fn answers_of_another_term_confirm_nothing() {
-        let contact = Contact::new();
-        let round = contact.draw();
-        contact.answered(2, 8, contact.draw());
-        assert!(!proved(&contact, round, 7, &[&[1, 2, 3]]));
-        contact.answered(3, 7, contact.draw());
-        assert!(!proved(&contact, round, 7, &[&[1, 2, 3]]));
-        assert!(proved(&contact, round, 8, &[&[1, 2, 3]]));
+    fn responses_of_another_term_confirm_nothing() {
+        let acks = ReadAcks::new();
+        let round = acks.next_number();
+        acks.acknowledged(2, 8, acks.next_number());
+        assert!(!proved(&acks, round, 7, &[&[1, 2, 3]]));
+        acks.acknowledged(3, 7, acks.next_number());
+        assert!(!proved(&acks, round, 7, &[&[1, 2, 3]]));
+        assert!(proved(&acks, round, 8, &[&[1, 2, 3]]));
     }
 
     #[test]
     fn a_joint_configuration_needs_both_quorums_and_a_single_voter_none() {
-        let contact = Contact::new();
-        let round = contact.draw();
-        contact.answered(2, 1, contact.draw());
-        assert!(!proved(&contact, round, 1, &[&[1, 2, 3], &[3, 4, 5]]));
-        contact.answered(3, 1, contact.draw());
-        contact.answered(4, 1, contact.draw());
-        assert!(proved(&contact, round, 1, &[&[1, 2, 3], &[3, 4, 5]]));
-        assert!(proved(&contact, contact.draw(), 1, &[&[1]]));
+        let acks = ReadAcks::new();
+        let round = acks.next_number();
+        acks.acknowledged(2, 1, acks.next_number());
+        assert!(!proved(&acks, round, 1, &[&[1, 2, 3], &[3, 4, 5]]));
+        acks.acknowledged(3, 1, acks.next_number());
+        acks.acknowledged(4, 1, acks.next_number());
+        assert!(proved(&acks, round, 1, &[&[1, 2, 3], &[3, 4, 5]]));
+        assert!(proved(&acks, acks.next_number(), 1, &[&[1]]));
     }
 
     #[test]
-    fn the_answer_that_completes_a_quorum_wakes_the_waiting_reader() {
-        let contact = Contact::new();
-        let round = contact.draw();
+    fn the_response_that_completes_a_quorum_wakes_the_waiting_reader() {
+        let acks = ReadAcks::new();
+        let round = acks.next_number();
         let voters = sets(&[&[1, 2, 3]]);
         let woken = Arc::new(Woken::default());
         let waker = Waker::from(Arc::clone(&woken));
-        let mut waiting = pin!(contact.quorum_since(round, 3, 1, &voters));
+        let mut waiting = pin!(acks.quorum_since(round, 3, 1, &voters));
         assert!(waiting.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
-        contact.answered(3, 3, contact.draw());
+        acks.acknowledged(3, 3, acks.next_number());
         assert!(woken.0.load(Ordering::Relaxed));
         assert!(waiting.poll(&mut Context::from_waker(&waker)).is_ready());
     }

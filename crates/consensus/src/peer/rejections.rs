@@ -7,16 +7,21 @@ use std::net::SocketAddr;
 use tracing::{debug, warn};
 
 use crate::{
-    log_throttle::Told,
-    peer::handshake::{ConnectionKind, HandshakeRefusal, Hello, Introduction},
+    log_throttle::LogThrottle,
+    peer::handshake::{ConnectionKind, HandshakeRefusal, Hello, LocalIdentity},
 };
 
 /// Logs that a peer was refused.
-pub(crate) fn tell(told: &Told, from: &SocketAddr, theirs: &Hello, refusal: &HandshakeRefusal) {
+pub(crate) fn log_rejection(
+    throttle: &LogThrottle,
+    from: &SocketAddr,
+    theirs: &Hello,
+    refusal: &HandshakeRefusal,
+) {
     let node = theirs.node_id;
     // A node that was just added is contacted before it knows its cluster.
     let knows_nobody = matches!(refusal, HandshakeRefusal::Cluster { ours: 0, .. });
-    if knows_nobody || !told.is_news(node, refusal.to_string()) {
+    if knows_nobody || !throttle.should_log(node, refusal.to_string()) {
         debug!(%from, name = %theirs.name, %node, %refusal, "a peer was turned away");
     } else {
         warn!(%from, name = %theirs.name, %node, %refusal, "a peer was turned away");
@@ -24,11 +29,11 @@ pub(crate) fn tell(told: &Told, from: &SocketAddr, theirs: &Hello, refusal: &Han
 }
 
 /// Logs that a peer could not prove that it knows the secret of the cluster.
-pub(crate) fn tell_of_no_proof(told: &Told, from: &SocketAddr, theirs: &Hello) {
+pub(crate) fn log_missing_proof(throttle: &LogThrottle, from: &SocketAddr, theirs: &Hello) {
     let (node, name) = (theirs.node_id, &theirs.name);
     let why = "it does not know the secret of the cluster";
     // The leader supplies new members within a second.
-    if told.is_news(node, why.to_owned()) {
+    if throttle.should_log(node, why.to_owned()) {
         warn!(%from, %name, %node, %why, "a peer was turned away");
     } else {
         debug!(%from, %name, %node, %why, "a peer was turned away");
@@ -36,13 +41,13 @@ pub(crate) fn tell_of_no_proof(told: &Told, from: &SocketAddr, theirs: &Hello) {
 }
 
 /// Logs that a peer runs with other timings than this node.
-pub(crate) fn tell_of_timings(told: &Told, ours: &Introduction, theirs: &Hello) {
+pub(crate) fn log_timing_mismatch(throttle: &LogThrottle, ours: &LocalIdentity, theirs: &Hello) {
     let timings = (ours.heartbeat_ms, ours.election_timeout_ms_min, ours.election_timeout_ms_max);
     let other =
         (theirs.heartbeat_ms, theirs.election_timeout_ms_min, theirs.election_timeout_ms_max);
     if timings != other
         && theirs.kind == ConnectionKind::Log
-        && told.is_news(theirs.node_id, format!("{other:?}"))
+        && throttle.should_log(theirs.node_id, format!("{other:?}"))
     {
         warn!(peer = %theirs.name, ?timings, ?other,
             "a peer runs with other timings; elections may take longer than either promises");

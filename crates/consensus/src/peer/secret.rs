@@ -17,10 +17,10 @@ use sha2::Sha256;
 use tokio::sync::Mutex as AsyncMutex;
 use tracing::warn;
 
-use crate::peer::message::{SecretAnswer, SecretCall};
+use crate::peer::message::{SecretRequest, SecretResponse};
 
-/// The message whose MAC identifies a secret in [`SecretCall::Enforce`].
-const MARK: &[u8] = b"mainstay: this secret is in force";
+/// The message whose MAC identifies a secret in [`SecretRequest::Enforce`].
+const FINGERPRINT: &[u8] = b"mainstay: this secret is in force";
 
 /// The bytes of a secret; its `Debug` form does not show them.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,16 +34,16 @@ impl fmt::Debug for SecretBytes {
 
 /// The secret as far as this node knows it. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct ClusterSecret(Arc<Shared>);
+pub(crate) struct ClusterSecret(Arc<ClusterSecretState>);
 
 #[derive(Default)]
-struct Shared {
+struct ClusterSecretState {
     /// Invariant: a secret in force stays in force and is never replaced.
     record: Mutex<PeerSecret>,
     /// Where the record is stored; missing for a node that is in no cluster.
-    home: OnceLock<(Arc<dyn Disk>, Identity)>,
+    location: OnceLock<(Arc<dyn Disk>, Identity)>,
     /// Held while the record is changed and stored.
-    turn: AsyncMutex<()>,
+    write_lock: AsyncMutex<()>,
 }
 
 impl fmt::Debug for ClusterSecret {
@@ -58,7 +58,7 @@ impl ClusterSecret {
         let record = PeerSecret::load(disk, &identity).await?;
         *self.record() = record.unwrap_or_default();
         // A node enters a cluster once.
-        let _first = self.0.home.set((Arc::clone(disk), identity));
+        let _first = self.0.location.set((Arc::clone(disk), identity));
         Ok(())
     }
 
@@ -75,39 +75,39 @@ impl ClusterSecret {
     /// The proof of knowing the secret, for one `challenge`; `None` if this node does not.
     pub(crate) fn prove(&self, challenge: &[u8]) -> Option<[u8; 32]> {
         let (_term, secret) = self.accepted()?;
-        Some(code(&secret, challenge).finalize().into_bytes().into())
+        Some(hmac_of(&secret, challenge).finalize().into_bytes().into())
     }
 
     /// Whether `proof` shows that its sender knows the secret.
     pub(crate) fn verify(&self, challenge: &[u8], proof: &[u8]) -> bool {
         self.accepted()
-            .is_some_and(|(_term, secret)| code(&secret, challenge).verify_slice(proof).is_ok())
+            .is_some_and(|(_term, secret)| hmac_of(&secret, challenge).verify_slice(proof).is_ok())
     }
 
     /// A fingerprint of the accepted secret, which other nodes that have it can recognise.
-    pub(crate) fn mark(&self) -> Option<[u8; 32]> {
-        self.prove(MARK)
+    pub(crate) fn fingerprint(&self) -> Option<[u8; 32]> {
+        self.prove(FINGERPRINT)
     }
 
-    /// Carries out a step of choosing the secret. It is stored before it is answered.
-    pub(crate) async fn answer(&self, call: SecretCall) -> SecretAnswer {
-        let answered = self.change(|record| step(record, call)).await;
-        answered.unwrap_or_else(|error| {
+    /// Carries out a step of choosing the secret. It is stored before it is served.
+    pub(crate) async fn handle(&self, call: SecretRequest) -> SecretResponse {
+        let responded = self.change(|record| step(record, call)).await;
+        responded.unwrap_or_else(|error| {
             warn!(%error, "the secret of the cluster could not be stored");
-            SecretAnswer::Taken(false)
+            SecretResponse::Accepted(false)
         })
     }
 
     async fn change<T>(&self, change: impl FnOnce(&mut PeerSecret) -> T) -> io::Result<T> {
-        let _turn = self.0.turn.lock().await;
+        let _guard = self.0.write_lock.lock().await;
         let before = *self.record();
         let mut record = before;
         let outcome = change(&mut record);
         let is_kept = record.in_force && record.accepted == before.accepted;
         assert!(!before.in_force || is_kept, "the secret in force was changed");
         if record != before {
-            let home = self.0.home.get().ok_or(io::ErrorKind::NotFound)?;
-            record.save(&home.0, &home.1).await?;
+            let location = self.0.location.get().ok_or(io::ErrorKind::NotFound)?;
+            record.save(&location.0, &location.1).await?;
             *self.record() = record;
         }
         Ok(outcome)
@@ -121,28 +121,31 @@ impl ClusterSecret {
 /// One step of the agreement, which is Paxos with all members as the only quorum: a leader whose
 /// term is the highest that every member has promised to follow finds each secret that could have
 /// been chosen before.
-fn step(record: &mut PeerSecret, call: SecretCall) -> SecretAnswer {
+fn step(record: &mut PeerSecret, call: SecretRequest) -> SecretResponse {
     match call {
-        SecretCall::Prepare { term } if record.in_force || term >= record.promised => {
+        SecretRequest::Prepare { term } if record.in_force || term >= record.promised => {
             record.promised = record.promised.max(term);
             let accepted = record.accepted.map(|(term, secret)| (term, SecretBytes(secret)));
-            SecretAnswer::Promised(accepted)
+            SecretResponse::Promised(accepted)
         }
-        SecretCall::Prepare { .. } => SecretAnswer::Taken(false),
-        SecretCall::Accept { term, secret } => {
+        SecretRequest::Prepare { .. } => SecretResponse::Accepted(false),
+        SecretRequest::Accept { term, secret } => {
             if !record.in_force && term >= record.promised {
                 (record.promised, record.accepted) = (term, Some((term, secret.0)));
             }
-            SecretAnswer::Taken(record.accepted.is_some_and(|(_term, known)| known == secret.0))
+            SecretResponse::Accepted(
+                record.accepted.is_some_and(|(_term, known)| known == secret.0),
+            )
         }
-        SecretCall::Enforce { mark } => {
+        SecretRequest::Enforce { fingerprint } => {
             let secret = record.accepted.map(|(_term, secret)| SecretBytes(secret));
-            let is_known =
-                secret.is_some_and(|secret| code(&secret, MARK).verify_slice(&mark).is_ok());
+            let is_known = secret.is_some_and(|secret| {
+                hmac_of(&secret, FINGERPRINT).verify_slice(&fingerprint).is_ok()
+            });
             record.in_force |= is_known;
-            SecretAnswer::Taken(is_known)
+            SecretResponse::Accepted(is_known)
         }
-        SecretCall::Supply { term, secret } => {
+        SecretRequest::Supply { term, secret } => {
             if !record.in_force {
                 *record = PeerSecret {
                     promised: record.promised.max(term),
@@ -150,16 +153,18 @@ fn step(record: &mut PeerSecret, call: SecretCall) -> SecretAnswer {
                     in_force: true,
                 };
             }
-            SecretAnswer::Taken(record.accepted.is_some_and(|(_term, known)| known == secret.0))
+            SecretResponse::Accepted(
+                record.accepted.is_some_and(|(_term, known)| known == secret.0),
+            )
         }
     }
 }
 
 /// The HMAC (RFC 2104) of `message`, not yet finalised.
-fn code(secret: &SecretBytes, message: &[u8]) -> Hmac<Sha256> {
-    let mut code = Hmac::<Sha256>::new_from_slice(&secret.0).expect("a key may have any length");
-    code.update(message);
-    code
+fn hmac_of(secret: &SecretBytes, message: &[u8]) -> Hmac<Sha256> {
+    let mut hmac_of = Hmac::<Sha256>::new_from_slice(&secret.0).expect("a key may have any length");
+    hmac_of.update(message);
+    hmac_of
 }
 
 #[cfg(test)]
@@ -190,27 +195,33 @@ mod tests {
     #[test]
     fn a_later_leader_finds_an_earlier_proposal_and_fences_off_the_earlier_leader() {
         let mut member = PeerSecret::default();
-        let promised = step(&mut member, SecretCall::Prepare { term: 3 });
-        assert_eq!(promised, SecretAnswer::Promised(None));
-        let accept = |term, byte| SecretCall::Accept { term, secret: secret(byte) };
-        assert_eq!(step(&mut member, accept(3, 1)), SecretAnswer::Taken(true));
-        let promised = step(&mut member, SecretCall::Prepare { term: 4 });
-        assert_eq!(promised, SecretAnswer::Promised(Some((3, secret(1)))));
-        assert_eq!(step(&mut member, accept(3, 2)), SecretAnswer::Taken(false));
-        assert_eq!(step(&mut member, SecretCall::Prepare { term: 3 }), SecretAnswer::Taken(false));
+        let promised = step(&mut member, SecretRequest::Prepare { term: 3 });
+        assert_eq!(promised, SecretResponse::Promised(None));
+        let accept = |term, byte| SecretRequest::Accept { term, secret: secret(byte) };
+        assert_eq!(step(&mut member, accept(3, 1)), SecretResponse::Accepted(true));
+        let promised = step(&mut member, SecretRequest::Prepare { term: 4 });
+        assert_eq!(promised, SecretResponse::Promised(Some((3, secret(1)))));
+        assert_eq!(step(&mut member, accept(3, 2)), SecretResponse::Accepted(false));
+        assert_eq!(
+            step(&mut member, SecretRequest::Prepare { term: 3 }),
+            SecretResponse::Accepted(false)
+        );
         assert_eq!(member.accepted, Some((3, secret(1).0)));
     }
 
     #[test]
     fn a_secret_in_force_is_never_replaced() {
         let mut member = PeerSecret::default();
-        let enforce = |byte| SecretCall::Enforce { mark: knowing(byte).mark().expect("is known") };
-        assert_eq!(step(&mut member, enforce(1)), SecretAnswer::Taken(false));
-        let supply = |term, byte| SecretCall::Supply { term, secret: secret(byte) };
-        assert_eq!(step(&mut member, supply(2, 1)), SecretAnswer::Taken(true));
-        assert_eq!(step(&mut member, enforce(1)), SecretAnswer::Taken(true));
-        for call in [supply(9, 2), SecretCall::Accept { term: 9, secret: secret(2) }, enforce(2)] {
-            assert_eq!(step(&mut member, call), SecretAnswer::Taken(false));
+        let enforce = |byte| SecretRequest::Enforce {
+            fingerprint: knowing(byte).fingerprint().expect("is known"),
+        };
+        assert_eq!(step(&mut member, enforce(1)), SecretResponse::Accepted(false));
+        let supply = |term, byte| SecretRequest::Supply { term, secret: secret(byte) };
+        assert_eq!(step(&mut member, supply(2, 1)), SecretResponse::Accepted(true));
+        assert_eq!(step(&mut member, enforce(1)), SecretResponse::Accepted(true));
+        for call in [supply(9, 2), SecretRequest::Accept { term: 9, secret: secret(2) }, enforce(2)]
+        {
+            assert_eq!(step(&mut member, call), SecretResponse::Accepted(false));
         }
         assert_eq!((member.accepted, member.in_force), (Some((2, secret(1).0)), true));
     }

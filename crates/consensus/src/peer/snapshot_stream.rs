@@ -2,9 +2,9 @@
 //!
 //! The chunks are sent as they are in the file. The receiver writes them to a file of its own and
 //! rebuilds the store from them at the same time, so that a snapshot is installed only after its
-//! hash was checked. Every chunk is answered, with a few in flight; the deadline is for progress,
-//! not for the whole. During long work the receiver reports every second that it is alive, so
-//! silence means that it or the connection is gone, however large the snapshot is.
+//! hash was checked. Every chunk is served, with a few in flight; the deadline is for progress, not
+//! for the whole. During long work the receiver reports every second that it is alive, so silence
+//! means that it or the connection is gone, however large the snapshot is.
 
 use std::{collections::BTreeSet, future::Future, io, pin::pin, time::Duration};
 
@@ -16,11 +16,11 @@ use openraft::raft::SnapshotResponse;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    apply::SnapshotMark,
+    apply::SnapshotHeader,
     peer::{
-        channel::Route,
+        channel::Dialer,
         frame::{Frame, FrameError, FrameReader, FrameWriter},
-        message::{SNAPSHOT_ANSWER, SNAPSHOT_BEGIN, SNAPSHOT_CHUNK, SNAPSHOT_END},
+        message::{SNAPSHOT_BEGIN, SNAPSHOT_CHUNK, SNAPSHOT_END, SNAPSHOT_RESPONSE},
     },
     raft::{
         encoding,
@@ -28,8 +28,8 @@ use crate::{
     },
 };
 
-/// Chunks in flight before the sender waits for an answer.
-const CHUNKS_UNDER_WAY_MAX: usize = 8;
+/// Chunks in flight before the sender waits for a response.
+const CHUNKS_IN_FLIGHT_MAX: usize = 8;
 
 /// The sender, and thus its receiver, pauses for [`REST`] after being busy for this long: a
 /// snapshot is seldom urgent, and should hardly slow down writes.
@@ -48,7 +48,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The maximum silence of a receiver, which sends a sign of life every [`WORKING_EVERY`].
 const RECEIVER_SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// The largest opening or answer in bytes.
+/// The largest opening or response in bytes.
 const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Opens a snapshot.
@@ -56,26 +56,26 @@ const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub(crate) struct SnapshotBegin {
     /// The leader's vote.
     pub(crate) vote: encoding::Vote,
-    /// The last log id in the snapshot.
-    pub(crate) mark: SnapshotMark,
+    /// The snapshot's last entry and members.
+    pub(crate) header: SnapshotHeader,
 }
 
-/// The receiver's answers to the opening, a chunk, or the end.
+/// The receiver's responses to the opening, a chunk, or the end.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum SnapshotAnswer {
+pub(crate) enum SnapshotReply {
     /// Continue.
-    Taken,
+    Accepted,
     /// The snapshot is installed, or the vote was too old for it; with the receiver's vote.
     Done(encoding::Vote),
     /// The snapshot cannot be received now.
     Failed(String),
-    /// The receiver is still processing what it got; an answer will follow.
+    /// The receiver is still processing what it got; a response will follow.
     Working,
 }
 
 /// Why a snapshot was not transferred.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SendError {
+pub(crate) enum SnapshotSendError {
     /// The peer cannot be dialled.
     #[error("the peer cannot be reached: {0}")]
     Unreachable(std::sync::Arc<str>),
@@ -90,38 +90,38 @@ pub(crate) enum SendError {
     Read(#[source] SnapshotReadError),
     /// The metadata in the file cannot be read.
     #[error("what the snapshot says of itself cannot be read")]
-    Mark(#[from] io::Error),
+    Header(#[from] io::Error),
     /// The receiver refuses the snapshot.
     #[error("the peer cannot take the snapshot: {0}")]
     Refused(String),
 }
 
-/// Sends a snapshot; the peer's answer after it installed it.
+/// Sends a snapshot; the peer's response after it installed it.
 pub(crate) async fn send(
-    route: &Route,
+    route: &Dialer,
     dial_deadline: Duration,
     vote: Vote,
     mut file: SnapshotReader,
-) -> Result<SnapshotResponse<TypeConfig>, SendError> {
+) -> Result<SnapshotResponse<TypeConfig>, SnapshotSendError> {
     let (mut reader, mut writer) =
-        route.dial(dial_deadline).await.map_err(SendError::Unreachable)?;
-    let mark = SnapshotMark::from_bytes(&file.info().meta)?;
-    push(&mut writer, SNAPSHOT_BEGIN, &SnapshotBegin { vote: vote.into(), mark })?;
+        route.dial(dial_deadline).await.map_err(SnapshotSendError::Unreachable)?;
+    let header = SnapshotHeader::from_bytes(&file.info().meta)?;
+    push(&mut writer, SNAPSHOT_BEGIN, &SnapshotBegin { vote: vote.into(), header })?;
     flush(&mut writer).await?;
-    if let Some(done) = answer(&mut reader).await? {
+    if let Some(done) = read_reply(&mut reader).await? {
         return Ok(done);
     }
-    let mut under_way = 0;
+    let mut in_flight = 0;
     let mut begun = Instant::now();
-    while let Some(chunk) = file.next().await.map_err(SendError::Read)? {
+    while let Some(chunk) = file.next().await.map_err(SnapshotSendError::Read)? {
         writer.push(SNAPSHOT_CHUNK, |buffer| buffer.put_slice(&chunk))?;
         flush(&mut writer).await?;
-        under_way += 1;
-        if under_way == CHUNKS_UNDER_WAY_MAX {
-            if let Some(done) = answer(&mut reader).await? {
+        in_flight += 1;
+        if in_flight == CHUNKS_IN_FLIGHT_MAX {
+            if let Some(done) = read_reply(&mut reader).await? {
                 return Ok(done);
             }
-            under_way -= 1;
+            in_flight -= 1;
         }
         if begun.elapsed() >= WORK {
             world::sleep(REST).await;
@@ -131,41 +131,41 @@ pub(crate) async fn send(
     writer.push(SNAPSHOT_END, |_empty| ())?;
     flush(&mut writer).await?;
     loop {
-        if let Some(done) = answer(&mut reader).await? {
+        if let Some(done) = read_reply(&mut reader).await? {
             return Ok(done);
         }
     }
 }
 
 /// Writes the queued frames; a receiver reads while it works, or reports that it is working.
-async fn flush(writer: &mut FrameWriter) -> Result<(), SendError> {
-    world::timeout(SILENCE_MAX, writer.flush()).await.map_err(|_| SendError::Timeout)??;
+async fn flush(writer: &mut FrameWriter) -> Result<(), SnapshotSendError> {
+    world::timeout(SILENCE_MAX, writer.flush()).await.map_err(|_| SnapshotSendError::Timeout)??;
     Ok(())
 }
 
-/// The receiver's next final answer: `None` to continue, its response at the end.
-async fn answer(
+/// The receiver's next final response: `None` to continue, its response at the end.
+async fn read_reply(
     reader: &mut FrameReader,
-) -> Result<Option<SnapshotResponse<TypeConfig>>, SendError> {
+) -> Result<Option<SnapshotResponse<TypeConfig>>, SnapshotSendError> {
     loop {
         let frame = world::timeout(RECEIVER_SILENCE_MAX, reader.next())
             .await
-            .map_err(|_| SendError::Timeout)??;
-        if frame.kind != SNAPSHOT_ANSWER {
-            return Err(SendError::Refused("an answer of another kind".to_owned()));
+            .map_err(|_| SnapshotSendError::Timeout)??;
+        if frame.kind != SNAPSHOT_RESPONSE {
+            return Err(SnapshotSendError::Refused("an answer of another kind".to_owned()));
         }
         match mainstay_codec::decode(&frame.body, MESSAGE_BYTES_MAX) {
-            Ok(SnapshotAnswer::Working) => {}
-            Ok(SnapshotAnswer::Taken) => return Ok(None),
-            Ok(SnapshotAnswer::Done(vote)) => return Ok(Some(SnapshotResponse::new(vote.into()))),
-            Ok(SnapshotAnswer::Failed(why)) => return Err(SendError::Refused(why)),
-            Err(error) => return Err(SendError::Refused(error.to_string())),
+            Ok(SnapshotReply::Working) => {}
+            Ok(SnapshotReply::Accepted) => return Ok(None),
+            Ok(SnapshotReply::Done(vote)) => return Ok(Some(SnapshotResponse::new(vote.into()))),
+            Ok(SnapshotReply::Failed(why)) => return Err(SnapshotSendError::Refused(why)),
+            Err(error) => return Err(SnapshotSendError::Refused(error.to_string())),
         }
     }
 }
 
 /// A snapshot that was received completely: its file is in place, and its store was verified.
-pub(crate) struct Arrived {
+pub(crate) struct ReceivedSnapshot {
     pub(crate) vote: Vote,
     pub(crate) meta: SnapshotMeta,
     pub(crate) store: Box<Store>,
@@ -187,33 +187,33 @@ pub(crate) async fn receive_begin(reader: &mut FrameReader) -> io::Result<Option
     mainstay_codec::decode(&frame.body, MESSAGE_BYTES_MAX).map(Some).map_err(io::Error::other)
 }
 
-/// Receives the chunks that follow the opening, answering each.
+/// Receives the chunks that follow the opening, responding to each.
 pub(crate) async fn receive(
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
     storage: &Storage,
     begin: SnapshotBegin,
-) -> io::Result<Arrived> {
-    let last = begin.mark.last_position();
-    let mut file = storage.snapshot_writer(last, begin.mark.to_bytes()?).await?;
+) -> io::Result<ReceivedSnapshot> {
+    let last = begin.header.last_position();
+    let mut file = storage.snapshot_writer(last, begin.header.to_bytes()?).await?;
     let mut restore = StoreRestore::new();
-    reply(writer, &SnapshotAnswer::Taken).await?;
+    reply(writer, &SnapshotReply::Accepted).await?;
     loop {
         let frame = next_frame(reader).await?;
         match frame.kind {
             SNAPSHOT_CHUNK => {
-                working(writer, take_chunk(&mut file, &mut restore, frame.body)).await??;
-                reply(writer, &SnapshotAnswer::Taken).await?;
+                with_keep_alive(writer, take_chunk(&mut file, &mut restore, frame.body)).await??;
+                reply(writer, &SnapshotReply::Accepted).await?;
             }
             SNAPSHOT_END => break,
             _ => return Err(io::Error::other("a frame that is no part of a snapshot")),
         }
     }
     let store = restore.finish().map_err(io::Error::other)?;
-    working(writer, file.finish()).await??;
-    let removed = begin.mark.removed.clone();
-    let meta = begin.mark.into_meta();
-    Ok(Arrived { vote: begin.vote.into(), meta, store: Box::new(store), removed })
+    with_keep_alive(writer, file.finish()).await??;
+    let removed = begin.header.removed.clone();
+    let meta = begin.header.into_meta();
+    Ok(ReceivedSnapshot { vote: begin.vote.into(), meta, store: Box::new(store), removed })
 }
 
 /// The sender's next frame.
@@ -239,7 +239,7 @@ async fn take_chunk(
 ///
 /// # Errors
 /// The connection to the sender is lost; the work is then cancelled.
-pub(crate) async fn working<T>(
+pub(crate) async fn with_keep_alive<T>(
     writer: &mut FrameWriter,
     work: impl Future<Output = T>,
 ) -> io::Result<T> {
@@ -247,14 +247,14 @@ pub(crate) async fn working<T>(
     loop {
         match world::timeout(WORKING_EVERY, &mut work).await {
             Ok(done) => return Ok(done),
-            Err(_elapsed) => reply(writer, &SnapshotAnswer::Working).await?,
+            Err(_elapsed) => reply(writer, &SnapshotReply::Working).await?,
         }
     }
 }
 
-/// Sends one answer on a snapshot connection.
-pub(crate) async fn reply(writer: &mut FrameWriter, answer: &SnapshotAnswer) -> io::Result<()> {
-    push(writer, SNAPSHOT_ANSWER, answer).map_err(io::Error::other)?;
+/// Sends one response on a snapshot connection.
+pub(crate) async fn reply(writer: &mut FrameWriter, response: &SnapshotReply) -> io::Result<()> {
+    push(writer, SNAPSHOT_RESPONSE, response).map_err(io::Error::other)?;
     world::timeout(SILENCE_MAX, writer.flush())
         .await
         .map_err(io::Error::other)?
@@ -282,39 +282,39 @@ mod tests {
         (split(Box::new(near) as Stream), split(Box::new(far)))
     }
 
-    fn done() -> SnapshotAnswer {
-        SnapshotAnswer::Done(Vote::new(1, 2).into())
+    fn done() -> SnapshotReply {
+        SnapshotReply::Done(Vote::new(1, 2).into())
     }
 
     #[test]
     fn the_opening_and_the_responses_have_golden_bytes() {
-        let mark = SnapshotMark::new(None, &StoredMembership::default(), BTreeSet::from([5]));
-        let begin = SnapshotBegin { vote: Vote::new_committed(3, 7).into(), mark };
+        let header = SnapshotHeader::new(None, &StoredMembership::default(), BTreeSet::from([5]));
+        let begin = SnapshotBegin { vote: Vote::new_committed(3, 7).into(), header };
         assert_golden(&begin, &[3, 1, 7, 1, 1, 0, 0, 0, 0, 1, 5]);
-        assert_golden(&SnapshotAnswer::Taken, &[0]);
+        assert_golden(&SnapshotReply::Accepted, &[0]);
         assert_golden(&done(), &[1, 1, 1, 2, 0]);
-        assert_golden(&SnapshotAnswer::Failed("no".to_owned()), &[2, 2, b'n', b'o']);
-        assert_golden(&SnapshotAnswer::Working, &[3]);
+        assert_golden(&SnapshotReply::Failed("no".to_owned()), &[2, 2, b'n', b'o']);
+        assert_golden(&SnapshotReply::Working, &[3]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_installation_may_take_minutes_while_the_receiver_sends_signs_of_life() {
         let ((mut reader, _writer), (_far_reader, mut far_writer)) = pair(1024);
         let receiving = async {
-            working(&mut far_writer, world::sleep(Duration::from_secs(300))).await?;
+            with_keep_alive(&mut far_writer, world::sleep(Duration::from_secs(300))).await?;
             reply(&mut far_writer, &done()).await
         };
-        let (answered, sent) = tokio::join!(answer(&mut reader), receiving);
+        let (responded, sent) = tokio::join!(read_reply(&mut reader), receiving);
         sent.expect("the sender listens");
-        assert!(answered.expect("an answer").is_some());
+        assert!(responded.expect("an answer").is_some());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_sender_without_answers_gives_up_within_seconds() {
+    async fn a_sender_without_responses_gives_up_within_seconds() {
         let ((mut reader, _writer), _silent) = pair(1024);
         let begun = Instant::now();
-        let answered = answer(&mut reader).await;
-        assert!(matches!(answered, Err(SendError::Timeout)), "{answered:?}");
+        let responded = read_reply(&mut reader).await;
+        assert!(matches!(responded, Err(SnapshotSendError::Timeout)), "{responded:?}");
         assert!(begun.elapsed() <= RECEIVER_SILENCE_MAX + Duration::from_millis(10));
     }
 
@@ -322,7 +322,7 @@ mod tests {
     async fn a_receiver_whose_sender_stops_reading_gives_up_within_seconds() {
         let (_deaf, (_far_reader, mut far_writer)) = pair(16);
         let begun = Instant::now();
-        let gave_up = working(&mut far_writer, std::future::pending::<()>()).await;
+        let gave_up = with_keep_alive(&mut far_writer, std::future::pending::<()>()).await;
         assert!(gave_up.is_err(), "{gave_up:?}");
         assert!(begun.elapsed() <= 3 * WORKING_EVERY + SILENCE_MAX, "{:?}", begun.elapsed());
     }

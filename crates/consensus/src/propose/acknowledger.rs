@@ -7,9 +7,9 @@ use mainstay_world::{self as world, Buggify, Instant};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
-    peer::message::Unapplied,
+    peer::message::ProposalFailure,
     propose::{
-        batcher::Reply,
+        batcher::OutcomeSender,
         sabotage,
         write_gate::{Acknowledgement, WriteGate},
     },
@@ -19,16 +19,16 @@ use crate::{
 const HOLD_MAX: Duration = Duration::from_secs(6);
 
 /// The outcomes of one batch that wait. Each keeps its share of the proposal queue.
-pub(crate) struct Acknowledging {
+pub(crate) struct Acknowledger {
     /// The gate and the epoch; `None` if the gate was closed, so that the batch has no client
     /// proposals.
     gate: Option<(WriteGate, u64)>,
     term: u64,
     buggify: Buggify,
-    held: Vec<(Reply, Applied, OwnedSemaphorePermit)>,
+    held: Vec<(OutcomeSender, Applied, OwnedSemaphorePermit)>,
 }
 
-impl Acknowledging {
+impl Acknowledger {
     pub(crate) const fn new(gate: Option<(WriteGate, u64)>, term: u64, buggify: Buggify) -> Self {
         Self { gate, term, buggify, held: Vec::new() }
     }
@@ -36,12 +36,12 @@ impl Acknowledging {
     /// Sends an outcome, or holds it for [`Self::finish`].
     pub(crate) fn offer(
         &mut self,
-        reply: Reply,
-        outcome: Result<Applied, Unapplied>,
-        room: OwnedSemaphorePermit,
+        reply: OutcomeSender,
+        outcome: Result<Applied, ProposalFailure>,
+        permit: OwnedSemaphorePermit,
     ) {
         match outcome {
-            Ok(applied) if !self.allows(&applied) => self.held.push((reply, applied, room)),
+            Ok(applied) if !self.allows(&applied) => self.held.push((reply, applied, permit)),
             // The caller may have given up.
             outcome => drop(reply.send(outcome)),
         }
@@ -49,15 +49,15 @@ impl Acknowledging {
 
     /// Asks for the held entries to be archived at once, and sends their outcomes when they are.
     pub(crate) async fn finish(mut self) {
-        let newest = self.held.iter().map(|(_reply, applied, _room)| applied.sequence).max();
+        let newest = self.held.iter().map(|(_reply, applied, _permit)| applied.sequence).max();
         let (Some(newest), Some((gate, epoch))) = (newest, self.gate.clone()) else { return };
         gate.note(epoch, |facts| facts.awaited = facts.awaited.max(newest));
         let mut changes = gate.changes();
         let deadline = Instant::now() + HOLD_MAX;
         loop {
             let has_ended = gate.facts(epoch).has_ended;
-            for (reply, applied, room) in std::mem::take(&mut self.held) {
-                self.offer(reply, Ok(applied), room);
+            for (reply, applied, permit) in std::mem::take(&mut self.held) {
+                self.offer(reply, Ok(applied), permit);
             }
             let left = deadline.since(Instant::now());
             if self.held.is_empty()
@@ -67,8 +67,8 @@ impl Acknowledging {
                 break;
             }
         }
-        for (reply, _applied, _room) in self.held {
-            let _ = reply.send(Err(Unapplied::Unarchived));
+        for (reply, _applied, _permit) in self.held {
+            let _ = reply.send(Err(ProposalFailure::Unarchived));
         }
     }
 

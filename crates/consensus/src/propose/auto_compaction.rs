@@ -16,7 +16,7 @@ use mainstay_world::{self as world, Instant};
 use tokio::sync::watch;
 use tracing::{debug, info};
 
-use crate::{apply::SharedStore, leader::Leadership, propose::batcher::Proposals};
+use crate::{apply::SharedStore, leader::Leadership, propose::batcher::ProposalQueue};
 
 /// How often the task checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -27,11 +27,11 @@ const NOTES_MAX: usize = 16;
 /// The longest wait for a compaction to be applied.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// The task.
+/// The background task.
 pub(crate) struct AutoCompaction {
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) store: SharedStore,
-    pub(crate) proposals: Proposals,
+    pub(crate) proposals: ProposalQueue,
 }
 
 impl AutoCompaction {

@@ -1,10 +1,10 @@
 //! Batches and stamps what the leader proposes; the only task that hands entries to openraft.
 //!
 //! All waiting proposals form one batch: stamped with the replicated clock, handed to openraft in
-//! one call, and answered one by one as they are applied. While a batch is in flight the next one
+//! one call, and completed one by one as they are applied. While a batch is in flight the next one
 //! gathers; it is sent when the first is done, or after [`GATHERING_MAX`]. Before that, requests
-//! may add their proposals, see [`Linger`]. So batches grow under load, and without load nothing
-//! waits. Urgent proposals go first, but leave half of a batch to the others.
+//! may add their proposals, see [`BatchLinger`]. So batches grow under load, and without load
+//! nothing waits. Urgent proposals go first, but leave half of a batch to the others.
 //!
 //! While nobody writes, the task proposes a tick when something in the store is due, or when leases
 //! exist and the store's clock has fallen behind. It also proposes the settings as the first entry
@@ -28,27 +28,28 @@ use tracing::{debug, warn};
 
 use crate::{
     apply::{RaftHandle, SharedStore},
-    batch_linger::Linger,
+    batch_linger::BatchLinger,
     leader::Leadership,
-    log::disk_space::{Intake, is_relief},
-    peer::message::Unapplied,
+    log::disk_space::{WritePolicy, is_allowed_on_full_disk},
+    peer::message::ProposalFailure,
     propose::{
-        acknowledger::Acknowledging,
-        cancellation::Ticket,
-        priority_lanes::{Handling, Lanes, QueueDelay},
+        acknowledger::Acknowledger,
+        cancellation::CancelToken,
+        priority_lanes::{Handling, PriorityLanes, QueueDelay},
         replicated_clock::ReplicatedClock,
         write_gate::{WriteGate, passes_closed_gate},
     },
     raft::type_config::EncodedEnvelope,
     sabotage,
-    write_trace::Stage,
+    write_trace::WriteStage,
 };
 
 /// Proposals that may wait in a lane.
 const WAITING_MAX: usize = 16 * 1024;
 
 /// Bytes of proposals that may wait or be in flight, in KiB.
-const BYTES_KIB_MAX: Lanes<usize> = Lanes { urgent: 16 * 1024, ordinary: 64 * 1024 };
+const BYTES_KIB_MAX: PriorityLanes<usize> =
+    PriorityLanes { urgent: 16 * 1024, ordinary: 64 * 1024 };
 
 /// Entries of one batch.
 const BATCH_ENTRIES_MAX: usize = 2048;
@@ -71,24 +72,24 @@ const CLOCK_INTERVAL: Duration = Duration::from_millis(50);
 const CLOCK_LAG_MAX: Duration = Duration::from_secs(1);
 
 /// The sender for the outcome of one proposal.
-pub(crate) type Reply = oneshot::Sender<Result<Applied, Unapplied>>;
+pub(crate) type OutcomeSender = oneshot::Sender<Result<Applied, ProposalFailure>>;
 
 /// The receiver for the outcome of one proposal.
-type Outcome = oneshot::Receiver<Result<Applied, Unapplied>>;
+type Outcome = oneshot::Receiver<Result<Applied, ProposalFailure>>;
 
 /// A proposal that was queued.
-pub(crate) struct Submitted {
+pub(crate) struct QueuedProposal {
     /// Its outcome.
     pub(crate) outcome: Outcome,
     /// Lets the caller revoke the proposal before it is sent.
-    pub(crate) ticket: Ticket,
+    pub(crate) cancel_token: CancelToken,
 }
 
 /// A proposal in the queue.
-struct Waiting {
+struct PendingProposal {
     body: Bytes,
-    reply: Reply,
-    ticket: Ticket,
+    reply: OutcomeSender,
+    cancel_token: CancelToken,
     handling: Handling,
     queued: Instant,
     _bytes: OwnedSemaphorePermit,
@@ -96,17 +97,17 @@ struct Waiting {
 
 /// A handle to the task.
 #[derive(Clone)]
-pub(crate) struct Proposals {
-    queues: Lanes<mpsc::Sender<Waiting>>,
-    bytes: Lanes<Arc<Semaphore>>,
+pub(crate) struct ProposalQueue {
+    queues: PriorityLanes<mpsc::Sender<PendingProposal>>,
+    bytes: PriorityLanes<Arc<Semaphore>>,
     pub(crate) delay: QueueDelay,
-    places: Arc<Semaphore>,
-    intake: watch::Receiver<Intake>,
+    permits: Arc<Semaphore>,
+    write_policy: watch::Receiver<WritePolicy>,
 }
 
-impl Proposals {
+impl ProposalQueue {
     /// Queues a proposal of the leader itself, such as a compaction, which is urgent.
-    pub(crate) fn submit(&self, body: Bytes) -> Result<Submitted, Unapplied> {
+    pub(crate) fn submit(&self, body: Bytes) -> Result<QueuedProposal, ProposalFailure> {
         self.submit_as(body, Handling { is_urgent: true, stopwatch: None })
     }
 
@@ -115,40 +116,42 @@ impl Proposals {
         &self,
         body: Bytes,
         handling: Handling,
-    ) -> Result<Submitted, Unapplied> {
-        let intake = *self.intake.borrow();
-        match intake {
-            Intake::All => {}
-            Intake::Relief if is_relief(&body) => {}
-            Intake::Relief | Intake::Nothing => return Err(Unapplied::DiskReserve),
-            Intake::Successor => return Err(Unapplied::NotLeader),
+    ) -> Result<QueuedProposal, ProposalFailure> {
+        let write_policy = *self.write_policy.borrow();
+        match write_policy {
+            WritePolicy::All => {}
+            WritePolicy::FreeingOnly if is_allowed_on_full_disk(&body) => {}
+            WritePolicy::FreeingOnly | WritePolicy::Nothing => {
+                return Err(ProposalFailure::DiskReserve);
+            }
+            WritePolicy::AwaitTransfer => return Err(ProposalFailure::NotLeader),
         }
         let kib = u32::try_from(body.len() / 1024 + 1).unwrap_or(u32::MAX);
         let permit = Arc::clone(self.bytes.of(&handling))
             .try_acquire_many_owned(kib)
-            .map_err(|_| Unapplied::OVERLOADED)?;
+            .map_err(|_| ProposalFailure::OVERLOADED)?;
         let (reply, outcome) = oneshot::channel();
-        let ticket = Ticket::new();
+        let cancel_token = CancelToken::new();
         let queued = Instant::now();
         self.queues
             .of(&handling)
-            .try_send(Waiting {
+            .try_send(PendingProposal {
                 body,
                 reply,
-                ticket: ticket.clone(),
+                cancel_token: cancel_token.clone(),
                 handling,
                 queued,
                 _bytes: permit,
             })
-            .map_err(|_full| Unapplied::OVERLOADED)?;
-        Ok(Submitted { outcome, ticket })
+            .map_err(|_full| ProposalFailure::OVERLOADED)?;
+        Ok(QueuedProposal { outcome, cancel_token })
     }
 
     /// Waits until no batch is in flight, and prevents the next until the permit is dropped. New
     /// proposals are queued meanwhile.
     pub(crate) async fn hold(&self) -> OwnedSemaphorePermit {
         let all = u32::try_from(BATCHES_MAX).expect("a handful");
-        let held = Arc::clone(&self.places).acquire_many_owned(all).await;
+        let held = Arc::clone(&self.permits).acquire_many_owned(all).await;
         held.expect("the semaphore is never closed")
     }
 }
@@ -186,51 +189,60 @@ pub(crate) struct BatchingTask {
 }
 
 impl BatchingTask {
-    /// Starts the task; it ends with the last handle. `intake` says which proposals are accepted.
-    pub(crate) fn start(self, intake: watch::Receiver<Intake>) -> Proposals {
+    /// Starts the task; it ends with the last handle. `write_policy` says which proposals are
+    /// accepted.
+    pub(crate) fn start(self, write_policy: watch::Receiver<WritePolicy>) -> ProposalQueue {
         let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
         let (ordinary, waiting) = mpsc::channel(WAITING_MAX);
         let delay = QueueDelay::new();
-        let places = Arc::new(Semaphore::new(BATCHES_MAX));
-        let state = Batching {
+        let permits = Arc::new(Semaphore::new(BATCHES_MAX));
+        let state = Batcher {
             task: self,
-            waiting: Lanes { urgent: urgent_waiting, ordinary: waiting },
+            waiting: PriorityLanes { urgent: urgent_waiting, ordinary: waiting },
             delay: delay.clone(),
-            places: Arc::clone(&places),
-            intake: intake.clone(),
-            linger: Linger::default(),
+            permits: Arc::clone(&permits),
+            write_policy: write_policy.clone(),
+            linger: BatchLinger::default(),
             clock: None,
-            tick_under_way: None,
+            tick_in_flight: None,
             settings_sent: None,
         };
         world::spawn_critical("proposals", state.run());
-        let room = |kib| Arc::new(Semaphore::new(kib));
-        let bytes =
-            Lanes { urgent: room(BYTES_KIB_MAX.urgent), ordinary: room(BYTES_KIB_MAX.ordinary) };
-        Proposals { queues: Lanes { urgent, ordinary }, bytes, delay, places, intake }
+        let permit = |kib| Arc::new(Semaphore::new(kib));
+        let bytes = PriorityLanes {
+            urgent: permit(BYTES_KIB_MAX.urgent),
+            ordinary: permit(BYTES_KIB_MAX.ordinary),
+        };
+        ProposalQueue {
+            queues: PriorityLanes { urgent, ordinary },
+            bytes,
+            delay,
+            permits,
+            write_policy,
+        }
     }
 }
 
 /// The task's own state.
-struct Batching {
+struct Batcher {
     task: BatchingTask,
-    waiting: Lanes<mpsc::Receiver<Waiting>>,
+    waiting: PriorityLanes<mpsc::Receiver<PendingProposal>>,
     delay: QueueDelay,
-    places: Arc<Semaphore>,
-    intake: watch::Receiver<Intake>,
-    linger: Linger,
+    permits: Arc<Semaphore>,
+    write_policy: watch::Receiver<WritePolicy>,
+    linger: BatchLinger,
     clock: Option<ReplicatedClock>,
-    tick_under_way: Option<Outcome>,
+    tick_in_flight: Option<Outcome>,
     /// The term in which this leader has proposed the settings.
     settings_sent: Option<u64>,
 }
 
-impl Batching {
+impl Batcher {
     async fn run(mut self) {
-        let mut next_look = Instant::now() + CLOCK_INTERVAL;
+        let mut next_check = Instant::now() + CLOCK_INTERVAL;
         loop {
             let tick_done = async {
-                match &mut self.tick_under_way {
+                match &mut self.tick_in_flight {
                     Some(outcome) => matches!(outcome.await, Ok(Ok(_applied))),
                     None => std::future::pending().await,
                 }
@@ -243,53 +255,53 @@ impl Batching {
                     self.batch(first).await;
                 }
                 applied = tick_done => {
-                    self.tick_under_way = None;
+                    self.tick_in_flight = None;
                     // One tick may not expire everything that is due. A failed tick is not repeated
                     // at once: if openraft has stopped, every one fails.
                     if applied {
-                        self.look().await;
+                        self.check().await;
                     } else {
                         self.settings_sent = None;
                     }
                 }
-                () = world::sleep_until(next_look) => {
-                    next_look = Instant::now() + CLOCK_INTERVAL;
-                    self.look().await;
+                () = world::sleep_until(next_check) => {
+                    next_check = Instant::now() + CLOCK_INTERVAL;
+                    self.check().await;
                 }
             }
         }
     }
 
     /// Forms a batch of all waiting proposals and sends it.
-    async fn batch(&mut self, first: Waiting) {
-        let place = self.place().await;
-        let may_wait = |one: &Waiting| one.handling.may_linger(&one.body);
+    async fn batch(&mut self, first: PendingProposal) {
+        let permit = self.permit().await;
+        let may_wait = |one: &PendingProposal| one.handling.may_linger(&one.body);
         let batch = self.linger.start(first, &mut self.waiting.ordinary, may_wait).await;
         self.task.buggify.pause("consensus.before-batch").await;
         let mut batch = self.gather(batch);
         if !self.ready_to_stamp().await {
             for waiting in batch {
-                let _ = waiting.reply.send(Err(Unapplied::NotLeader));
+                let _ = waiting.reply.send(Err(ProposalFailure::NotLeader));
             }
             return;
         }
         let open_epoch = self.open_epoch();
         if open_epoch.is_none() {
             for refused in batch.extract_if(.., |waiting| !passes_closed_gate(&waiting.body)) {
-                let _ = refused.reply.send(Err(Unapplied::SiteClosed));
+                let _ = refused.reply.send(Err(ProposalFailure::SiteClosed));
             }
         }
-        batch.retain(|waiting| waiting.ticket.claim());
+        batch.retain(|waiting| waiting.cancel_token.claim());
         if batch.is_empty() {
             return;
         }
-        // The first write may arrive before `Self::look` has proposed the settings.
+        // The first write may arrive before `Self::check` has proposed the settings.
         if let Some(settings) = self.first_settings()
-            && let Some((settings, _outcome)) = own(settings).await
+            && let Some((settings, _outcome)) = internal_proposal(settings).await
         {
             batch.insert(0, settings);
         }
-        self.send(batch, place, open_epoch);
+        self.send(batch, permit, open_epoch);
     }
 
     /// The epoch of the site, if the write gate is open.
@@ -301,10 +313,10 @@ impl Batching {
     }
 
     /// Fills a batch from the lanes.
-    fn gather(&mut self, mut batch: Vec<Waiting>) -> Vec<Waiting> {
-        let Lanes { urgent, ordinary } = &mut self.waiting;
+    fn gather(&mut self, mut batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
+        let PriorityLanes { urgent, ordinary } = &mut self.waiting;
         let first_bytes: usize = batch.iter().map(|first| first.body.len()).sum();
-        let mut fill = |lane: &mut mpsc::Receiver<Waiting>, mut bytes, parts| {
+        let mut fill = |lane: &mut mpsc::Receiver<PendingProposal>, mut bytes, parts| {
             while batch.len() < BATCH_ENTRIES_MAX / parts && bytes < BATCH_BYTES_MAX / parts {
                 let Ok(next) = lane.try_recv() else { break };
                 bytes += next.body.len();
@@ -330,18 +342,23 @@ impl Batching {
     }
 
     /// Waits until a batch may leave.
-    async fn place(&self) -> OwnedSemaphorePermit {
+    async fn permit(&self) -> OwnedSemaphorePermit {
         let all = u32::try_from(BATCHES_MAX).expect("a handful");
-        let alone = Arc::clone(&self.places).acquire_many_owned(all);
+        let alone = Arc::clone(&self.permits).acquire_many_owned(all);
         if let Ok(alone) = world::timeout(GATHERING_MAX, alone).await {
-            let mut places = alone.expect("the semaphore is never closed");
-            return places.split(1).expect("there is one");
+            let mut permits = alone.expect("the semaphore is never closed");
+            return permits.split(1).expect("there is one");
         }
-        let place = Arc::clone(&self.places).acquire_owned().await;
-        place.expect("the semaphore is never closed")
+        let permit = Arc::clone(&self.permits).acquire_owned().await;
+        permit.expect("the semaphore is never closed")
     }
 
-    fn send(&mut self, batch: Vec<Waiting>, place: OwnedSemaphorePermit, open_epoch: Option<u64>) {
+    fn send(
+        &mut self,
+        batch: Vec<PendingProposal>,
+        permit: OwnedSemaphorePermit,
+        open_epoch: Option<u64>,
+    ) {
         let Some(stamp) = self.stamp() else { return };
         let epoch = self.task.epoch;
         // Not made monotone: one wrong time would then replace all later ones.
@@ -350,20 +367,20 @@ impl Batching {
             .into_iter()
             .map(|waiting| {
                 let bytes = Envelope::stamp_bytes(epoch, stamp, wall_ms, &waiting.body);
-                waiting.handling.lap(Stage::Queue);
+                waiting.handling.lap(WriteStage::Queue);
                 (EncodedEnvelope(bytes), (waiting.reply, waiting.handling, waiting._bytes))
             })
             .unzip();
         self.task.counters.record(envelopes.len());
         let gate = open_epoch.map(|epoch| (self.task.gate.clone(), epoch));
-        let acknowledging = Acknowledging::new(gate, stamp.term, self.task.buggify.clone());
-        let writing = write(self.task.raft.clone(), envelopes, replies, place, acknowledging);
+        let acknowledger = Acknowledger::new(gate, stamp.term, self.task.buggify.clone());
+        let writing = write(self.task.raft.clone(), envelopes, replies, permit, acknowledger);
         world::spawn_critical_job("proposals", writing);
     }
 
     /// Reads the clock, and proposes a tick if something is due.
-    async fn look(&mut self) {
-        if !self.read_clock() || self.tick_under_way.is_some() {
+    async fn check(&mut self) {
+        if !self.read_clock() || self.tick_in_flight.is_some() {
             return;
         }
         let Some(clock) = &self.clock else { return };
@@ -379,8 +396,8 @@ impl Batching {
             None if due && self.open_epoch().is_some() => Command::Tick,
             None => return,
         };
-        let Some((waiting, outcome)) = own(command).await else { return };
-        self.tick_under_way = Some(outcome);
+        let Some((waiting, outcome)) = internal_proposal(command).await else { return };
+        self.tick_in_flight = Some(outcome);
         self.batch(waiting).await;
     }
 
@@ -418,7 +435,8 @@ impl Batching {
         let now = Instant::now();
         let is_open = self.open_epoch().is_some();
         if !self.task.store.site().is_primary() {
-            // The primary's entries move the store's clock; this one starts there when the site opens.
+            // The primary's entries move the store's clock; this one starts there when the site
+            // opens.
             self.clock = None;
         }
         let clock = match &mut self.clock {
@@ -433,8 +451,8 @@ impl Batching {
         let acked = self.task.raft.data_metrics().borrow_watched().last_quorum_acked;
         let acked = if leadership.alone { Some(now) } else { acked.map(|at| at.0) };
         // The clock stands still while keep-alives are refused, so that no lease expires meanwhile.
-        let takes_renewals =
-            is_open && matches!(*self.intake.borrow(), Intake::All | Intake::Relief);
+        let takes_renewals = is_open
+            && matches!(*self.write_policy.borrow(), WritePolicy::All | WritePolicy::FreeingOnly);
         if let Some(acked) = acked.filter(|_acked| takes_renewals) {
             clock.observe(now, acked, self.task.lease);
         }
@@ -448,14 +466,21 @@ impl Batching {
 }
 
 /// A proposal of this task itself, and the receiver of its outcome.
-async fn own(command: Command) -> Option<(Waiting, Outcome)> {
+async fn internal_proposal(command: Command) -> Option<(PendingProposal, Outcome)> {
     let body = Proposal::by_system(command).to_bytes().ok()?;
     let (reply, outcome) = oneshot::channel();
     let permit = Arc::new(Semaphore::new(1)).acquire_owned().await;
     let permit = permit.expect("the semaphore is never closed");
     let (handling, queued) = (Handling::default(), Instant::now());
     Some((
-        Waiting { body, reply, ticket: Ticket::new(), handling, queued, _bytes: permit },
+        PendingProposal {
+            body,
+            reply,
+            cancel_token: CancelToken::new(),
+            handling,
+            queued,
+            _bytes: permit,
+        },
         outcome,
     ))
 }
@@ -464,34 +489,36 @@ async fn own(command: Command) -> Option<(Waiting, Outcome)> {
 async fn write(
     raft: RaftHandle,
     envelopes: Vec<EncodedEnvelope>,
-    replies: Vec<(Reply, Handling, OwnedSemaphorePermit)>,
-    place: OwnedSemaphorePermit,
-    mut acknowledging: Acknowledging,
+    replies: Vec<(OutcomeSender, Handling, OwnedSemaphorePermit)>,
+    permit: OwnedSemaphorePermit,
+    mut acknowledger: Acknowledger,
 ) {
     let mut replies = replies.into_iter();
     match raft.client_write_many(envelopes).await {
         Ok(mut outcomes) => loop {
             let outcome = match outcomes.try_next().await {
                 Ok(Some(Ok(written))) => Ok(written),
-                Ok(Some(Err(ClientWriteError::ForwardToLeader(_)))) => Err(Unapplied::NotLeader),
-                Ok(Some(Err(_discarded))) => Err(Unapplied::Unknown),
+                Ok(Some(Err(ClientWriteError::ForwardToLeader(_)))) => {
+                    Err(ProposalFailure::NotLeader)
+                }
+                Ok(Some(Err(_discarded))) => Err(ProposalFailure::Unknown),
                 Ok(None) => break,
                 Err(fatal) => {
                     warn!(error = %fatal, "consensus has stopped");
                     break;
                 }
             };
-            let Some((reply, handling, room)) = replies.next() else { break };
+            let Some((reply, handling, permit)) = replies.next() else { break };
             if let (Some(stopwatch), Ok(written)) = (handling.stopwatch, &outcome) {
                 stopwatch.applied(written.log_id.index);
             }
-            acknowledging.offer(reply, outcome.map(|written| written.response), room);
+            acknowledger.offer(reply, outcome.map(|written| written.response), permit);
         },
         Err(fatal) => warn!(error = %fatal, "consensus has stopped"),
     }
     for (reply, ..) in replies {
-        let _ = reply.send(Err(Unapplied::Unknown));
+        let _ = reply.send(Err(ProposalFailure::Unknown));
     }
-    drop(place);
-    acknowledging.finish().await;
+    drop(permit);
+    acknowledger.finish().await;
 }

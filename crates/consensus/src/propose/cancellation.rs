@@ -1,7 +1,7 @@
 //! Decides a race: a queued proposal is either sent or given up, never both.
 //!
 //! A caller whose deadline passes must know whether its proposal can still take effect. The sending
-//! task claims the ticket before it sends; a caller that gives up revokes it. Only one of the two
+//! task claims the token before it sends; a caller that gives up revokes it. Only one of the two
 //! succeeds, so a revoked proposal was not sent and never will be.
 
 use std::sync::{
@@ -13,11 +13,11 @@ const WAITING: u8 = 0;
 const CLAIMED: u8 = 1;
 const REVOKED: u8 = 2;
 
-/// One proposal's ticket; both sides hold it.
+/// One proposal's cancellation token; both sides hold it.
 #[derive(Debug, Clone)]
-pub(crate) struct Ticket(Arc<AtomicU8>);
+pub(crate) struct CancelToken(Arc<AtomicU8>);
 
-impl Ticket {
+impl CancelToken {
     pub(crate) fn new() -> Self {
         Self(Arc::new(AtomicU8::new(WAITING)))
     }
@@ -43,9 +43,9 @@ mod tests {
 
     #[test]
     fn only_the_first_decision_counts() {
-        let sent = Ticket::new();
+        let sent = CancelToken::new();
         assert!(sent.claim() && !sent.revoke());
-        let given_up = Ticket::new();
+        let given_up = CancelToken::new();
         assert!(given_up.revoke() && !given_up.claim());
     }
 }

@@ -1,6 +1,6 @@
 //! Raises the replicated format once every member supports it.
 //!
-//! The leader checks periodically. When all members answer, learners included, and each has
+//! The leader checks periodically. When all members respond, learners included, and each has
 //! announced support for a newer format than the one in force, the newest common format is proposed
 //! as an entry, so that every replica switches at the same log index. There is no way back, so a
 //! member that is away blocks the change; which members do is reported.
@@ -20,7 +20,7 @@ use crate::{
     apply::SharedStore,
     leader::Leadership,
     peer::peers::Peers,
-    propose::batcher::Proposals,
+    propose::batcher::ProposalQueue,
     sabotage,
     versions::{PeerVersions, Versions},
 };
@@ -45,9 +45,9 @@ pub struct HeldUp {
 
 /// Which members hold the newest format up; `None` on a node that does not lead.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct FormatRecord(Arc<Mutex<Option<(Instant, HeldUp)>>>);
+pub(crate) struct FormatUpgradeStatus(Arc<Mutex<Option<(Instant, HeldUp)>>>);
 
-impl FormatRecord {
+impl FormatUpgradeStatus {
     pub(crate) fn held_up(&self) -> Option<HeldUp> {
         let held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         held.as_ref().map(|(since, held)| HeldUp { since: since.elapsed(), ..held.clone() })
@@ -62,18 +62,18 @@ impl FormatRecord {
     }
 }
 
-/// The task.
-pub(crate) struct FormatTask {
+/// The background task.
+pub(crate) struct FormatUpgradeTask {
     pub(crate) peers: Peers,
     pub(crate) store: SharedStore,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) buggify: Buggify,
     pub(crate) own: Versions,
-    pub(crate) proposals: Proposals,
-    pub(crate) record: FormatRecord,
+    pub(crate) proposals: ProposalQueue,
+    pub(crate) record: FormatUpgradeStatus,
 }
 
-impl FormatTask {
+impl FormatUpgradeTask {
     /// Runs for as long as the node does: a standby gets the format of its primary, which may be an
     /// older one, and has to raise it if it takes over.
     pub(crate) async fn run(self) {
@@ -81,7 +81,7 @@ impl FormatTask {
         loop {
             world::sleep(INTERVAL).await;
             let leadership = *self.leadership.borrow();
-            // The format in force is known for certain once an entry of this term is applied.
+            // The active format is known for certain once an entry of this term is applied.
             let knows = self.store.applied_term() == leadership.term && self.present() > 0;
             let may_raise = self.present() < self.own.formats.1 && self.store.site().is_primary();
             if !leadership.leads || !knows || !may_raise {
@@ -89,7 +89,7 @@ impl FormatTask {
                 warned_at = Instant::now();
                 continue;
             }
-            let (newest, held_up_by) = self.look();
+            let (newest, held_up_by) = self.check();
             self.record.set(self.own.formats.1, held_up_by.clone());
             if warned_at.elapsed() >= WARNING_INTERVAL && !held_up_by.is_empty() {
                 warned_at = Instant::now();
@@ -120,19 +120,23 @@ impl FormatTask {
         }
     }
 
-    /// The newest format that this node and all members that answer support, but not below the
-    /// present one if a member does not answer; and the members that do not support the newest of
+    /// The newest format that this node and all members that respond support, but not below the
+    /// present one if a member does not respond; and the members that do not support the newest of
     /// all.
-    fn look(&self) -> (u64, BTreeSet<u64>) {
-        let announced = self.peers.links.announced().all();
+    fn check(&self) -> (u64, BTreeSet<u64>) {
+        let peer_versions = self.peers.links.peer_versions().all();
         let membership = self.peers.membership.borrow();
         let others = membership.nodes().map(|(id, _record)| *id);
-        let told = others.filter(|id| *id != self.peers.node_id).map(|id| {
+        let versions = others.filter(|id| *id != self.peers.node_id).map(|id| {
             let is_heard = self.peers.links.is_healthy(id);
-            (id, announced.get(&id).copied().filter(|_told| is_heard))
+            (id, peer_versions.get(&id).copied().filter(|_versions| is_heard))
         });
         let newest = self.own.formats.1;
-        sabotage::common_format(&self.buggify, newest, common_format(newest, self.present(), told))
+        sabotage::common_format(
+            &self.buggify,
+            newest,
+            common_format(newest, self.present(), versions),
+        )
     }
 
     fn warn(&self, held_up_by: &BTreeSet<u64>) {
@@ -156,8 +160,8 @@ fn common_format(
 ) -> (u64, BTreeSet<u64>) {
     let mut common = newest;
     let mut held_up_by = BTreeSet::new();
-    for (id, told) in others {
-        let theirs = told.map_or(present, |told| told.formats.1);
+    for (id, versions) in others {
+        let theirs = versions.map_or(present, |versions| versions.formats.1);
         if theirs < newest {
             held_up_by.insert(id);
         }

@@ -2,7 +2,7 @@
 //!
 //! Waiting proposals are sent in batches over the forward connection, a few batches at a time;
 //! requests that have arrived may add theirs before a batch leaves. A proposal is sent once. It may
-//! be retried only after an answer or an error which proves that the leader appended nothing.
+//! be retried only after a response or an error which proves that the leader appended nothing.
 //!
 //! Each lane has its own queue and batches. A leader of an older version treats both alike.
 //!
@@ -18,22 +18,22 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tracing::debug;
 
 use crate::{
-    batch_linger::Linger,
+    batch_linger::BatchLinger,
     leader::Leadership,
     peer::{
-        channel::CallError,
-        leader_call::Called,
-        link::Links,
-        message::{Answer, Call, Marks, Unapplied},
+        channel::RpcFailure,
+        leader_call::LeaderCall,
+        link::PeerLinks,
+        message::{ForwardOptions, PeerRequest, PeerResponse, ProposalFailure},
     },
     propose::{
-        batcher::{Reply, Submitted},
-        cancellation::Ticket,
-        priority_lanes::{Handling, Lanes, QueueDelay},
+        batcher::{OutcomeSender, QueuedProposal},
+        cancellation::CancelToken,
+        priority_lanes::{Handling, PriorityLanes, QueueDelay},
     },
     sabotage,
-    versions::MARKS_SINCE,
-    write_trace::Stage,
+    versions::FORWARD_OPTIONS_SINCE,
+    write_trace::WriteStage,
 };
 
 /// Proposals that may wait in a lane.
@@ -51,10 +51,10 @@ const BATCHES_MAX: usize = 2;
 /// The longest wait for the outcomes of a batch; after it they are unknown.
 const BATCH_DEADLINE: Duration = Duration::from_secs(10);
 
-struct Waiting {
+struct PendingForward {
     body: Bytes,
-    reply: Reply,
-    ticket: Ticket,
+    reply: OutcomeSender,
+    cancel_token: CancelToken,
     handling: Handling,
     queued: Instant,
 }
@@ -62,16 +62,16 @@ struct Waiting {
 /// A handle to the task.
 #[derive(Clone)]
 pub(crate) struct Forwarding {
-    queues: Lanes<mpsc::Sender<Waiting>>,
+    queues: PriorityLanes<mpsc::Sender<PendingForward>>,
     pub(crate) delay: QueueDelay,
 }
 
 /// The task's dependencies.
 pub(crate) struct ForwardingTask {
-    pub(crate) links: Arc<Links>,
+    pub(crate) links: Arc<PeerLinks>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     /// How long to wait for a deposed leader to report the outcome of a batch.
-    pub(crate) last_word: Duration,
+    pub(crate) deposed_grace: Duration,
     pub(crate) buggify: Buggify,
 }
 
@@ -86,39 +86,43 @@ impl Forwarding {
             task.gather(waiting, Some(delay.clone())),
         );
         world::spawn_critical("forwarding", lanes.map(drop));
-        Self { queues: Lanes { urgent, ordinary }, delay }
+        Self { queues: PriorityLanes { urgent, ordinary }, delay }
     }
 
     /// Queues an encoded proposal; its outcome comes through the receiver.
-    pub(crate) fn submit(&self, body: Bytes, handling: Handling) -> Result<Submitted, Unapplied> {
+    pub(crate) fn submit(
+        &self,
+        body: Bytes,
+        handling: Handling,
+    ) -> Result<QueuedProposal, ProposalFailure> {
         let (reply, outcome) = oneshot::channel();
-        let ticket = Ticket::new();
+        let cancel_token = CancelToken::new();
         self.queues
             .of(&handling)
-            .try_send(Waiting {
+            .try_send(PendingForward {
                 body,
                 reply,
-                ticket: ticket.clone(),
+                cancel_token: cancel_token.clone(),
                 handling,
                 queued: Instant::now(),
             })
-            .map_err(|_full| Unapplied::OVERLOADED)?;
-        Ok(Submitted { outcome, ticket })
+            .map_err(|_full| ProposalFailure::OVERLOADED)?;
+        Ok(QueuedProposal { outcome, cancel_token })
     }
 }
 
 impl ForwardingTask {
     async fn gather(
         self: Arc<Self>,
-        mut waiting: mpsc::Receiver<Waiting>,
+        mut waiting: mpsc::Receiver<PendingForward>,
         delay: Option<QueueDelay>,
     ) {
-        let places = Arc::new(Semaphore::new(BATCHES_MAX));
-        let mut linger = Linger::default();
+        let permits = Arc::new(Semaphore::new(BATCHES_MAX));
+        let mut linger = BatchLinger::default();
         while let Some(first) = waiting.recv().await {
-            let place = Arc::clone(&places).acquire_owned().await;
-            let place = place.expect("the semaphore is never closed");
-            let may_wait = |one: &Waiting| one.handling.may_linger(&one.body);
+            let permit = Arc::clone(&permits).acquire_owned().await;
+            let permit = permit.expect("the semaphore is never closed");
+            let may_wait = |one: &PendingForward| one.handling.may_linger(&one.body);
             let mut batch = linger.start(first, &mut waiting, may_wait).await;
             let mut bytes: usize = batch.iter().map(|first| first.body.len()).sum();
             while batch.len() < BATCH_PROPOSALS_MAX && bytes < BATCH_BYTES_MAX {
@@ -129,69 +133,73 @@ impl ForwardingTask {
             if let Some((delay, newest)) = delay.as_ref().zip(batch.last()) {
                 delay.note(newest.queued, waiting.is_empty());
             }
-            batch.retain(|waiting| waiting.ticket.claim());
+            batch.retain(|waiting| waiting.cancel_token.claim());
             if batch.is_empty() {
                 continue;
             }
             let task = Arc::clone(&self);
             world::spawn_critical_job("forwarding", async move {
-                batch.iter().for_each(|waiting| waiting.handling.lap(Stage::Queue));
+                batch.iter().for_each(|waiting| waiting.handling.lap(WriteStage::Queue));
                 let bodies = batch.iter_mut().map(|waiting| std::mem::take(&mut waiting.body));
-                let answer = task.pass_on(bodies.collect(), marks(&batch), place).await;
-                answer_all(batch, answer);
+                let response =
+                    task.send_to_leader(bodies.collect(), forward_options(&batch), permit).await;
+                respond_all(batch, response);
             });
         }
     }
 
-    /// Sends a batch to the leader, if there is one. `place` is released as soon as that node is
+    /// Sends a batch to the leader, if there is one. `permit` is released as soon as that node is
     /// known to lead no more.
-    async fn pass_on(
+    async fn send_to_leader(
         &self,
         bodies: Vec<Bytes>,
-        marks: Marks,
-        place: OwnedSemaphorePermit,
-    ) -> Result<Answer, CallError> {
+        forward_options: ForwardOptions,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<PeerResponse, RpcFailure> {
         let seen = *self.leadership.borrow();
         let Some(link) = seen.leader.and_then(|leader| self.links.find(leader)) else {
-            return Err(CallError::NotSent("there is no leader".into()));
+            return Err(RpcFailure::NotSent("there is no leader".into()));
         };
-        let is_marked =
-            marks != Marks::default() && self.links.announced().speaks(link.node_id, MARKS_SINCE);
-        let call =
-            if is_marked { Call::ForwardMarked(bodies, marks) } else { Call::Forward(bodies) };
-        let answer = link.forward.call(&call, BATCH_DEADLINE);
-        let called = Called { node: link.node_id, seen, leadership: self.leadership.clone() };
-        let release = || sabotage::release(&self.buggify, place, BATCH_DEADLINE);
-        called.answer(answer, self.last_word, release).await
+        let has_options = forward_options != ForwardOptions::default()
+            && self.links.peer_versions().speaks(link.node_id, FORWARD_OPTIONS_SINCE);
+        let call = if has_options {
+            PeerRequest::ForwardWithOptions(bodies, forward_options)
+        } else {
+            PeerRequest::Forward(bodies)
+        };
+        let response = link.forward.call(&call, BATCH_DEADLINE);
+        let called = LeaderCall { node: link.node_id, seen, leadership: self.leadership.clone() };
+        let release = || sabotage::release(&self.buggify, permit, BATCH_DEADLINE);
+        called.response(response, self.deposed_grace, release).await
     }
 }
 
-fn marks(batch: &[Waiting]) -> Marks {
+fn forward_options(batch: &[PendingForward]) -> ForwardOptions {
     let spans = batch.iter().map(|waiting| waiting.handling.stopwatch.as_ref()?.span());
-    Marks {
+    ForwardOptions {
         is_urgent: batch.iter().all(|waiting| waiting.handling.is_urgent),
         traced: (0..).zip(spans).filter_map(|(position, span)| Some((position, span?))).collect(),
     }
 }
 
 /// Distributes the outcomes of a batch.
-fn answer_all(batch: Vec<Waiting>, answer: Result<Answer, CallError>) {
-    let outcomes: Vec<_> = match answer {
-        Ok(Answer::Forwarded(outcomes)) if outcomes.len() == batch.len() => outcomes,
-        Ok(_other) => vec![Err(Unapplied::Unknown); batch.len()],
+fn respond_all(batch: Vec<PendingForward>, response: Result<PeerResponse, RpcFailure>) {
+    let outcomes: Vec<_> = match response {
+        Ok(PeerResponse::Forwarded(outcomes)) if outcomes.len() == batch.len() => outcomes,
+        Ok(_other) => vec![Err(ProposalFailure::Unknown); batch.len()],
         Err(error) => {
             debug!(%error, proposals = batch.len(), "proposals were not passed on");
-            let unapplied = match error {
-                CallError::NotSent(_) | CallError::Refused(_) | CallError::Removed => {
-                    Unapplied::NotLeader
+            let failure = match error {
+                RpcFailure::NotSent(_) | RpcFailure::Refused(_) | RpcFailure::Removed => {
+                    ProposalFailure::NotLeader
                 }
-                CallError::Lost | CallError::Timeout => Unapplied::Unknown,
+                RpcFailure::Lost | RpcFailure::Timeout => ProposalFailure::Unknown,
             };
-            vec![Err(unapplied); batch.len()]
+            vec![Err(failure); batch.len()]
         }
     };
     for (waiting, outcome) in batch.into_iter().zip(outcomes) {
-        waiting.handling.lap(Stage::Forwarding);
+        waiting.handling.lap(WriteStage::Forwarding);
         // The caller may have given up.
         let _ = waiting.reply.send(outcome);
     }

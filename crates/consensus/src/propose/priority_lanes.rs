@@ -14,7 +14,7 @@ use std::{
 
 use mainstay_world::Instant;
 
-use crate::write_trace::{Stage, Stopwatch};
+use crate::write_trace::{Stopwatch, WriteStage};
 
 /// How a proposal is queued and timed.
 #[derive(Debug, Clone, Default)]
@@ -33,7 +33,7 @@ impl Handling {
     }
 
     /// Ends a stage, if the proposal is timed.
-    pub(crate) fn lap(&self, stage: Stage) {
+    pub(crate) fn lap(&self, stage: WriteStage) {
         if let Some(stopwatch) = &self.stopwatch {
             stopwatch.lap(stage);
         }
@@ -42,12 +42,12 @@ impl Handling {
 
 /// One value for each lane.
 #[derive(Debug, Clone)]
-pub(crate) struct Lanes<T> {
+pub(crate) struct PriorityLanes<T> {
     pub(crate) urgent: T,
     pub(crate) ordinary: T,
 }
 
-impl<T> Lanes<T> {
+impl<T> PriorityLanes<T> {
     pub(crate) const fn of(&self, handling: &Handling) -> &T {
         if handling.is_urgent { &self.urgent } else { &self.ordinary }
     }

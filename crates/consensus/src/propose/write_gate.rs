@@ -61,7 +61,7 @@ pub struct GateFacts {
     pub is_fenced: bool,
     /// The chain or the witness knows entries of this cluster that it does not have.
     pub is_forked: bool,
-    /// Since when this node's archiver has not completed a turn.
+    /// Since when this node's archiver has not completed a cycle.
     pub stalled_since: Option<Instant>,
     /// Until when the site holds the permit.
     pub permit_until: Option<Instant>,
@@ -228,7 +228,7 @@ impl GateRules {
         facts.archived >= entry.sequence || may_be_lost && self.has_permit(facts, now)
     }
 
-    /// Whether a linearizable read of the state at `sequence` may be answered without a barrier.
+    /// Whether a linearizable read of the state at `sequence` may be served without a barrier.
     pub(crate) fn may_read(self, facts: &GateFacts, sequence: u64, now: Instant) -> bool {
         self.has_permit(facts, now) && (self.ack != ArchiveAck::After || facts.archived >= sequence)
     }

@@ -1,7 +1,8 @@
 //! openraft's log store on `storage`.
 //!
 //! An append returns when its entries can be read, and its callback runs after they are synced.
-//! Storage refuses a gap between entries. The encoding of an entry is in [`entry`](crate::raft::entry).
+//! Storage refuses a gap between entries. The encoding of an entry is in
+//! [`entry`](crate::raft::entry).
 
 use std::{
     fmt::Debug,
@@ -26,7 +27,7 @@ use crate::{
         },
     },
     status::MemberRecord,
-    write_trace::{Milestone, Recorder},
+    write_trace::{LogMilestone, Recorder},
 };
 
 /// Bytes of entries in one replication request; at least one entry goes whatever its size.
@@ -164,7 +165,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let before = self.committed_index();
             assert!(before <= Some(committed.index), "{before:?} was committed, now {committed}");
             self.storage.save_committed(position(&committed));
-            self.recorder.reached(Milestone::Committed, committed.index);
+            self.recorder.reached(LogMilestone::Committed, committed.index);
         }
         Ok(())
     }
@@ -182,13 +183,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let tell = |entry: &Entry| {
+        let note_membership = |entry: &Entry| {
             if let EntryPayload::Membership(membership) = &entry.payload {
                 let position = position(&entry.log_id);
                 self.buggify.note_all("log.membership", || membership_note(position, membership));
             }
         };
-        let entries = entries.into_iter().inspect(tell).map(stored_entry);
+        let entries = entries.into_iter().inspect(note_membership).map(stored_entry);
         let entries = entries.collect::<io::Result<Vec<_>>>()?;
         let last = entries.last().map_or(0, |entry| entry.index);
         for entry in &entries {
@@ -201,7 +202,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 if outcome.is_ok() {
                     // Notes the last index that openraft may treat as durable.
                     buggify.note("log.flushed", || [last]);
-                    recorder.reached(Milestone::Synced, last);
+                    recorder.reached(LogMilestone::Synced, last);
                 }
                 callback.io_completed(outcome.map_err(failure));
             }),

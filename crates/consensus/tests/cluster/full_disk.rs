@@ -45,9 +45,9 @@ impl Interposer for Filling {
     }
 }
 
-fn is_refused_for_room(outcome: &Result<mainstay_kv::outcome::Applied, ProposeError>) -> bool {
+fn is_refused_for_space(outcome: &Result<mainstay_kv::outcome::Applied, ProposeError>) -> bool {
     let reason = ReadOnlyReason::DiskReserve;
-    matches!(outcome, Err(ProposeError::NotTaken(NotTaken::ReadOnly { reason: told })) if *told == reason)
+    matches!(outcome, Err(ProposeError::NotTaken(NotTaken::ReadOnly { reason: reported })) if *reported == reason)
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn on_full_disks_deletes_are_accepted_and_puts_are_refused_until_there_is_space(
         let node = cluster.node(at);
         wait_for("a put that is refused for want of room", || {
             let outcome = block_on(node.propose(&put("k", "v"), soon()));
-            is_refused_for_room(&outcome).then_some(())
+            is_refused_for_space(&outcome).then_some(())
         });
         wait_for("a node that says so", || {
             (node.status().read_only == Some(ReadOnlyReason::DiskReserve)).then_some(())

@@ -11,7 +11,7 @@ use mainstay_world::Instant;
 use crate::node::{Cluster, DEADLINE, block_on, wait_for};
 
 /// The newest election that node `at` knows, once its cause is known.
-fn told(cluster: &Cluster, at: usize, leader: usize) -> ElectionCause {
+fn reported(cluster: &Cluster, at: usize, leader: usize) -> ElectionCause {
     let leader = cluster.node(leader).status().node_id;
     wait_for("an election whose cause is told", || {
         let newest = cluster.node(at).elections(1).pop()?;
@@ -53,7 +53,7 @@ fn an_operator_chooses_the_next_leader_through_any_node_and_no_write_is_lost() {
         }
     });
     for at in 0..3 {
-        assert_eq!(told(&cluster, at, wanted), ElectionCause::Operator);
+        assert_eq!(reported(&cluster, at, wanted), ElectionCause::Operator);
     }
 }
 
@@ -72,7 +72,7 @@ fn a_hand_over_to_an_unsuitable_node_is_refused_and_the_leader_stays() {
     };
     assert_eq!(ask(leader_id), HandOverError::AlreadyLeads { id: leader_id });
     assert_eq!(ask(7), HandOverError::UnknownMember { id: 7 });
-    // Right after it is killed it still counts as alive, so it is pinged and does not answer.
+    // Right after it is killed it still counts as alive, so it is pinged and does not respond.
     let refusal = ask(dead_id);
     assert!(matches!(refusal, HandOverError::NotHealthy { .. }), "{refusal}");
     wait_for("the dead node to be suspected", || {
@@ -151,6 +151,6 @@ fn a_leader_that_shuts_down_hands_over_first() {
     block_on(cluster.node(old).shutdown());
     cluster.kill(old);
     let new = cluster.leader();
-    assert_eq!(told(&cluster, new, new), ElectionCause::Shutdown);
+    assert_eq!(reported(&cluster, new, new), ElectionCause::Shutdown);
     assert_eq!(cluster.get(new, "k").as_deref(), Some("v"));
 }

@@ -48,7 +48,7 @@ fn a_leader_that_vanishes_without_closing_its_connections_blocks_no_follower() {
         leaders.into_iter().all(|leader| leader.is_some_and(|id| id != old_id)).then_some(())
     });
     for at in followers {
-        // Far shorter than the deadline of a batch that gets no answer.
+        // Far shorter than the deadline of a batch that gets no response.
         let soon = Instant::now() + Duration::from_secs(1);
         let written = block_on(cluster.node(at).propose(&put("after", "v"), soon));
         written.expect("a follower takes writes as soon as there is a leader");

@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// How long a test waits for an expected condition.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The deadline of one request.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(10);
@@ -111,15 +111,15 @@ impl Node {
         }
     }
 
-    /// Freezes the node like a vanished host: its connections stay open, but it neither answers nor
-    /// sends anything. It resumes when the returned value is dropped.
+    /// Freezes the node like a vanished host: its connections stay open, but it neither responds
+    /// nor sends anything. It resumes when the returned value is dropped.
     pub(crate) fn freeze(&self) -> Frozen {
         let (thaw, frozen) = mpsc::channel::<()>();
         let runtime = self.runtime.as_ref().expect("the node runs");
         // The runtime has one thread, and this blocks it.
         let (blocks, blocked) = mpsc::channel();
         runtime.spawn(async move { (blocks.send(()), frozen.recv()) });
-        blocked.recv_timeout(PATIENCE).expect("the node freezes");
+        blocked.recv_timeout(TIMEOUT).expect("the node freezes");
         Frozen { _thaw: thaw }
     }
 
@@ -307,8 +307,8 @@ impl Cluster {
 /// A stale read from the node's own store.
 pub(crate) fn stale(node: &Consensus, key: &str) -> Option<String> {
     let query = RangeQuery::new(KeyRange::key(Bytes::copy_from_slice(key.as_bytes())));
-    let answer = node.read(|store| store.range(&query)).expect("the present is readable");
-    answer.pairs.first().map(|pair| String::from_utf8_lossy(&pair.value).into_owned())
+    let response = node.read(|store| store.range(&query)).expect("the present is readable");
+    response.pairs.first().map(|pair| String::from_utf8_lossy(&pair.value).into_owned())
 }
 
 /// A put without a principal.
@@ -325,14 +325,14 @@ pub(crate) fn put(key: &str, value: &str) -> Proposal {
 pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
     let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
-        timeout(PATIENCE, future).await.expect("the future ends within the patience of a test")
+        timeout(TIMEOUT, future).await.expect("the future ends within the patience of a test")
     })
 }
 
 /// Waits for a condition, yielding in between.
 #[expect(clippy::disallowed_methods, reason = "a test's patience is real time, in no node's scope")]
 pub(crate) fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let give_up = std::time::Instant::now() + PATIENCE;
+    let give_up = std::time::Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = condition() {
             return found;

@@ -10,7 +10,7 @@ use mainstay_kv::{EPOCH_JUMP, Reached, Settings};
 use mainstay_storage::{FolderReading, StorageOptions};
 use mainstay_world::{Buggify, Disk, Instant, MemoryHistory, Net, RealDisk, RealNet, Scope, World};
 
-use crate::node::{Cluster, DEADLINE, PATIENCE, block_on, put, stale, wait_for};
+use crate::node::{Cluster, DEADLINE, TIMEOUT, block_on, put, stale, wait_for};
 
 fn disk(folder: &Path) -> Arc<dyn Disk> {
     Arc::new(RealDisk::start(folder, "disk").expect("a thread"))
@@ -139,7 +139,7 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
 
     // An inquiry at the peer address identifies the node.
     let net: Arc<dyn Net> = Arc::new(RealNet);
-    match block_on(ask_peer(&net, &address, PATIENCE)) {
+    match block_on(ask_peer(&net, &address, TIMEOUT)) {
         PeerAnswer::Node { node_id, cluster_id, epoch, name } => {
             assert_eq!((node_id, cluster_id, epoch), (new.node_id, new.cluster_id, new.epoch));
             assert_eq!(name, new.name);
@@ -147,5 +147,5 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
         other => panic!("{other:?}"),
     }
     runtime.shutdown_background();
-    assert_eq!(block_on(ask_peer(&net, "127.0.0.1:1", PATIENCE)), PeerAnswer::Nobody);
+    assert_eq!(block_on(ask_peer(&net, "127.0.0.1:1", TIMEOUT)), PeerAnswer::Nobody);
 }

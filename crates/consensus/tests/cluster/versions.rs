@@ -37,7 +37,7 @@ fn upgrade(cluster: &mut Cluster, at: usize, to: Versions) {
 
 /// Which protocols node `at` speaks with the others.
 fn protocols(cluster: &Cluster, at: usize) -> Vec<u16> {
-    cluster.node(at).counters().peer_versions.values().map(|told| told.protocol).collect()
+    cluster.node(at).counters().peer_versions.values().map(|reported| reported.protocol).collect()
 }
 
 /// Adds the node with index `at` through a follower: the leader's follow-up work must outlive the
@@ -132,12 +132,12 @@ fn why_it_stops(cluster: &Cluster, at: usize) -> String {
         // The format change is in its log, and it does not know yet that it is committed.
         Ok(node) => {
             let mut failure = node.consensus.storage_failure();
-            let told = wait_for("a node that says why it stops", || {
+            let reported = wait_for("a node that says why it stops", || {
                 let trouble = || node.consensus.status().trouble.map(|text| text.to_string());
                 failure.borrow_and_update().clone().or_else(trouble)
             });
             node.kill();
-            told
+            reported
         }
     }
 }
@@ -182,10 +182,10 @@ fn a_node_can_join_only_if_it_supports_the_format_in_force() {
         (program((2, 3), (3, 4)), "the cluster follows format 2, and n4 knows 3 to 4"),
         (program((4, 5), (2, 3)), "speaks peer protocol 4 to 5, this node 2 to 3"),
     ];
-    for (versions, said) in cases {
+    for (versions, reported) in cases {
         let at = cluster.start_waiting_as("n4", versions);
         let refusal = add(&cluster, at).expect_err("it cannot follow").to_string();
-        assert!(refusal.contains(said), "{refusal}");
+        assert!(refusal.contains(reported), "{refusal}");
         cluster.kill(at);
     }
     // The log sent to a newer node must not begin with a format that this node has dropped.
@@ -237,7 +237,7 @@ async fn append(folder: &Path, payload: Bytes, committed: bool) -> u64 {
     .await
     .expect("opens");
     let LogPosition { index, term } = recovered.last.expect("the log is not empty");
-    let (synced, told) = tokio::sync::oneshot::channel();
+    let (synced, reported) = tokio::sync::oneshot::channel();
     let entry = LogEntry { index: index + 1, term, payload };
     storage.append(
         vec![entry],
@@ -245,7 +245,7 @@ async fn append(folder: &Path, payload: Bytes, committed: bool) -> u64 {
             let _heard = synced.send(outcome.is_ok());
         }),
     );
-    assert!(told.await.expect("is told"), "is synced");
+    assert!(reported.await.expect("is told"), "is synced");
     if committed {
         storage.save_committed(LogPosition { index: index + 1, term });
     }
@@ -268,7 +268,7 @@ fn an_entry_of_a_newer_program_stops_the_node_with_an_explanation() {
         (rules, unknown_rules.as_str()),
         (layout.into(), "envelope format 2 is newer than this program knows (1)"),
     ];
-    for (payload, said) in cases {
+    for (payload, reported) in cases {
         for committed in [false, true] {
             let mut cluster = Cluster::of(1, PRESENT);
             cluster.put(0, "k", "v").expect("is written");
@@ -277,7 +277,7 @@ fn an_entry_of_a_newer_program_stops_the_node_with_an_explanation() {
             let appended = append(folder, payload.clone(), committed);
             let index = block_on(Scope::production().run(appended));
             let sentence = why_it_stops(&cluster, 0);
-            assert!(sentence.contains(said), "{sentence}");
+            assert!(sentence.contains(reported), "{sentence}");
             assert!(sentence.contains(&format!("entry {index} of the log")), "{sentence}");
             assert!(sentence.contains("start this node with the version"), "{sentence}");
             let reading = async {
@@ -298,7 +298,7 @@ fn an_entry_of_a_newer_program_stops_the_node_with_an_explanation() {
 }
 
 #[test]
-fn a_node_that_cannot_apply_an_entry_serves_stale_reads_and_answers_no_peer() {
+fn a_node_that_cannot_apply_an_entry_serves_stale_reads_and_serves_no_peer() {
     let mut cluster = Cluster::of(1, PRESENT);
     cluster.put(0, "k", "v").expect("is written");
     cluster.kill(0);

@@ -5,17 +5,17 @@ use proptest::prelude::*;
 use super::*;
 
 /// A member called `n<id>` at `h<id>:1`.
-fn member(id: u64, answers: bool) -> MemberView {
+fn member(id: u64, responds: bool) -> MemberView {
     let record = MemberRecord {
         name: format!("n{id}"),
         folder_id: id,
         peer_address: format!("h{id}:1"),
         ..MemberRecord::default()
     };
-    MemberView { record, answers, lacks: None }
+    MemberView { record, responds, not_ready_reason: None }
 }
 
-/// Voters 1 to `voters`, of whom those in `dead` do not answer, and learners 11 and up; 1 leads.
+/// Voters 1 to `voters`, of whom those in `dead` do not respond, and learners 11 and up; 1 leads.
 fn cluster(voters: u64, dead: &[u64], learners: u64) -> ClusterView {
     let ids = (1..=voters).chain(11..11 + learners);
     ClusterView {
@@ -28,27 +28,27 @@ fn cluster(voters: u64, dead: &[u64], learners: u64) -> ClusterView {
     }
 }
 
-fn candidate(id: u64, name: &str, address: &str) -> Candidate {
+fn candidate(id: u64, name: &str, address: &str) -> JoiningNode {
     let record = MemberRecord {
         name: name.to_owned(),
         folder_id: id,
         peer_address: address.to_owned(),
         ..MemberRecord::default()
     };
-    Candidate { record, cluster_id: 0, formats: (1, 1) }
+    JoiningNode { record, cluster_id: 0, formats: (1, 1) }
 }
 
-fn refusal(view: &ClusterView, wish: &Wish, force: bool) -> &'static str {
-    decide(view, wish, force).expect_err("it is refused").code()
+fn refusal(view: &ClusterView, request: &ChangeRequest, force: bool) -> &'static str {
+    decide(view, request, force).expect_err("it is refused").code()
 }
 
-fn after(view: &ClusterView, wish: &Wish) -> (i64, i64) {
-    let decision = decide(view, wish, false).expect("it is granted");
+fn after(view: &ClusterView, request: &ChangeRequest) -> (i64, i64) {
+    let decision = decide(view, request, false).expect("it is granted");
     (decision.before, decision.after)
 }
 
 #[test]
-fn the_failures_tolerated_are_the_voters_that_answer_minus_a_quorum() {
+fn the_failures_tolerated_are_the_voters_that_respond_minus_a_quorum() {
     for (voters, dead, tolerated) in [
         (1, &[][..], 0),
         (2, &[], 0),
@@ -91,7 +91,7 @@ fn a_removal_is_granted_if_it_tolerates_no_fewer_failures_than_before() {
         (3, &[], 50, Err("unknown_member")),
     ] {
         let view = cluster(voters, dead, 0);
-        let decided = decide(&view, &Wish::Remove(id), false)
+        let decided = decide(&view, &ChangeRequest::Remove(id), false)
             .map(|decision| (decision.before, decision.after))
             .map_err(|refusal| refusal.code());
         assert_eq!(decided, expected, "{id} of {voters} voters, {dead:?} dead");
@@ -100,76 +100,78 @@ fn a_removal_is_granted_if_it_tolerates_no_fewer_failures_than_before() {
 
 #[test]
 fn force_lowers_the_failures_tolerated_and_never_breaks_the_quorum() {
-    let decision = decide(&cluster(3, &[], 0), &Wish::Remove(3), true).expect("it is forced");
+    let decision =
+        decide(&cluster(3, &[], 0), &ChangeRequest::Remove(3), true).expect("it is forced");
     assert_eq!((decision.before, decision.after), (1, 0));
-    assert_eq!(decision.plan, Plan::Remove { id: 3, voter: true, leads: false });
-    assert_eq!(refusal(&cluster(3, &[3], 0), &Wish::Remove(2), true), "breaks_quorum");
-    assert_eq!(refusal(&cluster(1, &[], 0), &Wish::Remove(1), true), "last_voter");
-    assert_eq!(refusal(&cluster(3, &[], 0), &Wish::Remove(99), true), "removed");
+    assert_eq!(decision.plan, ChangePlan::Remove { id: 3, voter: true, leads: false });
+    assert_eq!(refusal(&cluster(3, &[3], 0), &ChangeRequest::Remove(2), true), "breaks_quorum");
+    assert_eq!(refusal(&cluster(1, &[], 0), &ChangeRequest::Remove(1), true), "last_voter");
+    assert_eq!(refusal(&cluster(3, &[], 0), &ChangeRequest::Remove(99), true), "removed");
 }
 
 #[test]
 fn a_learner_can_always_be_removed_and_a_leader_hands_over_first() {
     let view = cluster(3, &[3, 11], 2);
     for id in [11, 12] {
-        let decision = decide(&view, &Wish::Remove(id), false).expect("it is granted");
-        assert_eq!(decision.plan, Plan::Remove { id, voter: false, leads: false });
+        let decision = decide(&view, &ChangeRequest::Remove(id), false).expect("it is granted");
+        assert_eq!(decision.plan, ChangePlan::Remove { id, voter: false, leads: false });
         assert_eq!((decision.before, decision.after), (0, 0));
     }
-    let decision = decide(&cluster(4, &[], 0), &Wish::Remove(1), false).expect("it is granted");
-    assert_eq!(decision.plan, Plan::Remove { id: 1, voter: true, leads: true });
+    let decision =
+        decide(&cluster(4, &[], 0), &ChangeRequest::Remove(1), false).expect("it is granted");
+    assert_eq!(decision.plan, ChangePlan::Remove { id: 1, voter: true, leads: true });
 }
 
 #[test]
-fn a_learner_is_promoted_only_if_it_answers_and_keeps_up() {
+fn a_learner_is_promoted_only_if_it_responds_and_keeps_up() {
     let mut view = cluster(3, &[], 2);
-    assert_eq!(after(&view, &Wish::Promote(11)), (1, 1));
-    assert_eq!(after(&cluster(4, &[], 1), &Wish::Promote(11)), (1, 2));
-    assert_eq!(after(&cluster(3, &[3], 1), &Wish::Promote(11)), (0, 0));
-    let twice = decide(&view, &Wish::Promote(3), false).expect("a voter is one already");
-    assert_eq!(twice.plan, Plan::Nothing);
+    assert_eq!(after(&view, &ChangeRequest::Promote(11)), (1, 1));
+    assert_eq!(after(&cluster(4, &[], 1), &ChangeRequest::Promote(11)), (1, 2));
+    assert_eq!(after(&cluster(3, &[3], 1), &ChangeRequest::Promote(11)), (0, 0));
+    let twice = decide(&view, &ChangeRequest::Promote(3), false).expect("a voter is one already");
+    assert_eq!(twice.plan, ChangePlan::Nothing);
     let learner = view.members.get_mut(&11).expect("there is one");
-    learner.lacks = Some("it is 7 log entries behind".to_owned());
-    let lagging = decide(&view, &Wish::Promote(11), true).expect_err("it lags");
+    learner.not_ready_reason = Some("it is 7 log entries behind".to_owned());
+    let lagging = decide(&view, &ChangeRequest::Promote(11), true).expect_err("it lags");
     assert!(lagging.to_string().contains("it is 7 log entries behind"), "{lagging}");
     assert_eq!(lagging.code(), "learner_lags");
-    assert_eq!(refusal(&cluster(3, &[11], 1), &Wish::Promote(11), true), "silent");
-    assert_eq!(refusal(&view, &Wish::Promote(99), false), "removed");
-    assert_eq!(refusal(&view, &Wish::Promote(50), false), "unknown_member");
+    assert_eq!(refusal(&cluster(3, &[11], 1), &ChangeRequest::Promote(11), true), "silent");
+    assert_eq!(refusal(&view, &ChangeRequest::Promote(99), false), "removed");
+    assert_eq!(refusal(&view, &ChangeRequest::Promote(50), false), "unknown_member");
 }
 
 #[test]
 fn a_node_with_the_name_of_a_dead_member_replaces_it_in_one_change() {
     let mut view = cluster(3, &[3], 0);
     let new = candidate(20, "n3", "h3:1");
-    let decision = decide(&view, &Wish::Add(new.clone()), false).expect("it is granted");
+    let decision = decide(&view, &ChangeRequest::Add(new.clone()), false).expect("it is granted");
     let (record, instead_of) = (new.record.clone(), BTreeSet::new());
-    assert_eq!(decision.plan, Plan::Add { record, instead_of, replaces: Some(3) });
+    assert_eq!(decision.plan, ChangePlan::Add { record, instead_of, replaces: Some(3) });
     // It is a learner now, and keeps up.
-    let learner = MemberView { record: new.record, answers: true, lacks: None };
+    let learner = MemberView { record: new.record, responds: true, not_ready_reason: None };
     view.members.insert(20, learner);
-    let decision = decide(&view, &Wish::Promote(20), false).expect("it is granted");
-    assert_eq!(decision.plan, Plan::Promote { id: 20, replaces: Some(3) });
+    let decision = decide(&view, &ChangeRequest::Promote(20), false).expect("it is granted");
+    assert_eq!(decision.plan, ChangePlan::Promote { id: 20, replaces: Some(3) });
     assert_eq!((decision.before, decision.after), (0, 1));
     assert_eq!(view.voters_after(&decision.plan), BTreeSet::from([1, 2, 20]));
     // The replacement loses its disk too before it is promoted: a third node replaces it as a
     // learner.
-    view.members.get_mut(&20).expect("there is one").answers = false;
+    view.members.get_mut(&20).expect("there is one").responds = false;
     let third = candidate(21, "n3", "h3:1");
-    let decision = decide(&view, &Wish::Add(third.clone()), false).expect("it is granted");
+    let decision = decide(&view, &ChangeRequest::Add(third.clone()), false).expect("it is granted");
     let (record, instead_of) = (third.record, BTreeSet::from([20]));
-    assert_eq!(decision.plan, Plan::Add { record, instead_of, replaces: Some(3) });
+    assert_eq!(decision.plan, ChangePlan::Add { record, instead_of, replaces: Some(3) });
     // If the old voter comes back after all, it is not replaced.
-    view.members.get_mut(&20).expect("there is one").answers = true;
-    view.members.get_mut(&3).expect("there is one").answers = true;
-    assert_eq!(refusal(&view, &Wish::Promote(20), true), "name_taken");
+    view.members.get_mut(&20).expect("there is one").responds = true;
+    view.members.get_mut(&3).expect("there is one").responds = true;
+    assert_eq!(refusal(&view, &ChangeRequest::Promote(20), true), "name_taken");
 }
 
 #[test]
 fn a_node_that_may_not_join_gets_the_reason() {
     let view = cluster(3, &[3], 1);
-    let of_cluster = |cluster_id| Candidate { cluster_id, ..candidate(20, "n4", "h4:1") };
-    let knows = |formats| Candidate { formats, ..candidate(20, "n4", "h4:1") };
+    let of_cluster = |cluster_id| JoiningNode { cluster_id, ..candidate(20, "n4", "h4:1") };
+    let knows = |formats| JoiningNode { formats, ..candidate(20, "n4", "h4:1") };
     for (candidate, code) in [
         (candidate(20, "n2", "h4:1"), "name_taken"),
         (candidate(20, "n1", "h4:1"), "name_taken"),
@@ -182,33 +184,41 @@ fn a_node_that_may_not_join_gets_the_reason() {
         (knows((2, 3)), "format"),
         (knows((0, 0)), "format"),
     ] {
-        let spoken = format!("{candidate:?}");
-        assert_eq!(refusal(&view, &Wish::Add(candidate), true), code, "{spoken}");
+        let description = format!("{candidate:?}");
+        assert_eq!(refusal(&view, &ChangeRequest::Add(candidate), true), code, "{description}");
     }
     let full = cluster(3, &[], MEMBERS_MAX as u64 - 3);
-    assert_eq!(refusal(&full, &Wish::Add(candidate(60, "n", "h:1")), false), "too_many_members");
+    assert_eq!(
+        refusal(&full, &ChangeRequest::Add(candidate(60, "n", "h:1")), false),
+        "too_many_members"
+    );
 }
 
 #[test]
 fn joining_twice_changes_nothing_and_a_moved_member_is_updated() {
     let view = cluster(3, &[], 1);
-    let again = Wish::Add(Candidate { cluster_id: 7, ..candidate(11, "n11", "h11:1") });
-    assert_eq!(decide(&view, &again, false).expect("it is so already").plan, Plan::Nothing);
+    let again = ChangeRequest::Add(JoiningNode { cluster_id: 7, ..candidate(11, "n11", "h11:1") });
+    assert_eq!(decide(&view, &again, false).expect("it is so already").plan, ChangePlan::Nothing);
     let moved = candidate(11, "n11", "h12:1").record;
-    let decision = decide(&view, &Wish::Describe(moved.clone()), false).expect("it is granted");
-    assert_eq!(decision.plan, Plan::Describe(moved));
+    let decision =
+        decide(&view, &ChangeRequest::Describe(moved.clone()), false).expect("it is granted");
+    assert_eq!(decision.plan, ChangePlan::Describe(moved));
     let onto_another = candidate(11, "n11", "h2:1").record;
-    assert_eq!(refusal(&view, &Wish::Describe(onto_another), true), "address_taken");
+    assert_eq!(refusal(&view, &ChangeRequest::Describe(onto_another), true), "address_taken");
     let renamed = candidate(11, "n12", "h11:1").record;
-    assert_eq!(refusal(&view, &Wish::Describe(renamed), true), "id_taken");
+    assert_eq!(refusal(&view, &ChangeRequest::Describe(renamed), true), "id_taken");
 }
 
 #[test]
 fn no_change_begins_during_a_joint_configuration() {
     let mut view = cluster(3, &[], 1);
     view.voters = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 3, 11])];
-    for wish in [Wish::Remove(2), Wish::Promote(11), Wish::Add(candidate(20, "n", "h:1"))] {
-        assert_eq!(refusal(&view, &wish, true), "busy", "{wish:?}");
+    for request in [
+        ChangeRequest::Remove(2),
+        ChangeRequest::Promote(11),
+        ChangeRequest::Add(candidate(20, "n", "h:1")),
+    ] {
+        assert_eq!(refusal(&view, &request, true), "busy", "{request:?}");
     }
 }
 
@@ -220,10 +230,10 @@ fn any_cluster() -> impl Strategy<Value = ClusterView> {
         let voters = voters.min(members.len()) as u64;
         let mut view = cluster(0, &[], 0);
         view.voters = vec![(1..=voters).collect()];
-        for (id, (answers, lags, namesake)) in (1..).zip(members) {
-            let mut member = member(id, answers || id == view.leader);
+        for (id, (responds, lags, namesake)) in (1..).zip(members) {
+            let mut member = member(id, responds || id == view.leader);
             if id > voters {
-                member.lacks = lags.then(|| "it lags".to_owned());
+                member.not_ready_reason = lags.then(|| "it lags".to_owned());
                 if namesake {
                     member.record.name = format!("n{}", id - voters);
                 }
@@ -234,33 +244,33 @@ fn any_cluster() -> impl Strategy<Value = ClusterView> {
     })
 }
 
-fn any_wish() -> impl Strategy<Value = Wish> {
+fn any_change() -> impl Strategy<Value = ChangeRequest> {
     prop_oneof![
-        (1..15_u64).prop_map(Wish::Promote),
-        (1..15_u64).prop_map(Wish::Remove),
+        (1..15_u64).prop_map(ChangeRequest::Promote),
+        (1..15_u64).prop_map(ChangeRequest::Remove),
         (1..15_u64, 1..15_u64, 1..15_u64).prop_map(|(id, name, address)| {
-            Wish::Add(candidate(id, &format!("n{name}"), &format!("h{address}:1")))
+            ChangeRequest::Add(candidate(id, &format!("n{name}"), &format!("h{address}:1")))
         }),
     ]
 }
 
 /// The cluster after the plan.
-fn carried_out(mut view: ClusterView, plan: &Plan) -> ClusterView {
+fn executed(mut view: ClusterView, plan: &ChangePlan) -> ClusterView {
     view.voters = vec![view.voters_after(plan)];
     match plan {
-        Plan::Nothing => {}
-        Plan::Add { record, instead_of, .. } => {
+        ChangePlan::Nothing => {}
+        ChangePlan::Add { record, instead_of, .. } => {
             view.members.retain(|id, _member| !instead_of.contains(id));
-            let new = MemberView { record: record.clone(), answers: true, lacks: None };
+            let new = MemberView { record: record.clone(), responds: true, not_ready_reason: None };
             view.members.insert(record.folder_id, new);
         }
-        Plan::Promote { replaces, .. } => {
+        ChangePlan::Promote { replaces, .. } => {
             view.members.retain(|id, _member| Some(*id) != *replaces);
         }
-        Plan::Remove { id, .. } => {
+        ChangePlan::Remove { id, .. } => {
             view.members.remove(id);
         }
-        Plan::Describe(record) => {
+        ChangePlan::Describe(record) => {
             let member = view.members.get_mut(&record.folder_id).expect("it is a member");
             member.record = record.clone();
         }
@@ -272,12 +282,12 @@ proptest! {
     #[test]
     fn no_plan_lowers_the_failures_tolerated_unless_forced_or_leaves_no_quorum(
         mut view in any_cluster(),
-        wishes in prop::collection::vec((any_wish(), any::<bool>()), 1..12),
+        changes in prop::collection::vec((any_change(), any::<bool>()), 1..12),
     ) {
-        for (wish, force) in wishes {
+        for (request, force) in changes {
             let before = view.failures_tolerated();
-            let Ok(decision) = decide(&view, &wish, force) else { continue };
-            let next = carried_out(view.clone(), &decision.plan);
+            let Ok(decision) = decide(&view, &request, force) else { continue };
+            let next = executed(view.clone(), &decision.plan);
             let after = next.failures_tolerated();
             prop_assert_eq!((decision.before, decision.after), (before, after));
             prop_assert!(force || after >= before, "{} to {}: {:?}", before, after, decision);
@@ -286,7 +296,7 @@ proptest! {
             // During the joint configuration, the smaller of the two numbers of failures is
             // tolerated.
             let joint = [view.voters[0].clone(), next.voters[0].clone()];
-            let meanwhile = failures_tolerated(&joint, |id| view.answers(id));
+            let meanwhile = failures_tolerated(&joint, |id| view.responds(id));
             prop_assert_eq!(meanwhile, before.min(after));
             // Old and new voters differ by one, or by one out and one in.
             prop_assert!(view.voters[0].difference(&next.voters[0]).count() <= 1);
@@ -308,9 +318,9 @@ proptest! {
         id in 1..15_u64,
         force in any::<bool>(),
     ) {
-        let Ok(decision) = decide(&view, &Wish::Promote(id), force) else { return Ok(()) };
+        let Ok(decision) = decide(&view, &ChangeRequest::Promote(id), force) else { return Ok(()) };
         let member = &view.members[&id];
-        let granted = matches!(decision.plan, Plan::Promote { .. });
-        prop_assert!(!granted || member.answers && member.lacks.is_none());
+        let granted = matches!(decision.plan, ChangePlan::Promote { .. });
+        prop_assert!(!granted || member.responds && member.not_ready_reason.is_none());
     }
 }

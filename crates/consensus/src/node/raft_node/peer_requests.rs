@@ -1,4 +1,4 @@
-//! Answers the calls of peers, on a node that is in a cluster.
+//! Responds to the calls of peers, on a node that is in a cluster.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use mainstay_world::{Instant, whole_ms, with_causes};
 use openraft::{async_runtime::WatchReceiver as _, metrics::RaftDataMetrics};
 
 use crate::{
-    node::raft_node::Running,
+    node::raft_node::RaftNode,
     peer::message::{
-        Answer, AutopilotState, Beat, Call, ElectionCause, Following, HandOver, HandOverError,
-        Marks, MemberChange, MemberRequest, MembershipError, Pong, SilenceReport, Troubles,
-        Unapplied,
+        AutopilotState, DowntimeReport, ElectionCause, FaultReport, FollowedLeader, ForwardOptions,
+        HandOver, HandOverError, HeartbeatRequest, HeartbeatResponse, MemberChange, MemberRequest,
+        MembershipError, PeerRequest, PeerResponse, ProposalFailure,
     },
     propose::priority_lanes::Handling,
     raft::type_config::{LogId, TypeConfig, Vote},
@@ -21,88 +21,88 @@ use crate::{
 /// How long a hand-over that another node asked for may take.
 const HAND_OVER_DEADLINE: Duration = Duration::from_secs(2);
 
-impl Running {
+impl RaftNode {
     /// Handles a call from `peer`.
-    pub(crate) async fn answer(&self, peer: u64, call: Call) -> Answer {
+    pub(crate) async fn handle(&self, peer: u64, call: PeerRequest) -> PeerResponse {
         match call {
-            Call::Append(request) => {
+            PeerRequest::Append(request) => {
                 let from = request.vote.into();
                 match self.raft.append_entries(request.into()).await {
                     Ok(response) => {
                         self.note_append(peer, &from);
-                        Answer::Append(response.into())
+                        PeerResponse::Append(response.into())
                     }
-                    Err(error) => Answer::Refused(with_causes(&error)),
+                    Err(error) => PeerResponse::Refused(with_causes(&error)),
                 }
             }
-            Call::Vote(request) => match self.raft.vote(request.into()).await {
-                Ok(response) => Answer::Vote(response.into()),
-                Err(error) => Answer::Refused(with_causes(&error)),
+            PeerRequest::Vote(request) => match self.raft.vote(request.into()).await {
+                Ok(response) => PeerResponse::Vote(response.into()),
+                Err(error) => PeerResponse::Refused(with_causes(&error)),
             },
-            Call::PreVote(request) => match self.raft.pre_vote(request.into()).await {
-                Ok(response) => Answer::Vote(response.into()),
-                Err(error) => Answer::Refused(with_causes(&error)),
+            PeerRequest::PreVote(request) => match self.raft.pre_vote(request.into()).await {
+                Ok(response) => PeerResponse::Vote(response.into()),
+                Err(error) => PeerResponse::Refused(with_causes(&error)),
             },
-            Call::TransferLeader(request, cause) => {
+            PeerRequest::TransferLeader(request, cause) => {
                 self.elections.announce(request.from.term, cause);
                 match self.raft.handle_transfer_leader(request.into()).await {
-                    Ok(response) => Answer::TransferLeader(response.map_err(Into::into)),
-                    Err(error) => Answer::Refused(with_causes(&error)),
+                    Ok(response) => PeerResponse::TransferLeader(response.map_err(Into::into)),
+                    Err(error) => PeerResponse::Refused(with_causes(&error)),
                 }
             }
-            Call::Heartbeat(beat) => {
-                self.hear(peer, beat, Troubles::default());
-                Answer::Pong(self.pong())
+            PeerRequest::Heartbeat(beat) => {
+                self.on_heartbeat(peer, beat, FaultReport::default());
+                PeerResponse::Heartbeat(self.pong())
             }
-            Call::TroubledHeartbeat(beat, troubles) => {
-                self.hear(peer, beat, troubles);
-                Answer::Pong(self.pong())
+            PeerRequest::HeartbeatWithFaults(beat, faults) => {
+                self.on_heartbeat(peer, beat, faults);
+                PeerResponse::Heartbeat(self.pong())
             }
-            Call::Ping => Answer::Pong(self.pong()),
-            Call::Silences(report) => {
-                self.note_silences(&report);
-                Answer::Pong(self.pong())
+            PeerRequest::Ping => PeerResponse::Heartbeat(self.pong()),
+            PeerRequest::Downtimes(report) => {
+                self.on_downtime_report(&report);
+                PeerResponse::Heartbeat(self.pong())
             }
-            Call::HandOver(to) => Answer::HandedOver(self.hand_over_here(to).await),
-            Call::Forward(proposals) => {
-                Answer::Forwarded(self.take_forwarded(proposals, Marks::default()).await)
+            PeerRequest::HandOver(to) => PeerResponse::HandedOver(self.hand_over_here(to).await),
+            PeerRequest::Forward(proposals) => PeerResponse::Forwarded(
+                self.propose_forwarded(proposals, ForwardOptions::default()).await,
+            ),
+            PeerRequest::ForwardWithOptions(proposals, forward_options) => {
+                PeerResponse::Forwarded(self.propose_forwarded(proposals, forward_options).await)
             }
-            Call::ForwardMarked(proposals, marks) => {
-                Answer::Forwarded(self.take_forwarded(proposals, marks).await)
+            PeerRequest::ReadIndex => PeerResponse::ReadIndex(self.reads.index().await),
+            PeerRequest::ReadIndexFor(following) => {
+                PeerResponse::ReadIndex(self.reads.index_for(peer, following).await)
             }
-            Call::ReadIndex => Answer::ReadIndex(self.reads.index().await),
-            Call::ReadIndexFor(following) => {
-                Answer::ReadIndex(self.reads.index_for(peer, following).await)
+            PeerRequest::Confirm(following) => {
+                PeerResponse::Confirmed(FollowedLeader::of(&self.storage) == Some(following))
             }
-            Call::Confirm(following) => {
-                Answer::Confirmed(Following::of(&self.storage) == Some(following))
-            }
-            Call::Autopilot(limit) => {
+            PeerRequest::Autopilot(limit) => {
                 let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-                Answer::Autopilot(Box::new(self.autopilot_here(limit)))
+                PeerResponse::Autopilot(Box::new(self.autopilot_here(limit)))
             }
-            Call::ChangeMembers(request) => {
-                Answer::MembersChanged(Box::new(self.change_members_here(&request).await))
+            PeerRequest::ChangeMembers(request) => {
+                PeerResponse::MembersChanged(Box::new(self.change_members_here(&request).await))
             }
-            Call::Secret(call) => Answer::Secret(self.secret.answer(call).await),
-            Call::BirthQuery | Call::BirthNotice(_) => {
-                Answer::Refused("this node is in a cluster already".to_owned())
+            PeerRequest::Secret(call) => PeerResponse::Secret(self.secret.handle(call).await),
+            PeerRequest::BootstrapQuery | PeerRequest::ClusterAssignment(_) => {
+                PeerResponse::Refused("this node is in a cluster already".to_owned())
             }
         }
     }
 
     /// Processes a heartbeat from a peer.
-    fn hear(&self, peer: u64, beat: Beat, troubles: Troubles) {
-        self.detector.hear(peer, &beat, troubles);
+    fn on_heartbeat(&self, peer: u64, beat: HeartbeatRequest, faults: FaultReport) {
+        self.detector.on_heartbeat(peer, &beat, faults);
         if let Some(election) = beat.election {
-            self.elections.told(election);
+            self.elections.reported(election);
         }
     }
 
-    /// Processes a leader's report of members that do not answer, or a reminder to a new leader.
-    fn note_silences(&self, report: &SilenceReport) {
+    /// Processes a leader's report of members that do not respond, or a reminder to a new leader.
+    fn on_downtime_report(&self, report: &DowntimeReport) {
         let leadership = *self.leadership.borrow();
-        self.autopilot.told_of_silence(report, leadership, &self.detector);
+        self.autopilot.on_downtime_report(report, leadership, &self.detector);
     }
 
     /// Notes an append that a peer sent under `vote`.
@@ -115,7 +115,7 @@ impl Running {
     /// Hands leadership over from this node, at an operator's request.
     async fn hand_over_here(&self, to: Option<u64>) -> Result<HandOver, HandOverError> {
         let deadline = Instant::now() + HAND_OVER_DEADLINE;
-        self.hand_overs.run(to, ElectionCause::Operator, deadline).await
+        self.transfer.run(to, ElectionCause::Operator, deadline).await
     }
 
     /// Changes the members from this node, for a request that another node forwarded.
@@ -132,16 +132,16 @@ impl Running {
             return Err(MembershipError::NoLeader);
         }
         let enabled = self.store.read(|store| store.settings().autopilot);
-        Ok(self.autopilot.tell(enabled, self.peers.node_id, limit))
+        Ok(self.autopilot.report(enabled, self.peers.node_id, limit))
     }
 
-    /// This node's state, as the answer to a ping or a heartbeat.
-    pub(crate) fn pong(&self) -> Pong {
+    /// This node's state, as the response to a ping or a heartbeat.
+    pub(crate) fn pong(&self) -> HeartbeatResponse {
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow_watched();
         let leadership = *self.leadership.borrow();
         let now = Instant::now();
-        Pong {
+        HeartbeatResponse {
             term: leadership.term,
             leads: leadership.leads,
             committed_index: Self::committed_at_most(&metrics, leadership.term),
@@ -168,27 +168,28 @@ impl Running {
     }
 
     /// Proposes what a follower forwarded; returns the outcomes in order.
-    async fn take_forwarded(
+    async fn propose_forwarded(
         &self,
         bodies: Vec<Bytes>,
-        marks: Marks,
-    ) -> Vec<Result<Applied, Unapplied>> {
+        forward_options: ForwardOptions,
+    ) -> Vec<Result<Applied, ProposalFailure>> {
         let leads = self.leadership.borrow().leads;
-        let mut traced = marks.traced.into_iter().peekable();
+        let mut traced = forward_options.traced.into_iter().peekable();
         let submit = |(position, body)| {
             if !leads {
-                return Err(Unapplied::NotLeader);
+                return Err(ProposalFailure::NotLeader);
             }
             let span = traced.next_if(|(traced, _span)| *traced == position);
             let stopwatch = span.and_then(|(_position, span)| self.recorder.resume(span));
-            self.proposals.submit_as(body, Handling { is_urgent: marks.is_urgent, stopwatch })
+            self.proposals
+                .submit_as(body, Handling { is_urgent: forward_options.is_urgent, stopwatch })
         };
         let submitted: Vec<_> = (0..).zip(bodies).map(submit).collect();
         let mut outcomes = Vec::with_capacity(submitted.len());
         for outcome in submitted {
             outcomes.push(match outcome {
-                Ok(submitted) => submitted.outcome.await.unwrap_or(Err(Unapplied::Unknown)),
-                Err(unapplied) => Err(unapplied),
+                Ok(submitted) => submitted.outcome.await.unwrap_or(Err(ProposalFailure::Unknown)),
+                Err(failure) => Err(failure),
             });
         }
         outcomes

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{peer::frame::FrameError, versions::Span};
+use crate::{peer::frame::FrameError, versions::VersionRange};
 
 /// Why a connection is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -10,7 +10,7 @@ pub(crate) enum HandshakeRefusal {
     /// The two belong to different clusters.
     #[error("it belongs to cluster {theirs}, this node to cluster {ours}")]
     Cluster {
-        /// The answering node's cluster.
+        /// The responding node's cluster.
         ours: u64,
         /// The calling node's cluster.
         theirs: u64,
@@ -18,7 +18,7 @@ pub(crate) enum HandshakeRefusal {
     /// The two are in different epochs: one was restored, the other was not.
     #[error("it is in epoch {theirs}, this node in epoch {ours}")]
     Epoch {
-        /// The answering node's epoch.
+        /// The responding node's epoch.
         ours: u64,
         /// The calling node's epoch.
         theirs: u64,
@@ -26,10 +26,10 @@ pub(crate) enum HandshakeRefusal {
     /// No protocol is spoken by both.
     #[error(
         "it speaks peer protocol {}, this node {}; upgrade the older of the two, one release at a \
-         time", Span(theirs.0, theirs.1), Span(ours.0, ours.1)
+         time", VersionRange(theirs.0, theirs.1), VersionRange(ours.0, ours.1)
     )]
     Protocol {
-        /// Those of the answering node.
+        /// Those of the responding node.
         ours: (u16, u16),
         /// Those of the calling node.
         theirs: (u16, u16),
@@ -43,7 +43,7 @@ pub(crate) enum HandshakeRefusal {
     /// The caller is the node itself, because an address is wrong.
     #[error("that is this node itself; check the peer addresses")]
     Myself,
-    /// The answering node's storage has failed for good.
+    /// The responding node's storage has failed for good.
     #[error("this node's storage failed; it answers no peer until it is restarted")]
     StorageFailed,
     /// The caller was removed from the cluster.
@@ -53,10 +53,10 @@ pub(crate) enum HandshakeRefusal {
     #[error(
         "it applies format {} of the log{}, this node {}{}; run a version on both that knows the \
          format in force, one release apart at most",
-        Span(theirs.0, theirs.1), following(*theirs_now), Span(ours.0, ours.1), following(*ours_now)
+        VersionRange(theirs.0, theirs.1), following(*theirs_now), VersionRange(ours.0, ours.1), following(*ours_now)
     )]
     Format {
-        /// The formats that the answering node supports.
+        /// The formats that the responding node supports.
         ours: (u64, u64),
         /// The format that its store follows, 0 while that is empty.
         ours_now: u64,
@@ -80,11 +80,11 @@ pub(crate) enum HandshakeError {
     Frame(#[from] FrameError),
     /// The other end is not a Mainstay peer.
     #[error("the other end does not speak the peer protocol")]
-    Stranger,
+    NotAPeer,
     /// The nodes have no common protocol, so the rest of the other's frame cannot be read.
     #[error(
         "the other end speaks peer protocol {}, this node {}; upgrade the older of the two, one \
-         release at a time", Span(theirs.0, theirs.1), Span(ours.0, ours.1)
+         release at a time", VersionRange(theirs.0, theirs.1), VersionRange(ours.0, ours.1)
     )]
     Protocol {
         /// Those of this node.
@@ -104,14 +104,14 @@ pub(crate) enum HandshakeError {
 
 impl HandshakeError {
     /// Whether the two nodes run versions of the program that cannot work together.
-    pub(crate) const fn is_of_versions(&self) -> bool {
+    pub(crate) const fn is_version_mismatch(&self) -> bool {
         match self {
             Self::Protocol { .. } => true,
             Self::Refused { refusal, .. } => matches!(
                 refusal,
                 HandshakeRefusal::Protocol { .. } | HandshakeRefusal::Format { .. }
             ),
-            Self::Frame(_) | Self::Stranger => false,
+            Self::Frame(_) | Self::NotAPeer => false,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The encoding of appends and their answers.
+//! The encoding of appends and their responses.
 //!
 //! They are the hot path and copy no payload twice:
 //!
@@ -68,7 +68,7 @@ pub(crate) fn take_append(mut body: Bytes) -> io::Result<AppendEntriesRequest<Ty
 /// The outcome of one append of a stream.
 pub(crate) type AppendOutcome = Result<Option<LogId>, StreamAppendError<TypeConfig>>;
 
-/// Appends the answer to an append.
+/// Appends the response to an append.
 pub(crate) fn put_append_outcome(outcome: &AppendOutcome, buffer: &mut Vec<u8>) {
     match outcome {
         Ok(last) => {
@@ -88,7 +88,7 @@ pub(crate) fn put_append_outcome(outcome: &AppendOutcome, buffer: &mut Vec<u8>) 
     }
 }
 
-/// Reads the answer to an append.
+/// Reads the response to an append.
 pub(crate) fn take_append_outcome(mut body: Bytes) -> io::Result<AppendOutcome> {
     match need(&mut body, 1)?.get_u8() {
         0 => Ok(Ok(take_log_id(&mut body)?)),

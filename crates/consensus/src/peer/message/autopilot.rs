@@ -72,13 +72,13 @@ impl AutopilotAction {
     }
 }
 
-/// The members that do not answer, as reported by a leader, or to the next one as a reminder.
+/// The members that do not respond, as reported by a leader, or to the next one as a reminder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SilenceReport {
+pub(crate) struct DowntimeReport {
     /// The term of the leader that made the observation.
     pub(crate) term: u64,
     /// The age of the observation in milliseconds.
     pub(crate) age_ms: u64,
-    /// The members that do not answer, each with the duration of its silence in milliseconds.
+    /// The members that do not respond, each with the duration of its silence in milliseconds.
     pub(crate) members: Vec<(u64, u64)>,
 }

@@ -17,7 +17,7 @@ pub struct BootstrapPeer {
 
 /// What a node knows of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct BirthState {
+pub(crate) struct BootstrapState {
     /// The node.
     pub(crate) node_id: u64,
     /// Its cluster, 0 for none.
@@ -34,7 +34,7 @@ pub(crate) struct BirthState {
 
 /// Informs a founding node, or one that was added, which cluster it belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct BirthNotice {
+pub(crate) struct ClusterAssignment {
     /// The new cluster.
     pub(crate) cluster_id: u64,
     /// Its epoch.

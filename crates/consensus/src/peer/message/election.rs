@@ -35,7 +35,7 @@ pub enum ElectionCause {
         /// The threshold that it passed.
         threshold: f64,
     },
-    /// The leader sent nothing for the longest time that the detector may object to an election, or
+    /// The leader sent nothing for the longest time that the detector may veto an election, or
     /// until openraft's election timer fired.
     LeaseExpired,
     /// The leader's disk stalled and it handed over.
@@ -52,8 +52,8 @@ pub enum ElectionCause {
         /// By how much its timers were late, in milliseconds.
         lag_ms: u64,
     },
-    /// No quorum answered the leader in time, over links that were slow to it alone, and it handed
-    /// over.
+    /// No quorum responded to the leader in time, over links that were slow to it alone, and it
+    /// handed over.
     NoQuorum {
         /// The time since a quorum last confirmed it, in milliseconds.
         quorum_age_ms: u64,
@@ -64,11 +64,11 @@ pub enum ElectionCause {
     Shutdown,
     /// Another node won, and has not reported the cause.
     Untold,
-    /// The leader's disk was nearly full and it handed over to a voter with room.
+    /// The leader's disk was nearly full and it handed over to a voter with space.
     DiskFull,
     /// The leader did not hear voters that another one heard, and it handed over to that one.
     Unheard {
-        /// How many voters did not answer it.
+        /// How many voters did not respond to it.
         voters: u64,
     },
 }
@@ -108,16 +108,16 @@ impl ElectionCause {
 
     /// The cause as reported to a peer: older protocols do not know causes that concern disk space
     /// and links.
-    pub(crate) const fn told_to(self, knows_troubles: bool) -> Self {
+    pub(crate) const fn for_peer(self, knows_faults: bool) -> Self {
         match self {
-            Self::DiskFull | Self::Unheard { .. } if !knows_troubles => Self::Untold,
+            Self::DiskFull | Self::Unheard { .. } if !knows_faults => Self::Untold,
             cause => cause,
         }
     }
 
     /// Whether a leader handed over because it could not write.
     #[must_use]
-    pub const fn is_trouble(&self) -> bool {
+    pub const fn is_leader_fault(&self) -> bool {
         matches!(
             self,
             Self::Stall { .. }

@@ -6,7 +6,7 @@ use crate::peer::message::election::Election;
 
 /// The state that a node reports with each heartbeat.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Beat {
+pub(crate) struct HeartbeatRequest {
     /// Which run of the process this is.
     pub(crate) incarnation: u64,
     /// The number of the beat within it.
@@ -29,18 +29,18 @@ pub(crate) struct Beat {
 
 /// Sent with a heartbeat if there is anything to report.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Troubles {
+pub(crate) struct FaultReport {
     /// The disk space that it lacks.
-    pub(crate) shortage: Shortage,
-    /// How many of the other voters do not answer it.
+    pub(crate) disk_pressure: DiskPressure,
+    /// How many of the other voters do not respond to it.
     pub(crate) unheard: u64,
 }
 
 /// What a node reports about its disk space.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Shortage {
+pub(crate) struct DiskPressure {
     /// Its disk is nearly full.
-    pub(crate) of_disk: bool,
+    pub(crate) is_nearly_full: bool,
     /// It leads, and refuses proposals that need disk space.
-    pub(crate) refuses: bool,
+    pub(crate) rejects_writes: bool,
 }

@@ -1,4 +1,4 @@
-//! Requests to the leader for membership changes, and their answers.
+//! Requests to the leader for membership changes, and their responses.
 
 use std::time::Duration;
 
@@ -21,11 +21,11 @@ pub struct MemberRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberWish {
     /// The node at a peer address is to become a learner; it replaces the member of its name that
-    /// does not answer.
+    /// does not respond.
     Add {
         /// Where it is dialled, `host:port`.
         peer_address: String,
-        /// The node that must answer there, if it is known.
+        /// The node that must respond there, if it is known.
         id: Option<u64>,
     },
     /// Promotes a learner to a voter.

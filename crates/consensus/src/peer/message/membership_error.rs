@@ -19,7 +19,7 @@ pub enum MembershipError {
     /// Another change is under way.
     #[error("another change of members is under way; nothing was done, try again in a moment")]
     Busy,
-    /// No quorum answers.
+    /// No quorum responds.
     #[error(
         "a quorum of the voters does not answer, so no change can be agreed on; bring voters back \
          first (mainstay status shows who is missing)"
@@ -49,7 +49,7 @@ pub enum MembershipError {
         /// The member.
         name: String,
     },
-    /// The remaining voters that answer would not be a quorum.
+    /// The remaining voters that respond would not be a quorum.
     #[error(
         "without {name} the voters that answer would be {healthy}, and a quorum is {quorum}: \
          nothing could be written any more, not even by force; bring the silent voters back, or \
@@ -58,7 +58,7 @@ pub enum MembershipError {
     BreaksQuorum {
         /// The member.
         name: String,
-        /// Voters that would be left and answer.
+        /// Voters that would be left and respond.
         healthy: u64,
         /// Voters needed for a quorum then.
         quorum: u64,
@@ -87,7 +87,7 @@ pub enum MembershipError {
         /// What is missing, as a clause.
         why: String,
     },
-    /// It does not answer.
+    /// It does not respond.
     #[error("{name} does not answer; start it, and it is promoted by itself when it keeps up")]
     Silent {
         /// The member.
@@ -123,7 +123,7 @@ pub enum MembershipError {
         /// Its owner.
         name: String,
     },
-    /// No node answers at the address.
+    /// No node responds at the address.
     #[error(
         "no node answers at the peer address {address}: {why}; start it first (mainstay serve \
          --name NAME --join URL), with an address that the members can dial"
@@ -134,7 +134,7 @@ pub enum MembershipError {
         /// What happened, as a clause.
         why: String,
     },
-    /// The node that answers at the address is not the expected one.
+    /// The node that responds at the address is not the expected one.
     #[error(
         "at {address} answers node {found} ({name}), not node {wanted}; check --advertise-peer-addr"
     )]
@@ -143,7 +143,7 @@ pub enum MembershipError {
         address: String,
         /// The expected node.
         wanted: u64,
-        /// The node that answers.
+        /// The node that responds.
         found: u64,
         /// Its name.
         name: String,
@@ -179,7 +179,7 @@ pub enum MembershipError {
     /// The node and the leader have no protocol in common.
     #[error("the node at {address} cannot be a member: {why}")]
     Protocol {
-        /// Where it answers.
+        /// Where it responds.
         address: String,
         /// The protocols that each side supports, and the remedy.
         why: String,

@@ -6,7 +6,7 @@ use crate::peer::secret::SecretBytes;
 
 /// From a leader to a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum SecretCall {
+pub(crate) enum SecretRequest {
     /// Promise to ignore proposals of earlier terms, and report the accepted secret.
     Prepare {
         /// The term of the leader.
@@ -19,10 +19,10 @@ pub(crate) enum SecretCall {
         /// The secret.
         secret: SecretBytes,
     },
-    /// All members have accepted the secret with this mark: demand it from now on.
+    /// All members have accepted the secret with this fingerprint: demand it from now on.
     Enforce {
         /// The fingerprint that identifies the secret.
-        mark: [u8; 32],
+        fingerprint: [u8; 32],
     },
     /// The secret in force, for a member that does not know it.
     Supply {
@@ -33,12 +33,12 @@ pub(crate) enum SecretCall {
     },
 }
 
-/// The answer to a [`SecretCall`].
+/// The response to a [`SecretRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum SecretAnswer {
-    /// To [`SecretCall::Prepare`]: the accepted secret, and the term in which it was proposed.
+pub(crate) enum SecretResponse {
+    /// To [`SecretRequest::Prepare`]: the accepted secret, and the term in which it was proposed.
     Promised(Option<(u64, SecretBytes)>),
     /// To the others: whether the member has this secret now. `false` to
-    /// [`SecretCall::Prepare`]: it follows a later leader.
-    Taken(bool),
+    /// [`SecretRequest::Prepare`]: it follows a later leader.
+    Accepted(bool),
 }

@@ -69,20 +69,20 @@ where
 #[test]
 fn the_requests_of_raft_have_golden_bytes() {
     let heartbeat = raft::AppendEntriesRequest { entries: vec![], prev_log_id: None, ..append() };
-    assert_golden(&Call::Append(ours(heartbeat)), &[0, 3, 1, 7, 1, 0, 0, 1, 2, 6]);
+    assert_golden(&PeerRequest::Append(ours(heartbeat)), &[0, 3, 1, 7, 1, 0, 0, 1, 2, 6]);
     let entries =
         [&[3, 3, 9, 0, 3, 10, 1, 2, b'a', b'b', 3, 11, 2, 1, 1, 7, 1, 7], RECORD].concat();
     let golden = [&[0, 3, 1, 7, 1, 1, 2, 8], &entries[..], &[1, 2, 6]].concat();
-    assert_golden(&Call::Append(ours(append())), &golden);
+    assert_golden(&PeerRequest::Append(ours(append())), &golden);
 
     let vote = raft::VoteRequest::new(Vote::new(4, 5), Some(id(3, 9)));
-    assert_golden(&Call::Vote(ours(vote.clone())), &[1, 4, 1, 5, 0, 1, 3, 9, 0]);
-    assert_golden(&Call::PreVote(ours(vote.clone())), &[2, 4, 1, 5, 0, 1, 3, 9, 0]);
+    assert_golden(&PeerRequest::Vote(ours(vote.clone())), &[1, 4, 1, 5, 0, 1, 3, 9, 0]);
+    assert_golden(&PeerRequest::PreVote(ours(vote.clone())), &[2, 4, 1, 5, 0, 1, 3, 9, 0]);
     let after_transfer = raft::VoteRequest { leadership_transfer: true, ..vote };
-    assert_golden(&Call::Vote(ours(after_transfer)), &[1, 4, 1, 5, 0, 1, 3, 9, 1]);
+    assert_golden(&PeerRequest::Vote(ours(after_transfer)), &[1, 4, 1, 5, 0, 1, 3, 9, 1]);
 
     let transfer = raft::TransferLeaderRequest::new(Vote::new_committed(3, 7), 5, Some(id(3, 9)));
-    let transfer = Call::TransferLeader(ours(transfer), ElectionCause::Shutdown);
+    let transfer = PeerRequest::TransferLeader(ours(transfer), ElectionCause::Shutdown);
     assert_golden(&transfer, &[3, 3, 1, 7, 1, 5, 1, 3, 9, 8]);
 }
 
@@ -94,18 +94,18 @@ fn the_responses_of_raft_have_golden_bytes() {
     let refused = raft::VoteResponse::new(leader, None, false);
     let changed = Transfer::VoteChanged { expected: leader, actual: candidate };
     let behind = Transfer::LogNotFlushed { expected: Some(id(3, 9)), actual: None };
-    for (answer, golden) in [
-        (Answer::Append(ours(Append::Success)), &[0, 0][..]),
-        (Answer::Append(ours(Append::PartialSuccess(Some(id(3, 9))))), &[0, 1, 1, 3, 9]),
-        (Answer::Append(ours(Append::Conflict)), &[0, 2]),
-        (Answer::Append(ours(Append::HigherVote(candidate))), &[0, 3, 4, 1, 5, 0]),
-        (Answer::Vote(ours(granted)), &[1, 4, 1, 5, 0, 1, 1, 3, 9]),
-        (Answer::Vote(ours(refused)), &[1, 3, 1, 7, 1, 0, 0]),
-        (Answer::TransferLeader(Ok(())), &[2, 0]),
-        (Answer::TransferLeader(Err(ours(changed))), &[2, 1, 0, 3, 1, 7, 1, 4, 1, 5, 0]),
-        (Answer::TransferLeader(Err(ours(behind))), &[2, 1, 1, 1, 3, 9, 0]),
+    for (response, golden) in [
+        (PeerResponse::Append(ours(Append::Success)), &[0, 0][..]),
+        (PeerResponse::Append(ours(Append::PartialSuccess(Some(id(3, 9))))), &[0, 1, 1, 3, 9]),
+        (PeerResponse::Append(ours(Append::Conflict)), &[0, 2]),
+        (PeerResponse::Append(ours(Append::HigherVote(candidate))), &[0, 3, 4, 1, 5, 0]),
+        (PeerResponse::Vote(ours(granted)), &[1, 4, 1, 5, 0, 1, 1, 3, 9]),
+        (PeerResponse::Vote(ours(refused)), &[1, 3, 1, 7, 1, 0, 0]),
+        (PeerResponse::TransferLeader(Ok(())), &[2, 0]),
+        (PeerResponse::TransferLeader(Err(ours(changed))), &[2, 1, 0, 3, 1, 7, 1, 4, 1, 5, 0]),
+        (PeerResponse::TransferLeader(Err(ours(behind))), &[2, 1, 1, 1, 3, 9, 0]),
     ] {
-        assert_golden(&answer, golden);
+        assert_golden(&response, golden);
     }
 }
 
@@ -150,9 +150,10 @@ fn the_responses_of_a_log_stream_have_golden_bytes() {
 
 #[test]
 fn the_messages_that_change_members_have_golden_bytes() {
-    let notice = BirthNotice { cluster_id: 9, epoch: 2, founders: BTreeMap::from([(7, record())]) };
-    assert_golden(&Call::BirthNotice(notice), &[&[8, 9, 2, 1, 7], RECORD].concat());
-    let state = BirthState {
+    let notice =
+        ClusterAssignment { cluster_id: 9, epoch: 2, founders: BTreeMap::from([(7, record())]) };
+    assert_golden(&PeerRequest::ClusterAssignment(notice), &[&[8, 9, 2, 1, 7], RECORD].concat());
+    let state = BootstrapState {
         node_id: 7,
         cluster_id: 9,
         record: record(),
@@ -161,10 +162,10 @@ fn the_messages_that_change_members_have_golden_bytes() {
         initialised: true,
     };
     let golden = [&[5, 7, 9], RECORD, &[1, 1, b'a', 1, b'h', 2, 3, 1]].concat();
-    assert_golden(&Answer::Birth(state), &golden);
+    assert_golden(&PeerResponse::Bootstrap(state), &golden);
 
     let request = MemberRequest { wish: MemberWish::Remove { id: 7 }, force: true, dry_run: false };
-    assert_golden(&Call::ChangeMembers(request), &[11, 2, 7, 1, 0]);
+    assert_golden(&PeerRequest::ChangeMembers(request), &[11, 2, 7, 1, 0]);
     let change = MemberChange {
         kind: MemberChangeKind::Removed,
         id: 7,
@@ -178,21 +179,21 @@ fn the_messages_that_change_members_have_golden_bytes() {
         took: Duration::new(1, 5),
     };
     let golden = [9, 0, 4, 7, 1, b'a', 0, 0, 4, 2, 9, 3, 1, 5];
-    assert_golden(&Answer::MembersChanged(Box::new(Ok(change))), &golden);
-    assert_golden(&Answer::MembersChanged(Box::new(Err(MembershipError::Busy))), &[9, 1, 3]);
+    assert_golden(&PeerResponse::MembersChanged(Box::new(Ok(change))), &golden);
+    assert_golden(&PeerResponse::MembersChanged(Box::new(Err(MembershipError::Busy))), &[9, 1, 3]);
 
     let (name, why) = ("a".to_owned(), "w".to_owned());
     let advice = Advice { action: AutopilotAction::Wait, id: 7, name, replaces: None, why };
     let state =
         AutopilotState { enabled: true, leader: 2, advice: vec![advice], decisions: vec![] };
     let golden = [10, 0, 1, 2, 1, 4, 7, 1, b'a', 0, 1, b'w', 0];
-    assert_golden(&Answer::Autopilot(Box::new(Ok(state))), &golden);
+    assert_golden(&PeerResponse::Autopilot(Box::new(Ok(state))), &golden);
 }
 
 #[test]
 fn the_other_calls_have_golden_bytes() {
-    let following = Following { term: 7, leader: 2 };
-    let beat = Beat {
+    let following = FollowedLeader { term: 7, leader: 2 };
+    let beat = HeartbeatRequest {
         incarnation: 9,
         sequence: 1,
         period_ms: 50,
@@ -203,26 +204,26 @@ fn the_other_calls_have_golden_bytes() {
         last: (3, 8),
         election: None,
     };
-    let shortage = Shortage { of_disk: true, refuses: false };
-    let silences = SilenceReport { term: 3, age_ms: 0, members: vec![(2, 90)] };
+    let disk_pressure = DiskPressure { is_nearly_full: true, rejects_writes: false };
+    let downtimes = DowntimeReport { term: 3, age_ms: 0, members: vec![(2, 90)] };
     let span = SpanContext { trace_id: [5; 16], span_id: [6; 8] };
-    let marks = Marks { is_urgent: true, traced: vec![(0, span)] };
+    let forward_options = ForwardOptions { is_urgent: true, traced: vec![(0, span)] };
     let marked = [&[18, 1, 1, b'a', 1, 1, 0][..], &[5; 16], &[6; 8]].concat();
     for (call, golden) in [
-        (Call::Heartbeat(beat.clone()), &[4, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0][..]),
-        (Call::Ping, &[5]),
-        (Call::HandOver(Some(2)), &[6, 1, 2]),
-        (Call::BirthQuery, &[7]),
-        (Call::Forward(vec![Bytes::from_static(b"ab")]), &[9, 1, 2, b'a', b'b']),
-        (Call::ForwardMarked(vec![Bytes::from_static(b"a")], marks), &marked),
-        (Call::ReadIndex, &[10]),
-        (Call::Autopilot(5), &[12, 5]),
-        (Call::Silences(silences), &[13, 3, 0, 1, 2, 90]),
-        (Call::ReadIndexFor(following), &[14, 7, 2]),
-        (Call::Confirm(following), &[15, 7, 2]),
-        (Call::Secret(SecretCall::Prepare { term: 7 }), &[17, 0, 7]),
+        (PeerRequest::Heartbeat(beat.clone()), &[4, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0][..]),
+        (PeerRequest::Ping, &[5]),
+        (PeerRequest::HandOver(Some(2)), &[6, 1, 2]),
+        (PeerRequest::BootstrapQuery, &[7]),
+        (PeerRequest::Forward(vec![Bytes::from_static(b"ab")]), &[9, 1, 2, b'a', b'b']),
+        (PeerRequest::ForwardWithOptions(vec![Bytes::from_static(b"a")], forward_options), &marked),
+        (PeerRequest::ReadIndex, &[10]),
+        (PeerRequest::Autopilot(5), &[12, 5]),
+        (PeerRequest::Downtimes(downtimes), &[13, 3, 0, 1, 2, 90]),
+        (PeerRequest::ReadIndexFor(following), &[14, 7, 2]),
+        (PeerRequest::Confirm(following), &[15, 7, 2]),
+        (PeerRequest::Secret(SecretRequest::Prepare { term: 7 }), &[17, 0, 7]),
         (
-            Call::TroubledHeartbeat(beat, Troubles { shortage, unheard: 1 }),
+            PeerRequest::HeartbeatWithFaults(beat, FaultReport { disk_pressure, unheard: 1 }),
             &[16, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0, 1, 0, 1],
         ),
     ] {
@@ -232,26 +233,29 @@ fn the_other_calls_have_golden_bytes() {
 
 #[test]
 fn the_other_responses_have_golden_bytes() {
-    let pong = Pong {
+    let pong = HeartbeatResponse {
         term: 3,
         leads: false,
         committed_index: 8,
         quorum_age_ms: None,
         oldest_sync_ms: Some(4),
     };
-    let unapplied = vec![Err(Unapplied::OVERLOADED), Err(Unapplied::Unknown)];
+    let failure = vec![Err(ProposalFailure::OVERLOADED), Err(ProposalFailure::Unknown)];
     let hand_over = HandOver { from: 7, wanted: 5, leader: 6, term: 4, took: Duration::new(1, 2) };
-    for (answer, golden) in [
-        (Answer::Pong(pong), &[3, 3, 0, 8, 0, 1, 4][..]),
-        (Answer::HandedOver(Ok(hand_over)), &[4, 0, 7, 5, 6, 4, 1, 2]),
-        (Answer::HandedOver(Err(HandOverError::Lagging { id: 5, behind: 9 })), &[4, 1, 6, 5, 9]),
-        (Answer::Forwarded(unapplied), &[6, 2, 1, 1, 100, 1, 3]),
-        (Answer::ReadIndex(Some(8)), &[7, 1, 8]),
-        (Answer::Refused("no".to_owned()), &[8, 2, b'n', b'o']),
-        (Answer::Removed, &[11]),
-        (Answer::Confirmed(true), &[12, 1]),
-        (Answer::Secret(SecretAnswer::Taken(true)), &[13, 1, 1]),
+    for (response, golden) in [
+        (PeerResponse::Heartbeat(pong), &[3, 3, 0, 8, 0, 1, 4][..]),
+        (PeerResponse::HandedOver(Ok(hand_over)), &[4, 0, 7, 5, 6, 4, 1, 2]),
+        (
+            PeerResponse::HandedOver(Err(HandOverError::Lagging { id: 5, behind: 9 })),
+            &[4, 1, 6, 5, 9],
+        ),
+        (PeerResponse::Forwarded(failure), &[6, 2, 1, 1, 100, 1, 3]),
+        (PeerResponse::ReadIndex(Some(8)), &[7, 1, 8]),
+        (PeerResponse::Refused("no".to_owned()), &[8, 2, b'n', b'o']),
+        (PeerResponse::Removed, &[11]),
+        (PeerResponse::Confirmed(true), &[12, 1]),
+        (PeerResponse::Secret(SecretResponse::Accepted(true)), &[13, 1, 1]),
     ] {
-        assert_golden(&answer, golden);
+        assert_golden(&response, golden);
     }
 }
