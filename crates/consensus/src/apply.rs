@@ -82,24 +82,18 @@ pub(crate) struct StateMachine {
 /// replica differ from the others.
 #[derive(Debug, thiserror::Error)]
 enum ApplyError {
-    /// It switches on rules that this program does not support.
     #[error("entry {index} of the log cannot be applied")]
     Rules {
-        /// The entry.
         index: u64,
-        /// What it switches on.
         #[source]
         source: UnknownRules,
     },
-    /// It cannot be read.
     #[error(
         "entry {index} of the log cannot be read by this program; start this node with the version \
          of mainstay that the other members run, the data is safe"
     )]
     Envelope {
-        /// The entry.
         index: u64,
-        /// What is wrong with it.
         #[source]
         source: EnvelopeError,
     },

@@ -177,8 +177,8 @@ impl Consensus {
         self.core.store.auth().changes()
     }
 
-    /// The settings of the store. Unlike [`Self::read`], this never waits for entries that are being
-    /// applied.
+    /// The settings of the store. Unlike [`Self::read`], this never waits for entries that are
+    /// being applied.
     #[must_use]
     pub fn settings(&self) -> Arc<Settings> {
         self.core.store.settings()
@@ -295,7 +295,8 @@ impl Consensus {
     /// The error of the disk. Nothing is lost: the log is kept until a snapshot succeeds.
     pub fn take_snapshot(&self) -> BoxFuture<'_, std::io::Result<u64>> {
         Box::pin(async move {
-            let running = self.core.running().ok_or_else(state::not_in_a_cluster)?;
+            let running =
+                self.core.running().ok_or_else(|| std::io::Error::other(NotTaken::NotReady))?;
             running.retention.take_snapshot().await
         })
     }
@@ -310,9 +311,7 @@ impl Consensus {
     /// continues: proposals and reads that wait here are finished with the next leader. The first
     /// step of a planned stop.
     pub fn step_down(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            shutdown::step_down(&self.core).await;
-        })
+        Box::pin(shutdown::step_down(&self.core))
     }
 
     /// Steps down, refuses new proposals, waits until no peer depends on this node, then stops

@@ -28,7 +28,7 @@ use tracing::debug;
 
 use crate::{
     apply::{RaftHandle, SharedStore},
-    batch_linger::BatchLinger,
+    batch_linger::{BatchLinger, acquire_permit},
     error::{NotTaken, ReadIndexError},
     leader::Leadership,
     peer::{
@@ -85,7 +85,6 @@ struct LocalReader {
     key: Option<Bytes>,
 }
 
-/// The task's dependencies.
 pub(crate) struct ReadTask {
     pub(crate) raft: RaftHandle,
     pub(crate) node_id: u64,
@@ -157,12 +156,7 @@ async fn next_round<T>(
     linger: &mut BatchLinger,
 ) -> Option<(OwnedSemaphorePermit, Vec<T>)> {
     let first = waiting.recv().await?;
-    let all = Arc::clone(rounds).acquire_many_owned(ROUNDS_MAX);
-    let permit = match world::timeout(STAGGER, all).await {
-        Ok(all) => all.ok().and_then(|mut all| all.split(1)),
-        Err(_elapsed) => Arc::clone(rounds).acquire_owned().await.ok(),
-    };
-    let permit = permit.expect("the semaphore is never closed");
+    let permit = acquire_permit(rounds, ROUNDS_MAX, STAGGER).await;
     let mut round = linger.start(first, waiting, |_any| true).await;
     while let Ok(next) = waiting.try_recv() {
         round.push(next);

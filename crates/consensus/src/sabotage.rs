@@ -158,8 +158,8 @@ pub(crate) async fn check_target<E>(
 
 // Members
 
-/// `promote-unready`: a learner is given a vote without having caught up. `not_ready_reason` says what it
-/// lacks.
+/// `promote-unready`: a learner is given a vote without having caught up. `not_ready_reason` says
+/// what it lacks.
 pub(crate) fn not_ready_reason(
     buggify: &Buggify,
     not_ready_reason: Option<String>,

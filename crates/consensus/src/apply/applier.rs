@@ -6,7 +6,7 @@
 //! [`Preparation`]). Between two batches the store is in the state after some entry; only then is
 //! it published and do proposers get their outcomes, so nobody sees half an entry.
 
-use std::{collections::VecDeque, time::Duration};
+use std::collections::VecDeque;
 
 use mainstay_kv::{
     Command, Envelope, Preparation, Store,
@@ -19,9 +19,6 @@ use crate::{
     apply::{feed::AppliedTurn, shared_store::SharedStore},
     raft::type_config::{LogId, TypeConfig},
 };
-
-/// A batch that holds the lock for longer than this counts as slow.
-const SLOW_APPLY: Duration = Duration::from_millis(100);
 
 /// By what factor preparation speeds up a change.
 const PREPARED_IS_FASTER: u64 = 10;
@@ -191,11 +188,7 @@ impl Applier {
         // Prepared changes take a tenth of the time.
         self.note_work(changes(&store).saturating_sub(prepared) + prepared / PREPARED_IS_FASTER);
         drop((authors, store));
-        let took = started.elapsed();
-        self.store.note_apply(took);
-        if took > SLOW_APPLY {
-            self.store.note_slow_apply();
-        }
+        self.store.note_apply(started.elapsed());
         batch
     }
 

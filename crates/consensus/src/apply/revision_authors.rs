@@ -2,7 +2,8 @@
 //!
 //! The store keeps neither, so a node notes both while it applies entries. Consecutive revisions of
 //! one principal within a second share a record, which makes the usual cost two comparisons. The
-//! records are not part of the replicated state: they begin after the snapshot that was loaded last.
+//! records are not part of the replicated state: they begin after the snapshot that was loaded
+//! last.
 
 use std::collections::VecDeque;
 

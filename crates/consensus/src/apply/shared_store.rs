@@ -28,12 +28,16 @@ use crate::{
     versions::ActiveFormat,
 };
 
+/// A batch that holds the lock for longer than this counts as slow.
+const SLOW_APPLY: Duration = Duration::from_millis(100);
+
 /// The store, shared between the applying task and readers; cheap to clone.
 #[derive(Clone)]
 pub(crate) struct SharedStore {
     inner: Arc<SharedStoreState>,
 }
 
+#[derive(Default)]
 struct SharedStoreState {
     store: RwLock<Store>,
     position: watch::Sender<AppliedPosition>,
@@ -64,23 +68,9 @@ impl SharedStore {
         let store = Store::new();
         // An empty store has a revision already, and responses may contain it.
         let position = AppliedPosition { revision: store.revision(), ..AppliedPosition::default() };
+        let (store, position) = (RwLock::new(store), watch::Sender::new(position));
         Self {
-            inner: Arc::new(SharedStoreState {
-                store: RwLock::new(store),
-                position: watch::Sender::new(position),
-                applied_index: watch::Sender::new(0),
-                applied_term: AtomicU64::new(0),
-                slow_applies: AtomicU64::new(0),
-                apply_times: Durations::default(),
-                format: ActiveFormat::default(),
-                auth: AuthRevision::default(),
-                settings: watch::Sender::new(Arc::new(Settings::default())),
-                site: watch::Sender::default(),
-                old_format_upto: AtomicU64::new(0),
-                removed: watch::Sender::new(BTreeSet::new()),
-                feed: Feed::default(),
-                authors: Mutex::default(),
-            }),
+            inner: Arc::new(SharedStoreState { store, position, ..SharedStoreState::default() }),
         }
     }
 
@@ -186,10 +176,7 @@ impl SharedStore {
 
     pub(super) fn note_apply(&self, took: Duration) {
         self.inner.apply_times.record(took);
-    }
-
-    pub(super) fn note_slow_apply(&self) {
-        self.inner.slow_applies.fetch_add(1, Ordering::Relaxed);
+        self.inner.slow_applies.fetch_add(u64::from(took > SLOW_APPLY), Ordering::Relaxed);
     }
 
     // A panic inside `apply` ends the state machine's task. Readers then see the state before the

@@ -75,7 +75,6 @@ const HAND_OVER_DEADLINE: Duration = Duration::from_secs(2);
 /// After this time an election is written to the history, even if some facts are missing.
 const SETTLED_AFTER: Duration = Duration::from_secs(3);
 
-/// The task's dependencies.
 pub(crate) struct CampaignTask {
     pub(crate) peers: Peers,
     pub(crate) raft: RaftHandle,

@@ -34,7 +34,6 @@ const RESPONSE_DEADLINE: Duration = Duration::from_millis(500);
 /// For how long after an election its winner reports the cause.
 const REPORT_FOR: Duration = Duration::from_secs(2);
 
-/// The task's dependencies.
 pub(crate) struct HeartbeatTask {
     pub(crate) peers: Peers,
     pub(crate) raft: RaftHandle,

@@ -53,7 +53,6 @@ const REPORT_DEADLINE: Duration = Duration::from_millis(500);
 /// The number of attempts to remind a new leader that does not respond.
 const REMINDERS_MAX: u32 = 5;
 
-/// The background task.
 pub(crate) struct Autopilot {
     pub(crate) peers: Peers,
     pub(crate) raft: RaftHandle,

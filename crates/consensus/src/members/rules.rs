@@ -76,7 +76,6 @@ pub(crate) enum ChangePlan {
     Nothing,
     /// Add a learner, and remove learners of the same name that never responded.
     Add {
-        /// The learner.
         record: MemberRecord,
         /// Learners of the same name that do not respond.
         instead_of: BTreeSet<u64>,
@@ -85,14 +84,12 @@ pub(crate) enum ChangePlan {
     },
     /// Promote a learner; the voter that it replaces is removed in the same change.
     Promote {
-        /// The learner.
         id: u64,
         /// The voter of the same name, which does not respond.
         replaces: Option<u64>,
     },
     /// Remove a member.
     Remove {
-        /// The member.
         id: u64,
         /// Whether it has a vote.
         voter: bool,

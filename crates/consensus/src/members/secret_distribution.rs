@@ -32,7 +32,6 @@ const AFTER_FAILURE: Duration = Duration::from_secs(1);
 /// The longest wait for a member, which stores the secret before it responds.
 const CALL_DEADLINE: Duration = Duration::from_secs(2);
 
-/// The background task.
 pub(crate) struct SecretDistributor {
     pub(crate) peers: Peers,
     pub(crate) leadership: watch::Receiver<Leadership>,

@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use mainstay_world as world;
-use tokio::sync::watch;
+
 use tracing::{debug, info, warn};
 
 use crate::{
@@ -21,12 +21,10 @@ use crate::{
     node::{options::Birth, state::NodeState},
     peer::{
         channel::{Dialer, RpcChannel},
-        handshake::ConnectionKind,
         message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerRequest, PeerResponse},
-        traffic::Traffic,
     },
     sabotage,
-    versions::{PeerVersionTable, VersionRange},
+    versions::VersionRange,
 };
 
 /// The interval at which peers are asked during the creation of a cluster.
@@ -201,22 +199,9 @@ async fn query_all(others: &[RpcChannel]) -> Vec<BootstrapState> {
 }
 
 fn channels(core: &NodeState, list: &[BootstrapPeer]) -> Vec<RpcChannel> {
-    list.iter()
-        .filter(|peer| peer.name != core.options().name)
-        .map(|peer| {
-            let route = Dialer {
-                net: Arc::clone(&core.world().net),
-                address: peer.peer_address.clone(),
-                // Without a cluster id, because the peer may not be in a cluster either.
-                local_identity: Arc::new(core.bootstrap_identity()),
-                expected: None,
-                kind: ConnectionKind::Control,
-                // A node without a cluster cannot be removed from one.
-                removal: watch::Sender::new(false),
-                peer_versions: PeerVersionTable::default(),
-                traffic: Traffic::default(),
-            };
-            RpcChannel::start(route, CALL_DEADLINE, 1)
-        })
-        .collect()
+    let own = core.local_identity();
+    let others = list.iter().filter(|peer| peer.name != own.name);
+    let dialers =
+        others.map(|peer| Dialer::for_bootstrap(&core.world().net, &peer.peer_address, &own));
+    dialers.map(|dialer| RpcChannel::start(dialer, CALL_DEADLINE, 1)).collect()
 }

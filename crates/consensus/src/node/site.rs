@@ -110,8 +110,8 @@ impl Consensus {
         })
     }
 
-    /// As [`Self::staleness`], but measured against the primary if that is another site, by the wall
-    /// clocks of both. It is unknown while they contradict each other.
+    /// As [`Self::staleness`], but measured against the primary if that is another site, by the
+    /// wall clocks of both. It is unknown while they contradict each other.
     #[must_use]
     pub fn staleness_across_sites(&self) -> Option<Duration> {
         let site = self.site();
@@ -123,8 +123,8 @@ impl Consensus {
     }
 }
 
-/// The time since the newest of `times_ms`, in which 0 is no time. One in the future proves nothing:
-/// its clock or this one is wrong.
+/// The time since the newest of `times_ms`, in which 0 is no time. One in the future proves
+/// nothing: its clock or this one is wrong.
 fn age(times_ms: [u64; 2], now_ms: u64) -> Option<Duration> {
     let possible = 1..=now_ms.saturating_add(mainstay_kv::WALL_SKEW_MS_MAX);
     let newest_ms = times_ms.into_iter().filter(|time_ms| possible.contains(time_ms)).max()?;

@@ -4,10 +4,7 @@
 //! opened, openraft is started, and a [`RaftNode`] is set; until then, requests that need one are
 //! refused.
 
-use std::{
-    io,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock},
-};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use mainstay_storage::{Folder, Identity, Storage};
 use mainstay_world::{self as world, World, with_causes};
@@ -108,11 +105,6 @@ impl NodeState {
     /// How this node introduces itself to peers.
     pub(crate) fn local_identity(&self) -> Arc<LocalIdentity> {
         Arc::clone(&self.local_identity.read().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    /// The same for peers that may be in no cluster.
-    pub(crate) fn bootstrap_identity(&self) -> LocalIdentity {
-        LocalIdentity { cluster_id: 0, epoch: 0, ..(*self.local_identity()).clone() }
     }
 
     /// Whether another member is recorded at this node's address: the earlier node whose folder was
@@ -331,9 +323,4 @@ fn local_identity(options: &Options, folder: &Folder, format: ActiveFormat) -> L
         election_timeout_ms_max: options.settings.election_timeout_ms_max,
         secret: ClusterSecret::default(),
     }
-}
-
-/// The `io` error for a call that needs storage on a node that is not in a cluster yet.
-pub(crate) fn not_in_a_cluster() -> io::Error {
-    io::Error::other("this node is not in a cluster yet")
 }

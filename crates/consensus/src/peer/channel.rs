@@ -84,6 +84,20 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
+    /// For a control connection to a node that may be in no cluster, so without a cluster id.
+    pub(crate) fn for_bootstrap(net: &Arc<dyn Net>, address: &str, own: &LocalIdentity) -> Self {
+        Self {
+            net: Arc::clone(net),
+            address: address.to_owned(),
+            local_identity: Arc::new(LocalIdentity { cluster_id: 0, epoch: 0, ..own.clone() }),
+            expected: None,
+            kind: ConnectionKind::Control,
+            removal: watch::Sender::new(false),
+            peer_versions: PeerVersionTable::default(),
+            traffic: Traffic::default(),
+        }
+    }
+
     /// Connects and performs the handshake within `deadline`.
     pub(crate) async fn dial(
         &self,
@@ -392,29 +406,11 @@ mod tests {
     use mainstay_world::{Listener, NetFuture, Stream};
 
     use super::*;
-    use crate::{
-        peer::{handshake, secret::ClusterSecret},
-        versions::{ActiveFormat, Versions},
-    };
+    use crate::peer::{handshake, message::tests::local_identity};
 
     /// Peers that greet, and then respond to pings or nothing at all.
     struct Greeters {
         serves_pings: bool,
-    }
-
-    fn local_identity(node_id: u64) -> LocalIdentity {
-        LocalIdentity {
-            cluster_id: 1,
-            epoch: 1,
-            node_id,
-            versions: Versions::default(),
-            format: ActiveFormat::default(),
-            name: "n".to_owned(),
-            heartbeat_ms: 50,
-            election_timeout_ms_min: 150,
-            election_timeout_ms_max: 300,
-            secret: ClusterSecret::default(),
-        }
     }
 
     impl Net for Greeters {
@@ -431,7 +427,7 @@ mod tests {
 
     async fn serve(stream: Stream, serves_pings: bool) -> Result<(), HandshakeError> {
         let (mut reader, mut writer) = split(stream);
-        let ours = local_identity(2);
+        let ours = local_identity(1, 2);
         let theirs = handshake::listen(&mut reader, ours.versions).await?;
         let verdict = handshake::negotiate(&ours, &theirs);
         handshake::respond(&mut writer, ours.hello(theirs.kind), verdict).await?;
@@ -454,7 +450,7 @@ mod tests {
         let route = Dialer {
             net: Arc::new(Greeters { serves_pings }),
             address: "peer:1".to_owned(),
-            local_identity: Arc::new(local_identity(1)),
+            local_identity: Arc::new(local_identity(1, 1)),
             expected: Some(2),
             kind: ConnectionKind::Forward,
             removal: watch::Sender::new(false),

@@ -30,25 +30,16 @@ const WRITE_BUFFER_KEPT: usize = 1024 * 1024;
 /// Why a frame is invalid; the connection is then closed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameError {
-    /// The stream ended or failed.
     #[error("the connection was lost")]
     Connection(#[from] io::Error),
-    /// The peer closed the stream between two frames.
     #[error("the peer closed the connection")]
     Closed,
-    /// The length is over the limit.
     #[error("a frame of {len} bytes where at most {FRAME_BYTES_MAX} are allowed")]
-    TooLong {
-        /// The length in the frame.
-        len: usize,
-    },
-    /// The other side is a server of HTTP.
+    TooLong { len: usize },
     #[error("it speaks HTTP, so this is a client port; the peer port is 2380 by default")]
     Http,
-    /// A frame without a kind.
     #[error("an empty frame")]
     Empty,
-    /// The checksum is wrong.
     #[error("a damaged frame: its checksum does not fit")]
     Checksum,
 }

@@ -312,22 +312,7 @@ fn check_formats(ours: &LocalIdentity, theirs: &Hello) -> Result<(), HandshakeRe
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::message::tests::assert_golden;
-
-    fn local_identity(cluster_id: u64, node_id: u64) -> LocalIdentity {
-        LocalIdentity {
-            cluster_id,
-            epoch: u64::from(cluster_id != 0),
-            node_id,
-            versions: Versions::default(),
-            format: ActiveFormat::default(),
-            name: "n".to_owned(),
-            heartbeat_ms: 50,
-            election_timeout_ms_min: 150,
-            election_timeout_ms_max: 300,
-            secret: ClusterSecret::default(),
-        }
-    }
+    use crate::peer::message::tests::{assert_golden, local_identity};
 
     #[test]
     fn only_members_of_the_same_cluster_may_connect() {

@@ -196,18 +196,7 @@ impl PeerLinks {
     /// A control channel to the node at `address`, which may be in no cluster, and what that node
     /// announces.
     pub(crate) fn channel_to(&self, address: &str) -> (RpcChannel, PeerVersionTable) {
-        let local_identity =
-            LocalIdentity { cluster_id: 0, epoch: 0, ..(*self.local_identity).clone() };
-        let route = Dialer {
-            net: Arc::clone(&self.net),
-            address: address.to_owned(),
-            local_identity: Arc::new(local_identity),
-            expected: None,
-            kind: ConnectionKind::Control,
-            removal: watch::Sender::new(false),
-            peer_versions: PeerVersionTable::default(),
-            traffic: Traffic::default(),
-        };
+        let route = Dialer::for_bootstrap(&self.net, address, &self.local_identity);
         let peer_versions = route.peer_versions.clone();
         (RpcChannel::start(route, self.dial_deadline, 1), peer_versions)
     }

@@ -40,16 +40,12 @@ pub(crate) struct LogConnection {
 /// Why a stream ended.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum LogStreamError {
-    /// The peer cannot be dialled.
     #[error("the peer cannot be reached: {0}")]
     Unreachable(Arc<str>),
-    /// The connection broke, or a response was invalid.
     #[error("the log stream broke: {0}")]
     Broken(String),
-    /// No response came in time.
     #[error("the peer did not answer an append in time")]
     Timeout,
-    /// The entries that the peer needs next were purged.
     #[error("the peer is too far behind the log and needs a snapshot")]
     Behind,
 }

@@ -24,8 +24,8 @@ struct AckState {
     last: u64,
     /// The term of the responses.
     term: u64,
-    /// By member, the highest number that it acknowledged. Invariant: none is above `last`, since it
-    /// would confirm reads that have not begun.
+    /// By member, the highest number that it acknowledged. Invariant: none is above `last`, since
+    /// it would confirm reads that have not begun.
     acknowledged: BTreeMap<u64, u64>,
 }
 

@@ -1,8 +1,8 @@
 //! The secret by which the members of a cluster recognise each other.
 //!
 //! Every member has it in its data folder. A node that opens a connection proves that it knows the
-//! secret (`authentication`) without sending it. The leader chooses it when all members can handle it
-//! (`members::secret_distribution`); until then nothing is demanded.
+//! secret (`authentication`) without sending it. The leader chooses it when all members can handle
+//! it (`members::secret_distribution`); until then nothing is demanded.
 
 use std::{
     fmt, io,

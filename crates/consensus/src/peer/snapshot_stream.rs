@@ -76,22 +76,16 @@ pub(crate) enum SnapshotReply {
 /// Why a snapshot was not transferred.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SnapshotSendError {
-    /// The peer cannot be dialled.
     #[error("the peer cannot be reached: {0}")]
     Unreachable(std::sync::Arc<str>),
-    /// The connection broke.
     #[error("the snapshot's connection broke")]
     Frame(#[from] FrameError),
-    /// No progress within the deadline.
     #[error("the peer made no progress with the snapshot")]
     Timeout,
-    /// The file cannot be read.
     #[error("the snapshot cannot be read")]
     Read(#[source] SnapshotReadError),
-    /// The metadata in the file cannot be read.
     #[error("what the snapshot says of itself cannot be read")]
     Header(#[from] io::Error),
-    /// The receiver refuses the snapshot.
     #[error("the peer cannot take the snapshot: {0}")]
     Refused(String),
 }

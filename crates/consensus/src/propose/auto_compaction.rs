@@ -27,7 +27,6 @@ const NOTES_MAX: usize = 16;
 /// The longest wait for a compaction to be applied.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// The background task.
 pub(crate) struct AutoCompaction {
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) store: SharedStore,

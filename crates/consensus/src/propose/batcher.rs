@@ -28,7 +28,7 @@ use tracing::{debug, warn};
 
 use crate::{
     apply::{RaftHandle, SharedStore},
-    batch_linger::BatchLinger,
+    batch_linger::{BatchLinger, acquire_permit},
     leader::Leadership,
     log::disk_space::{WritePolicy, is_allowed_on_full_disk},
     peer::message::ProposalFailure,
@@ -58,7 +58,7 @@ const BATCH_ENTRIES_MAX: usize = 2048;
 const BATCH_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Batches in flight.
-const BATCHES_MAX: usize = 2;
+const BATCHES_MAX: u32 = 2;
 
 /// How long a batch waits for the one before it. With short round trips fewer and larger batches
 /// cost less; with long ones nobody should wait for two of them.
@@ -150,8 +150,7 @@ impl ProposalQueue {
     /// Waits until no batch is in flight, and prevents the next until the permit is dropped. New
     /// proposals are queued meanwhile.
     pub(crate) async fn hold(&self) -> OwnedSemaphorePermit {
-        let all = u32::try_from(BATCHES_MAX).expect("a handful");
-        let held = Arc::clone(&self.permits).acquire_many_owned(all).await;
+        let held = Arc::clone(&self.permits).acquire_many_owned(BATCHES_MAX).await;
         held.expect("the semaphore is never closed")
     }
 }
@@ -175,7 +174,6 @@ impl BatchCounters {
     }
 }
 
-/// The task's dependencies.
 pub(crate) struct BatchingTask {
     pub(crate) raft: RaftHandle,
     pub(crate) store: SharedStore,
@@ -195,7 +193,7 @@ impl BatchingTask {
         let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
         let (ordinary, waiting) = mpsc::channel(WAITING_MAX);
         let delay = QueueDelay::new();
-        let permits = Arc::new(Semaphore::new(BATCHES_MAX));
+        let permits = Arc::new(Semaphore::new(BATCHES_MAX as usize));
         let state = Batcher {
             task: self,
             waiting: PriorityLanes { urgent: urgent_waiting, ordinary: waiting },
@@ -274,7 +272,7 @@ impl Batcher {
 
     /// Forms a batch of all waiting proposals and sends it.
     async fn batch(&mut self, first: PendingProposal) {
-        let permit = self.permit().await;
+        let permit = acquire_permit(&self.permits, BATCHES_MAX, GATHERING_MAX).await;
         let may_wait = |one: &PendingProposal| one.handling.may_linger(&one.body);
         let batch = self.linger.start(first, &mut self.waiting.ordinary, may_wait).await;
         self.task.buggify.pause("consensus.before-batch").await;
@@ -339,18 +337,6 @@ impl Batcher {
         let is_new = self.task.store.read(|store| store.sequence() == 0);
         (is_new && self.settings_sent.replace(term) != Some(term))
             .then(|| Command::Configure(self.task.first_settings.clone()))
-    }
-
-    /// Waits until a batch may leave.
-    async fn permit(&self) -> OwnedSemaphorePermit {
-        let all = u32::try_from(BATCHES_MAX).expect("a handful");
-        let alone = Arc::clone(&self.permits).acquire_many_owned(all);
-        if let Ok(alone) = world::timeout(GATHERING_MAX, alone).await {
-            let mut permits = alone.expect("the semaphore is never closed");
-            return permits.split(1).expect("there is one");
-        }
-        let permit = Arc::clone(&self.permits).acquire_owned().await;
-        permit.expect("the semaphore is never closed")
     }
 
     fn send(

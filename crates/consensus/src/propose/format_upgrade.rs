@@ -62,7 +62,6 @@ impl FormatUpgradeStatus {
     }
 }
 
-/// The background task.
 pub(crate) struct FormatUpgradeTask {
     pub(crate) peers: Peers,
     pub(crate) store: SharedStore,

@@ -66,7 +66,6 @@ pub(crate) struct Forwarding {
     pub(crate) delay: QueueDelay,
 }
 
-/// The task's dependencies.
 pub(crate) struct ForwardingTask {
     pub(crate) links: Arc<PeerLinks>,
     pub(crate) leadership: watch::Receiver<Leadership>,

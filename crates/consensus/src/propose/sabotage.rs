@@ -5,8 +5,8 @@ use mainstay_world::{Buggify, Instant};
 
 use crate::propose::write_gate::{Acknowledgement, ArchiveAck, GateFacts, GateRules};
 
-/// `ack-before-archive`: `archive_ack = after` is ignored. `lag-unbounded`: the archive counts as up to
-/// date. `lock-before-archive`: a barrier is acknowledged like any write.
+/// `ack-before-archive`: `archive_ack = after` is ignored. `lag-unbounded`: the archive counts as
+/// up to date. `lock-before-archive`: a barrier is acknowledged like any write.
 pub(crate) fn acknowledgement(
     buggify: &Buggify,
     rules: &mut GateRules,

@@ -170,8 +170,8 @@ impl GateFacts {
         self.stalled_since.is_some_and(|since| now.since(since) >= CONTACT_VALID)
     }
 
-    /// For how long writes may have been waiting for the chain; `None` unless this node has caught up
-    /// with archiving as the leader of `term`.
+    /// For how long writes may have been waiting for the chain; `None` unless this node has caught
+    /// up with archiving as the leader of `term`.
     #[must_use]
     pub fn lag(&self, term: u64, now: Instant) -> Option<Duration> {
         self.archived_until.filter(|(led, _at)| *led == term).map(|(_led, at)| now.since(at))

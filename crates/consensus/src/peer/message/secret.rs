@@ -8,27 +8,15 @@ use crate::peer::secret::SecretBytes;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum SecretRequest {
     /// Promise to ignore proposals of earlier terms, and report the accepted secret.
-    Prepare {
-        /// The term of the leader.
-        term: u64,
-    },
+    Prepare { term: u64 },
     /// Accept this secret.
-    Accept {
-        /// The term of the leader.
-        term: u64,
-        /// The secret.
-        secret: SecretBytes,
-    },
+    Accept { term: u64, secret: SecretBytes },
     /// All members have accepted the secret with this fingerprint: demand it from now on.
-    Enforce {
-        /// The fingerprint that identifies the secret.
-        fingerprint: [u8; 32],
-    },
+    Enforce { fingerprint: [u8; 32] },
     /// The secret in force, for a member that does not know it.
     Supply {
         /// The term in which it was chosen.
         term: u64,
-        /// The secret.
         secret: SecretBytes,
     },
 }

@@ -12,10 +12,12 @@ use serde::de::DeserializeOwned;
 
 use super::*;
 use crate::{
+    peer::{handshake::LocalIdentity, secret::ClusterSecret},
     raft::type_config::{
         EncodedEnvelope, Entry, EntryPayload, LogId, Membership, TypeConfig, Vote, log_id,
     },
     status::MemberRecord,
+    versions::{ActiveFormat, Versions},
 };
 
 /// The bytes of [`record`]: name, id, peer address, and four empty fields.
@@ -24,6 +26,21 @@ const RECORD: &[u8] = &[1, b'a', 7, 3, b'h', b':', b'1', 0, 0, 0, 0];
 fn record() -> MemberRecord {
     let (name, peer_address) = ("a".to_owned(), "h:1".to_owned());
     MemberRecord { name, folder_id: 7, peer_address, ..MemberRecord::default() }
+}
+
+pub(crate) fn local_identity(cluster_id: u64, node_id: u64) -> LocalIdentity {
+    LocalIdentity {
+        cluster_id,
+        epoch: u64::from(cluster_id != 0),
+        node_id,
+        versions: Versions::default(),
+        format: ActiveFormat::default(),
+        name: "n".to_owned(),
+        heartbeat_ms: 50,
+        election_timeout_ms_min: 150,
+        election_timeout_ms_max: 300,
+        secret: ClusterSecret::default(),
+    }
 }
 
 fn id(term: u64, index: u64) -> LogId {
