@@ -9,10 +9,10 @@
 //! by hand to use little CPU, and reports its own CPU time. It uses all cores, since one of its
 //! threads would be saturated before the cluster is.
 
-mod checked;
-mod connection;
+mod checked_writes;
 mod etcd;
 pub mod failover;
+mod http_connection;
 pub mod interruption;
 mod load;
 mod plan;
@@ -21,13 +21,13 @@ mod progress;
 mod report;
 mod request;
 mod sender;
-mod watching;
+mod watch_load;
 
 use anyhow::Context as _;
 use mainstay_client::Client;
 use mainstay_world::BoxFuture;
 
-pub use connection::Network;
+pub use http_connection::Network;
 pub use plan::{Api, Mode, Plan, Watches};
 pub use report::Report;
 pub use request::PREFIX;
@@ -46,8 +46,8 @@ pub fn preload<'a>(plan: &'a Plan, client: &'a Client) -> BoxFuture<'a, anyhow::
 /// Runs the load of `plan`. The modes that measure an interruption have functions of their own.
 pub fn measure<'a>(plan: &'a Plan, client: &'a Client) -> BoxFuture<'a, anyhow::Result<Report>> {
     match plan.mode {
-        Mode::Watch => Box::pin(watching::run(plan, client)),
-        Mode::Checked => Box::pin(checked::run(plan, client)),
+        Mode::Watch => Box::pin(watch_load::run(plan, client)),
+        Mode::Checked => Box::pin(checked_writes::run(plan, client)),
         _ => Box::pin(load::run(plan)),
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use mainstay_client::{Credentials, Endpoint};
 
-use crate::connection::Network;
+use crate::http_connection::Network;
 
 /// The workload of the clients.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]

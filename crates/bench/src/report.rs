@@ -212,7 +212,7 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Api, Mode, Watches, connection::Network};
+    use crate::{Api, Mode, Watches, http_connection::Network};
 
     fn report() -> Report {
         let plan = Plan {

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use mainstay_world::timeout;
 
 use crate::{
-    connection::{Answer, Connection},
     etcd::{self, Kv},
+    http_connection::{Answer, Connection},
     plan::{Api, Mode, Plan},
     request::{Request, value},
 };

@@ -6,8 +6,8 @@ use mainstay_resilience::RetryBudget;
 use mainstay_world::{Buggify, Instant, Net};
 
 use crate::{
-    credentials::Credentials, endpoint::Endpoint, endpoints::Endpoints, numbering::Numbering,
-    options::ClientOptions, sabotage::Sabotage,
+    credentials::Credentials, endpoint::Endpoint, options::ClientOptions, sabotage::Sabotage,
+    transport::endpoint_pool::Endpoints, write_origin::Numbering,
 };
 
 /// A client of one cluster. Clones are cheap and share connections, known members, the session for

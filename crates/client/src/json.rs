@@ -5,7 +5,7 @@ use mainstay_kv::{command::Txn, outcome::TxnOutcome, query::KeyValue};
 use serde::{Serialize, de::Error};
 use serde_json::value::Serializer;
 
-use crate::text::decode_text;
+use crate::text_encoding::decode_text;
 
 const INFALLIBLE: &str = "the types of the API have string keys and cannot fail";
 

@@ -42,62 +42,49 @@
 //! # }
 //! ```
 //!
-//! Start reading at [`Client`]; `call.rs` implements a call.
+//! # Modules
+//!
+//! Start reading at [`Client`], then at `retry`. From the top down:
+//!
+//! - [`doctor`] diagnoses a cluster; `recipes` has locks, elections and self-renewing leases.
+//! - `kv` and `admin` have the methods of [`Client`]. Each builds a `Call` and decodes its response.
+//! - `retry` executes a call, and decides whether, when and where to send it again.
+//! - `transport` selects an endpoint and exchanges one request with it.
 
-mod answer;
-mod auth;
-mod autopilot;
-mod backup;
-mod call;
-mod candidacy;
-mod circuit;
+mod admin;
 mod client;
 mod cluster;
-mod cluster_calls;
 mod credentials;
-mod detector;
-pub mod difference;
 pub mod doctor;
 mod endpoint;
-mod endpoints;
 mod error;
-mod import;
 mod json;
-mod kept_lease;
-mod key_use;
-mod keys;
-mod leader;
-mod lease;
-mod lock;
-mod member;
-mod node;
-mod numbering;
+mod kv;
 mod options;
-mod queue;
-mod read_only;
-mod refusals;
-mod reliability;
+mod recipes;
+mod response;
+mod retry;
 mod sabotage;
-mod session;
-mod sites;
-mod snapshot;
-mod sse;
-mod text;
+mod text_encoding;
 mod transport;
-mod txn;
-mod watch;
+mod write_origin;
 
-pub use answer::{Answer, AnswerHeader, Staleness};
-pub use candidacy::{Candidacy, Elected, ElectionWatch, Office};
+pub use admin::{
+    read_only::ReadOnlyChange, reliability::ForcedState, sites::SiteOrder, snapshot::SnapshotStream,
+};
 pub use client::Client;
 pub use cluster::{Cluster, Member, NodeState};
 pub use credentials::Credentials;
 pub use endpoint::{Endpoint, EndpointError};
 pub use error::{CallError, Failure};
 pub use json::{pair_json, txn_from_json, txn_outcome_json};
-pub use kept_lease::KeptLease;
-pub use keys::{Condition, Consistency, DeleteRequest, GetRequest, PageRequest, Pages, PutRequest};
-pub use lock::{Lock, LockRequest};
+pub use kv::{
+    difference,
+    keys::{Condition, Consistency, DeleteRequest, GetRequest, PageRequest, Pages, PutRequest},
+    session::Session,
+    txn::TxnRequest,
+    watch::{Watch, WatchError, WatchMessage, WatchRequest},
+};
 pub use mainstay_api::{
     Alert, AuthChange, AuthChanged, AuthStatus, Autopilot, AutopilotAdvice, AutopilotDecision,
     Backup, BackupPoint, BackupRange, BurnRate, Capacity, CircuitBreaker, Compacted, Deleted,
@@ -116,14 +103,13 @@ pub use mainstay_kv::{
     command, outcome,
     query::{KeyValue, RangeQuery},
 };
-pub use numbering::fresh_key;
 pub use options::ClientOptions;
-pub use queue::QueueError;
-pub use read_only::ReadOnlyChange;
-pub use reliability::ForcedState;
-pub use session::Session;
-pub use sites::SiteOrder;
-pub use snapshot::SnapshotStream;
-pub use text::{NotText, decode_text};
-pub use txn::TxnRequest;
-pub use watch::{Watch, WatchError, WatchMessage, WatchRequest};
+pub use recipes::{
+    election::{Candidacy, Elected, ElectionWatch, Office},
+    lease_keep_alive::KeptLease,
+    lock::{Lock, LockRequest},
+    wait_queue::QueueError,
+};
+pub use response::{Answer, AnswerHeader, Staleness};
+pub use text_encoding::{NotText, decode_text};
+pub use write_origin::fresh_key;

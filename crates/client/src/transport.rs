@@ -2,8 +2,12 @@
 //!
 //! The number of connections is limited. The most recently used one is reused first, so that
 //! surplus connections become idle and are closed. The transport never retries a request: it
-//! reports whether anything was sent, and `call.rs` decides. It does not know keys or problem
+//! reports whether anything was sent, and `retry` decides. It does not know keys or problem
 //! documents.
+
+pub(crate) mod circuit_breaker;
+pub(crate) mod endpoint_pool;
+pub(crate) mod sse;
 
 use std::{
     fmt, io,
@@ -22,7 +26,8 @@ use hyper_util::rt::TokioIo;
 use mainstay_world::{BoxFuture, Instant, Net, spawn, timeout};
 use tokio::sync::Semaphore;
 
-use crate::{circuit::Circuit, endpoint::Endpoint, error::Failure};
+use self::circuit_breaker::Circuit;
+use crate::{endpoint::Endpoint, error::Failure};
 
 /// The size limit of an answer: the largest page that a node returns, in base64.
 const ANSWER_BYTES_MAX: usize = 128 * 1024 * 1024;

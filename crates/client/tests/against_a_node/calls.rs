@@ -5,7 +5,7 @@ use mainstay_client::{
     Condition, Failure, Origin, PageRequest, PutRequest, TookEffect, TxnRequest, txn_from_json,
 };
 
-use crate::node::{Node, Reply, answer, client, dead_endpoint, json, options, problem};
+use crate::scripted_node::{Node, Reply, answer, client, dead_endpoint, json, options, problem};
 
 const WRITTEN: &str = r#"{"revision":"7","created":true}"#;
 

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use mainstay_client::{Client, ClientOptions, Failure, PutRequest, TookEffect};
 use mainstay_world::{Instant, RealNet, spawn};
 
-use crate::node::{Node, json, options, problem};
+use crate::scripted_node::{Node, json, options, problem};
 
 /// A client with enough connections for all concurrent calls.
 fn client(nodes: &[Node], timeout: Duration, change: ClientOptions) -> Client {

@@ -4,9 +4,9 @@
 //! The node is a socket that reads requests and writes scripted replies, so a test controls every
 //! byte. The black-box tests use real nodes.
 
-mod by_itself;
 mod calls;
-mod leaders;
+mod leader_changes;
 mod limits;
-mod node;
+mod scripted_node;
+mod sessions_and_discovery;
 mod watches;

@@ -2,7 +2,7 @@
 
 use mainstay_client::{EventKind, WatchError, WatchMessage, WatchRequest};
 
-use crate::node::{Node, Reply, client, problem};
+use crate::scripted_node::{Node, Reply, client, problem};
 
 fn change(revision: u64) -> String {
     format!(

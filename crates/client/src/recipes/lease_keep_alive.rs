@@ -11,7 +11,7 @@ use std::time::Duration;
 use mainstay_world::{Instant, sleep, sleep_until, spawn, whole_ms};
 use tokio::sync::watch;
 
-use crate::{answer::Answer, client::Client, error::CallError};
+use crate::{client::Client, error::CallError, response::Answer};
 
 /// The number of renewals during a time to live.
 const RENEWALS: u32 = 3;

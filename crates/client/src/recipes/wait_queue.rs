@@ -26,10 +26,12 @@ use mainstay_world::{Instant, sleep, spawn, timeout};
 use crate::{
     client::Client,
     error::CallError,
-    kept_lease::KeptLease,
-    keys::{Condition, PageRequest, PutRequest},
-    txn::TxnRequest,
-    watch::{WatchError, WatchMessage, WatchRequest},
+    kv::{
+        keys::{Condition, PageRequest, PutRequest},
+        txn::TxnRequest,
+        watch::{WatchError, WatchMessage, WatchRequest},
+    },
+    recipes::lease_keep_alive::KeptLease,
 };
 
 /// The default time to live of a place.

@@ -19,8 +19,11 @@ use std::{
 use mainstay_world::{Instant, Net};
 
 use crate::{
-    circuit::Circuit, cluster::Cluster, endpoint::Endpoint, options::ClientOptions,
-    sabotage::Sabotage, transport::Transport,
+    cluster::Cluster,
+    endpoint::Endpoint,
+    options::ClientOptions,
+    sabotage::Sabotage,
+    transport::{Transport, circuit_breaker::Circuit},
 };
 
 /// How long a failed node is used only if there is no other.

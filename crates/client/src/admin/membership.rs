@@ -4,7 +4,7 @@ use http::Method;
 use mainstay_api::{MemberChange, NewMember};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::{answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes};
+use crate::{client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call};
 
 impl Client {
     /// Adds the node at a peer address as a learner; the call is idempotent. The learner is

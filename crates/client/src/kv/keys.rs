@@ -13,10 +13,10 @@ use mainstay_kv::{Origin, query::KeyValue};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use crate::{
-    answer::{Answer, AnswerHeader},
-    call::{Call, malformed, unsendable},
     client::Client,
     error::CallError,
+    response::{Answer, AnswerHeader},
+    retry::{Call, malformed, unsendable},
     transport::RawAnswer,
 };
 
@@ -374,7 +374,7 @@ fn entity_tag(revision: u64) -> HeaderValue {
 
 /// Checks that a 404 response means a missing key, not an unknown route.
 fn absent(call: &Call, answer: RawAnswer) -> Result<(), CallError> {
-    match crate::call::refusal(&answer.endpoint, answer.status, &answer.body) {
+    match crate::retry::refusal(&answer.endpoint, answer.status, &answer.body) {
         crate::error::Failure::Refused(problem) if problem.code == "not_found" => Ok(()),
         failure => Err(malformed(call, answer.endpoint, failure.to_string())),
     }

@@ -1,14 +1,14 @@
 //! Granting, renewing, reading and revoking leases.
 //!
 //! Grants and revocations have their own idempotency keys, so that they can be retried when an
-//! answer is lost. For automatic renewal see `kept_lease.rs`.
+//! answer is lost. For automatic renewal see [`Client::keep_lease`].
 
 use http::Method;
 use mainstay_api::{Deleted, GrantRequest, Lease, LeaseGranted, Leases};
 
 use crate::{
-    answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes,
-    numbering::fresh_key,
+    client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call,
+    write_origin::fresh_key,
 };
 
 impl Client {

@@ -12,9 +12,11 @@ use mainstay_kv::command::Compare;
 use crate::{
     client::Client,
     error::CallError,
-    keys::{PageRequest, PutRequest},
-    queue::{Outage, Place, QueueError, TTL, prefix},
-    watch::{Watch, WatchError, WatchMessage, WatchRequest},
+    kv::{
+        keys::{PageRequest, PutRequest},
+        watch::{Watch, WatchError, WatchMessage, WatchRequest},
+    },
+    recipes::wait_queue::{Outage, Place, QueueError, TTL, prefix},
 };
 
 /// The parameters of a candidate.

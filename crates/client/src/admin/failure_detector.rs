@@ -2,7 +2,7 @@
 
 use mainstay_api::FailureDetector;
 
-use crate::{answer::Answer, call::Call, client::Client, error::CallError};
+use crate::{client::Client, error::CallError, response::Answer, retry::Call};
 
 impl Client {
     /// The failure detector of the answering node, with its latest elections: at most

@@ -34,10 +34,10 @@ use mainstay_world::{BoxFuture, Instant, random_u64, sleep, whole_ms};
 use serde::de::DeserializeOwned;
 
 use crate::{
-    answer::{Answer, AnswerHeader},
     client::{Client, Shared},
     endpoint::Endpoint,
     error::{CallError, Failure, problem_of, settles_earlier_attempts},
+    response::{Answer, AnswerHeader},
     transport::{RawAnswer, Transport},
 };
 

@@ -5,11 +5,11 @@ use mainstay_api::{Health, Version};
 use mainstay_world::{Instant, spawn};
 
 use crate::{
-    answer::Answer,
-    call::Call,
     client::Client,
     cluster::{Cluster, ClusterAnswer},
     error::CallError,
+    response::Answer,
+    retry::Call,
 };
 
 impl Client {

@@ -2,7 +2,7 @@
 
 use mainstay_api::Autopilot;
 
-use crate::{answer::Answer, call::Call, client::Client, error::CallError};
+use crate::{client::Client, error::CallError, response::Answer, retry::Call};
 
 impl Client {
     /// The state of the autopilot, with its newest `limit` decisions (at most 1,000).

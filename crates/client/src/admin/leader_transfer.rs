@@ -3,7 +3,7 @@
 use http::Method;
 use mainstay_api::{LeaderChange, LeaderRequest};
 
-use crate::{answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes};
+use crate::{client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call};
 
 impl Client {
     /// Transfers the leadership to the member with this name or id, or by default to the healthiest

@@ -6,7 +6,7 @@ use http::Method;
 use mainstay_api::{Cluster, SitePlan, SiteRequest, SiteStatus};
 use mainstay_world::Instant;
 
-use crate::{answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes};
+use crate::{client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call};
 
 /// Longer than a node takes to check an order and to wait for its completion.
 const ORDER_TIME_MAX: Duration = Duration::from_secs(60);

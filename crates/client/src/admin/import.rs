@@ -8,8 +8,8 @@ use mainstay_api::{ImportProgress, ImportRequest, ImportState};
 use mainstay_kv::Import;
 
 use crate::{
-    answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes,
-    numbering::fresh_key,
+    client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call,
+    write_origin::fresh_key,
 };
 
 impl Client {

@@ -5,8 +5,8 @@ use mainstay_api::{AuthChange, AuthChanged, AuthStatus, Role, Roles, User, Users
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::{
-    answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes,
-    numbering::fresh_key,
+    client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call,
+    write_origin::fresh_key,
 };
 
 impl Client {

@@ -18,13 +18,16 @@ use mainstay_resilience::Backoff;
 use mainstay_world::{Instant, random_u64, sleep, timeout, whole_ms};
 
 use crate::{
-    call::{Call, refusal},
     client::Client,
     endpoint::Endpoint,
     error::{CallError, Failure},
-    keys::{GetRequest, Query},
-    sse::{Message, Parser},
-    transport::{Transport, term},
+    kv::keys::{GetRequest, Query},
+    retry::{Call, refusal},
+    transport::{
+        Transport,
+        sse::{Message, Parser},
+        term,
+    },
 };
 
 /// The number of missed progress intervals after which a connection counts as dead.

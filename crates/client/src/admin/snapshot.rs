@@ -13,12 +13,12 @@ use mainstay_api::TookEffect;
 use mainstay_world::{Instant, timeout};
 
 use crate::{
-    answer::AnswerHeader,
-    call::{Call, refusal},
     client::Client,
     endpoint::Endpoint,
     error::{CallError, Failure},
-    keys::{Consistency, Query},
+    kv::keys::{Consistency, Query},
+    response::AnswerHeader,
+    retry::{Call, refusal},
     transport::Transport,
 };
 

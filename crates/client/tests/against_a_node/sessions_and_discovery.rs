@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use mainstay_client::{Client, ClientOptions, PutRequest, TookEffect};
 use mainstay_world::RealNet;
 
-use crate::node::{Node, Reply, dead_endpoint, json, options, problem};
+use crate::scripted_node::{Node, Reply, dead_endpoint, json, options, problem};
 
 const SESSION: &str = r#"{"session":"77","ttl_ms":600000}"#;
 const WRITTEN: &str = r#"{"revision":"9","created":true}"#;

@@ -8,13 +8,13 @@ use mainstay_kv::{
 };
 
 use crate::{
-    answer::Answer,
-    call::{Call, unsendable},
     client::Client,
     error::CallError,
     json::to_bytes,
-    keys::{Consistency, Query},
-    numbering::fresh_key,
+    kv::keys::{Consistency, Query},
+    response::Answer,
+    retry::{Call, unsendable},
+    write_origin::fresh_key,
 };
 
 /// A request to run a transaction.

@@ -4,7 +4,7 @@ use http::Method;
 use mainstay_api::{Capacity, CircuitBreaker, Protection, ProtectionChange, Reliability};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::{answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes};
+use crate::{client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call};
 
 /// A state that a circuit breaker keeps until it is reset or its node restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use mainstay_api::Refusals;
 
-use crate::{answer::Answer, call::Call, client::Client, error::CallError, keys::Query};
+use crate::{client::Client, error::CallError, kv::keys::Query, response::Answer, retry::Call};
 
 impl Client {
     /// The newest requests that the answering node refused within `at_ms`, in milliseconds since

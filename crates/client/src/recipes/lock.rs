@@ -14,8 +14,8 @@ use mainstay_kv::command::Compare;
 use crate::{
     client::Client,
     error::CallError,
-    keys::PutRequest,
-    queue::{Place, QueueError, TTL},
+    kv::keys::PutRequest,
+    recipes::wait_queue::{Place, QueueError, TTL},
 };
 
 /// The parameters for acquiring a lock.

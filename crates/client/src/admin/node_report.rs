@@ -2,7 +2,7 @@
 
 use mainstay_api::NodeReport;
 
-use crate::{answer::Answer, call::Call, client::Client, error::CallError};
+use crate::{client::Client, error::CallError, response::Answer, retry::Call};
 
 impl Client {
     /// The measurements of the answering node.

@@ -2,7 +2,7 @@
 
 use mainstay_client::{ElectionPhases, TookEffect};
 
-use crate::node::{Node, Reply, client, dead_endpoint, json, problem};
+use crate::scripted_node::{Node, Reply, client, dead_endpoint, json, problem};
 
 const CHANGED: &str = r#"{"changed":true,"from":"11","from_name":"n1","leader":"12","leader_name":"n2","term":"5","took_ms":12,"wanted":"12","wanted_name":"n2"}"#;
 

@@ -6,7 +6,7 @@ use http::Method;
 use mainstay_api::{Backup, BackupPoint, DrillStarted, Drills};
 use mainstay_world::Instant;
 
-use crate::{answer::Answer, call::Call, client::Client, error::CallError, keys::Query};
+use crate::{client::Client, error::CallError, kv::keys::Query, response::Answer, retry::Call};
 
 /// The longest that a base may take: it has the whole state, and the store may be slow.
 const BASE_TIME_MAX: Duration = Duration::from_secs(3_600);

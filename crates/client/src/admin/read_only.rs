@@ -9,8 +9,8 @@ use mainstay_api::{Problem, ReadOnly};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    answer::Answer, call::Call, client::Client, error::CallError, json::to_bytes,
-    numbering::fresh_key,
+    client::Client, error::CallError, json::to_bytes, response::Answer, retry::Call,
+    write_origin::fresh_key,
 };
 
 impl CallError {

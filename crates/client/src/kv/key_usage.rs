@@ -2,7 +2,7 @@
 
 use mainstay_api::KeyUse;
 
-use crate::{answer::Answer, call::Call, client::Client, error::CallError, keys::Query};
+use crate::{client::Client, error::CallError, kv::keys::Query, response::Answer, retry::Call};
 
 impl Client {
     /// Up to `limit` authors and watchers of a key, as the answering node knows them.

@@ -17,13 +17,15 @@ use mainstay_world::{Instant, timeout};
 use serde::de::DeserializeOwned;
 
 use crate::{
-    answer::Answer,
-    call::Call,
     client::Client,
     error::{CallError, Failure},
-    keys::{DeleteRequest, PutRequest},
-    numbering::{Numbering, fresh_key},
-    txn::TxnRequest,
+    kv::{
+        keys::{DeleteRequest, PutRequest},
+        txn::TxnRequest,
+    },
+    response::Answer,
+    retry::Call,
+    write_origin::{Numbering, fresh_key},
 };
 
 /// How far the client's own session may be ahead of the lowest awaited number; the cluster keeps
