@@ -1,0 +1,162 @@
+//! The request of a call, and whether it is safe to send twice.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{
+    HeaderName, HeaderValue, Method, Request, StatusCode,
+    header::{AUTHORIZATION, CONTENT_TYPE, HOST},
+};
+use http_body_util::Full;
+use mainstay_api::TookEffect;
+use mainstay_kv::Origin;
+use mainstay_world::whole_ms;
+
+use crate::{
+    client::Shared,
+    endpoint::Endpoint,
+    error::{CallError, Failure},
+};
+
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+const SESSION: HeaderName = HeaderName::from_static("mainstay-session");
+const SESSION_NUMBER: HeaderName = HeaderName::from_static("mainstay-session-number");
+const SESSION_LOWEST_AWAITED: HeaderName =
+    HeaderName::from_static("mainstay-session-lowest-awaited");
+const TIMEOUT_MS: HeaderName = HeaderName::from_static("mainstay-timeout-ms");
+
+/// The longest timeout that a node accepts for a request.
+const NODE_TIMEOUT_MS_MAX: u64 = 60_000;
+
+/// A request that is not yet assigned to an endpoint.
+#[derive(Debug, Clone)]
+pub(crate) struct Call {
+    method: Method,
+    /// Path and query, percent-encoded.
+    path: String,
+    headers: Vec<(HeaderName, HeaderValue)>,
+    body: Bytes,
+    pub(super) repeat: Repeat,
+    /// A status that is treated as an answer, although it is not a success.
+    pub(super) also_answers: Option<StatusCode>,
+}
+
+/// The effect of sending the request again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Repeat {
+    /// None: it is a read.
+    Read,
+    /// None: the cluster recognises the repetition, or the write is idempotent.
+    Recognised,
+    /// It would be applied twice.
+    Twice,
+}
+
+impl Call {
+    pub(crate) fn read(path: String) -> Self {
+        Self::new(Method::GET, path, Repeat::Read)
+    }
+
+    pub(crate) fn write(method: Method, path: String) -> Self {
+        Self::new(method, path, Repeat::Twice)
+    }
+
+    const fn new(method: Method, path: String, repeat: Repeat) -> Self {
+        Self { method, path, headers: Vec::new(), body: Bytes::new(), repeat, also_answers: None }
+    }
+
+    /// Marks an idempotent write.
+    pub(crate) const fn repeatable(mut self) -> Self {
+        self.repeat = Repeat::Recognised;
+        self
+    }
+
+    /// Marks a POST request that only reads.
+    pub(crate) const fn reads_only(mut self) -> Self {
+        self.repeat = Repeat::Read;
+        self
+    }
+
+    pub(crate) const fn also_answers(mut self, status: StatusCode) -> Self {
+        self.also_answers = Some(status);
+        self
+    }
+
+    pub(crate) fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
+        self.headers.push((name, value));
+        self
+    }
+
+    pub(crate) fn body(mut self, body: Bytes) -> Self {
+        self.body = body;
+        self
+    }
+
+    pub(crate) fn json(self, body: Vec<u8>) -> Self {
+        let json = HeaderValue::from_static("application/json");
+        self.header(CONTENT_TYPE, json).body(Bytes::from(body))
+    }
+
+    /// Adds the identity of a write, by which the cluster recognises a repetition.
+    pub(crate) fn origin(self, origin: &Origin) -> Result<Self, CallError> {
+        match origin {
+            Origin::Unnumbered => Ok(self),
+            Origin::Session { session, number, lowest_awaited } => Ok(self
+                .header(SESSION, HeaderValue::from(*session))
+                .header(SESSION_NUMBER, HeaderValue::from(*number))
+                .header(SESSION_LOWEST_AWAITED, HeaderValue::from(*lowest_awaited))
+                .repeatable()),
+            Origin::Key(key) => {
+                let value = HeaderValue::from_bytes(key).map_err(|_control_characters| {
+                    unsendable("an idempotency key cannot hold control characters")
+                })?;
+                Ok(self.header(IDEMPOTENCY_KEY, value).repeatable())
+            }
+        }
+    }
+
+    pub(super) fn is_read(&self) -> bool {
+        self.repeat == Repeat::Read
+    }
+
+    /// Whether it renews or revokes a lease.
+    pub(super) fn is_urgent(&self) -> bool {
+        !self.is_read() && self.path.starts_with("/v1/leases/")
+    }
+
+    /// The request for one endpoint, with the timeout `wait`. Every request of a client is made here,
+    /// so none lacks its credentials.
+    pub(crate) fn request(
+        &self,
+        client: &Shared,
+        endpoint: &Endpoint,
+        wait: Duration,
+    ) -> Result<Request<Full<Bytes>>, Failure> {
+        let mut builder = Request::builder()
+            .method(self.method.clone())
+            .uri(self.path.as_str())
+            .header(HOST, endpoint.address())
+            .header(TIMEOUT_MS, node_timeout_ms(wait));
+        for (name, value) in &self.headers {
+            builder = builder.header(name, value);
+        }
+        if let Some(credentials) = &client.credentials {
+            builder = builder.header(AUTHORIZATION, credentials.header());
+        }
+        builder
+            .body(Full::new(self.body.clone()))
+            .map_err(|_invalid| Failure::Unsendable { what: "its path or headers are not HTTP" })
+    }
+}
+
+/// The error for a call that cannot be sent.
+pub(crate) const fn unsendable(what: &'static str) -> CallError {
+    CallError { took_effect: TookEffect::No, attempts: 0, failure: Failure::Unsendable { what } }
+}
+
+/// The timeout for the node: a little shorter than the client's, so that its error still arrives.
+fn node_timeout_ms(wait: Duration) -> u64 {
+    let margin = (wait / 10).min(Duration::from_millis(100));
+    let wait_ms = whole_ms(wait - margin);
+    wait_ms.clamp(1, NODE_TIMEOUT_MS_MAX)
+}
