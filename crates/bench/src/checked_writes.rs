@@ -14,20 +14,20 @@ use mainstay_client::{CallError, Client, PageRequest, PutRequest};
 use mainstay_world::{Instant, random_u64, sleep, sleep_until, spawn};
 
 use crate::{
-    load::{Pace, Shared},
+    load::{LoadState, Pacer},
     plan::Plan,
-    report::{Checked, Report},
+    report::{Report, WriteCheck},
     request::{PREFIX, value},
 };
 
 /// The pause of a writer after a failed write.
-const AFTER_FAILURE: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// How long the final check waits for a cluster that is still recovering.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Runs the load of `plan` and checks it.
 pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> {
-    let shared = Shared::new(plan);
+    let shared = LoadState::new(plan);
     let prefix = format!("{PREFIX}checked/{:016x}/", random_u64());
     let writers: Vec<_> = (0..plan.clients)
         .map(|index| {
@@ -35,7 +35,7 @@ pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> 
             spawn(write(Arc::clone(&shared), client.clone(), index, prefix))
         })
         .collect();
-    let cpu = shared.attend().await;
+    let cpu = shared.show_progress().await;
     let mut report = shared.report(cpu);
     let mut acknowledged = BTreeSet::new();
     for writer in writers {
@@ -46,10 +46,10 @@ pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> 
 }
 
 /// Writes until the load ends. Returns the keys of the acknowledged writes.
-async fn write(shared: Arc<Shared>, client: Client, index: usize, prefix: String) -> Vec<Bytes> {
+async fn write(shared: Arc<LoadState>, client: Client, index: usize, prefix: String) -> Vec<Bytes> {
     let mut acknowledged = Vec::new();
     let value = Bytes::from(value(shared.plan.value_size));
-    let mut pace = Pace::new(shared.plan.rate, index, shared.plan.clients, shared.start);
+    let mut pace = Pacer::new(shared.plan.rate, index, shared.plan.clients, shared.start);
     for number in 0_u64.. {
         let due = pace.next().await;
         if shared.is_over() {
@@ -62,13 +62,13 @@ async fn write(shared: Arc<Shared>, client: Client, index: usize, prefix: String
             Ok(_written) => {
                 acknowledged.push(key);
                 if shared.counts(now) {
-                    shared.tally().done(now.since(due));
+                    shared.counters().done(now.since(due));
                 }
             }
             Err(error) => {
                 // Counted outside the measured time too, because no write may fail.
-                shared.tally().failed(describe(&error));
-                sleep(AFTER_FAILURE).await;
+                shared.counters().failed(describe(&error));
+                sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -80,9 +80,9 @@ async fn check(
     client: &Client,
     prefix: &str,
     acknowledged: BTreeSet<Bytes>,
-) -> anyhow::Result<Checked> {
+) -> anyhow::Result<WriteCheck> {
     let mut checked =
-        Checked { acknowledged: acknowledged.len() as u64, lost: 0, took_effect_twice: 0 };
+        WriteCheck { acknowledged: acknowledged.len() as u64, lost: 0, took_effect_twice: 0 };
     let mut missing = acknowledged;
     let request = PageRequest {
         prefix: Bytes::copy_from_slice(prefix.as_bytes()),
@@ -90,7 +90,7 @@ async fn check(
         ..PageRequest::default()
     };
     let mut pages = client.pages(request);
-    let give_up = Instant::now() + PATIENCE;
+    let give_up = Instant::now() + WAIT_MAX;
     loop {
         match pages.next().await {
             Ok(Some(page)) => {
@@ -103,7 +103,7 @@ async fn check(
             Err(error) if Instant::now() > give_up => {
                 return Err(error).context("read what was written");
             }
-            Err(_error) => sleep_until(Instant::now() + AFTER_FAILURE).await,
+            Err(_error) => sleep_until(Instant::now() + RETRY_DELAY).await,
         }
     }
     checked.lost = missing.len() as u64;

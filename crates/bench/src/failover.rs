@@ -14,18 +14,18 @@ use serde_json::{Value, json};
 use crate::{
     plan::Plan,
     request::Random,
-    sender::{AFTER_FAILURE, Operation, Sender},
+    sender::{Operation, RETRY_DELAY, Sender},
 };
 
 const ATTEMPT: Duration = Duration::from_millis(100);
 /// For how long writes must succeed without a failure before the kill.
 const STEADY: Duration = Duration::from_secs(1);
 /// How long to wait for the cluster.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Kills the process `pid`, and measures the time to the next acknowledged write.
 pub async fn run(plan: &Plan, pid: u32) -> anyhow::Result<Value> {
-    let mut writer = Writer::new(plan);
+    let mut writer = FailoverWriter::new(plan);
     writer.until_steady(plan).await.context("nothing was killed")?;
     send_signal(pid, Signal::Kill).with_context(|| format!("kill process {pid}"))?;
     let killed = Instant::now();
@@ -37,18 +37,18 @@ pub async fn run(plan: &Plan, pid: u32) -> anyhow::Result<Value> {
 /// Writes until a write is acknowledged. Scripts use it to measure the start of a cluster.
 pub async fn first_write(plan: &Plan) -> anyhow::Result<Value> {
     let begun = Instant::now();
-    let attempts = Writer::new(plan).until_acknowledged(plan).await?;
+    let attempts = FailoverWriter::new(plan).until_acknowledged(plan).await?;
     let first_write_ms = begun.elapsed().as_secs_f64() * 1_000.0;
     Ok(json!({ "first_write_ms": first_write_ms, "attempts": attempts }))
 }
 
 /// A client that writes, and changes to the next endpoint when a write fails.
-pub(crate) struct Writer {
+pub(crate) struct FailoverWriter {
     sender: Sender,
     random: Random,
 }
 
-impl Writer {
+impl FailoverWriter {
     pub(crate) fn new(plan: &Plan) -> Self {
         Self { sender: Sender::new(plan, 0, None), random: Random::new() }
     }
@@ -59,8 +59,8 @@ impl Writer {
         let mut attempts = 1;
         while !self.attempt(plan).await {
             attempts += 1;
-            if begun.elapsed() > PATIENCE {
-                bail!("no write was acknowledged within {} s", PATIENCE.as_secs());
+            if begun.elapsed() > WAIT_MAX {
+                bail!("no write was acknowledged within {} s", WAIT_MAX.as_secs());
             }
         }
         Ok(attempts)
@@ -78,8 +78,8 @@ impl Writer {
             } else {
                 steady_since = Instant::now();
             }
-            if begun.elapsed() > PATIENCE {
-                bail!("there was no second without a failed write within {} s", PATIENCE.as_secs());
+            if begun.elapsed() > WAIT_MAX {
+                bail!("there was no second without a failed write within {} s", WAIT_MAX.as_secs());
             }
         }
         Ok(longest)
@@ -91,7 +91,7 @@ impl Writer {
         if self.sender.send(plan, Operation::Put, key, ATTEMPT).await.is_ok() {
             return true;
         }
-        sleep(AFTER_FAILURE).await;
+        sleep(RETRY_DELAY).await;
         false
     }
 }

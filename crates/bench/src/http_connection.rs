@@ -1,7 +1,7 @@
 //! A minimal HTTP/1.1 client for the load generator: one request at a time, no allocation for an
-//! answer.
+//! respond.
 //!
-//! It understands only the answers of a Mainstay node, which have a `Content-Length`; anything else
+//! It understands only the responses of a Mainstay node, which have a `Content-Length`; anything else
 //! is an error. `mainstay_client` is the client for applications.
 
 use std::{
@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The size by which the read buffer grows.
 const BUFFER_BYTES: usize = 16 * 1024;
-/// The limit for the head and for the body of an answer: larger than any value.
+/// The limit for the head and for the body of a response: larger than any value.
 const PART_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The network of the cluster.
@@ -37,14 +37,14 @@ impl fmt::Debug for Network {
 }
 
 /// A connection to one node.
-pub(crate) struct Connection {
+pub(crate) struct HttpConnection {
     stream: Stream,
     buffer: Vec<u8>,
 }
 
-/// An answer. Its body stays in the connection's buffer until the next request.
+/// A response. Its body stays in the connection's buffer until the next request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     /// The mod revision in the `ETag`, if there is one.
     pub(crate) entity_tag: Option<u64>,
@@ -52,26 +52,26 @@ pub(crate) struct Answer {
     body_len: usize,
 }
 
-impl Connection {
+impl HttpConnection {
     pub(crate) async fn open(net: &Network, endpoint: &Endpoint) -> Result<Self> {
         let stream = endpoint.connect(net.0.as_ref()).await?;
         Ok(Self { stream, buffer: vec![0; BUFFER_BYTES] })
     }
 
-    /// Sends a request and reads the whole answer.
-    pub(crate) async fn exchange(&mut self, request: &[u8]) -> Result<Answer> {
+    /// Sends a request and reads the whole response.
+    pub(crate) async fn exchange(&mut self, request: &[u8]) -> Result<HttpResponse> {
         self.stream.write_all(request).await?;
         let mut filled = 0;
         let mut scanned = 0;
-        let answer = loop {
+        let response = loop {
             filled += self.read_more(filled).await?;
-            if let Some(answer) = parse_head(&self.buffer[..filled], scanned)? {
-                break answer;
+            if let Some(response) = parse_head(&self.buffer[..filled], scanned)? {
+                break response;
             }
             // The buffer may end within the blank line that ends the head.
             scanned = filled.saturating_sub(3);
         };
-        let end = answer.body_start + answer.body_len;
+        let end = response.body_start + response.body_len;
         if end > self.buffer.len() {
             self.buffer.resize(end, 0);
         }
@@ -81,12 +81,12 @@ impl Connection {
         if filled > end {
             return Err(malformed("more bytes than it announced"));
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    /// The body of the last answer of [`Connection::exchange`].
-    pub(crate) fn body(&self, answer: &Answer) -> &[u8] {
-        &self.buffer[answer.body_start..answer.body_start + answer.body_len]
+    /// The body of the last response of [`HttpConnection::exchange`].
+    pub(crate) fn body(&self, response: &HttpResponse) -> &[u8] {
+        &self.buffer[response.body_start..response.body_start + response.body_len]
     }
 
     async fn read_more(&mut self, filled: usize) -> Result<usize> {
@@ -103,9 +103,9 @@ impl Connection {
     }
 }
 
-/// Parses the head of an answer. `None` if `bytes` do not contain all of it yet. The search for its
+/// Parses the head of a response. `None` if `bytes` do not contain all of it yet. The search for its
 /// end starts at `scanned`.
-fn parse_head(bytes: &[u8], scanned: usize) -> Result<Option<Answer>> {
+fn parse_head(bytes: &[u8], scanned: usize) -> Result<Option<HttpResponse>> {
     let Some(end) = bytes[scanned..].windows(4).position(|four| four == b"\r\n\r\n") else {
         return Ok(None);
     };
@@ -114,7 +114,7 @@ fn parse_head(bytes: &[u8], scanned: usize) -> Result<Option<Answer>> {
     let Some(status) = status.filter(|_| head.starts_with(b"HTTP/1.1 ")) else {
         return Err(malformed("no status of HTTP/1.1"));
     };
-    let mut answer = Answer {
+    let mut response = HttpResponse {
         status: u16::try_from(status).map_err(|_too_large| malformed("no status"))?,
         entity_tag: None,
         body_start: scanned + end + 4,
@@ -127,15 +127,15 @@ fn parse_head(bytes: &[u8], scanned: usize) -> Result<Option<Answer>> {
             let Some(len) = len.filter(|len| *len <= PART_BYTES_MAX) else {
                 return Err(malformed("a length that is none"));
             };
-            answer.body_len = len;
+            response.body_len = len;
         } else if let Some(value) = header(line, b"etag") {
-            answer.entity_tag =
+            response.entity_tag =
                 value.strip_prefix(b"\"").and_then(|tag| number(tag.strip_suffix(b"\"")?));
         } else if header(line, b"transfer-encoding").is_some() {
             return Err(malformed("a body without a length"));
         }
     }
-    Ok(Some(answer))
+    Ok(Some(response))
 }
 
 /// The value of a header line, if the header has this name.
@@ -165,7 +165,8 @@ mod tests {
         for end in 0..whole {
             assert_eq!(parse_head(&text[..end], 0).expect("no error"), None, "{end} bytes");
         }
-        let expected = Answer { status: 200, entity_tag: Some(7), body_start: whole, body_len: 5 };
+        let expected =
+            HttpResponse { status: 200, entity_tag: Some(7), body_start: whole, body_len: 5 };
         for scanned in [0, 10, whole - 4] {
             assert_eq!(parse_head(text, scanned).expect("no error"), Some(expected));
         }

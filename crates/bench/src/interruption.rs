@@ -36,7 +36,7 @@ pub async fn transfer(plan: &Plan, client: &Client) -> anyhow::Result<Value> {
 pub async fn freeze(plan: &Plan, pid: u32) -> anyhow::Result<Value> {
     let mut writer = Writer::new(plan);
     writer.until_steady(plan).await.context("nothing was frozen")?;
-    let frozen = Frozen::new(pid).with_context(|| format!("freeze process {pid}"))?;
+    let frozen = FrozenProcess::new(pid).with_context(|| format!("freeze process {pid}"))?;
     let without_it = writer.until_steady(plan).await?;
     drop(frozen);
     let after_it = writer.until_steady(plan).await?;
@@ -64,16 +64,16 @@ fn ms(duration: Duration) -> f64 {
 }
 
 /// A frozen process (SIGSTOP). It is resumed on drop, so also if the measurement fails.
-struct Frozen(u32);
+struct FrozenProcess(u32);
 
-impl Frozen {
+impl FrozenProcess {
     fn new(pid: u32) -> std::io::Result<Self> {
         send_signal(pid, Signal::Stop)?;
         Ok(Self(pid))
     }
 }
 
-impl Drop for Frozen {
+impl Drop for FrozenProcess {
     fn drop(&mut self) {
         // This fails only if the process no longer exists.
         let _gone = send_signal(self.0, Signal::Continue);

@@ -8,6 +8,10 @@
 //! The program often runs on the same machine as the cluster, so it builds and parses native requests
 //! by hand to use little CPU, and reports its own CPU time. It uses all cores, since one of its
 //! threads would be saturated before the cluster is.
+//!
+//! Start reading at [`Plan`], then at `load`, which runs the clients. `sender` sends one operation,
+//! through `http_connection` or `etcd`. `watch_load`, `checked_writes`, [`failover`] and
+//! [`interruption`] are the other modes, and `report` prints the result.
 
 mod checked_writes;
 mod etcd;
@@ -47,7 +51,7 @@ pub fn preload<'a>(plan: &'a Plan, client: &'a Client) -> BoxFuture<'a, anyhow::
 pub fn measure<'a>(plan: &'a Plan, client: &'a Client) -> BoxFuture<'a, anyhow::Result<Report>> {
     match plan.mode {
         Mode::Watch => Box::pin(watch_load::run(plan, client)),
-        Mode::Checked => Box::pin(checked_writes::run(plan, client)),
+        Mode::WriteCheck => Box::pin(checked_writes::run(plan, client)),
         _ => Box::pin(load::run(plan)),
     }
 }

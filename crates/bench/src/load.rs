@@ -20,20 +20,20 @@ use crate::{
     etcd::{self, Kv},
     plan::{Mode, Plan},
     progress::progress_bar,
-    report::{Report, Tally},
+    report::{LoadCounters, Report},
     request::Random,
-    sender::{AFTER_FAILURE, Done, Operation, Sender},
+    sender::{Operation, OperationResult, RETRY_DELAY, Sender},
 };
 
 /// How often the progress bar is updated.
-const PROGRESS: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of reads in ten operations of the mixed mode.
-const READS_OF_TEN: u64 = 8;
+const READS_PER_TEN: u64 = 8;
 
 /// The state that all clients of a load share.
-pub(crate) struct Shared {
+pub(crate) struct LoadState {
     pub(crate) plan: Plan,
-    pub(crate) tally: Mutex<Tally>,
+    pub(crate) counters: Mutex<LoadCounters>,
     pub(crate) start: Instant,
     /// Operations count from this time on, after the warm-up.
     pub(crate) measure_from: Instant,
@@ -42,13 +42,13 @@ pub(crate) struct Shared {
     interrupted: AtomicBool,
 }
 
-impl Shared {
+impl LoadState {
     pub(crate) fn new(plan: &Plan) -> Arc<Self> {
         let start = Instant::now();
         let measure_from = start + plan.warm_up;
         Arc::new(Self {
             plan: plan.clone(),
-            tally: Mutex::new(Tally::new()),
+            counters: Mutex::new(LoadCounters::new()),
             start,
             measure_from,
             end: measure_from + plan.duration,
@@ -56,8 +56,8 @@ impl Shared {
         })
     }
 
-    pub(crate) fn tally(&self) -> MutexGuard<'_, Tally> {
-        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn counters(&self) -> MutexGuard<'_, LoadCounters> {
+        self.counters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether an operation that ends at `now` is within the measured time.
@@ -66,20 +66,20 @@ impl Shared {
     }
 
     /// Counts an operation that was `due` then and has just ended.
-    fn count(&self, outcome: Result<Done, String>, due: Instant) {
+    fn count(&self, outcome: Result<OperationResult, String>, due: Instant) {
         let now = Instant::now();
         if !self.counts(now) {
             return;
         }
-        let mut tally = self.tally();
+        let mut counters = self.counters();
         match outcome {
             Ok(done) => {
-                tally.done(now.since(due));
-                if let Done::Conditional { is_committed } = done {
-                    tally.conditional(is_committed);
+                counters.done(now.since(due));
+                if let OperationResult::Conditional { is_committed } = done {
+                    counters.conditional(is_committed);
                 }
             }
-            Err(why) => tally.failed(why),
+            Err(why) => counters.failed(why),
         }
     }
 
@@ -99,21 +99,21 @@ impl Shared {
 
     /// Shows the progress until the load ends or is interrupted (SIGINT). Returns the CPU time that
     /// this process used within the measured time.
-    pub(crate) async fn attend(&self) -> Duration {
+    pub(crate) async fn show_progress(&self) -> Duration {
         let total_ms = whole_ms(self.plan.duration);
         let bar = progress_bar(total_ms, "{elapsed:>4} [{bar:50}] {msg}");
         sleep_until(self.measure_from).await;
         let cpu_before = cpu_time();
         while !self.is_over() {
             tokio::select! {
-                () = sleep(PROGRESS.min(self.left())) => {}
+                () = sleep(PROGRESS_INTERVAL.min(self.left())) => {}
                 interrupted = ctrl_c() => {
                     self.interrupted.store(interrupted.is_ok(), Ordering::Relaxed);
                 }
             }
             let passed = self.measure_from.elapsed();
             bar.set_position(whole_ms(passed));
-            bar.set_message(format!("{} done", self.tally().operations()));
+            bar.set_message(format!("{} done", self.counters().operations()));
         }
         let cpu = cpu_time() - cpu_before;
         bar.finish_and_clear();
@@ -122,18 +122,18 @@ impl Shared {
 
     /// The report. Called after the end of the measured time.
     pub(crate) fn report(&self, cpu: Duration) -> Report {
-        let tally = std::mem::replace(&mut *self.tally(), Tally::new());
+        let counters = std::mem::replace(&mut *self.counters(), LoadCounters::new());
         let elapsed = self.measure_from.elapsed().min(self.plan.duration);
-        Report::new(self.plan.clone(), tally, elapsed, cpu)
+        Report::new(self.plan.clone(), counters, elapsed, cpu)
     }
 }
 
 /// Runs the load of `plan`.
 pub(crate) async fn run(plan: &Plan) -> anyhow::Result<Report> {
-    let shared = Shared::new(plan);
+    let shared = LoadState::new(plan);
     let threads: Vec<_> =
         (0..plan.threads).map(|thread| on_a_thread(thread, Arc::clone(&shared))).collect();
-    let cpu = shared.attend().await;
+    let cpu = shared.show_progress().await;
     let report = shared.report(cpu);
     for thread in threads {
         thread.await??;
@@ -148,7 +148,7 @@ const fn share(count: usize, thread: usize, threads: usize) -> Range<usize> {
 }
 
 /// Runs clients on a thread with its own event loop until the load ends.
-fn on_a_thread(thread: usize, shared: Arc<Shared>) -> JoinHandle<anyhow::Result<()>> {
+fn on_a_thread(thread: usize, shared: Arc<LoadState>) -> JoinHandle<anyhow::Result<()>> {
     spawn_blocking(move || {
         on_one_thread(async move {
             let plan = &shared.plan;
@@ -166,15 +166,15 @@ fn on_a_thread(thread: usize, shared: Arc<Shared>) -> JoinHandle<anyhow::Result<
 }
 
 /// Sends operations until the load ends.
-async fn client(shared: Arc<Shared>, index: usize, connection: Option<Kv>) {
+async fn client(shared: Arc<LoadState>, index: usize, connection: Option<Kv>) {
     let plan = &shared.plan;
     let (mut sender, mut random) = (Sender::new(plan, index, connection), Random::new());
-    let mut pace = Pace::new(plan.rate, index, plan.clients, shared.start);
+    let mut pace = Pacer::new(plan.rate, index, plan.clients, shared.start);
     while !shared.is_over() {
         let due = pace.next().await;
         let operation = match plan.mode {
             Mode::Get | Mode::StaleGet => Operation::Get,
-            Mode::Mixed if random.below(10) < READS_OF_TEN => Operation::Get,
+            Mode::Mixed if random.below(10) < READS_PER_TEN => Operation::Get,
             Mode::Cas => Operation::CompareAndSet,
             _ => Operation::Put,
         };
@@ -182,21 +182,21 @@ async fn client(shared: Arc<Shared>, index: usize, connection: Option<Kv>) {
         let has_failed = outcome.is_err();
         shared.count(outcome, due);
         if has_failed {
-            sleep(AFTER_FAILURE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }
 
 /// Determines when a client's next operation is due.
 #[derive(Debug)]
-pub(crate) enum Pace {
+pub(crate) enum Pacer {
     /// When the last operation has ended.
     Closed,
     /// At a fixed interval after the last operation was due.
     Open { due: Instant, interval: Duration },
 }
 
-impl Pace {
+impl Pacer {
     /// Waits until the next operation is due, and returns the time from which its latency counts:
     /// when it was due if the last operation delayed it, else the present, since timers are late.
     pub(crate) async fn next(&mut self) -> Instant {
@@ -218,10 +218,10 @@ impl Pace {
     pub(crate) fn new(rate: Option<u32>, index: usize, clients: usize, start: Instant) -> Self {
         let Some(rate) = rate else { return Self::Closed };
         let clients = u32::try_from(clients).unwrap_or(u32::MAX);
-        let place = u32::try_from(index).unwrap_or(u32::MAX);
+        let position = u32::try_from(index).unwrap_or(u32::MAX);
         // The clients are staggered, so that their requests together are evenly spaced.
         let between = Duration::from_secs(1) / rate;
-        Self::Open { due: start + between * place, interval: between * clients }
+        Self::Open { due: start + between * position, interval: between * clients }
     }
 }
 
@@ -254,9 +254,9 @@ mod tests {
     fn an_open_loop_spreads_its_requests_evenly_over_the_clients() {
         let start = Instant::now();
         let mut due: Vec<_> = (0..4)
-            .flat_map(|index| match Pace::new(Some(1_000), index, 4, start) {
-                Pace::Open { due, interval } => [due, due + interval],
-                Pace::Closed => panic!("a rate makes an open loop"),
+            .flat_map(|index| match Pacer::new(Some(1_000), index, 4, start) {
+                Pacer::Open { due, interval } => [due, due + interval],
+                Pacer::Closed => panic!("a rate makes an open loop"),
             })
             .collect();
         due.sort_unstable();
@@ -278,7 +278,7 @@ mod tests {
 
     #[test]
     fn only_operations_within_the_measured_time_count() {
-        let shared = Shared::new(&plan());
+        let shared = LoadState::new(&plan());
         let at = |ms| shared.start + Duration::from_millis(ms);
         let counted = [499, 500, 1_499, 1_500].map(|ms| shared.counts(at(ms)));
         assert_eq!(counted, [false, true, true, false]);

@@ -14,7 +14,7 @@ const OPERATIONS: f64 = 100_000.0;
 
 /// The counters that the clients update.
 #[derive(Debug)]
-pub(crate) struct Tally {
+pub(crate) struct LoadCounters {
     latency_us: Histogram<u64>,
     errors: BTreeMap<String, u64>,
     /// Conditional writes whose condition held.
@@ -22,7 +22,7 @@ pub(crate) struct Tally {
     conflicts: u64,
 }
 
-impl Tally {
+impl LoadCounters {
     pub(crate) fn new() -> Self {
         let latency_us = Histogram::new_with_bounds(1, LATENCY_US_MAX, DIGITS)
             .expect("the bounds are constants that a histogram takes");
@@ -55,7 +55,7 @@ impl Tally {
 
 /// The result of the check after a load of `--mode checked`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Checked {
+pub(crate) struct WriteCheck {
     pub(crate) acknowledged: u64,
     /// Acknowledged writes whose keys are missing.
     pub(crate) lost: u64,
@@ -67,22 +67,27 @@ pub(crate) struct Checked {
 #[derive(Debug)]
 pub struct Report {
     plan: Plan,
-    tally: Tally,
+    counters: LoadCounters,
     elapsed: Duration,
     cpu: Duration,
-    pub(crate) checked: Option<Checked>,
+    pub(crate) checked: Option<WriteCheck>,
     /// The events of acknowledged writes that no watcher got.
     pub(crate) missing: Option<u64>,
 }
 
 impl Report {
-    pub(crate) const fn new(plan: Plan, tally: Tally, elapsed: Duration, cpu: Duration) -> Self {
-        Self { plan, tally, elapsed, cpu, checked: None, missing: None }
+    pub(crate) const fn new(
+        plan: Plan,
+        counters: LoadCounters,
+        elapsed: Duration,
+        cpu: Duration,
+    ) -> Self {
+        Self { plan, counters, elapsed, cpu, checked: None, missing: None }
     }
 
-    /// The number of operations that were answered.
+    /// The number of operations that got a response.
     pub fn operations(&self) -> u64 {
-        self.tally.operations()
+        self.counters.operations()
     }
 
     /// Whether an acknowledged write was lost, or a write took effect twice.
@@ -91,7 +96,7 @@ impl Report {
     }
 
     fn errors(&self) -> u64 {
-        self.tally.errors.values().sum()
+        self.counters.errors.values().sum()
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a rate needs no more than 52 bits")]
@@ -106,7 +111,7 @@ impl Report {
 
     #[expect(clippy::cast_precision_loss, reason = "latencies are far below 52 bits")]
     fn latency_ms(&self, quantile: f64) -> f64 {
-        self.tally.latency_us.value_at_quantile(quantile) as f64 / 1_000.0
+        self.counters.latency_us.value_at_quantile(quantile) as f64 / 1_000.0
     }
 
     /// The report for people.
@@ -142,7 +147,7 @@ impl Report {
                 latency(1.0)
             ),
         );
-        let Tally { committed, conflicts, errors, .. } = &self.tally;
+        let LoadCounters { committed, conflicts, errors, .. } = &self.counters;
         if committed + conflicts > 0 {
             push(
                 "conditional",
@@ -157,7 +162,7 @@ impl Report {
                 self.cpu_seconds_per_100_000()
             ),
         );
-        if let Some(Checked { acknowledged, lost, took_effect_twice }) = self.checked {
+        if let Some(WriteCheck { acknowledged, lost, took_effect_twice }) = self.checked {
             let line =
                 format!("{acknowledged} acknowledged, {lost} lost, {took_effect_twice} done twice");
             push("checked", line);
@@ -190,10 +195,10 @@ impl Report {
                 "p99_9": self.latency_ms(0.999),
                 "max": self.latency_ms(1.0),
             },
-            "committed": self.tally.committed,
-            "conflicts": self.tally.conflicts,
+            "committed": self.counters.committed,
+            "conflicts": self.counters.conflicts,
             "failed": self.errors(),
-            "errors": self.tally.errors,
+            "errors": self.counters.errors,
             "cpu_seconds": self.cpu.as_secs_f64(),
             "cpu_seconds_per_100000": self.cpu_seconds_per_100_000(),
         });
@@ -232,14 +237,14 @@ mod tests {
             rate: None,
             timeout: Duration::from_secs(5),
         };
-        let mut tally = Tally::new();
+        let mut counters = LoadCounters::new();
         for us in 1..=1_000 {
-            tally.done(Duration::from_micros(us * 10));
+            counters.done(Duration::from_micros(us * 10));
         }
-        tally.conditional(true);
-        tally.conditional(false);
-        tally.failed("503 no_leader".to_owned());
-        Report::new(plan, tally, Duration::from_secs(2), Duration::from_millis(30))
+        counters.conditional(true);
+        counters.conditional(false);
+        counters.failed("503 no_leader".to_owned());
+        Report::new(plan, counters, Duration::from_secs(2), Duration::from_millis(30))
     }
 
     #[test]

@@ -7,13 +7,13 @@ use mainstay_world::timeout;
 
 use crate::{
     etcd::{self, Kv},
-    http_connection::{Answer, Connection},
+    http_connection::{HttpConnection, HttpResponse},
     plan::{Api, Mode, Plan},
     request::{Request, value},
 };
 
 /// The pause of a client after a failure, so that it does not flood a dead node with requests.
-pub(crate) const AFTER_FAILURE: Duration = Duration::from_millis(10);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// An operation on one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub(crate) enum Operation {
 }
 
 /// The result of a successful operation.
-pub(crate) enum Done {
+pub(crate) enum OperationResult {
     Plain,
     Conditional { is_committed: bool },
 }
@@ -34,18 +34,18 @@ pub(crate) enum Done {
 pub(crate) struct Sender {
     /// Its index in the list of endpoints.
     index: usize,
-    link: Option<Link>,
+    link: Option<ApiConnection>,
     value: Bytes,
 }
 
-enum Link {
-    Native(Native),
+enum ApiConnection {
+    Native(NativeConnection),
     Etcd(Kv),
 }
 
 /// A connection of the native API, with its prebuilt requests.
-struct Native {
-    connection: Connection,
+struct NativeConnection {
+    connection: HttpConnection,
     headers: String,
     get: Request,
     put: Request,
@@ -54,12 +54,12 @@ struct Native {
 impl Sender {
     /// A sender that uses the `shared` gRPC connection, if there is one, until its first failure.
     pub(crate) fn new(plan: &Plan, index: usize, shared: Option<Kv>) -> Self {
-        Self { index, link: shared.map(Link::Etcd), value: value(plan.value_size).into() }
+        Self { index, link: shared.map(ApiConnection::Etcd), value: value(plan.value_size).into() }
     }
 
     /// Sets the value of the following writes.
     pub(crate) fn set_value(&mut self, value: Bytes) {
-        if let Some(Link::Native(native)) = &mut self.link {
+        if let Some(ApiConnection::Native(native)) = &mut self.link {
             native.put = Request::put(&native.headers, &value);
         }
         self.value = value;
@@ -72,7 +72,7 @@ impl Sender {
         operation: Operation,
         key: u64,
         limit: Duration,
-    ) -> Result<Done, String> {
+    ) -> Result<OperationResult, String> {
         let outcome = match timeout(limit, self.exchange(plan, operation, key)).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(error)) => Err(describe(&error)),
@@ -91,29 +91,37 @@ impl Sender {
         plan: &Plan,
         operation: Operation,
         key: u64,
-    ) -> io::Result<Result<Done, String>> {
+    ) -> io::Result<Result<OperationResult, String>> {
         let link = match &mut self.link {
             Some(link) => link,
-            none => none.insert(Box::pin(Link::open(plan, self.index, &self.value)).await?),
+            none => {
+                none.insert(Box::pin(ApiConnection::open(plan, self.index, &self.value)).await?)
+            }
         };
         let called = match (link, operation) {
-            (Link::Native(native), _) => return native.exchange(operation, key, &self.value).await,
-            (Link::Etcd(kv), Operation::Get) => kv.get(key, plan.mode == Mode::StaleGet).await,
-            (Link::Etcd(kv), Operation::Put) => kv.put(key, self.value.clone()).await,
-            (Link::Etcd(_), Operation::CompareAndSet) => Err("cas needs --api native".to_owned()),
+            (ApiConnection::Native(native), _) => {
+                return native.exchange(operation, key, &self.value).await;
+            }
+            (ApiConnection::Etcd(kv), Operation::Get) => {
+                kv.get(key, plan.mode == Mode::StaleGet).await
+            }
+            (ApiConnection::Etcd(kv), Operation::Put) => kv.put(key, self.value.clone()).await,
+            (ApiConnection::Etcd(_), Operation::CompareAndSet) => {
+                Err("cas needs --api native".to_owned())
+            }
         };
-        Ok(called.map(|()| Done::Plain))
+        Ok(called.map(|()| OperationResult::Plain))
     }
 }
 
-impl Link {
+impl ApiConnection {
     async fn open(plan: &Plan, index: usize, value: &[u8]) -> io::Result<Self> {
         if plan.api == Api::Etcd {
             return Ok(Self::Etcd(etcd::Connection::open(plan, index).await?.kv()));
         }
         let headers = plan.headers(index);
-        Ok(Self::Native(Native {
-            connection: Connection::open(&plan.net, plan.endpoint(index)).await?,
+        Ok(Self::Native(NativeConnection {
+            connection: HttpConnection::open(&plan.net, plan.endpoint(index)).await?,
             get: Request::get(&headers, plan.mode == Mode::StaleGet),
             put: Request::put(&headers, value),
             headers,
@@ -121,17 +129,17 @@ impl Link {
     }
 }
 
-impl Native {
+impl NativeConnection {
     async fn exchange(
         &mut self,
         operation: Operation,
         key: u64,
         value: &[u8],
-    ) -> io::Result<Result<Done, String>> {
+    ) -> io::Result<Result<OperationResult, String>> {
         let request = if operation == Operation::Put { &mut self.put } else { &mut self.get };
         let response = self.connection.exchange(request.about(key)).await?;
         let revision = match (operation, response.status, response.entity_tag) {
-            (Operation::Get | Operation::Put, 200, _) => return Ok(Ok(Done::Plain)),
+            (Operation::Get | Operation::Put, 200, _) => return Ok(Ok(OperationResult::Plain)),
             (Operation::CompareAndSet, 200, Some(revision)) => Some(revision),
             (Operation::CompareAndSet, 404, _) => None,
             _ => return Ok(Err(self.refusal(&response))),
@@ -139,14 +147,14 @@ impl Native {
         let mut request = Request::put_over(&self.headers, revision, value);
         let written = self.connection.exchange(request.about(key)).await?;
         Ok(match written.status {
-            200 => Ok(Done::Conditional { is_committed: true }),
-            409 | 412 => Ok(Done::Conditional { is_committed: false }),
+            200 => Ok(OperationResult::Conditional { is_committed: true }),
+            409 | 412 => Ok(OperationResult::Conditional { is_committed: false }),
             _ => Err(self.refusal(&written)),
         })
     }
 
     /// A short text for a refusal: its status and code.
-    fn refusal(&self, response: &Answer) -> String {
+    fn refusal(&self, response: &HttpResponse) -> String {
         let problem = serde_json::from_slice::<serde_json::Value>(self.connection.body(response));
         let code = problem.ok().and_then(|problem| Some(problem.get("code")?.as_str()?.to_owned()));
         format!("{} {}", response.status, code.unwrap_or_default())

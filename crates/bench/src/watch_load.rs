@@ -19,11 +19,11 @@ use mainstay_world::{Instant, sleep, spawn, timeout};
 
 use crate::{
     etcd::{self, Kv},
-    load::{Pace, Shared},
+    load::{LoadState, Pacer},
     plan::{Api, Plan},
     report::Report,
     request::{PREFIX, Random, value},
-    sender::{AFTER_FAILURE, Operation, Sender},
+    sender::{Operation, RETRY_DELAY, Sender},
 };
 
 /// The number of digits of the timestamp at the beginning of a value: microseconds since the start.
@@ -41,7 +41,7 @@ pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> 
     let opening = async {
         match plan.api {
             Api::Native => Ok((open_native(plan, client).await?, Vec::new())),
-            Api::Etcd => anyhow::Ok((open_etcd(plan).await?, open_deaf(plan).await?)),
+            Api::Etcd => anyhow::Ok((open_etcd(plan).await?, open_unread(plan).await?)),
         }
     };
     let opened = timeout(OPEN, Box::pin(opening)).await.ok();
@@ -50,13 +50,13 @@ pub(crate) async fn run(plan: &Plan, client: &Client) -> anyhow::Result<Report> 
     // As client libraries do, writers use other connections than watches.
     let connections = etcd::shared_connections(plan, 0..plan.connections).await;
 
-    let (shared, arrived) = (Shared::new(plan), Arc::new(AtomicU64::new(0)));
+    let (shared, arrived) = (LoadState::new(plan), Arc::new(AtomicU64::new(0)));
     let observe = |events| spawn(observe(events, Arc::clone(&shared), Arc::clone(&arrived)));
     let watchers: Vec<_> = watches.into_iter().map(observe).collect();
     let mut connections = connections.into_iter().cycle();
     let write = |index| spawn(write(Arc::clone(&shared), index, connections.next()));
     let writers: Vec<_> = (0..plan.watches.writers).map(write).collect();
-    let cpu = shared.attend().await;
+    let cpu = shared.show_progress().await;
     let mut report = shared.report(cpu);
 
     let events_of_write = if plan.watches.one_key_each { 1 } else { plan.clients as u64 };
@@ -119,7 +119,7 @@ async fn open_etcd(plan: &Plan) -> anyhow::Result<Vec<Events>> {
 
 /// Opens the watches that are never read. Each has a connection of its own, because its full
 /// flow-control window would otherwise block the other watchers.
-async fn open_deaf(plan: &Plan) -> anyhow::Result<Vec<impl Sized + use<>>> {
+async fn open_unread(plan: &Plan) -> anyhow::Result<Vec<impl Sized + use<>>> {
     let mut deaf = Vec::new();
     for index in 0..plan.watches.deaf {
         let connection = etcd::Connection::open(plan, index).await?;
@@ -128,18 +128,18 @@ async fn open_deaf(plan: &Plan) -> anyhow::Result<Vec<impl Sized + use<>>> {
     Ok(deaf)
 }
 
-async fn observe(mut events: Events, shared: Arc<Shared>, arrived: Arc<AtomicU64>) {
+async fn observe(mut events: Events, shared: Arc<LoadState>, arrived: Arc<AtomicU64>) {
     while let Some(stamps) = events.next().await {
         let stamps = match stamps {
             Ok(stamps) => stamps,
-            Err(why) => return shared.tally().failed(why),
+            Err(why) => return shared.counters().failed(why),
         };
         arrived.fetch_add(stamps.len() as u64, Ordering::Relaxed);
         let now = Instant::now();
         if shared.counts(now) {
-            let mut tally = shared.tally();
+            let mut counters = shared.counters();
             for sent_us in stamps {
-                tally.done(now.since(shared.start + Duration::from_micros(sent_us)));
+                counters.done(now.since(shared.start + Duration::from_micros(sent_us)));
             }
         }
     }
@@ -151,10 +151,10 @@ fn stamp(value: &[u8]) -> Option<u64> {
 }
 
 /// Writes until the load ends. Returns the number of acknowledged writes.
-async fn write(shared: Arc<Shared>, index: usize, connection: Option<Kv>) -> u64 {
+async fn write(shared: Arc<LoadState>, index: usize, connection: Option<Kv>) -> u64 {
     let plan = &shared.plan;
     let (mut sender, mut random) = (Sender::new(plan, index, connection), Random::new());
-    let mut pace = Pace::new(plan.rate, index, plan.watches.writers, shared.start);
+    let mut pace = Pacer::new(plan.rate, index, plan.watches.writers, shared.start);
     let mut content = value(plan.value_size.max(STAMP_DIGITS));
     let mut written = 0;
     while !shared.is_over() {
@@ -164,8 +164,8 @@ async fn write(shared: Arc<Shared>, index: usize, connection: Option<Kv>) -> u64
         match sender.send(plan, Operation::Put, random.below(plan.keys), plan.timeout).await {
             Ok(_done) => written += 1,
             Err(why) => {
-                shared.tally().failed(format!("write: {why}"));
-                sleep(AFTER_FAILURE).await;
+                shared.counters().failed(format!("write: {why}"));
+                sleep(RETRY_DELAY).await;
             }
         }
     }

@@ -8,7 +8,7 @@
 
 use anyhow::{Context, bail};
 use mainstay_node::{AUDIT_TARGET, AuditDetail, AuditLog, Config, LogFormat};
-use mainstay_process::{BackgroundWriter, Log, RotatedFile, TellLost};
+use mainstay_process::{BackgroundWriter, Log, ReportDropped, RotatedFile};
 use tracing_subscriber::EnvFilter;
 
 use crate::{
@@ -46,18 +46,20 @@ pub(crate) fn start(config: &Config) -> anyhow::Result<()> {
 }
 
 fn audit_writer(target: &AuditLog) -> anyhow::Result<BackgroundWriter> {
-    let tell_lost: TellLost = |_writer, lost| {
+    let report_dropped: ReportDropped = |_writer, lost| {
         tracing::error!(
             lost,
             "lines of the audit log were lost: they could not be written in time"
         );
     };
     match target {
-        AuditLog::Stdout => Ok(screen::write_in_background(BackgroundScreen::Output, tell_lost)?),
+        AuditLog::Stdout => {
+            Ok(screen::write_in_background(BackgroundScreen::Output, report_dropped)?)
+        }
         AuditLog::File(path) => {
             let file = RotatedFile::open(path)
                 .with_context(|| format!("open the audit log {}", path.display()))?;
-            Ok(screen::write_audit_in_background(file, tell_lost)?)
+            Ok(screen::write_audit_in_background(file, report_dropped)?)
         }
     }
 }

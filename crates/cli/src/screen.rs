@@ -17,7 +17,7 @@ use std::{
     sync::OnceLock,
 };
 
-use mainstay_process::{BackgroundWriter, TellLost};
+use mainstay_process::{BackgroundWriter, ReportDropped};
 use serde::Serialize;
 
 use crate::{
@@ -97,7 +97,7 @@ pub(crate) enum BackgroundScreen {
 /// From now on, writes to this stream neither block nor fail.
 pub(crate) fn write_in_background(
     screen: BackgroundScreen,
-    tell_lost: TellLost,
+    report_dropped: ReportDropped,
 ) -> io::Result<BackgroundWriter> {
     // A duplicated file descriptor, because the streams of the standard library are locked during a
     // write.
@@ -105,16 +105,16 @@ pub(crate) fn write_in_background(
         BackgroundScreen::Output => (io::stdout().as_fd().try_clone_to_owned()?, &OUTPUT),
         BackgroundScreen::Errors => (io::stderr().as_fd().try_clone_to_owned()?, &ERRORS),
     };
-    let writer = BackgroundWriter::start(File::from(stream), tell_lost)?;
+    let writer = BackgroundWriter::start(File::from(stream), report_dropped)?;
     Ok(place.get_or_init(|| writer).clone())
 }
 
 /// Writes the audit log to a file, with the same guarantees.
 pub(crate) fn write_audit_in_background(
     file: impl Write + Send + 'static,
-    tell_lost: TellLost,
+    report_dropped: ReportDropped,
 ) -> io::Result<BackgroundWriter> {
-    let writer = BackgroundWriter::start(file, tell_lost)?;
+    let writer = BackgroundWriter::start(file, report_dropped)?;
     Ok(AUDIT.get_or_init(|| writer).clone())
 }
 

@@ -22,12 +22,12 @@ pub(crate) async fn run(endpoints: Vec<Endpoint>) -> Result<(), Box<dyn Error>> 
     let client = Client::new(Arc::new(RealNet), ClientOptions::new(endpoints));
 
     // The lock is renewed automatically, and released 5 seconds after the worker has died.
-    let wanted = LockRequest { ttl: Duration::from_secs(5), ..LockRequest::new("example/jobs") };
-    let first = client.lock(wanted.clone()).await?;
+    let request = LockRequest { ttl: Duration::from_secs(5), ..LockRequest::new("example/jobs") };
+    let first = client.lock(request.clone()).await?;
     println!("the first worker holds the lock with token {}", first.fencing_token());
 
     // A second worker waits only briefly.
-    let impatient = LockRequest { patience: Some(Duration::from_millis(200)), ..wanted.clone() };
+    let impatient = LockRequest { patience: Some(Duration::from_millis(200)), ..request.clone() };
     match client.lock(impatient).await {
         Err(QueueError::Taken { waited }) => println!("taken for {} ms", waited.as_millis()),
         other => return Err(format!("the lock is taken: {other:?}").into()),
@@ -42,7 +42,7 @@ pub(crate) async fn run(endpoints: Vec<Endpoint>) -> Result<(), Box<dyn Error>> 
     }
     first.release().await?;
 
-    let second = client.lock(wanted).await?;
+    let second = client.lock(request).await?;
     println!("the second worker holds the lock with token {}", second.fencing_token());
     second.put(PutRequest::new("example/job", "by the second")).await?;
     second.release().await?;

@@ -7,22 +7,22 @@ use mainstay_world::{Buggify, Instant, Net};
 
 use crate::{
     credentials::Credentials, endpoint::Endpoint, options::ClientOptions, sabotage::Sabotage,
-    transport::endpoint_pool::Endpoints, write_origin::Numbering,
+    transport::endpoint_pool::EndpointPool, write_origin::SessionSequencer,
 };
 
 /// A client of one cluster. Clones are cheap and share connections, known members, the session for
 /// writes, and the retry budget.
 #[derive(Clone)]
 pub struct Client {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<ClientState>,
 }
 
 /// The state shared by the clones of a client.
-pub(crate) struct Shared {
+pub(crate) struct ClientState {
     pub(crate) options: ClientOptions,
     pub(crate) credentials: Option<Credentials>,
     pub(crate) net: Arc<dyn Net>,
-    pub(crate) endpoints: Endpoints,
+    pub(crate) endpoints: EndpointPool,
     pub(crate) retries: RetryBudget,
     /// A separate retry budget for leases, which other calls cannot use up.
     pub(crate) urgent_retries: RetryBudget,
@@ -30,7 +30,7 @@ pub(crate) struct Shared {
     /// The origin of the time in `retries`.
     pub(crate) started: Instant,
     /// The session for writes without an origin; opened when first needed.
-    pub(crate) numbering: tokio::sync::Mutex<Option<Numbering>>,
+    pub(crate) sequencer: tokio::sync::Mutex<Option<SessionSequencer>>,
 }
 
 impl Client {
@@ -59,15 +59,15 @@ impl Client {
         assert!(options.connections_max > 0, "a client needs a connection");
         let now = Instant::now();
         Self {
-            shared: Arc::new(Shared {
-                endpoints: Endpoints::new(Arc::clone(&net), &options, sabotage.clone(), now),
+            shared: Arc::new(ClientState {
+                endpoints: EndpointPool::new(Arc::clone(&net), &options, sabotage.clone(), now),
                 net,
                 credentials,
                 retries: RetryBudget::new(),
                 urgent_retries: RetryBudget::new(),
                 sabotage,
                 started: now,
-                numbering: tokio::sync::Mutex::default(),
+                sequencer: tokio::sync::Mutex::default(),
                 options,
             }),
         }

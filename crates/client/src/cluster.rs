@@ -1,4 +1,4 @@
-//! The state of the cluster and its nodes; each node answers from its own view.
+//! The state of the cluster and its nodes; each node responds from its own view.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ pub struct Cluster {
     pub term: u64,
     /// The leader, if one is known.
     pub leader: Option<u64>,
-    /// The revision of the answering node's store.
+    /// The revision of the responding node's store.
     pub revision: u64,
     /// The number of healthy voters minus the quorum; negative if writes cannot succeed.
     pub failures_tolerated: i64,
@@ -21,7 +21,7 @@ pub struct Cluster {
     pub settings: BTreeMap<String, serde_json::Value>,
     /// The members.
     pub members: Vec<Member>,
-    /// The state of the answering node.
+    /// The state of the responding node.
     pub node: NodeState,
 }
 
@@ -62,25 +62,26 @@ pub struct Member {
     pub client_urls: Vec<String>,
     /// The failure zone, or empty.
     pub zone: String,
-    /// Whether the answering node receives heartbeats from it.
+    /// Whether the responding node receives heartbeats from it.
     pub healthy: bool,
 }
 
-/// The answer of a node, with settings that this client may not know.
-pub(crate) type ClusterAnswer = mainstay_api::Cluster<Option<BTreeMap<String, serde_json::Value>>>;
+/// The response of a node, with settings that this client may not know.
+pub(crate) type ClusterResponse =
+    mainstay_api::Cluster<Option<BTreeMap<String, serde_json::Value>>>;
 
-impl From<ClusterAnswer> for Cluster {
-    fn from(answer: ClusterAnswer) -> Self {
+impl From<ClusterResponse> for Cluster {
+    fn from(response: ClusterResponse) -> Self {
         Self {
-            cluster_id: answer.cluster_id,
-            epoch: answer.epoch,
-            term: answer.term,
-            leader: answer.leader,
-            revision: answer.revision,
-            failures_tolerated: answer.failures_tolerated,
-            settings: answer.settings.unwrap_or_default(),
-            members: answer.members.into_iter().map(Member::from).collect(),
-            node: NodeState::from(answer.node),
+            cluster_id: response.cluster_id,
+            epoch: response.epoch,
+            term: response.term,
+            leader: response.leader,
+            revision: response.revision,
+            failures_tolerated: response.failures_tolerated,
+            settings: response.settings.unwrap_or_default(),
+            members: response.members.into_iter().map(Member::from).collect(),
+            node: NodeState::from(response.node),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Diagnoses a cluster: queries the state of every member, judges the answers by documented
+//! Diagnoses a cluster: queries the state of every member, judges the responses by documented
 //! thresholds, and says what to do about each problem.
 //!
 //! Every member is asked directly, because only a node knows the state of its own disk, clock and
@@ -14,9 +14,9 @@ use crate::{
     Backup, CallError, Client, Cluster, Endpoint, Failure, FailureDetector, Member, NodeReport,
 };
 
-/// How often the clock of a node is read. The answer with the shortest round trip is the most
+/// How often the clock of a node is read. The response with the shortest round trip is the most
 /// accurate.
-const CLOCK_QUESTIONS: usize = 3;
+const CLOCK_SAMPLES: usize = 3;
 
 /// The number of elections that are requested from each node.
 const ELECTIONS_MAX: u32 = 100;
@@ -82,7 +82,7 @@ impl Finding {
     }
 }
 
-/// The answers of all nodes.
+/// The responses of all nodes.
 #[derive(Debug)]
 pub struct Examined {
     /// Each endpoint that was asked.
@@ -91,16 +91,16 @@ pub struct Examined {
     pub now_ms: u64,
 }
 
-/// The answer of one endpoint.
+/// The response of one endpoint.
 #[derive(Debug)]
 pub struct Asked {
     /// The endpoint.
     pub endpoint: String,
-    /// The answer, or why there is none.
+    /// The response, or why there is none.
     pub told: Result<Told, String>,
 }
 
-/// The answer of one node.
+/// The response of one node.
 #[derive(Debug)]
 pub struct Told {
     /// The cluster as it sees it.
@@ -108,7 +108,7 @@ pub struct Told {
     /// Its measurements.
     pub node: NodeReport,
     /// Its wall clock.
-    pub clock: Clock,
+    pub clock: ClockOffset,
     /// Its failure detector; `None` if it is in no cluster.
     pub detector: Option<FailureDetector>,
     /// Its archive; `None` if its version has none.
@@ -117,15 +117,15 @@ pub struct Told {
 
 /// The difference between a node's wall clock and this machine's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Clock {
+pub struct ClockOffset {
     /// How far the node's clock is ahead, in milliseconds.
     pub offset_ms: i64,
     /// The maximum error of the offset: half of the round trip.
     pub uncertainty_ms: u64,
 }
 
-impl Clock {
-    /// Computed from an answer that arrived `took` after the request, which was sent at
+impl ClockOffset {
+    /// Computed from a response that arrived `took` after the request, which was sent at
     /// `before_ms`.
     fn of(report: &NodeReport, before_ms: u64, took: Duration) -> Self {
         let half_ms = whole_ms(took) / 2;
@@ -140,16 +140,16 @@ impl Asked {
     /// The cluster as the node sees it.
     #[must_use]
     pub fn cluster(&self) -> Option<&Cluster> {
-        self.told.as_ref().ok().map(|told| &told.cluster)
+        self.told.as_ref().ok().map(|status| &status.cluster)
     }
 
     fn id(&self) -> Option<u64> {
-        self.told.as_ref().ok().map(|told| told.node.id)
+        self.told.as_ref().ok().map(|status| status.node.id)
     }
 }
 
 impl Examined {
-    /// Judges the answers.
+    /// Judges the responses.
     #[must_use]
     pub fn findings(&self) -> Vec<Finding> {
         checks::judge(self)
@@ -157,64 +157,64 @@ impl Examined {
 }
 
 /// Asks these endpoints, and every member that any of them knows. Each has the timeout of `client` to
-/// answer.
+/// respond.
 pub fn examine(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, Examined> {
     Box::pin(async move {
-        let mut asked = ask_all(client, endpoints).await;
+        let mut asked = probe_all(client, endpoints).await;
         // Members whose address is not among the endpoints.
         let known: Vec<Member> = asked
             .iter()
-            .flat_map(|asked| asked.cluster().map(|told| told.members.clone()))
+            .flat_map(|asked| asked.cluster().map(|status| status.members.clone()))
             .flatten()
             .collect();
         let mut more: BTreeMap<String, Endpoint> = BTreeMap::new();
         for member in known {
-            let answered = asked.iter().any(|asked| asked.id() == Some(member.id));
+            let responded = asked.iter().any(|asked| asked.id() == Some(member.id));
             let endpoint = member.client_urls.first().and_then(|url| client.endpoint_of(url));
             let Some(endpoint) = endpoint else { continue };
-            if !answered && asked.iter().all(|asked| asked.endpoint != endpoint.to_string()) {
+            if !responded && asked.iter().all(|asked| asked.endpoint != endpoint.to_string()) {
                 more.insert(endpoint.to_string(), endpoint);
             }
         }
-        asked.extend(ask_all(client, more.into_values().collect()).await);
+        asked.extend(probe_all(client, more.into_values().collect()).await);
         Examined { asked, now_ms: wall_clock_ms() }
     })
 }
 
-async fn ask_all(client: &Client, endpoints: Vec<Endpoint>) -> Vec<Asked> {
+async fn probe_all(client: &Client, endpoints: Vec<Endpoint>) -> Vec<Asked> {
     let asked: Vec<_> = endpoints
         .into_iter()
         .map(|endpoint| {
             let (name, client) = (endpoint.to_string(), client.only(endpoint));
-            (name, spawn(async move { ask(&client).await }))
+            (name, spawn(async move { probe_node(&client).await }))
         })
         .collect();
-    let mut answers = Vec::new();
-    for (endpoint, question) in asked {
-        let told = question.await.map_err(|error| error.to_string());
-        answers.push(Asked { endpoint, told: told.and_then(|told| told) });
+    let mut responses = Vec::new();
+    for (endpoint, task) in asked {
+        let status = task.await.map_err(|error| error.to_string());
+        responses.push(Asked { endpoint, told: status.and_then(|status| status) });
     }
-    answers
+    responses
 }
 
 /// Queries everything about one node.
-async fn ask(client: &Client) -> Result<Told, String> {
+async fn probe_node(client: &Client) -> Result<Told, String> {
     let cluster = client.cluster().await.map_err(|error| reason(&error))?.value;
-    let mut clock: Option<Clock> = None;
+    let mut clock: Option<ClockOffset> = None;
     let mut node: Option<NodeReport> = None;
-    for _ in 0..CLOCK_QUESTIONS {
+    for _ in 0..CLOCK_SAMPLES {
         let (before, started) = (wall_clock_ms(), Instant::now());
         let report = client.node().await.map_err(|error| reason(&error))?.value;
         let took = started.elapsed();
-        let found = Clock::of(&report, before, took);
+        let found = ClockOffset::of(&report, before, took);
         if clock.is_none_or(|clock| found.uncertainty_ms < clock.uncertainty_ms) {
             clock = Some(found);
         }
         node = Some(report);
     }
     // A node without a cluster has no failure detector.
-    let detector = client.failure_detector(ELECTIONS_MAX).await.ok().map(|answer| answer.value);
-    let backup = client.backup().await.ok().map(|answer| answer.value);
+    let detector = client.failure_detector(ELECTIONS_MAX).await.ok().map(|response| response.value);
+    let backup = client.backup().await.ok().map(|response| response.value);
     let (Some(node), Some(clock)) = (node, clock) else {
         return Err("it does not say how it is".to_owned());
     };

@@ -1,7 +1,7 @@
 //! The errors of calls, and whether a failed call took effect.
 //!
 //! After a failed write, the caller needs to know not only the cause but also whether the write
-//! took effect. [`CallError`] answers both for all attempts together: if the answer to the first
+//! took effect. [`CallError`] tells both for all attempts together: if the response to the first
 //! attempt was lost and the second one was refused because there is no leader, the outcome is
 //! unknown.
 
@@ -74,7 +74,7 @@ pub enum Failure {
         #[source]
         source: hyper::Error,
     },
-    /// The request was sent at least partly, but the connection was closed before the answer.
+    /// The request was sent at least partly, but the connection was closed before the response.
     #[error("the connection to {endpoint} broke before an answer came")]
     Lost {
         /// The node.
@@ -83,7 +83,7 @@ pub enum Failure {
         #[source]
         source: hyper::Error,
     },
-    /// There was no answer in time.
+    /// There was no response in time.
     #[error("{endpoint} did not answer within {} ms", .waited.as_millis())]
     TimedOut {
         /// The node.
@@ -147,7 +147,7 @@ pub(crate) fn problem_of(status: StatusCode, body: &[u8]) -> Option<Problem> {
     Some(Problem { status: status.as_u16(), ..problem })
 }
 
-/// Whether this answer also settles the outcome of all earlier attempts.
+/// Whether this response also settles the outcome of all earlier attempts.
 ///
 /// If the request is invalid or was evaluated, that holds for every attempt. If it was rejected
 /// without evaluation, nothing is known about earlier attempts.

@@ -1,16 +1,16 @@
 //! The Rust client of Mainstay.
 //!
 //! A [`Client`] is configured with some endpoints of a cluster, discovers the others, and sends
-//! requests to the leader; if a node cannot answer, it tries the next. It retries a request only if
+//! requests to the leader; if a node cannot respond, it tries the next. It retries a request only if
 //! that is safe. Reads can always be retried. A write can be retried if the node reported that it
 //! had no effect, or if the cluster can recognise the repetition by its [`Origin`]: a number in a
-//! session, which the client opens automatically, or an idempotency key. Any other lost answer
+//! session, which the client opens automatically, or an idempotency key. Any other lost response
 //! results in an error whose [`took_effect`](CallError::took_effect) is [`TookEffect::Unknown`],
 //! and the caller has to find out. All waiting is limited by a deadline; retries have backoff with
 //! jitter and a budget.
 //!
 //! Interrupted watches resume automatically ([`Watch`]), leases are renewed while their handle
-//! exists ([`KeptLease`]), and [`Lock`]s and elections among programs ([`Office`]) have fencing
+//! exists ([`LeaseKeepAlive`]), and [`Lock`]s and elections among programs ([`Leadership`]) have fencing
 //! tokens. `docs/client.md` is the user guide, and `examples/` contains runnable programs.
 //!
 //! All communication uses [`mainstay_world::Net`], so the same client works with a simulated
@@ -55,6 +55,7 @@ mod admin;
 mod client;
 mod cluster;
 mod credentials;
+mod deprecated;
 pub mod doctor;
 mod endpoint;
 mod error;
@@ -70,11 +71,13 @@ mod transport;
 mod write_origin;
 
 pub use admin::{
-    read_only::ReadOnlyChange, reliability::ForcedState, sites::SiteOrder, snapshot::SnapshotStream,
+    read_only::ReadOnlyChange, reliability::ForcedBreakerState, sites::SiteOrder,
+    snapshot::SnapshotStream,
 };
 pub use client::Client;
 pub use cluster::{Cluster, Member, NodeState};
 pub use credentials::Credentials;
+pub use deprecated::*;
 pub use endpoint::{Endpoint, EndpointError};
 pub use error::{CallError, Failure};
 pub use json::{pair_json, txn_from_json, txn_outcome_json};
@@ -105,11 +108,11 @@ pub use mainstay_kv::{
 };
 pub use options::ClientOptions;
 pub use recipes::{
-    election::{Candidacy, Elected, ElectionWatch, Office},
-    lease_keep_alive::KeptLease,
+    election::{CampaignRequest, ElectedLeader, ElectionWatch, Leadership},
+    lease_keep_alive::LeaseKeepAlive,
     lock::{Lock, LockRequest},
     wait_queue::QueueError,
 };
 pub use response::{Answer, AnswerHeader, Staleness};
-pub use text_encoding::{NotText, decode_text};
+pub use text_encoding::{TextDecodeError, decode_text};
 pub use write_origin::fresh_key;

@@ -1,4 +1,4 @@
-//! Answers with the metadata that every response carries.
+//! Results with the metadata that every response carries.
 
 use http::HeaderMap;
 
@@ -7,7 +7,7 @@ use http::HeaderMap;
 pub struct Answer<T> {
     /// The result.
     pub value: T,
-    /// Which member answered, and in which state of the cluster.
+    /// Which member responded, and in which state of the cluster.
     pub header: AnswerHeader,
 }
 
@@ -17,12 +17,12 @@ impl<T> Answer<T> {
     }
 }
 
-/// Which member answered, and in which state of the cluster. Numbers missing in the response are 0.
+/// Which member responded, and in which state of the cluster. Numbers missing in the response are 0.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AnswerHeader {
     /// The cluster.
     pub cluster_id: u64,
-    /// The member that answered.
+    /// The member that responded.
     pub member_id: u64,
     /// The epoch of the cluster; a restore starts a new one.
     pub epoch: u64,
@@ -30,13 +30,13 @@ pub struct AnswerHeader {
     pub revision: u64,
     /// The term.
     pub term: u64,
-    /// How old the data may be; `None` for a linearizable answer.
+    /// How old the data may be; `None` for a linearizable response.
     pub staleness: Option<Staleness>,
-    /// Whether this is the kept answer to a repeated write.
+    /// Whether this is the kept response to a repeated write.
     pub repeated: bool,
 }
 
-/// The maximum age of a stale answer's data.
+/// The maximum age of a stale response's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Staleness {
     /// An upper bound in milliseconds.
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answer_header_is_parsed_from_the_response_headers() {
+    fn the_metadata_is_parsed_from_the_response_headers() {
         let mut headers = HeaderMap::new();
         for (name, value) in [
             ("mainstay-cluster-id", "18446744073709551615"),

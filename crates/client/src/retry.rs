@@ -1,12 +1,12 @@
-//! Executing a call: it is attempted at one endpoint after another until there is an answer, the
+//! Executing a call: it is attempted at one endpoint after another until there is a response, the
 //! deadline passes, or a retry could do harm. `call` describes the request, and `policy` says
 //! which failures are retried.
 //!
 //! Every attempt after the first is charged to the retry budget, even at another endpoint:
-//! otherwise a cluster that answers late would get a multiple of its load. If the budget is
+//! otherwise a cluster that responds late would get a multiple of its load. If the budget is
 //! exhausted, the call waits for it until the deadline. After one attempt at every endpoint, there
 //! is always a pause. If an earlier attempt had an unknown outcome, the call's outcome stays
-//! unknown unless the last answer settles it. While the circuit breakers of all endpoints are open,
+//! unknown unless the last response settles it. While the circuit breakers of all endpoints are open,
 //! first attempts are charged, too.
 
 mod call;
@@ -21,38 +21,38 @@ use mainstay_world::{BoxFuture, Instant, random_u64, sleep};
 use serde::de::DeserializeOwned;
 
 use self::{
-    call::Repeat,
-    policy::{Verdict, verdict},
+    call::Idempotency,
+    policy::{RetryDecision, decide},
 };
 pub(crate) use self::{
     call::{Call, unsendable},
-    policy::passes,
+    policy::is_transient,
 };
 use crate::{
-    client::{Client, Shared},
+    client::{Client, ClientState},
     endpoint::Endpoint,
     error::{CallError, Failure, problem_of, settles_earlier_attempts},
     response::{Answer, AnswerHeader},
-    transport::{RawAnswer, Transport},
+    transport::{RawResponse, Transport},
 };
 
 /// The state of a call between attempts.
 #[derive(Debug)]
-struct Progress {
+struct RetryState {
     attempts: u32,
     /// The endpoints tried in this round; trying another one needs no pause.
     tried: Vec<Endpoint>,
     /// Whether a connection to any endpoint succeeded.
     reached: bool,
     /// Whether an earlier attempt may have taken effect.
-    left_unknown: bool,
+    may_have_taken_effect: bool,
     started: Instant,
     backoff: Backoff,
 }
 
 impl Client {
     /// Executes the call.
-    pub(crate) async fn call(&self, call: &Call) -> Result<RawAnswer, CallError> {
+    pub(crate) async fn call(&self, call: &Call) -> Result<RawResponse, CallError> {
         self.call_until(call, self.deadline()).await
     }
 
@@ -67,48 +67,47 @@ impl Client {
         &'a self,
         call: &'a Call,
         deadline: Instant,
-    ) -> BoxFuture<'a, Result<RawAnswer, CallError>> {
+    ) -> BoxFuture<'a, Result<RawResponse, CallError>> {
         Box::pin(self.attempts(call, deadline))
     }
 
-    async fn attempts(&self, call: &Call, deadline: Instant) -> Result<RawAnswer, CallError> {
+    async fn attempts(&self, call: &Call, deadline: Instant) -> Result<RawResponse, CallError> {
         let shared = &*self.shared;
         let started = Instant::now();
         self.refresh_members_if_due(started);
         shared.budget(call).deposit();
-        let mut progress = Progress {
+        let mut retry = RetryState {
             attempts: 0,
             tried: Vec::new(),
             reached: false,
-            left_unknown: false,
+            may_have_taken_effect: false,
             started,
             backoff: Backoff::new(shared.options.backoff, shared.options.backoff_max),
         };
-        if !shared.affords_attempt(call, &mut progress, deadline).await {
+        if !shared.wait_for_budget(call, &mut retry, deadline).await {
             let endpoint = shared.endpoints.preferred(started).endpoint().clone();
             let source = io::Error::other("no endpoint answers, and all circuit breakers are open");
-            return Err(progress.into_error(call, Failure::Unreachable { endpoint, source }));
+            return Err(retry.into_error(call, Failure::Unreachable { endpoint, source }));
         }
         loop {
-            progress.attempts += 1;
-            let node = progress.next_node(shared);
+            retry.attempts += 1;
+            let node = retry.next_node(shared);
             let failure = match shared.attempt(&node, call, deadline).await {
-                Ok(answer) => {
-                    shared.endpoints.answered(node.endpoint(), answer.term());
-                    if answer.is_degraded() {
+                Ok(response) => {
+                    shared.endpoints.responded(node.endpoint(), response.term());
+                    if response.is_degraded() {
                         // Another node may reach the leader.
                         shared.endpoints.failed(node.endpoint(), Instant::now());
                     }
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Err(failure) => failure,
             };
-            tracing::debug!(attempt = progress.attempts, error = %failure, "attempt failed");
-            let Some(wait) = shared.wait_before_retry(&mut progress, call, &failure, deadline)
-            else {
-                return Err(progress.into_error(call, failure));
+            tracing::debug!(attempt = retry.attempts, error = %failure, "attempt failed");
+            let Some(wait) = shared.wait_before_retry(&mut retry, call, &failure, deadline) else {
+                return Err(retry.into_error(call, failure));
             };
-            progress.left_unknown |=
+            retry.may_have_taken_effect |=
                 !call.is_read() && failure.took_effect() == TookEffect::Unknown;
             if !matches!(&failure, Failure::Refused(problem) if problem.status == 429) {
                 shared.endpoints.failed(node.endpoint(), Instant::now());
@@ -116,13 +115,13 @@ impl Client {
             if !wait.is_zero() {
                 sleep(wait).await;
             }
-            if !shared.affords_attempt(call, &mut progress, deadline).await {
-                return Err(progress.into_error(call, failure));
+            if !shared.wait_for_budget(call, &mut retry, deadline).await {
+                return Err(retry.into_error(call, failure));
             }
         }
     }
 
-    /// Executes the call and decodes the answer from JSON.
+    /// Executes the call and decodes the response from JSON.
     pub(crate) async fn call_json<T: DeserializeOwned>(
         &self,
         call: &Call,
@@ -136,72 +135,77 @@ impl Client {
         call: &Call,
         deadline: Instant,
     ) -> Result<Answer<T>, CallError> {
-        let answer = self.call_until(call, deadline).await?;
-        match serde_json::from_slice(&answer.body) {
-            Ok(value) => Ok(Answer { value, header: AnswerHeader::from_headers(&answer.headers) }),
-            Err(error) => Err(malformed(call, answer.endpoint, error.to_string())),
+        let response = self.call_until(call, deadline).await?;
+        match serde_json::from_slice(&response.body) {
+            Ok(value) => {
+                Ok(Answer { value, header: AnswerHeader::from_headers(&response.headers) })
+            }
+            Err(error) => Err(malformed(call, response.endpoint, error.to_string())),
         }
     }
 }
 
-impl Shared {
+impl ClientState {
     pub(crate) async fn attempt(
         &self,
         transport: &Transport,
         call: &Call,
         deadline: Instant,
-    ) -> Result<RawAnswer, Failure> {
+    ) -> Result<RawResponse, Failure> {
         let remaining = deadline.since(Instant::now());
-        let wait = match call.repeat {
-            Repeat::Twice => remaining,
-            Repeat::Read | Repeat::Recognised => remaining.min(self.options.attempt_timeout),
+        let wait = match call.idempotency {
+            Idempotency::NotIdempotent => remaining,
+            Idempotency::Read | Idempotency::Idempotent => {
+                remaining.min(self.options.attempt_timeout)
+            }
         };
         let request = call.request(self, transport.endpoint(), wait)?;
         let attempt = transport.circuit.begin(Instant::now());
-        let answer = transport.exchange(request, wait, call.is_urgent()).await;
-        if let Some(state) = transport.circuit.end(attempt, answer.as_ref().err(), Instant::now()) {
+        let response = transport.exchange(request, wait, call.is_urgent()).await;
+        if let Some(state) = transport.circuit.end(attempt, response.as_ref().err(), Instant::now())
+        {
             tracing::debug!(endpoint = %transport.endpoint(), ?state, "the circuit breaker changed");
         }
-        let answer = answer?;
-        if answer.status.is_success() || call.also_answers == Some(answer.status) {
-            return Ok(answer);
+        let response = response?;
+        if response.status.is_success() || call.accepted_status == Some(response.status) {
+            return Ok(response);
         }
-        Err(refusal(&answer.endpoint, answer.status, &answer.body))
+        Err(refusal(&response.endpoint, response.status, &response.body))
     }
 
     /// The pause before the next attempt, regardless of the budget; `None` if there must be no
     /// further attempt.
     fn wait_before_retry(
         &self,
-        progress: &mut Progress,
+        retry: &mut RetryState,
         call: &Call,
         failure: &Failure,
         deadline: Instant,
     ) -> Option<Duration> {
-        progress.reached |= !matches!(failure, Failure::Unreachable { .. });
+        retry.reached |= !matches!(failure, Failure::Unreachable { .. });
         let now = Instant::now();
         let left = deadline.since(now);
-        let at_least = match verdict(call, failure) {
-            Verdict::Elsewhere | Verdict::ElsewhereOnly
-                if self.endpoints.pick(&progress.tried, now).is_some() =>
+        let at_least = match decide(call, failure) {
+            RetryDecision::NextEndpoint | RetryDecision::NextEndpointOrFail
+                if self.endpoints.pick(&retry.tried, now).is_some() =>
             {
                 return (!left.is_zero()).then_some(Duration::ZERO);
             }
-            Verdict::Final | Verdict::ElsewhereOnly => return None,
-            Verdict::Elsewhere => Duration::ZERO,
-            Verdict::After(at_least) => at_least,
+            RetryDecision::Fail | RetryDecision::NextEndpointOrFail => return None,
+            RetryDecision::NextEndpoint => Duration::ZERO,
+            RetryDecision::RetryAfter(at_least) => at_least,
         };
-        let wait = progress.backoff.wait(random_u64()).max(at_least);
-        (wait < left && !self.is_hopeless(progress, now)).then_some(wait)
+        let wait = retry.backoff.wait(random_u64()).max(at_least);
+        (wait < left && !self.is_unreachable_too_long(retry, now)).then_some(wait)
     }
 
     /// Whether no endpoint has been reachable for so long that the call should fail early.
-    fn is_hopeless(&self, progress: &Progress, now: Instant) -> bool {
-        !progress.reached && now.since(progress.started) > self.options.unreachable_patience
+    fn is_unreachable_too_long(&self, retry: &RetryState, now: Instant) -> bool {
+        !retry.reached && now.since(retry.started) > self.options.unreachable_patience
     }
 
     /// Charges one retry to the budget; false if it is exhausted.
-    pub(crate) fn pays_for_retry(&self, now: Instant) -> bool {
+    pub(crate) fn try_charge_retry(&self, now: Instant) -> bool {
         self.retries.withdraw(now.since(self.started))
     }
 
@@ -211,22 +215,21 @@ impl Shared {
 
     /// Charges the next attempt to the budget unless it is free, waiting for it if necessary; false
     /// if the deadline comes first.
-    async fn affords_attempt(
+    async fn wait_for_budget(
         &self,
         call: &Call,
-        progress: &mut Progress,
+        retry: &mut RetryState,
         deadline: Instant,
     ) -> bool {
         loop {
             let now = Instant::now();
-            let is_free =
-                progress.attempts == 0 && self.endpoints.preferred(now).circuit.admits(now);
+            let is_free = retry.attempts == 0 && self.endpoints.preferred(now).circuit.admits(now);
             let pay = || self.budget(call).withdraw(now.since(self.started));
             if is_free || self.sabotage.may_retry(pay()) {
                 return true;
             }
-            let wait = progress.backoff.wait(random_u64());
-            if wait >= deadline.since(now) || self.is_hopeless(progress, now) {
+            let wait = retry.backoff.wait(random_u64());
+            if wait >= deadline.since(now) || self.is_unreachable_too_long(retry, now) {
                 return false;
             }
             sleep(wait).await;
@@ -234,9 +237,9 @@ impl Shared {
     }
 }
 
-impl Progress {
+impl RetryState {
     /// The next node to try; starts a new round when all were tried.
-    fn next_node(&mut self, shared: &Shared) -> Arc<Transport> {
+    fn next_node(&mut self, shared: &ClientState) -> Arc<Transport> {
         let now = Instant::now();
         let node = shared.endpoints.pick(&self.tried, now).unwrap_or_else(|| {
             self.tried.clear();
@@ -251,7 +254,7 @@ impl Progress {
             matches!(&failure, Failure::Refused(problem) if settles_earlier_attempts(problem));
         let took_effect = if call.is_read() {
             TookEffect::No
-        } else if self.left_unknown && !settled {
+        } else if self.may_have_taken_effect && !settled {
             TookEffect::Unknown
         } else {
             failure.took_effect()

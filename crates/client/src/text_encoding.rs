@@ -6,8 +6,8 @@ use std::borrow::Cow;
 /// Decodes the bytes of a text file.
 ///
 /// # Errors
-/// [`NotText`] if the bytes are not valid in the detected encoding.
-pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+/// [`TextDecodeError`] if the bytes are not valid in the detected encoding.
+pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, TextDecodeError> {
     match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
@@ -16,15 +16,15 @@ pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     }
 }
 
-fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>, TextDecodeError> {
     str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
         let before = &bytes[..error.valid_up_to()];
         let line = before.split(|byte| *byte == b'\n').count();
-        NotText { line, encoding: "UTF-8" }
+        TextDecodeError { line, encoding: "UTF-8" }
     })
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, NotText> {
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, TextDecodeError> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let mut text = String::with_capacity(pairs.len());
     // An odd byte at the end is an error, like half a surrogate pair.
@@ -32,7 +32,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, NotText
     for character in char::decode_utf16(pairs.iter().copied().map(unit).chain(half)) {
         let Ok(character) = character else {
             let line = text.split('\n').count();
-            return Err(NotText { line, encoding: "UTF-16" });
+            return Err(TextDecodeError { line, encoding: "UTF-16" });
         };
         text.push(character);
     }
@@ -42,7 +42,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, NotText
 /// Why bytes cannot be decoded as text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("line {line} is not {encoding}; save the file as UTF-8")]
-pub struct NotText {
+pub struct TextDecodeError {
     /// The line of the first invalid byte, from 1.
     pub line: usize,
     /// The detected encoding.
@@ -79,6 +79,6 @@ mod tests {
         let latin = decode_text(b"a = 1\n# gr\xfcn\n").expect_err("a legacy code page");
         assert_eq!(latin.to_string(), "line 2 is not UTF-8; save the file as UTF-8");
         let cut = &utf16(u16::to_le_bytes)[..9];
-        assert_eq!(decode_text(cut), Err(NotText { line: 1, encoding: "UTF-16" }));
+        assert_eq!(decode_text(cut), Err(TextDecodeError { line: 1, encoding: "UTF-16" }));
     }
 }

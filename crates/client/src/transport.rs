@@ -26,27 +26,27 @@ use hyper_util::rt::TokioIo;
 use mainstay_world::{BoxFuture, Instant, Net, spawn, timeout};
 use tokio::sync::Semaphore;
 
-use self::circuit_breaker::Circuit;
+use self::circuit_breaker::EndpointBreaker;
 use crate::{endpoint::Endpoint, error::Failure};
 
-/// The size limit of an answer: the largest page that a node returns, in base64.
-const ANSWER_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// The size limit of a response: the largest page that a node returns, in base64.
+const RESPONSE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Connections idle for longer are not reused, because the node may be about to close them.
 const IDLE_MAX: Duration = Duration::from_secs(20);
 /// Connections beyond the limit for urgent requests.
 const RESERVED: usize = 4;
 
-/// A completely received answer.
+/// A completely received response.
 #[derive(Debug)]
-pub(crate) struct RawAnswer {
+pub(crate) struct RawResponse {
     pub(crate) endpoint: Endpoint,
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl RawAnswer {
-    /// Whether the node answered from its copy because it reached no leader.
+impl RawResponse {
+    /// Whether the node responded from its copy because it reached no leader.
     pub(crate) fn is_degraded(&self) -> bool {
         self.headers.contains_key("mainstay-degraded")
     }
@@ -57,7 +57,7 @@ impl RawAnswer {
     }
 }
 
-/// The term in the headers of an answer; 0 if it is missing.
+/// The term in the headers of a response; 0 if it is missing.
 pub(crate) fn term(headers: &HeaderMap) -> u64 {
     let text = headers.get("mainstay-term").and_then(|value| value.to_str().ok());
     text.and_then(|text| text.parse().ok()).unwrap_or(0)
@@ -71,12 +71,12 @@ pub(crate) struct Transport {
     /// One permit for each connection in use.
     permits: Semaphore,
     reserve: Semaphore,
-    pub(crate) circuit: Circuit,
-    idle: Mutex<Vec<Idle>>,
+    pub(crate) circuit: EndpointBreaker,
+    idle: Mutex<Vec<IdleConnection>>,
 }
 
 /// An idle connection.
-struct Idle {
+struct IdleConnection {
     connection: Connection,
     since: Instant,
 }
@@ -89,7 +89,7 @@ impl Transport {
         endpoint: Endpoint,
         connect_timeout: Duration,
         connections_max: usize,
-        circuit: Circuit,
+        circuit: EndpointBreaker,
     ) -> Self {
         Self {
             net,
@@ -106,13 +106,13 @@ impl Transport {
         &self.endpoint
     }
 
-    /// Sends `request` and receives the whole answer, within `wait`.
+    /// Sends `request` and receives the whole response, within `wait`.
     pub(crate) async fn exchange(
         &self,
         request: Request<Full<Bytes>>,
         wait: Duration,
         is_urgent: bool,
-    ) -> Result<RawAnswer, Failure> {
+    ) -> Result<RawResponse, Failure> {
         let deadline = Instant::now() + wait;
         let busy = || Failure::Busy { endpoint: self.endpoint.clone(), waited: wait };
         let permit = async {
@@ -130,7 +130,7 @@ impl Transport {
         let (parts, body) = response.into_parts();
         let body = self.read_body(body, deadline, wait).await?;
         self.keep(connection);
-        Ok(RawAnswer {
+        Ok(RawResponse {
             endpoint: self.endpoint.clone(),
             status: parts.status,
             headers: parts.headers,
@@ -138,7 +138,7 @@ impl Transport {
         })
     }
 
-    /// Sends `request` on a new connection and returns when the headers of the answer have arrived.
+    /// Sends `request` on a new connection and returns when the headers of the response have arrived.
     /// The connection is closed after the body.
     pub(crate) fn stream(
         &self,
@@ -150,7 +150,7 @@ impl Transport {
             let connection = self.connect(deadline).await?;
             match self.send(connection, request, deadline, wait).await {
                 Ok((_connection, response)) => Ok(response),
-                Err(Unsent { failure, .. }) => Err(failure),
+                Err(SendError { failure, .. }) => Err(failure),
             }
         })
     }
@@ -162,14 +162,14 @@ impl Transport {
         deadline: Instant,
         wait: Duration,
     ) -> Result<Bytes, Failure> {
-        let limited = Limited::new(body, ANSWER_BYTES_MAX).collect();
+        let limited = Limited::new(body, RESPONSE_BYTES_MAX).collect();
         match timeout(deadline.since(Instant::now()), limited).await {
             Ok(Ok(collected)) => Ok(collected.to_bytes()),
             Ok(Err(error)) => Err(match error.downcast::<hyper::Error>() {
                 Ok(source) => Failure::Lost { endpoint: self.endpoint.clone(), source: *source },
                 Err(other) => {
                     debug_assert!(other.is::<LengthLimitError>(), "a body fails in two ways only");
-                    let what = format!("it is longer than {ANSWER_BYTES_MAX} bytes");
+                    let what = format!("it is longer than {RESPONSE_BYTES_MAX} bytes");
                     Failure::Malformed { endpoint: self.endpoint.clone(), what }
                 }
             }),
@@ -187,9 +187,9 @@ impl Transport {
         while let Some(connection) = self.take_idle() {
             // If the idle connection was closed meanwhile, the unsent request is returned.
             match self.send(connection, request, deadline, wait).await {
-                Ok(answered) => return Ok(answered),
-                Err(Unsent { request: Some(untouched), .. }) => request = untouched,
-                Err(Unsent { request: None, failure }) => return Err(failure),
+                Ok(responded) => return Ok(responded),
+                Err(SendError { request: Some(untouched), .. }) => request = untouched,
+                Err(SendError { request: None, failure }) => return Err(failure),
             }
         }
         let connection = self.connect(deadline).await?;
@@ -202,7 +202,7 @@ impl Transport {
         request: Request<Full<Bytes>>,
         deadline: Instant,
         wait: Duration,
-    ) -> Result<(Connection, Response<Incoming>), Unsent> {
+    ) -> Result<(Connection, Response<Incoming>), SendError> {
         let sent = timeout(deadline.since(Instant::now()), async {
             if let Err(source) = connection.ready().await {
                 return Err((Some(request), source));
@@ -215,7 +215,7 @@ impl Transport {
         let endpoint = self.endpoint.clone();
         match sent.await {
             Ok(Ok(response)) => Ok((connection, response)),
-            Ok(Err((Some(request), source))) => Err(Unsent {
+            Ok(Err((Some(request), source))) => Err(SendError {
                 request: Some(request),
                 failure: Failure::NotSent { endpoint, source },
             }),
@@ -224,9 +224,9 @@ impl Transport {
                     Some(source) => Failure::Unreachable { endpoint, source },
                     None => Failure::Lost { endpoint, source },
                 };
-                Err(Unsent { request: None, failure })
+                Err(SendError { request: None, failure })
             }
-            Err(_elapsed) => Err(Unsent { request: None, failure: self.timed_out(wait) }),
+            Err(_elapsed) => Err(SendError { request: None, failure: self.timed_out(wait) }),
         }
     }
 
@@ -245,7 +245,7 @@ impl Transport {
             .map_err(|source| Failure::NotSent { endpoint: self.endpoint.clone(), source })?;
         let endpoint = self.endpoint.clone();
         spawn(async move {
-            // Callers that wait for an answer get the error as well; this is only for the log.
+            // Callers that wait for a response get the error as well; this is only for the log.
             if let Err(error) = driver.await {
                 tracing::debug!(%endpoint, %error, "connection ended");
             }
@@ -263,11 +263,11 @@ impl Transport {
     fn keep(&self, connection: Connection) {
         if !connection.is_closed() {
             // The permits limit the number of idle connections: each was in use with a permit.
-            self.lock_idle().push(Idle { connection, since: Instant::now() });
+            self.lock_idle().push(IdleConnection { connection, since: Instant::now() });
         }
     }
 
-    fn lock_idle(&self) -> MutexGuard<'_, Vec<Idle>> {
+    fn lock_idle(&self) -> MutexGuard<'_, Vec<IdleConnection>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -294,7 +294,7 @@ impl fmt::Debug for Transport {
 }
 
 /// The failure of a request, with the request itself if nothing of it was sent.
-struct Unsent {
+struct SendError {
     request: Option<Request<Full<Bytes>>>,
     failure: Failure,
 }

@@ -11,67 +11,67 @@ use mainstay_world::random_bytes;
 
 /// The id of a session and the state of its numbering, shared by clones.
 #[derive(Debug, Clone)]
-pub(crate) struct Numbering {
+pub(crate) struct SessionSequencer {
     pub(crate) session: u64,
-    numbers: Arc<Mutex<Numbers>>,
+    numbers: Arc<Mutex<SequenceState>>,
 }
 
-impl Numbering {
+impl SessionSequencer {
     pub(crate) fn new(session: u64) -> Self {
         Self { session, numbers: Arc::default() }
     }
 
     /// The next number.
-    pub(crate) fn take(&self) -> TakenNumber {
+    pub(crate) fn take(&self) -> InFlightNumber {
         let mut numbers = self.lock();
         numbers.take(self)
     }
 
     /// The next number, unless it is `window` or more above the lowest awaited one.
-    pub(crate) fn take_within(&self, window: u64) -> Option<TakenNumber> {
+    pub(crate) fn take_within(&self, window: u64) -> Option<InFlightNumber> {
         let mut numbers = self.lock();
         let lowest = numbers.awaited.first().copied().unwrap_or(numbers.last + 1);
         (numbers.last + 1 - lowest < window).then(|| numbers.take(self))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Numbers> {
+    fn lock(&self) -> MutexGuard<'_, SequenceState> {
         self.numbers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The last number issued, and the numbers in flight.
 #[derive(Debug, Default)]
-struct Numbers {
+struct SequenceState {
     last: u64,
     awaited: BTreeSet<u64>,
 }
 
-impl Numbers {
-    fn take(&mut self, numbering: &Numbering) -> TakenNumber {
+impl SequenceState {
+    fn take(&mut self, sequencer: &SessionSequencer) -> InFlightNumber {
         self.last += 1;
         self.awaited.insert(self.last);
-        TakenNumber { numbering: numbering.clone(), number: self.last }
+        InFlightNumber { sequencer: sequencer.clone(), number: self.last }
     }
 }
 
 /// A number that counts as in flight until this is dropped, whatever the result of the call.
-pub(crate) struct TakenNumber {
-    numbering: Numbering,
+pub(crate) struct InFlightNumber {
+    sequencer: SessionSequencer,
     number: u64,
 }
 
-impl TakenNumber {
+impl InFlightNumber {
     pub(crate) fn origin(&self) -> Origin {
-        let session = self.numbering.session;
-        let lowest_awaited = self.numbering.lock().awaited.first().copied();
+        let session = self.sequencer.session;
+        let lowest_awaited = self.sequencer.lock().awaited.first().copied();
         let lowest_awaited = lowest_awaited.unwrap_or(self.number);
         Origin::Session { session, number: self.number, lowest_awaited }
     }
 }
 
-impl Drop for TakenNumber {
+impl Drop for InFlightNumber {
     fn drop(&mut self) {
-        self.numbering.lock().awaited.remove(&self.number);
+        self.sequencer.lock().awaited.remove(&self.number);
     }
 }
 
@@ -88,35 +88,35 @@ pub fn fresh_key() -> Origin {
 mod tests {
     use super::*;
 
-    fn numbering() -> Numbering {
-        Numbering { session: 12, numbers: Arc::default() }
+    fn sequencer() -> SessionSequencer {
+        SessionSequencer { session: 12, numbers: Arc::default() }
     }
 
     #[test]
     fn a_number_is_awaited_until_its_call_ends() {
-        let numbering = numbering();
+        let sequencer = sequencer();
         let origin =
             |number, lowest_awaited| Origin::Session { session: 12, number, lowest_awaited };
-        let first = numbering.take();
-        let second = numbering.take();
+        let first = sequencer.take();
+        let second = sequencer.take();
         assert_eq!(first.origin(), origin(1, 1));
         assert_eq!(second.origin(), origin(2, 1));
         drop(first);
-        assert_eq!(numbering.take().origin(), origin(3, 2));
+        assert_eq!(sequencer.take().origin(), origin(3, 2));
         drop(second);
-        assert_eq!(numbering.take().origin(), origin(4, 4));
+        assert_eq!(sequencer.take().origin(), origin(4, 4));
     }
 
     #[test]
     fn numbers_stay_within_the_window_above_the_lowest_awaited_one() {
-        let numbering = numbering();
-        let first = numbering.take_within(3).expect("nothing is awaited");
+        let sequencer = sequencer();
+        let first = sequencer.take_within(3).expect("nothing is awaited");
         for _ in 0..2 {
-            drop(numbering.take_within(3).expect("within the window"));
+            drop(sequencer.take_within(3).expect("within the window"));
         }
-        assert!(numbering.take_within(3).is_none(), "4 is 3 above 1");
+        assert!(sequencer.take_within(3).is_none(), "4 is 3 above 1");
         drop(first);
-        assert!(numbering.take_within(3).is_some());
+        assert!(sequencer.take_within(3).is_some());
     }
 
     #[test]

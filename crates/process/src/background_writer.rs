@@ -24,22 +24,22 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const FINISH_MAX: Duration = Duration::from_secs(1);
 
 /// Reports the number of dropped lines.
-pub type TellLost = fn(&BackgroundWriter, u64);
+pub type ReportDropped = fn(&BackgroundWriter, u64);
 
-/// See the module comment. Clones write to the same target.
+/// Writes lines on a thread of its own, through a bounded queue. Clones write to the same target.
 #[derive(Clone)]
 pub struct BackgroundWriter {
-    shared: Arc<Shared>,
+    shared: Arc<WriterState>,
 }
 
 #[derive(Default)]
-struct Shared {
-    queue: Mutex<Queue>,
+struct WriterState {
+    queue: Mutex<LineQueue>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct Queue {
+struct LineQueue {
     lines: VecDeque<Box<[u8]>>,
     bytes: usize,
     lost: u64,
@@ -54,12 +54,15 @@ impl BackgroundWriter {
     ///
     /// # Errors
     /// If the operating system cannot start a thread.
-    pub fn start(target: impl Write + Send + 'static, tell_lost: TellLost) -> io::Result<Self> {
+    pub fn start(
+        target: impl Write + Send + 'static,
+        report_dropped: ReportDropped,
+    ) -> io::Result<Self> {
         let writer = Self { shared: Arc::default() };
         let of_thread = writer.clone();
         thread::Builder::new()
             .name("background-writer".to_owned())
-            .spawn(move || of_thread.run(target, tell_lost))?;
+            .spawn(move || of_thread.run(target, report_dropped))?;
         Ok(writer)
     }
 
@@ -73,7 +76,7 @@ impl BackgroundWriter {
         let mut queue = self.queue();
         queue.is_finishing = true;
         self.shared.changed.notify_all();
-        let is_busy = |queue: &mut Queue| !queue.is_idle;
+        let is_busy = |queue: &mut LineQueue| !queue.is_idle;
         let _in_time = self.shared.changed.wait_timeout_while(queue, FINISH_MAX, is_busy);
     }
 
@@ -89,7 +92,7 @@ impl BackgroundWriter {
         self.shared.changed.notify_all();
     }
 
-    fn run(&self, mut target: impl Write, tell_lost: TellLost) {
+    fn run(&self, mut target: impl Write, report_dropped: ReportDropped) {
         loop {
             let line = self.next_line();
             self.write(&mut target, &line);
@@ -100,7 +103,7 @@ impl BackgroundWriter {
                 if has_room { std::mem::take(&mut queue.lost) } else { 0 }
             };
             if lost > 0 {
-                tell_lost(self, lost);
+                report_dropped(self, lost);
             }
         }
     }
@@ -127,7 +130,7 @@ impl BackgroundWriter {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Ok(_) | Err(_) => {
                     let queue = self.queue();
-                    let goes_on = |queue: &mut Queue| !queue.is_finishing;
+                    let goes_on = |queue: &mut LineQueue| !queue.is_finishing;
                     let waited =
                         self.shared.changed.wait_timeout_while(queue, RETRY_PAUSE, goes_on);
                     if waited.unwrap_or_else(PoisonError::into_inner).0.is_finishing {
@@ -138,7 +141,7 @@ impl BackgroundWriter {
         }
     }
 
-    fn queue(&self) -> MutexGuard<'_, Queue> {
+    fn queue(&self) -> MutexGuard<'_, LineQueue> {
         self.shared.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -183,7 +186,7 @@ mod tests {
 
     fn start() -> (BackgroundWriter, Sender<io::Result<usize>>, Receiver<String>) {
         let ((answer, answers), (written, shown)) = (channel(), channel());
-        let tell: TellLost = |writer, lost| writer.line(&format!("{lost} lost"));
+        let tell: ReportDropped = |writer, lost| writer.line(&format!("{lost} lost"));
         let writer = BackgroundWriter::start(Target { answers, written }, tell).expect("starts");
         (writer, answer, shown)
     }

@@ -1,8 +1,7 @@
 //! What the program has once per process: the allocator, the event loop, the log, and signals.
 //!
-//! Requests pass through the first three, so they are not in `mainstay_cli`, which a release build
-//! does not optimise. A program that links this crate gets its allocator; libraries for other
-//! programs must not depend on it.
+//! A program that links this crate gets its allocator, so libraries for other programs must not
+//! depend on it. The modules are independent of each other.
 
 mod background_writer;
 mod descendants;
@@ -11,7 +10,7 @@ mod log;
 mod os;
 mod rotated_file;
 
-pub use background_writer::{BackgroundWriter, TellLost};
+pub use background_writer::{BackgroundWriter, ReportDropped};
 pub use descendants::descendants;
 pub use event_loop::{block_on, on_one_thread};
 pub use log::Log;

@@ -18,7 +18,7 @@ const BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// The number of renamed files that are kept.
 const KEPT: u32 = 9;
 
-/// See the module comment. Each call of `write` passes whole lines.
+/// A log file that is rotated by size. Each call of `write` passes whole lines.
 pub struct RotatedFile {
     path: PathBuf,
     file: File,

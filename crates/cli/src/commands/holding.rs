@@ -15,7 +15,9 @@ use std::{
 use anyhow::Context as _;
 use bytes::Bytes;
 use clap::Args;
-use mainstay_client::{CallError, Candidacy, Client, Lock, LockRequest, Office, QueueError};
+use mainstay_client::{
+    CallError, CampaignRequest, Client, Leadership, Lock, LockRequest, QueueError,
+};
 use mainstay_process::Signal;
 use mainstay_world::{BoxFuture, sleep};
 
@@ -87,35 +89,35 @@ struct TenureArguments {
 /// The lock or office that this program holds.
 enum Held {
     Lock(Lock),
-    Office(Office),
+    Leadership(Leadership),
 }
 
 impl Held {
     const fn token(&self) -> u64 {
         match self {
             Self::Lock(lock) => lock.fencing_token(),
-            Self::Office(office) => office.fencing_token(),
+            Self::Leadership(office) => office.fencing_token(),
         }
     }
 
     const fn key(&self) -> &Bytes {
         match self {
             Self::Lock(lock) => lock.key(),
-            Self::Office(office) => office.key(),
+            Self::Leadership(office) => office.key(),
         }
     }
 
     async fn lost(&self) {
         match self {
             Self::Lock(lock) => lock.lost().await,
-            Self::Office(office) => office.lost().await,
+            Self::Leadership(office) => office.lost().await,
         }
     }
 
     async fn give_back(self) -> Result<(), CallError> {
         match self {
             Self::Lock(lock) => lock.release().await,
-            Self::Office(office) => office.resign().await,
+            Self::Leadership(office) => office.resign().await,
         }
     }
 }
@@ -140,9 +142,12 @@ pub(crate) async fn elect(
     if listen {
         return follow(name, client, output).await;
     }
-    let candidacy =
-        Candidacy { ttl: tenure.ttl, patience: tenure.wait, ..Candidacy::new(name, value) };
-    let waiting = Box::pin(async { client.campaign(candidacy).await.map(Held::Office) });
+    let candidacy = CampaignRequest {
+        ttl: tenure.ttl,
+        patience: tenure.wait,
+        ..CampaignRequest::new(name, value)
+    };
+    let waiting = Box::pin(async { client.campaign(candidacy).await.map(Held::Leadership) });
     hold(waiting, &tenure, output).await
 }
 

@@ -1,7 +1,7 @@
 //! `mainstay reliability`: the uptime, budgets, circuit breakers and alerts of every member.
 
 use clap::{Args, Subcommand, ValueEnum};
-use mainstay_client::{CircuitBreaker, Client, ForcedState, Reliability};
+use mainstay_client::{CircuitBreaker, Client, ForcedBreakerState, Reliability};
 
 use crate::{
     each_member::EachMember,
@@ -57,8 +57,8 @@ pub(crate) async fn run(
     let node = arguments.node.as_deref();
     if let Some(ReliabilityCommand::Reset { breaker, hold }) = &arguments.command {
         let force = hold.map(|hold| match hold {
-            Hold::Open => ForcedState::Open,
-            Hold::Closed => ForcedState::Closed,
+            Hold::Open => ForcedBreakerState::Open,
+            Hold::Closed => ForcedBreakerState::Closed,
         });
         let reset = async |member: &Client| Ok(member.reset_breaker(breaker, force).await?.value);
         let each = EachMember::call(client, node, reset).await?;

@@ -32,8 +32,8 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn users(&self) -> Result<Answer<Vec<User>>, CallError> {
-        let answer = self.call_json::<Users>(&Call::read("/v1/auth/users".to_owned())).await?;
-        Ok(answer.map(|answer| answer.users))
+        let response = self.call_json::<Users>(&Call::read("/v1/auth/users".to_owned())).await?;
+        Ok(response.map(|response| response.users))
     }
 
     /// A user.
@@ -49,8 +49,8 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn roles(&self) -> Result<Answer<Vec<Role>>, CallError> {
-        let answer = self.call_json::<Roles>(&Call::read("/v1/auth/roles".to_owned())).await?;
-        Ok(answer.map(|answer| answer.roles))
+        let response = self.call_json::<Roles>(&Call::read("/v1/auth/roles".to_owned())).await?;
+        Ok(response.map(|response| response.roles))
     }
 
     /// A role.

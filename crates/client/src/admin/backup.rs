@@ -1,4 +1,4 @@
-//! The cluster's archive and its restore drills, as the answering node sees them.
+//! The cluster's archive and its restore drills, as the responding node sees them.
 
 use std::time::Duration;
 
@@ -6,7 +6,9 @@ use http::Method;
 use mainstay_api::{Backup, BackupPoint, DrillStarted, Drills};
 use mainstay_world::Instant;
 
-use crate::{client::Client, error::CallError, kv::keys::Query, response::Answer, retry::Call};
+use crate::{
+    client::Client, error::CallError, kv::keys::QueryBuilder, response::Answer, retry::Call,
+};
 
 /// The longest that a base may take: it has the whole state, and the store may be slow.
 const BASE_TIME_MAX: Duration = Duration::from_secs(3_600);
@@ -26,7 +28,7 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `no_archive` if the node has none.
     pub async fn archive_base(&self) -> Result<Answer<BackupPoint>, CallError> {
-        // If no node answers, this call fails without waiting for the long upload timeout.
+        // If no node responds, this call fails without waiting for the long upload timeout.
         self.backup().await?;
         let call = Call::write(Method::POST, "/v1/backup/base".to_owned());
         self.call_json_until(&call, Instant::now() + BASE_TIME_MAX).await
@@ -38,7 +40,7 @@ impl Client {
     /// [`CallError`].
     pub async fn drills(&self, limit: u64) -> Result<Answer<Drills>, CallError> {
         let mut path = "/v1/backup/drills".to_owned();
-        Query::new(&mut path).number("limit", limit);
+        QueryBuilder::new(&mut path).number("limit", limit);
         self.call_json(&Call::read(path)).await
     }
 

@@ -6,7 +6,7 @@ use mainstay_world::{Instant, spawn};
 
 use crate::{
     client::Client,
-    cluster::{Cluster, ClusterAnswer},
+    cluster::{Cluster, ClusterResponse},
     error::CallError,
     response::Answer,
     retry::Call,
@@ -21,56 +21,56 @@ impl Client {
         }
     }
 
-    /// Requests the members from one node after another until one answers.
+    /// Requests the members from one node after another until one responds.
     async fn refresh_members(&self) {
         let shared = &*self.shared;
         let call = Call::read("/v1/cluster".to_owned());
         let mut tried = Vec::new();
-        let told = loop {
+        let response = loop {
             let now = Instant::now();
             let Some(node) = shared.endpoints.pick(&tried, now) else { break None };
-            if !tried.is_empty() && !shared.pays_for_retry(now) {
+            if !tried.is_empty() && !shared.try_charge_retry(now) {
                 break None;
             }
             tried.push(node.endpoint().clone());
             match shared.attempt(&node, &call, now + shared.options.attempt_timeout).await {
-                Ok(answer) => match serde_json::from_slice::<ClusterAnswer>(&answer.body) {
+                Ok(response) => match serde_json::from_slice::<ClusterResponse>(&response.body) {
                     Ok(json) => break Some(Cluster::from(json)),
                     Err(error) => tracing::debug!(%error, "the members cannot be read"),
                 },
                 Err(error) => tracing::debug!(%error, "the members were not told"),
             }
         };
-        shared.endpoints.refreshed(told.as_ref(), Instant::now());
+        shared.endpoints.refreshed(response.as_ref(), Instant::now());
     }
 
-    /// The cluster, as seen by the answering node.
+    /// The cluster, as seen by the responding node.
     ///
     /// # Errors
     /// [`CallError`].
     pub async fn cluster(&self) -> Result<Answer<Cluster>, CallError> {
         let call = Call::read("/v1/cluster".to_owned());
-        Ok(self.call_json::<ClusterAnswer>(&call).await?.map(Cluster::from))
+        Ok(self.call_json::<ClusterResponse>(&call).await?.map(Cluster::from))
     }
 
-    /// The health of the answering node; nodes that cannot serve requests answer as well.
+    /// The health of the responding node; nodes that cannot serve requests respond as well.
     ///
     /// # Errors
     /// [`CallError`].
     pub async fn health(&self) -> Result<Answer<Health>, CallError> {
-        let call = Call::read("/health".to_owned()).also_answers(StatusCode::SERVICE_UNAVAILABLE);
+        let call = Call::read("/health".to_owned()).accepting(StatusCode::SERVICE_UNAVAILABLE);
         self.call_json(&call).await
     }
 
-    /// Returns if the process of a node answers, even while it starts or is in no cluster.
+    /// Returns if the process of a node responds, even while it starts or is in no cluster.
     ///
     /// # Errors
     /// [`CallError`].
     pub async fn live(&self) -> Result<(), CallError> {
-        self.call(&Call::read("/livez".to_owned())).await.map(|_answer| ())
+        self.call(&Call::read("/livez".to_owned())).await.map(|_response| ())
     }
 
-    /// The versions of the answering node.
+    /// The versions of the responding node.
     ///
     /// # Errors
     /// [`CallError`].

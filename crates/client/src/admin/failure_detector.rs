@@ -5,7 +5,7 @@ use mainstay_api::FailureDetector;
 use crate::{client::Client, error::CallError, response::Answer, retry::Call};
 
 impl Client {
-    /// The failure detector of the answering node, with its latest elections: at most
+    /// The failure detector of the responding node, with its latest elections: at most
     /// `elections_max`, up to 1,000.
     ///
     /// # Errors

@@ -1,6 +1,6 @@
 //! Importing the keys and leases of another cluster into an empty one, step by step.
 //!
-//! Every step has its own idempotency key, so it can be retried when the answer is lost. The steps
+//! Every step has its own idempotency key, so it can be retried when the response is lost. The steps
 //! are defined by [`Import`]; the caller reads the source.
 
 use http::Method;

@@ -9,7 +9,7 @@ impl Client {
     /// Transfers the leadership to the member with this name or id, or by default to the healthiest
     /// voter that is caught up.
     ///
-    /// A transfer that may have started is not retried: if the answer is lost, the error's
+    /// A transfer that may have started is not retried: if the response is lost, the error's
     /// [`took_effect`](CallError::took_effect) is unknown, and [`Client::cluster`] returns the
     /// present leader.
     ///

@@ -5,7 +5,7 @@ use mainstay_api::NodeReport;
 use crate::{client::Client, error::CallError, response::Answer, retry::Call};
 
 impl Client {
-    /// The measurements of the answering node.
+    /// The measurements of the responding node.
     ///
     /// # Errors
     /// [`CallError`].

@@ -4,10 +4,12 @@ use std::ops::RangeInclusive;
 
 use mainstay_api::Refusals;
 
-use crate::{client::Client, error::CallError, kv::keys::Query, response::Answer, retry::Call};
+use crate::{
+    client::Client, error::CallError, kv::keys::QueryBuilder, response::Answer, retry::Call,
+};
 
 impl Client {
-    /// The newest requests that the answering node refused within `at_ms`, in milliseconds since
+    /// The newest requests that the responding node refused within `at_ms`, in milliseconds since
     /// 1970: those of `user` or of everybody, at most `limit` (up to 10,000).
     ///
     /// # Errors
@@ -19,7 +21,7 @@ impl Client {
         limit: u32,
     ) -> Result<Answer<Refusals>, CallError> {
         let mut path = "/v1/refusals".to_owned();
-        let mut query = Query::new(&mut path);
+        let mut query = QueryBuilder::new(&mut path);
         query.number("since_ms", *at_ms.start());
         query.number("until_ms", *at_ms.end());
         query.number("limit", limit.into());

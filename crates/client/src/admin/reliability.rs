@@ -1,4 +1,4 @@
-//! The reliability, capacity and limits of the answering node. [`Client::only`] selects the node.
+//! The reliability, capacity and limits of the responding node. [`Client::only`] selects the node.
 
 use http::Method;
 use mainstay_api::{Capacity, CircuitBreaker, Protection, ProtectionChange, Reliability};
@@ -8,7 +8,7 @@ use crate::{client::Client, error::CallError, json::to_bytes, response::Answer, 
 
 /// A state that a circuit breaker keeps until it is reset or its node restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ForcedState {
+pub enum ForcedBreakerState {
     /// It rejects all calls.
     Open,
     /// It lets all calls through.
@@ -16,7 +16,7 @@ pub enum ForcedState {
 }
 
 impl Client {
-    /// The alerts, health checks, budgets and circuit breakers of the answering node.
+    /// The alerts, health checks, budgets and circuit breakers of the responding node.
     ///
     /// # Errors
     /// [`CallError`].
@@ -24,26 +24,26 @@ impl Client {
         self.call_json(&Call::read("/reliability".to_owned())).await
     }
 
-    /// Closes a circuit breaker of the answering node, or forces it into a state.
+    /// Closes a circuit breaker of the responding node, or forces it into a state.
     ///
     /// # Errors
     /// [`CallError`]; the code is `breaker_not_found` if the node has none of that name.
     pub async fn reset_breaker(
         &self,
         name: &str,
-        force: Option<ForcedState>,
+        force: Option<ForcedBreakerState>,
     ) -> Result<Answer<CircuitBreaker>, CallError> {
         let query = match force {
             None => "",
-            Some(ForcedState::Open) => "?hold=open",
-            Some(ForcedState::Closed) => "?hold=closed",
+            Some(ForcedBreakerState::Open) => "?hold=open",
+            Some(ForcedBreakerState::Closed) => "?hold=closed",
         };
         let name = utf8_percent_encode(name, NON_ALPHANUMERIC);
         let path = format!("/reliability/circuit-breaker/{name}/reset{query}");
         self.call_json(&Call::write(Method::POST, path).repeatable()).await
     }
 
-    /// What the answering node uses of its resources.
+    /// What the responding node uses of its resources.
     ///
     /// # Errors
     /// [`CallError`].
@@ -51,7 +51,7 @@ impl Client {
         self.call_json(&Call::read("/v1/capacity".to_owned())).await
     }
 
-    /// The limits of the answering node.
+    /// The limits of the responding node.
     ///
     /// # Errors
     /// [`CallError`].
@@ -59,7 +59,7 @@ impl Client {
         self.call_json(&Call::read("/v1/protection".to_owned())).await
     }
 
-    /// Changes limits of the answering node until its restart: all that are named, or none.
+    /// Changes limits of the responding node until its restart: all that are named, or none.
     ///
     /// # Errors
     /// [`CallError`]; the code is `bad_setting` if a setting is refused.

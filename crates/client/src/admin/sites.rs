@@ -25,7 +25,7 @@ pub enum SiteOrder {
 }
 
 impl Client {
-    /// The site of the answering node.
+    /// The site of the responding node.
     ///
     /// # Errors
     /// [`CallError`]; the code is `no_archive` if the node has none.

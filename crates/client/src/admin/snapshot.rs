@@ -16,7 +16,7 @@ use crate::{
     client::Client,
     endpoint::Endpoint,
     error::{CallError, Failure},
-    kv::keys::{Consistency, Query},
+    kv::keys::{Consistency, QueryBuilder},
     response::AnswerHeader,
     retry::{Call, refusal},
     transport::Transport,
@@ -45,7 +45,7 @@ impl Client {
     /// [`CallError`] if no node sends it.
     pub async fn snapshot(&self, consistency: Consistency) -> Result<SnapshotStream, CallError> {
         let mut path = String::from("/v1/snapshot");
-        Query::new(&mut path).consistency(consistency);
+        QueryBuilder::new(&mut path).consistency(consistency);
         let call = Call::read(path);
         let mut tried: Vec<Endpoint> = Vec::new();
         let mut node = self.shared.endpoints.preferred(Instant::now());

@@ -1,4 +1,4 @@
-//! The checks of a cluster and their thresholds. Pure functions from answers to findings.
+//! The checks of a cluster and their thresholds. Pure functions from responses to findings.
 //!
 //! The thresholds are documented in `docs/operations.md`; change them together.
 
@@ -50,49 +50,49 @@ const ELECTIONS_WARN: usize = 4;
 const ELECTIONS_SPAN: Duration = Duration::from_secs(15 * 60);
 
 /// The name of a node in the findings.
-fn name(told: &Told) -> String {
-    told.node.name.clone().unwrap_or_else(|| told.node.id.to_string())
+fn name(status: &Told) -> String {
+    status.node.name.clone().unwrap_or_else(|| status.node.id.to_string())
 }
 
 /// Runs all checks.
 pub(super) fn judge(examined: &Examined) -> Vec<Finding> {
-    let told: Vec<&Told> =
+    let status: Vec<&Told> =
         examined.asked.iter().filter_map(|asked| asked.told.as_ref().ok()).collect();
-    let mut findings = reach(examined, &told);
-    if told.is_empty() {
+    let mut findings = reach(examined, &status);
+    if status.is_empty() {
         return findings;
     }
-    findings.push(one_cluster(&told));
-    findings.push(quorum(&told));
-    findings.push(versions(&told));
-    findings.extend(formats(&told));
-    findings.push(clocks(&told));
-    findings.push(elections(&told, examined.now_ms));
-    for told in &told {
-        findings.extend(serving(told));
-        findings.push(sync(told));
-        findings.push(space(told));
-        findings.push(quota(told));
-        findings.push(scheduling(told));
-        findings.extend(round_trips(told));
-        findings.extend(certificates(told));
-        findings.extend(told.backup.as_ref().and_then(|backup| archive(&name(told), backup)));
+    findings.push(one_cluster(&status));
+    findings.push(quorum(&status));
+    findings.push(versions(&status));
+    findings.extend(formats(&status));
+    findings.push(clocks(&status));
+    findings.push(elections(&status, examined.now_ms));
+    for status in &status {
+        findings.extend(serving(status));
+        findings.push(sync(status));
+        findings.push(space(status));
+        findings.push(quota(status));
+        findings.push(scheduling(status));
+        findings.extend(round_trips(status));
+        findings.extend(certificates(status));
+        findings.extend(status.backup.as_ref().and_then(|backup| archive(&name(status), backup)));
     }
-    let backups = told.iter().filter_map(|told| Some((name(told), told.backup.as_ref()?)));
+    let backups = status.iter().filter_map(|status| Some((name(status), status.backup.as_ref()?)));
     findings.extend(encryption(backups));
-    findings.push(lag(&told));
+    findings.push(lag(&status));
     findings
 }
 
-/// Which nodes answer.
-fn reach(examined: &Examined, told: &[&Told]) -> Vec<Finding> {
+/// Which nodes respond.
+fn reach(examined: &Examined, status: &[&Told]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for asked in &examined.asked {
         match &asked.told {
-            Ok(told) => {
+            Ok(status) => {
                 findings.push(Finding::ok(
                     "reach",
-                    &name(told),
+                    &name(status),
                     format!("answers at {}", asked.endpoint),
                 ));
             }
@@ -104,13 +104,13 @@ fn reach(examined: &Examined, told: &[&Told]) -> Vec<Finding> {
             )),
         }
     }
-    let answered: BTreeSet<u64> = told.iter().map(|told| told.node.id).collect();
+    let responded: BTreeSet<u64> = status.iter().map(|status| status.node.id).collect();
     let addresses: BTreeSet<String> =
         examined.asked.iter().map(|asked| asked.endpoint.clone()).collect();
-    let mut silent: Vec<&Member> = told
+    let mut silent: Vec<&Member> = status
         .iter()
-        .flat_map(|told| &told.cluster.members)
-        .filter(|member| !answered.contains(&member.id))
+        .flat_map(|status| &status.cluster.members)
+        .filter(|member| !responded.contains(&member.id))
         .filter(|member| !member.client_urls.iter().any(|url| addresses.contains(url)))
         .collect();
     silent.sort_by_key(|member| member.id);
@@ -126,12 +126,12 @@ fn reach(examined: &Examined, told: &[&Told]) -> Vec<Finding> {
     findings
 }
 
-fn one_cluster(told: &[&Told]) -> Finding {
+fn one_cluster(status: &[&Told]) -> Finding {
     // Members differ in their epoch while the sites change roles.
     let mut clusters = BTreeMap::new();
-    for told in told {
-        let epoch = clusters.entry(told.cluster.cluster_id).or_default();
-        *epoch = told.cluster.epoch.max(*epoch);
+    for status in status {
+        let epoch = clusters.entry(status.cluster.cluster_id).or_default();
+        *epoch = status.cluster.epoch.max(*epoch);
     }
     let clusters: BTreeSet<(u64, u64)> = clusters.into_iter().collect();
     match clusters.iter().collect::<Vec<_>>()[..] {
@@ -152,9 +152,10 @@ fn one_cluster(told: &[&Told]) -> Finding {
     }
 }
 
-fn quorum(told: &[&Told]) -> Finding {
-    let best = told.iter().max_by_key(|told| (told.cluster.leader.is_some(), told.cluster.term));
-    let Some(cluster) = best.map(|told| &told.cluster) else {
+fn quorum(status: &[&Told]) -> Finding {
+    let best =
+        status.iter().max_by_key(|status| (status.cluster.leader.is_some(), status.cluster.term));
+    let Some(cluster) = best.map(|status| &status.cluster) else {
         return Finding::fail("quorum", "-", "nobody answers".to_owned(), "start the nodes");
     };
     let voters = cluster.members.iter().filter(|member| member.voter);
@@ -181,8 +182,9 @@ fn quorum(told: &[&Told]) -> Finding {
     }
 }
 
-fn versions(told: &[&Told]) -> Finding {
-    let versions: BTreeSet<&str> = told.iter().map(|told| told.node.version.as_str()).collect();
+fn versions(status: &[&Told]) -> Finding {
+    let versions: BTreeSet<&str> =
+        status.iter().map(|status| status.node.version.as_str()).collect();
     let found = versions.into_iter().collect::<Vec<_>>();
     if let [version] = found[..] {
         return Finding::ok("version", "-", format!("all run {version}"));
@@ -196,14 +198,14 @@ fn versions(told: &[&Told]) -> Finding {
 }
 
 /// Whether every node supports the format in force, and which nodes prevent a newer one.
-fn formats(told: &[&Told]) -> Option<Finding> {
+fn formats(status: &[&Told]) -> Option<Finding> {
     let known: Vec<(&Told, &FormatReport)> =
-        told.iter().filter_map(|told| Some((*told, told.node.formats.as_ref()?))).collect();
+        status.iter().filter_map(|status| Some((*status, status.node.formats.as_ref()?))).collect();
     let in_force = known.iter().map(|(_told, formats)| formats.in_force).max()?;
     let behind: Vec<String> = known
         .iter()
         .filter(|(_told, formats)| !(formats.oldest..=formats.newest).contains(&in_force))
-        .map(|(told, _formats)| name(told))
+        .map(|(status, _formats)| name(status))
         .collect();
     if !behind.is_empty() {
         return Some(Finding::fail(
@@ -239,11 +241,11 @@ fn formats(told: &[&Told]) -> Option<Finding> {
 
 /// The minimum difference between the wall clocks of the nodes, given the error of each
 /// measurement.
-fn clocks(told: &[&Told]) -> Finding {
+fn clocks(status: &[&Told]) -> Finding {
     let mut apart_ms = 0;
     let mut who = None;
-    for one in told {
-        for other in told {
+    for one in status {
+        for other in status {
             let between = one.clock.offset_ms.saturating_sub(other.clock.offset_ms);
             let doubt = one.clock.uncertainty_ms.saturating_add(other.clock.uncertainty_ms);
             let at_least = u64::try_from(between).unwrap_or(0).saturating_sub(doubt);
@@ -269,9 +271,9 @@ fn clocks(told: &[&Told]) -> Finding {
 }
 
 /// Elections in the last 15 minutes that neither an operator nor a shutdown caused.
-fn elections(told: &[&Told], now_ms: u64) -> Finding {
+fn elections(status: &[&Told], now_ms: u64) -> Finding {
     let span_ms = whole_ms(ELECTIONS_SPAN);
-    let recent = told.iter().filter_map(|told| told.detector.as_ref()).map(|detector| {
+    let recent = status.iter().filter_map(|status| status.detector.as_ref()).map(|detector| {
         let counts = |election: &&crate::Election| {
             now_ms.saturating_sub(election.at_ms) < span_ms
                 && !["operator", "shutdown"].contains(&election.cause.as_str())
@@ -289,20 +291,20 @@ fn elections(told: &[&Told], now_ms: u64) -> Finding {
 }
 
 /// Whether the node serves writes, and if not, why.
-fn serving(told: &Told) -> Vec<Finding> {
-    let node = &told.cluster.node;
+fn serving(status: &Told) -> Vec<Finding> {
+    let node = &status.cluster.node;
     let mut findings = Vec::new();
     if let Some(trouble) = &node.trouble {
         let remedy = "for a new folder, let it join again as a new member, \
             docs/runbook/wiped-node.md; for another version, docs/runbook/rolling-upgrade.md";
-        findings.push(Finding::fail("serving", &name(told), trouble.clone(), remedy));
+        findings.push(Finding::fail("serving", &name(status), trouble.clone(), remedy));
     }
     if let Some(reason) = &node.read_only {
         if reason == "disaster_recovery" {
             let what = "refuses writes: its site is a standby, or is closed".to_owned();
             findings.push(Finding::warn(
                 "serving",
-                &name(told),
+                &name(status),
                 what,
                 "mainstay dr status tells which",
             ));
@@ -311,7 +313,7 @@ fn serving(told: &Told) -> Vec<Finding> {
         if reason == "operator" {
             findings.push(Finding::warn(
                 "serving",
-                &name(told),
+                &name(status),
                 "refuses writes: an operator made the cluster read-only".to_owned(),
                 "mainstay read-only off, when whoever did it agrees; docs/read-only.md",
             ));
@@ -333,91 +335,91 @@ fn serving(told: &Told) -> Vec<Finding> {
             _ => "docs/read-only.md says when this passes",
         };
         let found = format!("refuses writes: {reason}");
-        findings.push(Finding::fail("serving", &name(told), found, remedy));
+        findings.push(Finding::fail("serving", &name(status), found, remedy));
     }
     if findings.is_empty() {
-        findings.push(Finding::ok("serving", &name(told), "takes writes".to_owned()));
+        findings.push(Finding::ok("serving", &name(status), "takes writes".to_owned()));
     }
     findings
 }
 
-fn sync(told: &Told) -> Finding {
-    let disk = &told.node.disk;
+fn sync(status: &Told) -> Finding {
+    let disk = &status.node.disk;
     let remedy = "give the data folder a faster disk of its own; docs/runbook/slow-disk.md";
     if disk.oldest_sync_ms >= STALL_MS_FAIL {
         let found = format!("its disk has not answered for {:.0} ms", disk.oldest_sync_ms);
-        return Finding::fail("sync", &name(told), found, remedy);
+        return Finding::fail("sync", &name(status), found, remedy);
     }
     let Some(p99_ms) = disk.sync_p99_ms else {
-        return Finding::ok("sync", &name(told), "nothing was synced yet".to_owned());
+        return Finding::ok("sync", &name(status), "nothing was synced yet".to_owned());
     };
     let found = format!("a sync takes up to {p99_ms:.1} ms (p99 of the last 1,000)");
     if p99_ms >= SYNC_MS_FAIL {
-        Finding::fail("sync", &name(told), found, remedy)
+        Finding::fail("sync", &name(status), found, remedy)
     } else if p99_ms >= SYNC_MS_WARN {
-        Finding::warn("sync", &name(told), found, remedy)
+        Finding::warn("sync", &name(status), found, remedy)
     } else {
-        Finding::ok("sync", &name(told), found)
+        Finding::ok("sync", &name(status), found)
     }
 }
 
-fn space(told: &Told) -> Finding {
-    let disk = &told.node.disk;
+fn space(status: &Told) -> Finding {
+    let disk = &status.node.disk;
     let remedy = "make room, or move the folder to a larger disk; docs/runbook/full-disk.md";
     let Some(free_bytes) = disk.free_bytes else {
         let found = "the disk does not say how much is free".to_owned();
-        return Finding::warn("disk", &name(told), found, remedy);
+        return Finding::warn("disk", &name(status), found, remedy);
     };
     let found = format!("{} MiB are free", free_bytes / (1024 * 1024));
     // A new snapshot is written before the old one is deleted, so there must be space for both.
-    let wanted = FREE_BYTES_WARN.max(told.node.store.bytes.saturating_mul(2));
+    let expected = FREE_BYTES_WARN.max(status.node.store.bytes.saturating_mul(2));
     if disk.reserve_in_use {
-        Finding::fail("disk", &name(told), format!("{found}; the reserve is in use"), remedy)
-    } else if free_bytes < wanted {
-        Finding::warn("disk", &name(told), found, remedy)
+        Finding::fail("disk", &name(status), format!("{found}; the reserve is in use"), remedy)
+    } else if free_bytes < expected {
+        Finding::warn("disk", &name(status), found, remedy)
     } else {
-        Finding::ok("disk", &name(told), found)
+        Finding::ok("disk", &name(status), found)
     }
 }
 
-fn quota(told: &Told) -> Finding {
-    let store = &told.node.store;
+fn quota(status: &Told) -> Finding {
+    let store = &status.node.store;
     let percent = store.bytes.saturating_mul(100) / store.quota_bytes.max(1);
     let found = format!("{percent} % of {} MiB, {} keys", store.quota_bytes >> 20, store.keys);
     let remedy = "delete what is not needed, then compact, or raise quota_bytes; \
                   docs/runbook/full-disk.md";
     if store.full {
-        Finding::fail("quota", &name(told), found, remedy)
+        Finding::fail("quota", &name(status), found, remedy)
     } else if store.warning {
-        Finding::warn("quota", &name(told), found, remedy)
+        Finding::warn("quota", &name(status), found, remedy)
     } else {
-        Finding::ok("quota", &name(told), found)
+        Finding::ok("quota", &name(status), found)
     }
 }
 
-fn scheduling(told: &Told) -> Finding {
-    let late_ms = told.detector.as_ref().map_or(0.0, |detector| detector.node.scheduling_lag_ms);
+fn scheduling(status: &Told) -> Finding {
+    let late_ms = status.detector.as_ref().map_or(0.0, |detector| detector.node.scheduling_lag_ms);
     let found = format!("its timers are {late_ms:.1} ms late");
     let remedy = "the machine is too busy: give the node processors of its own";
     if late_ms >= SCHEDULING_MS_FAIL {
-        Finding::fail("processor", &name(told), found, remedy)
+        Finding::fail("processor", &name(status), found, remedy)
     } else if late_ms >= SCHEDULING_MS_WARN {
-        Finding::warn("processor", &name(told), found, remedy)
+        Finding::warn("processor", &name(status), found, remedy)
     } else {
-        Finding::ok("processor", &name(told), found)
+        Finding::ok("processor", &name(status), found)
     }
 }
 
 /// The round-trip times to the other nodes, and the nodes that it does not hear.
-fn round_trips(told: &Told) -> Vec<Finding> {
-    let heartbeat_ms = heartbeat_ms(&told.cluster);
+fn round_trips(status: &Told) -> Vec<Finding> {
+    let heartbeat_ms = heartbeat_ms(&status.cluster);
     let mut findings = Vec::new();
-    for peer in &told.node.peers {
+    for peer in &status.node.peers {
         let to = peer.name.clone().unwrap_or_else(|| peer.id.to_string());
         if !peer.healthy {
             findings.push(Finding::fail(
                 "link",
-                &name(told),
+                &name(status),
                 format!("does not hear {to}"),
                 "start that node, or repair the way to its peer address; docs/runbook/lost-node.md",
             ));
@@ -427,11 +429,11 @@ fn round_trips(told: &Told) -> Vec<Finding> {
         let remedy = "nodes this far apart need the timings of the profile wan; \
                       docs/configuration.md";
         findings.push(if peer.round_trip_ms >= heartbeat_ms * ROUND_TRIP_PART_FAIL {
-            Finding::fail("link", &name(told), found, remedy)
+            Finding::fail("link", &name(status), found, remedy)
         } else if peer.round_trip_ms >= heartbeat_ms * ROUND_TRIP_PART_WARN {
-            Finding::warn("link", &name(told), found, remedy)
+            Finding::warn("link", &name(status), found, remedy)
         } else {
-            Finding::ok("link", &name(told), found)
+            Finding::ok("link", &name(status), found)
         });
     }
     findings
@@ -443,10 +445,11 @@ fn heartbeat_ms(cluster: &Cluster) -> f64 {
 }
 
 /// Which node lags behind the most.
-fn lag(told: &[&Told]) -> Finding {
-    let committed = told.iter().map(|told| told.cluster.node.committed_index).max().unwrap_or(0);
-    let behind = |told: &&&Told| committed.saturating_sub(told.cluster.node.applied_index);
-    let Some(last) = told.iter().max_by_key(behind) else {
+fn lag(status: &[&Told]) -> Finding {
+    let committed =
+        status.iter().map(|status| status.cluster.node.committed_index).max().unwrap_or(0);
+    let behind = |status: &&&Told| committed.saturating_sub(status.cluster.node.applied_index);
+    let Some(last) = status.iter().max_by_key(behind) else {
         return Finding::ok("lag", "-", "nobody answers".to_owned());
     };
     let found = format!("{} is {} entries behind", name(last), behind(&last));

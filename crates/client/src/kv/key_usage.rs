@@ -2,16 +2,18 @@
 
 use mainstay_api::KeyUse;
 
-use crate::{client::Client, error::CallError, kv::keys::Query, response::Answer, retry::Call};
+use crate::{
+    client::Client, error::CallError, kv::keys::QueryBuilder, response::Answer, retry::Call,
+};
 
 impl Client {
-    /// Up to `limit` authors and watchers of a key, as the answering node knows them.
+    /// Up to `limit` authors and watchers of a key, as the responding node knows them.
     ///
     /// # Errors
     /// [`CallError`]; it needs the role `root`.
     pub async fn key_use(&self, key: &[u8], limit: u64) -> Result<Answer<KeyUse>, CallError> {
         let mut path = "/v1/key-use".to_owned();
-        let mut query = Query::new(&mut path);
+        let mut query = QueryBuilder::new(&mut path);
         query.base64("key_base64", key);
         query.number("limit", limit);
         self.call_json(&Call::read(path)).await

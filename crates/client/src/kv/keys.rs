@@ -17,7 +17,7 @@ use crate::{
     error::CallError,
     response::{Answer, AnswerHeader},
     retry::{Call, malformed, unsendable},
-    transport::RawAnswer,
+    transport::RawResponse,
 };
 
 /// The characters that are not percent-encoded in a path.
@@ -34,7 +34,7 @@ pub enum Consistency {
     /// The result includes every write that was acknowledged before the request.
     #[default]
     Linearizable,
-    /// The result comes from the answering node's store; the answer states how old it may be.
+    /// The result comes from the responding node's store; the response states how old it may be.
     Stale,
 }
 
@@ -126,8 +126,8 @@ impl Client {
         self.read_key(request.into(), None).await
     }
 
-    /// As [`Client::get`], but a node that reaches no leader answers from its copy if that is at most
-    /// `staleness_max` old, in whole seconds. Such an answer has an [`AnswerHeader::staleness`].
+    /// As [`Client::get`], but a node that reaches no leader responds from its copy if that is at most
+    /// `staleness_max` old, in whole seconds. Such a response has an [`AnswerHeader::staleness`].
     ///
     /// # Errors
     /// [`CallError`].
@@ -145,17 +145,17 @@ impl Client {
         fallback: Option<Duration>,
     ) -> Result<Answer<Option<KeyValue>>, CallError> {
         let mut path = key_path(&request.key)?;
-        let mut query = Query::new(&mut path);
+        let mut query = QueryBuilder::new(&mut path);
         query.read_options(request.revision, request.consistency);
-        let call = read(path, fallback).also_answers(StatusCode::NOT_FOUND);
-        let answer = self.call(&call).await?;
-        let header = AnswerHeader::from_headers(&answer.headers);
-        if answer.status == StatusCode::NOT_FOUND {
-            return absent(&call, answer).map(|()| Answer { value: None, header });
+        let call = read(path, fallback).accepting(StatusCode::NOT_FOUND);
+        let response = self.call(&call).await?;
+        let header = AnswerHeader::from_headers(&response.headers);
+        if response.status == StatusCode::NOT_FOUND {
+            return absent(&call, response).map(|()| Answer { value: None, header });
         }
-        let Some(pair) = pair_of(request.key, &answer) else {
+        let Some(pair) = pair_of(request.key, &response) else {
             let what = "the revisions of the key are missing".to_owned();
-            return Err(malformed(&call, answer.endpoint, what));
+            return Err(malformed(&call, response.endpoint, what));
         };
         Ok(Answer { value: Some(pair), header })
     }
@@ -167,7 +167,7 @@ impl Client {
     pub async fn put(&self, request: PutRequest) -> Result<Answer<Written>, CallError> {
         let mut path = key_path(&request.key)?;
         if request.lease != 0 {
-            Query::new(&mut path).number("lease", request.lease);
+            QueryBuilder::new(&mut path).number("lease", request.lease);
         }
         let mut call = Call::write(Method::PUT, path).body(request.value);
         call = match request.condition {
@@ -221,7 +221,7 @@ impl Client {
         fallback: Option<Duration>,
     ) -> Result<Answer<Page>, CallError> {
         let mut path = String::from("/v1/kv");
-        let mut query = Query::new(&mut path);
+        let mut query = QueryBuilder::new(&mut path);
         query.base64("prefix_base64", &request.prefix);
         if let Some(limit) = request.limit {
             query.number("limit", limit.into());
@@ -242,7 +242,7 @@ impl Client {
     }
 }
 
-/// A read that may be as stale as `fallback` if no leader answers. Older nodes ignore that.
+/// A read that may be as stale as `fallback` if no leader responds. Older nodes ignore that.
 fn read(path: String, fallback: Option<Duration>) -> Call {
     let Some(staleness_max) = fallback else { return Call::read(path) };
     let directive = format!("stale-if-error={}", staleness_max.as_secs());
@@ -317,7 +317,7 @@ pub(crate) fn key_path(key: &[u8]) -> Result<String, CallError> {
     if key.split(|byte| *byte == b'/').any(|segment| matches!(segment, b"." | b".."))
         || key.len() > 16 * 1024
     {
-        Query::new(&mut path).base64("key_base64", key);
+        QueryBuilder::new(&mut path).base64("key_base64", key);
     } else {
         path.extend(percent_encode(key, PATH));
     }
@@ -325,11 +325,11 @@ pub(crate) fn key_path(key: &[u8]) -> Result<String, CallError> {
 }
 
 /// Appends query parameters to a path.
-pub(crate) struct Query<'a> {
+pub(crate) struct QueryBuilder<'a> {
     path: &'a mut String,
 }
 
-impl<'a> Query<'a> {
+impl<'a> QueryBuilder<'a> {
     pub(crate) const fn new(path: &'a mut String) -> Self {
         Self { path }
     }
@@ -373,23 +373,23 @@ fn entity_tag(revision: u64) -> HeaderValue {
 }
 
 /// Checks that a 404 response means a missing key, not an unknown route.
-fn absent(call: &Call, answer: RawAnswer) -> Result<(), CallError> {
-    match crate::retry::refusal(&answer.endpoint, answer.status, &answer.body) {
+fn absent(call: &Call, response: RawResponse) -> Result<(), CallError> {
+    match crate::retry::refusal(&response.endpoint, response.status, &response.body) {
         crate::error::Failure::Refused(problem) if problem.code == "not_found" => Ok(()),
-        failure => Err(malformed(call, answer.endpoint, failure.to_string())),
+        failure => Err(malformed(call, response.endpoint, failure.to_string())),
     }
 }
 
 /// Extracts the pair from the response to a GET; `None` if headers are missing.
-fn pair_of(key: Bytes, answer: &RawAnswer) -> Option<KeyValue> {
-    let number = |name: &str| answer.headers.get(name)?.to_str().ok()?.parse().ok();
+fn pair_of(key: Bytes, response: &RawResponse) -> Option<KeyValue> {
+    let number = |name: &str| response.headers.get(name)?.to_str().ok()?.parse().ok();
     Some(KeyValue {
         key,
         create_revision: number("mainstay-create-revision")?,
         mod_revision: number("mainstay-mod-revision")?,
         version: number("mainstay-version")?,
         lease: number("mainstay-lease").unwrap_or(0),
-        value: answer.body.clone(),
+        value: response.body.clone(),
     })
 }
 
@@ -422,7 +422,7 @@ mod tests {
     #[test]
     fn parameters_are_encoded_and_separated() {
         let mut path = String::from("/v1/kv");
-        let mut query = Query::new(&mut path);
+        let mut query = QueryBuilder::new(&mut path);
         query.base64("prefix_base64", b"\xff\xfe");
         query.number("limit", 5);
         query.flag("keys_only", false);

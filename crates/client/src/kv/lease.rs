@@ -1,7 +1,7 @@
 //! Granting, renewing, reading and revoking leases.
 //!
 //! Grants and revocations have their own idempotency keys, so that they can be retried when an
-//! answer is lost. For automatic renewal see [`Client::keep_lease`].
+//! response is lost. For automatic renewal see [`Client::keep_lease`].
 
 use http::Method;
 use mainstay_api::{Deleted, GrantRequest, Lease, LeaseGranted, Leases};
@@ -60,7 +60,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn leases(&self) -> Result<Answer<Vec<u64>>, CallError> {
-        let answer = self.call_json::<Leases>(&Call::read("/v1/leases".to_owned())).await?;
-        Ok(answer.map(|answer| answer.leases))
+        let response = self.call_json::<Leases>(&Call::read("/v1/leases".to_owned())).await?;
+        Ok(response.map(|response| response.leases))
     }
 }

@@ -25,7 +25,7 @@ use crate::{
     },
     response::Answer,
     retry::Call,
-    write_origin::{Numbering, fresh_key},
+    write_origin::{SessionSequencer, fresh_key},
 };
 
 /// How far the client's own session may be ahead of the lowest awaited number; the cluster keeps
@@ -37,7 +37,7 @@ const WINDOW: u64 = 1_000;
 pub struct Session {
     client: Client,
     ttl: Duration,
-    numbering: Numbering,
+    sequencer: SessionSequencer,
 }
 
 impl Client {
@@ -56,7 +56,7 @@ impl Client {
         Ok(Session {
             client: self.clone(),
             ttl: Duration::from_millis(opened.ttl_ms),
-            numbering: Numbering::new(opened.session),
+            sequencer: SessionSequencer::new(opened.session),
         })
     }
 
@@ -72,8 +72,8 @@ impl Client {
             return self.call_json_until(&call.origin(origin)?, deadline).await;
         }
         for is_last in [false, true] {
-            let numbering = self.numbering(deadline).await?;
-            let Some(number) = numbering.take_within(WINDOW) else {
+            let sequencer = self.sequencer(deadline).await?;
+            let Some(number) = sequencer.take_within(WINDOW) else {
                 // Too many writes are in flight for a further number, so use an idempotency key.
                 return self.call_json_until(&call.origin(&fresh_key())?, deadline).await;
             };
@@ -81,7 +81,7 @@ impl Client {
             match self.call_json_until(&numbered, deadline).await {
                 // The session ended after its time to live without a write. The write had no
                 // effect: use a new session.
-                Err(error) if has_ended(&error) && !is_last => self.forget(&numbering).await,
+                Err(error) if has_ended(&error) && !is_last => self.forget(&sequencer).await,
                 outcome => return outcome,
             }
         }
@@ -90,29 +90,29 @@ impl Client {
 
     /// The client's own session. The first write that needs it opens it; others wait, each until
     /// its own deadline.
-    async fn numbering(&self, deadline: Instant) -> Result<Numbering, CallError> {
+    async fn sequencer(&self, deadline: Instant) -> Result<SessionSequencer, CallError> {
         let started = Instant::now();
-        let locked = timeout(deadline.since(started), self.shared.numbering.lock()).await;
+        let locked = timeout(deadline.since(started), self.shared.sequencer.lock()).await;
         let Some(mut own) = locked.ok().filter(|_own| Instant::now() < deadline) else {
             let endpoint = self.shared.endpoints.preferred(started).endpoint().clone();
             let failure = Failure::TimedOut { endpoint, waited: started.elapsed() };
             return Err(CallError { took_effect: TookEffect::No, attempts: 0, failure });
         };
         match &*own {
-            Some(numbering) => Ok(numbering.clone()),
+            Some(sequencer) => Ok(sequencer.clone()),
             None => {
                 let opened = self.open_session_until(deadline).await;
                 // The write itself was not sent, whatever happened to the session.
                 let opened =
                     opened.map_err(|error| CallError { took_effect: TookEffect::No, ..error })?;
-                Ok(own.insert(opened.numbering).clone())
+                Ok(own.insert(opened.sequencer).clone())
             }
         }
     }
 
     /// Discards an ended session, so that the next write opens a new one.
-    async fn forget(&self, ended: &Numbering) {
-        let mut own = self.shared.numbering.lock().await;
+    async fn forget(&self, ended: &SessionSequencer) {
+        let mut own = self.shared.sequencer.lock().await;
         if own.as_ref().is_some_and(|own| own.session == ended.session) {
             *own = None;
         }
@@ -128,7 +128,7 @@ impl Session {
     /// The session's id.
     #[must_use]
     pub const fn id(&self) -> u64 {
-        self.numbering.session
+        self.sequencer.session
     }
 
     /// The time after the last write at which the session ends.
@@ -142,7 +142,7 @@ impl Session {
     /// # Errors
     /// As [`Client::put`], and code `session_ended`.
     pub async fn put(&self, request: PutRequest) -> Result<Answer<Written>, CallError> {
-        let number = self.numbering.take();
+        let number = self.sequencer.take();
         self.client.put(PutRequest { origin: number.origin(), ..request }).await
     }
 
@@ -154,7 +154,7 @@ impl Session {
         &self,
         request: impl Into<DeleteRequest>,
     ) -> Result<Answer<Deleted>, CallError> {
-        let number = self.numbering.take();
+        let number = self.sequencer.take();
         self.client.delete(DeleteRequest { origin: number.origin(), ..request.into() }).await
     }
 
@@ -163,7 +163,7 @@ impl Session {
     /// # Errors
     /// As [`Client::txn`], and code `session_ended`.
     pub async fn txn(&self, request: TxnRequest) -> Result<Answer<TxnAnswer>, CallError> {
-        let number = self.numbering.take();
+        let number = self.sequencer.take();
         self.client.txn(TxnRequest { origin: number.origin(), ..request }).await
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     client::Client,
     error::CallError,
     json::to_bytes,
-    kv::keys::{Consistency, Query},
+    kv::keys::{Consistency, QueryBuilder},
     response::Answer,
     retry::{Call, unsendable},
     write_origin::fresh_key,
@@ -50,7 +50,7 @@ impl Client {
             ));
         };
         let mut path = String::from("/v1/txn");
-        Query::new(&mut path).consistency(request.consistency);
+        QueryBuilder::new(&mut path).consistency(request.consistency);
         let call = Call::write(Method::POST, path).json(to_bytes(&json));
         if reads_only(&request.txn) {
             self.call_json(&call.reads_only()).await

@@ -21,11 +21,11 @@ use crate::{
     client::Client,
     endpoint::Endpoint,
     error::{CallError, Failure},
-    kv::keys::{GetRequest, Query},
+    kv::keys::{GetRequest, QueryBuilder},
     retry::{Call, refusal},
     transport::{
         Transport,
-        sse::{Message, Parser},
+        sse::{SseMessage, SseParser},
         term,
     },
 };
@@ -94,20 +94,20 @@ pub struct Watch {
     resumes: bool,
     /// The node that serves the watch.
     node: Arc<Transport>,
-    stream: Option<Stream>,
+    stream: Option<WatchStream>,
     /// When the connection was lost, if no message has arrived since.
     disconnected_since: Option<Instant>,
     backoff: Backoff,
 }
 
 #[derive(Debug)]
-struct Stream {
+struct WatchStream {
     body: Incoming,
-    parser: Parser,
+    parser: SseParser,
 }
 
 /// The result of processing a message of the stream.
-enum Step {
+enum WatchStep {
     /// A message for the caller.
     Told(WatchMessage),
     /// Nothing to report.
@@ -179,7 +179,7 @@ impl Watch {
         loop {
             let step = match &mut self.stream {
                 None => match self.connect().await {
-                    Ok(()) => Step::Nothing,
+                    Ok(()) => WatchStep::Nothing,
                     Err(failure) => self.after_refusal(failure)?,
                 },
                 Some(stream) => {
@@ -188,7 +188,7 @@ impl Watch {
                 }
             };
             match step {
-                Step::Told(message) => {
+                WatchStep::Told(message) => {
                     self.disconnected_since = None;
                     let options = self.client.options();
                     self.backoff = Backoff::new(options.backoff, options.backoff_max);
@@ -196,9 +196,9 @@ impl Watch {
                         return Ok(message);
                     }
                 }
-                Step::Nothing => {}
-                Step::Interrupted(failure) => self.interrupt(failure).await?,
-                Step::Over(error) => {
+                WatchStep::Nothing => {}
+                WatchStep::Interrupted(failure) => self.interrupt(failure).await?,
+                WatchStep::Over(error) => {
                     self.stream = None;
                     return Err(error);
                 }
@@ -226,20 +226,20 @@ impl Watch {
         let transport = &self.node;
         let request = self.call().request(&self.client.shared, transport.endpoint(), wait)?;
         let response = transport.stream(request, wait).await?;
-        let parser = Parser::new(options.watch_message_bytes_max);
+        let parser = SseParser::new(options.watch_message_bytes_max);
         let (head, body) = response.into_parts();
         if head.status != StatusCode::OK {
             let body = transport.read_body(body, deadline, wait).await?;
             return Err(refusal(transport.endpoint(), head.status, &body));
         }
-        self.client.shared.endpoints.answered(transport.endpoint(), term(&head.headers));
-        self.stream = Some(Stream { body, parser });
+        self.client.shared.endpoints.responded(transport.endpoint(), term(&head.headers));
+        self.stream = Some(WatchStream { body, parser });
         Ok(())
     }
 
     fn call(&self) -> Call {
         let mut path = String::from("/v1/watch");
-        let mut query = Query::new(&mut path);
+        let mut query = QueryBuilder::new(&mut path);
         let key_name = if self.request.is_prefix { "prefix_base64" } else { "key_base64" };
         query.base64(key_name, &self.request.key);
         query.flag("previous", self.request.previous);
@@ -257,14 +257,16 @@ impl Watch {
     }
 
     /// Handles a failed connection attempt: some refusals are permanent.
-    fn after_refusal(&self, failure: Failure) -> Result<Step, WatchError> {
-        let Failure::Refused(problem) = &failure else { return Ok(Step::Interrupted(failure)) };
+    fn after_refusal(&self, failure: Failure) -> Result<WatchStep, WatchError> {
+        let Failure::Refused(problem) = &failure else {
+            return Ok(WatchStep::Interrupted(failure));
+        };
         let compact_revision = problem.compact_revision.as_ref();
         if let Some(compact_revision) = compact_revision.and_then(|text| text.parse().ok()) {
-            return Ok(Step::Over(WatchError::Compacted { compact_revision }));
+            return Ok(WatchStep::Over(WatchError::Compacted { compact_revision }));
         }
-        let passes = problem.status >= 500 || problem.status == 429;
-        if passes { Ok(Step::Interrupted(failure)) } else { Err(self.ended(failure)) }
+        let is_transient = problem.status >= 500 || problem.status == 429;
+        if is_transient { Ok(WatchStep::Interrupted(failure)) } else { Err(self.ended(failure)) }
     }
 
     /// Moves to the next endpoint, with a pause unless messages had arrived on the last connection.
@@ -297,12 +299,13 @@ impl Watch {
     }
 }
 
-impl Stream {
+impl WatchStream {
     /// Reads the next message, or more bytes of it.
-    async fn read(&mut self, endpoint: &Endpoint, silence: Duration) -> Step {
+    async fn read(&mut self, endpoint: &Endpoint, silence: Duration) -> WatchStep {
         let endpoint = || endpoint.clone();
-        let malformed =
-            |what: String| Step::Interrupted(Failure::Malformed { endpoint: endpoint(), what });
+        let malformed = |what: String| {
+            WatchStep::Interrupted(Failure::Malformed { endpoint: endpoint(), what })
+        };
         match self.parser.next_message() {
             Ok(Some(message)) => return interpret(&message, endpoint).unwrap_or_else(malformed),
             Ok(None) => {}
@@ -313,47 +316,47 @@ impl Stream {
                 if let Some(bytes) = frame.data_ref() {
                     self.parser.push(bytes);
                 }
-                Step::Nothing
+                WatchStep::Nothing
             }
             Ok(Some(Err(source))) => {
-                Step::Interrupted(Failure::Lost { endpoint: endpoint(), source })
+                WatchStep::Interrupted(Failure::Lost { endpoint: endpoint(), source })
             }
             Ok(None) => malformed("the stream of the watch ended".to_owned()),
             Err(_elapsed) => {
-                Step::Interrupted(Failure::TimedOut { endpoint: endpoint(), waited: silence })
+                WatchStep::Interrupted(Failure::TimedOut { endpoint: endpoint(), waited: silence })
             }
         }
     }
 }
 
 /// Interprets a message; the error describes what is wrong with it.
-fn interpret(message: &Message, endpoint: impl Fn() -> Endpoint) -> Result<Step, String> {
+fn interpret(message: &SseMessage, endpoint: impl Fn() -> Endpoint) -> Result<WatchStep, String> {
     let text = |error: serde_json::Error| error.to_string();
     match message.event.as_str() {
         "change" => {
             let change: Change = serde_json::from_str(&message.data).map_err(text)?;
-            Ok(Step::Told(WatchMessage::Change(RevisionChanges::from(change))))
+            Ok(WatchStep::Told(WatchMessage::Change(RevisionChanges::from(change))))
         }
         "progress" => {
             let id = &message.id;
             let revision =
                 id.parse().map_err(|_not_a_number| format!("the id '{id}' is no revision"))?;
-            Ok(Step::Told(WatchMessage::Progress { revision }))
+            Ok(WatchStep::Told(WatchMessage::Progress { revision }))
         }
         "compacted" => {
             let compacted: StartCompacted = serde_json::from_str(&message.data).map_err(text)?;
             let compact_revision = compacted.compact_revision;
-            Ok(Step::Over(WatchError::Compacted { compact_revision }))
+            Ok(WatchStep::Over(WatchError::Compacted { compact_revision }))
         }
         "cancelled" => {
             let cancelled: Cancelled = serde_json::from_str(&message.data).map_err(text)?;
             if cancelled.reason == "store_replaced" {
-                return Ok(Step::Over(WatchError::StoreReplaced));
+                return Ok(WatchStep::Over(WatchError::StoreReplaced));
             }
             // The watch resumes after the last message that it saw.
             let (endpoint, reason) = (endpoint(), cancelled.reason);
-            Ok(Step::Interrupted(Failure::Cancelled { endpoint, reason }))
+            Ok(WatchStep::Interrupted(Failure::Cancelled { endpoint, reason }))
         }
-        _ => Ok(Step::Nothing),
+        _ => Ok(WatchStep::Nothing),
     }
 }

@@ -1,7 +1,7 @@
 //! Elections among programs: one candidate is elected, the others wait in order.
 //!
 //! They are independent of the cluster's own leader. The elected program publishes a value, such as
-//! its address, which others can read and follow. As with locks, an office ends with its lease, and
+//! its address, which others can read and follow. As with locks, a leadership ends with its lease, and
 //! a fencing token distinguishes a former winner from the present one.
 
 use std::time::Duration;
@@ -16,34 +16,34 @@ use crate::{
         keys::{PageRequest, PutRequest},
         watch::{Watch, WatchError, WatchMessage, WatchRequest},
     },
-    recipes::wait_queue::{Outage, Place, QueueError, TTL, prefix},
+    recipes::wait_queue::{DEFAULT_TTL, OutageBackoff, QueueEntry, QueueError, prefix},
 };
 
 /// The parameters of a candidate.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Candidacy {
+pub struct CampaignRequest {
     /// The name of the election; its keys have the prefix `name/`.
     pub election: Bytes,
     /// The value that is published once this program is elected.
     pub value: Bytes,
-    /// How long the office remains taken after the program has died.
+    /// How long the leadership remains taken after the program has died.
     pub ttl: Duration,
     /// How long to wait to be elected; `None` for no limit.
     pub patience: Option<Duration>,
 }
 
-/// An office that this program holds. Dropping it resigns in the background.
+/// A leadership that this program holds. Dropping it resigns in the background.
 #[derive(Debug)]
-pub struct Office {
-    place: Place,
+pub struct Leadership {
+    entry: QueueEntry,
 }
 
 /// The elected program.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Elected {
+pub struct ElectedLeader {
     /// The value that it published.
     pub value: Bytes,
-    /// The key of its office.
+    /// The key of its leadership.
     pub key: Bytes,
     /// The fencing token; it increases with every winner.
     pub fencing_token: u64,
@@ -54,16 +54,16 @@ pub struct Elected {
 pub struct ElectionWatch {
     client: Client,
     election: Bytes,
-    told: Option<Option<Elected>>,
+    told: Option<Option<ElectedLeader>>,
     watch: Option<Watch>,
 }
 
-impl Candidacy {
-    /// A candidacy without a time limit, whose office expires 10 seconds after the program has
+impl CampaignRequest {
+    /// A candidacy without a time limit, whose leadership expires 10 seconds after the program has
     /// died.
     #[must_use]
     pub fn new(election: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
-        Self { election: election.into(), value: value.into(), ttl: TTL, patience: None }
+        Self { election: election.into(), value: value.into(), ttl: DEFAULT_TTL, patience: None }
     }
 }
 
@@ -72,17 +72,20 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::lock`].
-    pub async fn campaign(&self, candidacy: Candidacy) -> Result<Office, QueueError> {
-        let Candidacy { election, value, ttl, patience } = candidacy;
-        let place = Place::first(self, &election, value, ttl, patience).await?;
-        Ok(Office { place })
+    pub async fn campaign(&self, request: CampaignRequest) -> Result<Leadership, QueueError> {
+        let CampaignRequest { election, value, ttl, patience } = request;
+        let entry = QueueEntry::acquire(self, &election, value, ttl, patience).await?;
+        Ok(Leadership { entry })
     }
 
     /// The elected program at present, if there is one.
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn elected(&self, election: impl Into<Bytes>) -> Result<Option<Elected>, CallError> {
+    pub async fn elected(
+        &self,
+        election: impl Into<Bytes>,
+    ) -> Result<Option<ElectedLeader>, CallError> {
         Ok(self.elected_at(&election.into()).await?.0)
     }
 
@@ -94,16 +97,19 @@ impl Client {
     }
 
     /// The elected program, and the revision of that result.
-    async fn elected_at(&self, election: &Bytes) -> Result<(Option<Elected>, u64), CallError> {
+    async fn elected_at(
+        &self,
+        election: &Bytes,
+    ) -> Result<(Option<ElectedLeader>, u64), CallError> {
         let request = PageRequest { prefix: prefix(election), ..PageRequest::default() };
         let mut pages = self.pages(request);
-        let (mut first, mut revision) = (None::<Elected>, 0);
+        let (mut first, mut revision) = (None::<ElectedLeader>, 0);
         while let Some(page) = pages.next().await? {
             revision = page.revision;
             for pair in page.pairs {
                 if first.as_ref().is_none_or(|first| pair.create_revision < first.fencing_token) {
                     let fencing_token = pair.create_revision;
-                    first = Some(Elected { value: pair.value, key: pair.key, fencing_token });
+                    first = Some(ElectedLeader { value: pair.value, key: pair.key, fencing_token });
                 }
             }
         }
@@ -111,35 +117,35 @@ impl Client {
     }
 }
 
-impl Office {
-    /// The fencing token, which increases with every winner: the revision that created the office's
+impl Leadership {
+    /// The fencing token, which increases with every winner: the revision that created the leadership's
     /// key.
     #[must_use]
     pub const fn fencing_token(&self) -> u64 {
-        self.place.token()
+        self.entry.token()
     }
 
-    /// The key of this office.
+    /// The key of this leadership.
     #[must_use]
     pub const fn key(&self) -> &Bytes {
-        self.place.key()
+        self.entry.key()
     }
 
     /// Whether this program is certainly still elected.
     #[must_use]
     pub fn is_sure(&self) -> bool {
-        self.place.lease().is_sure()
+        self.entry.lease().is_sure()
     }
 
     /// Returns when another program may be elected; stop working then.
     pub async fn lost(&self) {
-        self.place.lease().lost().await;
+        self.entry.lease().lost().await;
     }
 
     /// A compare for transactions that holds only while this program is elected.
     #[must_use]
     pub fn is_kept(&self) -> Compare {
-        self.place.is_kept()
+        self.entry.is_kept()
     }
 
     /// Writes a key if this program is still elected; returns the revision of the write. The
@@ -149,24 +155,24 @@ impl Office {
     /// [`QueueError::Lost`] if this program is no longer elected; nothing was written then.
     /// Otherwise as [`Client::put`].
     pub async fn put(&self, request: PutRequest) -> Result<u64, QueueError> {
-        self.place.put(request.key, request.value, request.lease).await
+        self.entry.put(request.key, request.value, request.lease).await
     }
 
     /// Publishes a new value.
     ///
     /// # Errors
-    /// As [`Office::put`].
+    /// As [`Leadership::put`].
     pub async fn proclaim(&self, value: impl Into<Bytes>) -> Result<(), QueueError> {
-        let (key, lease) = (self.place.key().clone(), self.place.lease().id());
-        self.place.put(key, value.into(), lease).await.map(|_revision| ())
+        let (key, lease) = (self.entry.key().clone(), self.entry.lease().id());
+        self.entry.put(key, value.into(), lease).await.map(|_revision| ())
     }
 
     /// Resigns, so that the next candidate is elected.
     ///
     /// # Errors
-    /// [`CallError`]; the office then ends with its lease.
+    /// [`CallError`]; the leadership then ends with its lease.
     pub async fn resign(self) -> Result<(), CallError> {
-        self.place.leave().await
+        self.entry.leave().await
     }
 }
 
@@ -176,7 +182,7 @@ impl ElectionWatch {
     ///
     /// # Errors
     /// [`QueueError::Call`] and [`QueueError::Watch`]; calling again continues.
-    pub async fn next(&mut self) -> Result<Option<Elected>, QueueError> {
+    pub async fn next(&mut self) -> Result<Option<ElectedLeader>, QueueError> {
         loop {
             if let Some(watch) = &mut self.watch {
                 match watch.next().await {
@@ -205,8 +211,8 @@ impl ElectionWatch {
     }
 
     /// Reads the winner; after the first time, it waits through an outage as the watch does.
-    async fn read(&mut self) -> Result<(Option<Elected>, u64), CallError> {
-        let mut outage = Outage::new(&self.client);
+    async fn read(&mut self) -> Result<(Option<ElectedLeader>, u64), CallError> {
+        let mut outage = OutageBackoff::new(&self.client);
         loop {
             match self.client.elected_at(&self.election).await {
                 Err(error) if self.told.is_some() => outage.wait_after(error).await?,

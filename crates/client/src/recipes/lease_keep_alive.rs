@@ -14,21 +14,21 @@ use tokio::sync::watch;
 use crate::{client::Client, error::CallError, response::Answer};
 
 /// The number of renewals during a time to live.
-const RENEWALS: u32 = 3;
+const RENEWALS_PER_TTL: u32 = 3;
 
 /// The pause after a failed renewal.
-const AFTER_FAILURE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The safety margin: one over this, as a share of the time to live.
-const SPARE: u32 = 10;
+/// The lease counts as lost a tenth of its time to live early.
+const SAFETY_MARGIN_DIVISOR: u32 = 10;
 
 /// A lease that is renewed until this is dropped, and then expires.
 #[derive(Debug)]
-pub struct KeptLease {
+pub struct LeaseKeepAlive {
     client: Client,
     id: u64,
     ttl: Duration,
-    life: watch::Receiver<Life>,
+    liveness: watch::Receiver<LeaseLiveness>,
     /// The cluster that granted or last renewed it; another one after a change of the primary site.
     cluster_id: watch::Receiver<u64>,
     /// Dropping it ends the task.
@@ -37,7 +37,7 @@ pub struct KeptLease {
 
 /// What is known about the lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Life {
+enum LeaseLiveness {
     /// It is alive at least until this time.
     Until(Instant),
     /// The cluster said that it has ended, although it was renewed in time.
@@ -51,20 +51,28 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn keep_lease(&self, ttl: Duration) -> Result<KeptLease, CallError> {
-        let asked = Instant::now();
+    pub async fn keep_lease(&self, ttl: Duration) -> Result<LeaseKeepAlive, CallError> {
+        let requested_at = Instant::now();
         let ttl_ms = whole_ms(ttl).max(1);
         let Answer { value: granted, header } = self.lease_grant(ttl_ms, 0).await?;
         let (renewed_by, cluster_id) = watch::channel(header.cluster_id);
         let ttl = Duration::from_millis(granted.ttl_ms);
-        let (told, life) = watch::channel(Life::Until(sure_until(asked, ttl)));
+        let (publisher, liveness) =
+            watch::channel(LeaseLiveness::Until(alive_until(requested_at, ttl)));
         let (stop, stopped) = watch::channel(());
-        spawn(renew(self.clone(), granted.id, ttl, told, renewed_by, stopped));
-        Ok(KeptLease { client: self.clone(), id: granted.id, ttl, life, cluster_id, _stop: stop })
+        spawn(renew(self.clone(), granted.id, ttl, publisher, renewed_by, stopped));
+        Ok(LeaseKeepAlive {
+            client: self.clone(),
+            id: granted.id,
+            ttl,
+            liveness,
+            cluster_id,
+            _stop: stop,
+        })
     }
 }
 
-impl KeptLease {
+impl LeaseKeepAlive {
     /// The id, for attaching keys.
     #[must_use]
     pub const fn id(&self) -> u64 {
@@ -80,25 +88,25 @@ impl KeptLease {
     /// Whether the lease is certainly still alive.
     #[must_use]
     pub fn is_sure(&self) -> bool {
-        match *self.life.borrow() {
-            Life::Until(until) => Instant::now() < until,
-            Life::Revoked | Life::Expired => false,
+        match *self.liveness.borrow() {
+            LeaseLiveness::Until(until) => Instant::now() < until,
+            LeaseLiveness::Revoked | LeaseLiveness::Expired => false,
         }
     }
 
     /// Returns when the lease may have ended: because the cluster said so, or because it could not
     /// be renewed in time. In the second case the lease may still exist, and is renewed once the
-    /// cluster answers again.
+    /// cluster responds again.
     pub async fn lost(&self) {
-        let mut life = self.life.clone();
+        let mut liveness = self.liveness.clone();
         loop {
-            let Life::Until(until) = *life.borrow_and_update() else { return };
+            let LeaseLiveness::Until(until) = *liveness.borrow_and_update() else { return };
             if Instant::now() >= until {
                 return;
             }
             tokio::select! {
                 () = sleep_until(until) => {}
-                changed = life.changed() => if changed.is_err() { return },
+                changed = liveness.changed() => if changed.is_err() { return },
             }
         }
     }
@@ -116,19 +124,22 @@ impl KeptLease {
     }
 
     /// Waits until the lease is certainly alive; `false` if it has ended instead.
-    pub(crate) async fn becomes_sure(&self) -> bool {
-        let is_known =
-            |life: &Life| !matches!(life, Life::Until(until) if Instant::now() >= *until);
-        self.life.clone().wait_for(is_known).await.is_ok_and(|life| matches!(*life, Life::Until(_)))
+    pub(crate) async fn wait_until_alive(&self) -> bool {
+        let is_known = |liveness: &LeaseLiveness| !matches!(liveness, LeaseLiveness::Until(until) if Instant::now() >= *until);
+        self.liveness
+            .clone()
+            .wait_for(is_known)
+            .await
+            .is_ok_and(|liveness| matches!(*liveness, LeaseLiveness::Until(_)))
     }
 
     /// Whether the cluster said that the lease has ended, after it could not be renewed in time.
     pub(crate) fn has_expired(&self) -> bool {
-        *self.life.borrow() == Life::Expired
+        *self.liveness.borrow() == LeaseLiveness::Expired
     }
 
     /// Returns when another cluster than the present one has renewed the lease.
-    pub(crate) fn moves(&self) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn primary_changed(&self) -> impl Future<Output = ()> + use<> {
         let mut cluster_id = self.cluster_id.clone();
         let present = *cluster_id.borrow();
         async move {
@@ -148,45 +159,48 @@ async fn renew(
     client: Client,
     id: u64,
     ttl: Duration,
-    told: watch::Sender<Life>,
+    publisher: watch::Sender<LeaseLiveness>,
     renewed_by: watch::Sender<u64>,
     mut stopped: watch::Receiver<()>,
 ) {
-    let mut pause = ttl / RENEWALS;
+    let mut pause = ttl / RENEWALS_PER_TTL;
     loop {
         tokio::select! {
             _dropped = stopped.changed() => return,
             () = sleep(pause) => {}
         }
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let renewed = tokio::select! {
             _dropped = stopped.changed() => return,
             renewed = client.lease_keep_alive(id) => renewed,
         };
         match renewed {
             Ok(Answer { header, .. }) => {
-                told.send_replace(Life::Until(sure_until(asked, ttl)));
+                publisher.send_replace(LeaseLiveness::Until(alive_until(requested_at, ttl)));
                 renewed_by.send_replace(header.cluster_id);
-                pause = (ttl / RENEWALS).saturating_sub(asked.elapsed());
+                pause = (ttl / RENEWALS_PER_TTL).saturating_sub(requested_at.elapsed());
             }
             Err(error) if is_over(&error) => {
                 tracing::warn!(lease = id, "a lease that was being kept alive has ended");
-                let was_sure =
-                    matches!(*told.borrow(), Life::Until(until) if Instant::now() < until);
-                told.send_replace(if was_sure { Life::Revoked } else { Life::Expired });
+                let was_sure = matches!(*publisher.borrow(), LeaseLiveness::Until(until) if Instant::now() < until);
+                publisher.send_replace(if was_sure {
+                    LeaseLiveness::Revoked
+                } else {
+                    LeaseLiveness::Expired
+                });
                 return;
             }
             Err(error) => {
                 tracing::debug!(lease = id, %error, "a lease was not renewed");
-                pause = AFTER_FAILURE.min(ttl / RENEWALS);
+                pause = RETRY_DELAY.min(ttl / RENEWALS_PER_TTL);
             }
         }
     }
 }
 
-/// Until when a lease granted or renewed at `asked` is certainly alive.
-fn sure_until(asked: Instant, ttl: Duration) -> Instant {
-    asked + (ttl - ttl / SPARE)
+/// Until when a lease granted or renewed at `requested_at` is certainly alive.
+fn alive_until(requested_at: Instant, ttl: Duration) -> Instant {
+    requested_at + (ttl - ttl / SAFETY_MARGIN_DIVISOR)
 }
 
 fn is_over(error: &CallError) -> bool {

@@ -15,7 +15,7 @@ use crate::{
     client::Client,
     error::CallError,
     kv::keys::PutRequest,
-    recipes::wait_queue::{Place, QueueError, TTL},
+    recipes::wait_queue::{DEFAULT_TTL, QueueEntry, QueueError},
 };
 
 /// The parameters for acquiring a lock.
@@ -33,14 +33,14 @@ pub struct LockRequest {
 /// A lock that this program holds. Dropping it releases it in the background.
 #[derive(Debug)]
 pub struct Lock {
-    place: Place,
+    entry: QueueEntry,
 }
 
 impl LockRequest {
     /// A lock that expires 10 seconds after its holder has died, waited for without a limit.
     #[must_use]
     pub fn new(name: impl Into<Bytes>) -> Self {
-        Self { name: name.into(), ttl: TTL, patience: None }
+        Self { name: name.into(), ttl: DEFAULT_TTL, patience: None }
     }
 }
 
@@ -53,8 +53,8 @@ impl Client {
     /// waits for it.
     pub async fn lock(&self, request: LockRequest) -> Result<Lock, QueueError> {
         let LockRequest { name, ttl, patience } = request;
-        let place = Place::first(self, &name, Bytes::new(), ttl, patience).await?;
-        Ok(Lock { place })
+        let entry = QueueEntry::acquire(self, &name, Bytes::new(), ttl, patience).await?;
+        Ok(Lock { entry })
     }
 }
 
@@ -63,36 +63,36 @@ impl Lock {
     /// key.
     #[must_use]
     pub const fn fencing_token(&self) -> u64 {
-        self.place.token()
+        self.entry.token()
     }
 
     /// The key of this holder.
     #[must_use]
     pub const fn key(&self) -> &Bytes {
-        self.place.key()
+        self.entry.key()
     }
 
     /// The lease of the lock; keys attached to it are deleted when the lock ends.
     #[must_use]
     pub fn lease(&self) -> u64 {
-        self.place.lease().id()
+        self.entry.lease().id()
     }
 
     /// Whether the lock is certainly still held.
     #[must_use]
     pub fn is_sure(&self) -> bool {
-        self.place.lease().is_sure()
+        self.entry.lease().is_sure()
     }
 
     /// Returns when another program may hold the lock; stop working then.
     pub async fn lost(&self) {
-        self.place.lease().lost().await;
+        self.entry.lease().lost().await;
     }
 
     /// A compare for transactions that holds only while the lock is held.
     #[must_use]
     pub fn is_kept(&self) -> Compare {
-        self.place.is_kept()
+        self.entry.is_kept()
     }
 
     /// Writes a key if the lock is still held; returns the revision of the write. The request's
@@ -102,7 +102,7 @@ impl Lock {
     /// [`QueueError::Lost`] if the lock has ended; nothing was written then. Otherwise as
     /// [`Client::put`].
     pub async fn put(&self, request: PutRequest) -> Result<u64, QueueError> {
-        self.place.put(request.key, request.value, request.lease).await
+        self.entry.put(request.key, request.value, request.lease).await
     }
 
     /// Releases the lock, so that the next waiting program gets it.
@@ -110,6 +110,6 @@ impl Lock {
     /// # Errors
     /// [`CallError`]; the lock then ends with its lease.
     pub async fn release(self) -> Result<(), CallError> {
-        self.place.leave().await
+        self.entry.leave().await
     }
 }

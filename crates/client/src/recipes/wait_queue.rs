@@ -31,11 +31,11 @@ use crate::{
         txn::TxnRequest,
         watch::{WatchError, WatchMessage, WatchRequest},
     },
-    recipes::lease_keep_alive::KeptLease,
+    recipes::lease_keep_alive::LeaseKeepAlive,
 };
 
 /// The default time to live of a place.
-pub(crate) const TTL: Duration = Duration::from_secs(10);
+pub(crate) const DEFAULT_TTL: Duration = Duration::from_secs(10);
 
 /// Why a place in the queue was not acquired, or was lost.
 #[derive(Debug, thiserror::Error)]
@@ -59,42 +59,42 @@ pub enum QueueError {
 
 /// A place in the queue; dropping it leaves the queue.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct QueueEntry {
     /// `None` once the program has left the queue.
-    lease: Option<KeptLease>,
+    lease: Option<LeaseKeepAlive>,
     prefix: Bytes,
     key: Bytes,
     token: u64,
 }
 
-impl Place {
+impl QueueEntry {
     /// Joins the queue `name`, publishing `value`, and waits to be first, for at most `patience`
     /// (`None`: no limit).
-    pub(crate) async fn first(
+    pub(crate) async fn acquire(
         client: &Client,
         name: &Bytes,
         value: Bytes,
         ttl: Duration,
         patience: Option<Duration>,
     ) -> Result<Self, QueueError> {
-        let mut place = Self::last(client, name, value.clone(), ttl).await?;
-        let came = match patience {
-            Some(patience) => timeout(patience, place.waits(name, &value, ttl))
+        let mut entry = Self::join(client, name, value.clone(), ttl).await?;
+        let result = match patience {
+            Some(patience) => timeout(patience, entry.wait_or_rejoin(name, &value, ttl))
                 .await
                 .unwrap_or(Err(QueueError::Taken { waited: patience })),
-            None => place.waits(name, &value, ttl).await,
+            None => entry.wait_or_rejoin(name, &value, ttl).await,
         };
-        match came {
-            Ok(()) => Ok(place),
+        match result {
+            Ok(()) => Ok(entry),
             Err(error) => {
                 // Leave the queue, so that others do not wait for this program.
-                place.leave_in_background();
+                entry.leave_in_background();
                 Err(error)
             }
         }
     }
 
-    async fn last(
+    async fn join(
         client: &Client,
         name: &Bytes,
         value: Bytes,
@@ -105,19 +105,19 @@ impl Place {
         let mut key = prefix.to_vec();
         key.extend_from_slice(format!("{:x}", lease.id()).as_bytes());
         let key = Bytes::from(key);
-        let mut place = Self { lease: Some(lease), prefix, key, token: 0 };
+        let mut entry = Self { lease: Some(lease), prefix, key, token: 0 };
         let request = PutRequest {
-            lease: place.lease().id(),
+            lease: entry.lease().id(),
             condition: Some(Condition::Absent),
-            ..PutRequest::new(place.key.clone(), value)
+            ..PutRequest::new(entry.key.clone(), value)
         };
-        place.token = client.put(request).await?.value.revision;
-        Ok(place)
+        entry.token = client.put(request).await?.value.revision;
+        Ok(entry)
     }
 
     /// Waits until this place is first. If its lease expires in an outage, a new place at the end of
     /// the queue replaces it.
-    async fn waits(
+    async fn wait_or_rejoin(
         &mut self,
         name: &Bytes,
         value: &Bytes,
@@ -125,13 +125,13 @@ impl Place {
     ) -> Result<(), QueueError> {
         let client = self.lease().client().clone();
         loop {
-            match self.comes_to_the_front().await {
+            match self.wait_until_first().await {
                 Err(QueueError::Lost) if self.lease().has_expired() => {}
-                came => return came,
+                result => return result,
             }
-            let mut outage = Outage::new(&client);
+            let mut outage = OutageBackoff::new(&client);
             *self = loop {
-                match Self::last(&client, name, value.clone(), ttl).await {
+                match Self::join(&client, name, value.clone(), ttl).await {
                     Err(QueueError::Call(error)) => outage.wait_after(error).await?,
                     joined => break joined?,
                 }
@@ -139,23 +139,24 @@ impl Place {
         }
     }
 
-    async fn comes_to_the_front(&self) -> Result<(), QueueError> {
+    async fn wait_until_first(&self) -> Result<(), QueueError> {
         let lease = self.lease();
         let client = lease.client();
-        let mut outage = Outage::new(client);
+        let mut outage = OutageBackoff::new(client);
         loop {
-            if timeout(client.options().watch_patience, lease.becomes_sure()).await != Ok(true) {
+            if timeout(client.options().watch_patience, lease.wait_until_alive()).await != Ok(true)
+            {
                 return Err(QueueError::Lost);
             }
-            let moves = lease.moves();
-            let (waiting, revision) = match all(client, &self.prefix).await {
+            let primary_changed = lease.primary_changed();
+            let (waiting, revision) = match read_queue(client, &self.prefix).await {
                 Ok(read) => read,
                 Err(error) => {
                     outage.wait_after(error).await?;
                     continue;
                 }
             };
-            outage = Outage::new(client);
+            outage = OutageBackoff::new(client);
             if !lease.is_sure() {
                 continue;
             }
@@ -167,10 +168,10 @@ impl Place {
                 return Ok(());
             };
             tokio::select! {
-                gone = is_gone(client, before.key, revision + 1) => gone?,
+                gone = wait_for_deletion(client, before.key, revision + 1) => gone?,
                 () = lease.lost() => {}
                 // The watch may be at a former primary that is cut off and hears of nothing.
-                () = moves => {}
+                () = primary_changed => {}
             }
         }
     }
@@ -179,7 +180,7 @@ impl Place {
         pair.key == self.key && pair.create_revision == self.token
     }
 
-    pub(crate) fn lease(&self) -> &KeptLease {
+    pub(crate) fn lease(&self) -> &LeaseKeepAlive {
         self.lease.as_ref().expect("a place has its lease until it is given back")
     }
 
@@ -214,8 +215,8 @@ impl Place {
             success: vec![Operation::Put(put)],
             failure: Vec::new(),
         };
-        let answer = self.lease().client().txn(TxnRequest::new(txn)).await?.value;
-        if answer.outcome.succeeded { Ok(answer.revision) } else { Err(QueueError::Lost) }
+        let response = self.lease().client().txn(TxnRequest::new(txn)).await?.value;
+        if response.outcome.succeeded { Ok(response.revision) } else { Err(QueueError::Lost) }
     }
 
     /// Leaves the queue.
@@ -239,19 +240,19 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for QueueEntry {
     fn drop(&mut self) {
         self.leave_in_background();
     }
 }
 
 /// Consecutive failures of a call that is repeated while the cluster is unavailable.
-pub(crate) struct Outage<'a> {
+pub(crate) struct OutageBackoff<'a> {
     client: &'a Client,
     since: Option<Instant>,
 }
 
-impl<'a> Outage<'a> {
+impl<'a> OutageBackoff<'a> {
     pub(crate) const fn new(client: &'a Client) -> Self {
         Self { client, since: None }
     }
@@ -263,11 +264,11 @@ impl<'a> Outage<'a> {
     pub(crate) async fn wait_after(&mut self, error: CallError) -> Result<(), CallError> {
         let options = self.client.options();
         // A failover compacts the revision at which the first pages were read.
-        let may_pass = error.problem().is_none_or(|problem| {
+        let is_transient = error.problem().is_none_or(|problem| {
             problem.status >= 500 || problem.status == 429 || problem.compact_revision.is_some()
         });
         let lasted = self.since.get_or_insert_with(Instant::now).elapsed();
-        if !may_pass || lasted > options.watch_patience {
+        if !is_transient || lasted > options.watch_patience {
             return Err(error);
         }
         sleep(options.backoff_max).await;
@@ -283,7 +284,7 @@ pub(crate) fn prefix(name: &Bytes) -> Bytes {
 }
 
 /// All keys of the queue without values, and the revision at which they were read.
-async fn all(client: &Client, prefix: &Bytes) -> Result<(Vec<KeyValue>, u64), CallError> {
+async fn read_queue(client: &Client, prefix: &Bytes) -> Result<(Vec<KeyValue>, u64), CallError> {
     let request = PageRequest { prefix: prefix.clone(), keys_only: true, ..PageRequest::default() };
     let mut pages = client.pages(request);
     let (mut pairs, mut revision) = (Vec::new(), 0);
@@ -296,7 +297,11 @@ async fn all(client: &Client, prefix: &Bytes) -> Result<(Vec<KeyValue>, u64), Ca
 
 /// Waits until `key` is deleted at `from_revision` or later. It also returns if that revision was
 /// compacted; the caller then reads the queue again.
-async fn is_gone(client: &Client, key: Bytes, from_revision: u64) -> Result<(), QueueError> {
+async fn wait_for_deletion(
+    client: &Client,
+    key: Bytes,
+    from_revision: u64,
+) -> Result<(), QueueError> {
     let request = WatchRequest { from_revision: Some(from_revision), ..WatchRequest::key(key) };
     let mut watch = client.watch(request).await?;
     loop {

@@ -13,7 +13,7 @@ use mainstay_kv::Origin;
 use mainstay_world::whole_ms;
 
 use crate::{
-    client::Shared,
+    client::ClientState,
     endpoint::Endpoint,
     error::{CallError, Failure},
 };
@@ -36,49 +36,56 @@ pub(crate) struct Call {
     path: String,
     headers: Vec<(HeaderName, HeaderValue)>,
     body: Bytes,
-    pub(super) repeat: Repeat,
-    /// A status that is treated as an answer, although it is not a success.
-    pub(super) also_answers: Option<StatusCode>,
+    pub(super) idempotency: Idempotency,
+    /// A status that is treated as a result, although it is not a success.
+    pub(super) accepted_status: Option<StatusCode>,
 }
 
 /// The effect of sending the request again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Repeat {
+pub(super) enum Idempotency {
     /// None: it is a read.
     Read,
     /// None: the cluster recognises the repetition, or the write is idempotent.
-    Recognised,
+    Idempotent,
     /// It would be applied twice.
-    Twice,
+    NotIdempotent,
 }
 
 impl Call {
     pub(crate) fn read(path: String) -> Self {
-        Self::new(Method::GET, path, Repeat::Read)
+        Self::new(Method::GET, path, Idempotency::Read)
     }
 
     pub(crate) fn write(method: Method, path: String) -> Self {
-        Self::new(method, path, Repeat::Twice)
+        Self::new(method, path, Idempotency::NotIdempotent)
     }
 
-    const fn new(method: Method, path: String, repeat: Repeat) -> Self {
-        Self { method, path, headers: Vec::new(), body: Bytes::new(), repeat, also_answers: None }
+    const fn new(method: Method, path: String, idempotency: Idempotency) -> Self {
+        Self {
+            method,
+            path,
+            headers: Vec::new(),
+            body: Bytes::new(),
+            idempotency,
+            accepted_status: None,
+        }
     }
 
     /// Marks an idempotent write.
     pub(crate) const fn repeatable(mut self) -> Self {
-        self.repeat = Repeat::Recognised;
+        self.idempotency = Idempotency::Idempotent;
         self
     }
 
     /// Marks a POST request that only reads.
     pub(crate) const fn reads_only(mut self) -> Self {
-        self.repeat = Repeat::Read;
+        self.idempotency = Idempotency::Read;
         self
     }
 
-    pub(crate) const fn also_answers(mut self, status: StatusCode) -> Self {
-        self.also_answers = Some(status);
+    pub(crate) const fn accepting(mut self, status: StatusCode) -> Self {
+        self.accepted_status = Some(status);
         self
     }
 
@@ -116,7 +123,7 @@ impl Call {
     }
 
     pub(super) fn is_read(&self) -> bool {
-        self.repeat == Repeat::Read
+        self.idempotency == Idempotency::Read
     }
 
     /// Whether it renews or revokes a lease.
@@ -128,7 +135,7 @@ impl Call {
     /// so none lacks its credentials.
     pub(crate) fn request(
         &self,
-        client: &Shared,
+        client: &ClientState,
         endpoint: &Endpoint,
         wait: Duration,
     ) -> Result<Request<Full<Bytes>>, Failure> {

@@ -4,79 +4,83 @@
 //! |---|---|---|---|
 //! | not sent | next endpoint | next endpoint | next endpoint |
 //! | refused temporarily, without effect | retry | retry | retry |
-//! | answer lost | retry | retry | fails as unknown |
+//! | response lost | retry | retry | fails as unknown |
 //! | refused permanently | fails | fails | fails |
 
 use std::{io::ErrorKind, time::Duration};
 
 use mainstay_api::{Problem, ReadOnly, TookEffect};
 
-use super::call::{Call, Repeat};
+use super::call::{Call, Idempotency};
 use crate::error::Failure;
 
 /// What to do after a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum RetryDecision {
     /// Fail.
-    Final,
+    Fail,
     /// Try another endpoint at once; if all were tried, retry after a pause.
-    Elsewhere,
+    NextEndpoint,
     /// Try another endpoint at once; if all were tried, fail.
-    ElsewhereOnly,
+    NextEndpointOrFail,
     /// Retry after the backoff, but not before this duration has passed.
-    After(Duration),
+    RetryAfter(Duration),
 }
 
 /// Decides what to do after `failure`, according to the table above.
-pub(super) fn verdict(call: &Call, failure: &Failure) -> Verdict {
-    let repeatable = call.repeat != Repeat::Twice;
+pub(super) fn decide(call: &Call, failure: &Failure) -> RetryDecision {
+    let repeatable = call.idempotency != Idempotency::NotIdempotent;
     match failure {
-        Failure::Refused(problem) => verdict_on_refusal(problem, repeatable, call.is_read()),
+        Failure::Refused(problem) => decide_on_refusal(problem, repeatable, call.is_read()),
         // Certificates do not become valid within the time of a call.
         Failure::Unreachable { source, .. } if source.kind() == ErrorKind::PermissionDenied => {
-            Verdict::ElsewhereOnly
+            RetryDecision::NextEndpointOrFail
         }
         Failure::Unreachable { .. } | Failure::NotSent { .. } | Failure::Busy { .. } => {
-            Verdict::Elsewhere
+            RetryDecision::NextEndpoint
         }
-        Failure::Lost { .. } | Failure::TimedOut { .. } if repeatable => Verdict::Elsewhere,
-        Failure::Malformed { .. } if repeatable => Verdict::ElsewhereOnly,
+        Failure::Lost { .. } | Failure::TimedOut { .. } if repeatable => {
+            RetryDecision::NextEndpoint
+        }
+        Failure::Malformed { .. } if repeatable => RetryDecision::NextEndpointOrFail,
         Failure::Lost { .. }
         | Failure::TimedOut { .. }
         | Failure::Cancelled { .. }
         | Failure::Malformed { .. }
-        | Failure::Unsendable { .. } => Verdict::Final,
+        | Failure::Unsendable { .. } => RetryDecision::Fail,
     }
 }
 
-fn verdict_on_refusal(problem: &Problem, repeatable: bool, is_read: bool) -> Verdict {
+fn decide_on_refusal(problem: &Problem, repeatable: bool, is_read: bool) -> RetryDecision {
     if !is_read {
         match problem.took_effect {
-            TookEffect::Yes => return Verdict::Final,
-            TookEffect::Unknown if !repeatable => return Verdict::Final,
+            TookEffect::Yes => return RetryDecision::Fail,
+            TookEffect::Unknown if !repeatable => return RetryDecision::Fail,
             TookEffect::Unknown | TookEffect::No => {}
         }
     }
     match (problem.status, problem.code.as_str()) {
-        // Another node may be able to answer at once. A full store stays full until somebody frees
+        // Another node may be able to respond at once. A full store stays full until somebody frees
         // space.
-        (503, "shutting_down" | "not_ready") => Verdict::Elsewhere,
-        (503, "read_only") if problem.read_only().is_some_and(|reason| passes(&reason)) => {
-            Verdict::After(Duration::ZERO)
+        (503, "shutting_down" | "not_ready") => RetryDecision::NextEndpoint,
+        (503, "read_only") if problem.read_only().is_some_and(|reason| is_transient(&reason)) => {
+            RetryDecision::RetryAfter(Duration::ZERO)
         }
         // Another endpoint may be one of the primary site.
         (503, "read_only") if problem.read_only() == Some(ReadOnly::DisasterRecovery) => {
-            Verdict::Elsewhere
+            RetryDecision::NextEndpoint
         }
-        (503, "read_only") => Verdict::Final,
-        (503 | 504, _) => Verdict::After(Duration::ZERO),
-        (429, _) => Verdict::After(Duration::from_millis(problem.retry_after_ms.unwrap_or(0))),
-        _ => Verdict::Final,
+        (503, "read_only") => RetryDecision::Fail,
+        (503 | 504, _) => RetryDecision::RetryAfter(Duration::ZERO),
+        (429, _) => {
+            RetryDecision::RetryAfter(Duration::from_millis(problem.retry_after_ms.unwrap_or(0)))
+        }
+        _ => RetryDecision::Fail,
     }
 }
 
 /// Whether the cause may pass without any action, so that a retry here or at another node may
 /// succeed.
-pub(crate) const fn passes(reason: &ReadOnly) -> bool {
+pub(crate) const fn is_transient(reason: &ReadOnly) -> bool {
     matches!(reason, ReadOnly::NoQuorum | ReadOnly::StorageFailed)
 }

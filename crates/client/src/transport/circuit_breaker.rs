@@ -1,6 +1,6 @@
 //! The circuit breaker of one endpoint.
 //!
-//! Only attempts without any answer count as failures; a node that refuses a request is alive. An
+//! Only attempts without any response count as failures; a node that refuses a request is alive. An
 //! endpoint whose breaker is open is left out while there is another. If there is none, calls go on
 //! at the pace of the retry budget, because failing without an attempt would help nobody.
 
@@ -18,9 +18,9 @@ use crate::{error::Failure, sabotage::Sabotage};
 const SETTINGS: BreakerSettings =
     BreakerSettings { failures: 3, open_for: Duration::from_millis(500), slow_after: None };
 
-/// See the module comment.
+/// The circuit breaker of one endpoint, shared by all calls.
 #[derive(Debug)]
-pub(crate) struct Circuit {
+pub(crate) struct EndpointBreaker {
     breaker: Breaker,
     created: Instant,
     sabotage: Sabotage,
@@ -28,12 +28,12 @@ pub(crate) struct Circuit {
 
 /// An attempt whose result the breaker awaits.
 #[derive(Debug)]
-pub(crate) struct Attempt {
+pub(crate) struct BreakerAttempt {
     permit: Option<Permit>,
     is_probe: bool,
 }
 
-impl Circuit {
+impl EndpointBreaker {
     pub(crate) fn new(sabotage: Sabotage) -> Self {
         Self { breaker: Breaker::new(SETTINGS), created: Instant::now(), sabotage }
     }
@@ -43,22 +43,22 @@ impl Circuit {
         self.breaker.would_admit(self.time(now))
     }
 
-    pub(crate) fn begin(&self, now: Instant) -> Attempt {
+    pub(crate) fn begin(&self, now: Instant) -> BreakerAttempt {
         let is_probe = self.breaker.state() != State::Closed;
-        Attempt { permit: self.breaker.enter(self.time(now)).ok(), is_probe }
+        BreakerAttempt { permit: self.breaker.enter(self.time(now)).ok(), is_probe }
     }
 
     /// Records the result of an exchange; returns the new state if it has changed.
     pub(crate) fn end(
         &self,
-        attempt: Attempt,
+        attempt: BreakerAttempt,
         failure: Option<&Failure>,
         now: Instant,
     ) -> Option<State> {
         let changed = match failure {
             // The client's own limit says nothing about the node.
             Some(Failure::Busy { .. }) => None,
-            Some(_unanswered) => self.breaker.failed(attempt.permit?, self.time(now)),
+            Some(_no_response) => self.breaker.failed(attempt.permit?, self.time(now)),
             // A successful probe closes the breaker even if it was so slow that the next probe has
             // started.
             None if attempt.is_probe => self.breaker.reset(),
@@ -77,8 +77,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn three_unanswered_attempts_open_the_breaker_and_one_slow_answer_closes_it() {
-        let (circuit, now) = (Circuit::new(Sabotage::default()), Instant::now());
+    fn three_timeouts_open_the_breaker_and_one_slow_response_closes_it() {
+        let (circuit, now) = (EndpointBreaker::new(Sabotage::default()), Instant::now());
         let (endpoint, waited) = (|| "127.0.0.1:1".parse().expect("an endpoint"), Duration::ZERO);
         let fail = |failure| circuit.end(circuit.begin(now), Some(&failure), now);
         let from_before = circuit.begin(now);

@@ -9,7 +9,7 @@
 //! circuit breaker is open is left out, unless all are open.
 //!
 //! This module only keeps state and decides; it sends nothing. It also decides when to refresh the
-//! members: see [`Endpoints::is_refresh_due`].
+//! members: see [`EndpointPool::is_refresh_due`].
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -23,42 +23,43 @@ use crate::{
     endpoint::Endpoint,
     options::ClientOptions,
     sabotage::Sabotage,
-    transport::{Transport, circuit_breaker::Circuit},
+    transport::{Transport, circuit_breaker::EndpointBreaker},
 };
 
 /// How long a failed node is used only if there is no other.
-const AVOIDED: Duration = Duration::from_secs(5);
+const AVOID_FOR: Duration = Duration::from_secs(5);
 
 /// The time from the client's creation to the first refresh of the members, unless a node fails
 /// earlier: it spares short-lived programs the request.
-const FIRST_REFRESH: Duration = Duration::from_secs(1);
+const FIRST_REFRESH_DELAY: Duration = Duration::from_secs(1);
 
 /// The minimum interval between refreshes when a change is likely.
-const HINTED_REFRESH: Duration = Duration::from_millis(250);
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
 /// The maximum number of known endpoints.
 const ENDPOINTS_MAX: usize = 64;
 
-/// The known endpoints; see the module comment.
-pub(crate) struct Endpoints {
-    dial: Dial,
+/// The known endpoints with their connections, and which of them is preferred.
+pub(crate) struct EndpointPool {
+    factory: TransportFactory,
     configured: Vec<Endpoint>,
     refresh_interval: Duration,
     discovers: bool,
-    known: Mutex<Known>,
+    known: Mutex<PoolState>,
 }
 
 /// The parameters for connections to an endpoint.
-struct Dial {
+struct TransportFactory {
     net: Arc<dyn Net>,
     connect_timeout: Duration,
     connections_max: usize,
     sabotage: Sabotage,
 }
 
-struct Known {
+/// The part of the pool that changes.
+struct PoolState {
     /// The configured ones first, in their order; never empty.
-    nodes: Vec<Node>,
+    nodes: Vec<PoolEntry>,
     /// The index of the preferred node.
     preferred: usize,
     cluster_id: u64,
@@ -70,12 +71,13 @@ struct Known {
     refreshing: bool,
 }
 
-struct Node {
+/// One endpoint of the pool.
+struct PoolEntry {
     transport: Arc<Transport>,
     avoided_until: Option<Instant>,
 }
 
-impl Endpoints {
+impl EndpointPool {
     /// Starts with the configured endpoints.
     pub(crate) fn new(
         net: Arc<dyn Net>,
@@ -83,31 +85,31 @@ impl Endpoints {
         sabotage: Sabotage,
         now: Instant,
     ) -> Self {
-        let dial = Dial {
+        let factory = TransportFactory {
             net,
             connect_timeout: options.connect_timeout,
             connections_max: options.connections_max,
             sabotage,
         };
-        let mut nodes: Vec<Node> = Vec::new();
+        let mut nodes: Vec<PoolEntry> = Vec::new();
         for endpoint in &options.endpoints {
             if nodes.iter().all(|node| node.transport.endpoint() != endpoint) {
-                nodes.push(dial.node(endpoint));
+                nodes.push(factory.node(endpoint));
             }
         }
         assert!(!nodes.is_empty(), "a client needs an endpoint");
         Self {
             configured: nodes.iter().map(|node| node.transport.endpoint().clone()).collect(),
-            dial,
+            factory,
             refresh_interval: options.refresh_interval,
             discovers: options.discover,
-            known: Mutex::new(Known {
+            known: Mutex::new(PoolState {
                 nodes,
                 preferred: 0,
                 cluster_id: 0,
                 term: 0,
                 listed_term: 0,
-                refresh_at: now + FIRST_REFRESH,
+                refresh_at: now + FIRST_REFRESH_DELAY,
                 last_refresh: now,
                 refreshing: false,
             }),
@@ -125,7 +127,7 @@ impl Endpoints {
         let untried =
             known.ring(known.preferred).filter(|node| !tried.contains(node.transport.endpoint()));
         let (mut avoided, mut first) = (None, None);
-        let admits = |node: &Node| node.transport.circuit.admits(now);
+        let admits = |node: &PoolEntry| node.transport.circuit.admits(now);
         let are_all_open = !known.nodes.iter().any(admits);
         for node in untried.filter(|node| are_all_open || admits(node)) {
             if node.is_avoided(now) {
@@ -147,17 +149,17 @@ impl Endpoints {
     /// The node to use after `endpoint`; the same one if there is no other.
     pub(crate) fn after(&self, endpoint: &Endpoint, now: Instant) -> Arc<Transport> {
         let known = self.lock();
-        let at = known.place(endpoint).unwrap_or(known.preferred);
+        let at = known.index_of(endpoint).unwrap_or(known.preferred);
         let mut others = known.ring(at).skip(1);
         let first = known.ring((at + 1) % known.nodes.len()).next();
         let next = others.find(|node| !node.is_avoided(now)).or(first);
         Arc::clone(&next.expect("there is always a node").transport)
     }
 
-    /// Records that a node answered, and its term.
-    pub(crate) fn answered(&self, endpoint: &Endpoint, term: u64) {
+    /// Records that a node responded, and its term.
+    pub(crate) fn responded(&self, endpoint: &Endpoint, term: u64) {
         let mut known = self.lock();
-        if let Some(at) = known.place(endpoint) {
+        if let Some(at) = known.index_of(endpoint) {
             known.nodes[at].avoided_until = None;
         }
         known.term = known.term.max(term);
@@ -166,20 +168,20 @@ impl Endpoints {
     /// Records that a node failed, and prefers another one from now on.
     pub(crate) fn failed(&self, endpoint: &Endpoint, now: Instant) {
         let mut known = self.lock();
-        if let Some(at) = known.place(endpoint) {
-            known.nodes[at].avoided_until = Some(now + AVOIDED);
+        if let Some(at) = known.index_of(endpoint) {
+            known.nodes[at].avoided_until = Some(now + AVOID_FOR);
             if at == known.preferred {
                 let ring: Vec<_> =
                     (1..known.nodes.len()).map(|step| (at + step) % known.nodes.len()).collect();
-                let well = ring.iter().find(|place| !known.nodes[**place].is_avoided(now));
-                known.preferred = well.or(ring.first()).copied().unwrap_or(at);
+                let usable = ring.iter().find(|at| !known.nodes[**at].is_avoided(now));
+                known.preferred = usable.or(ring.first()).copied().unwrap_or(at);
             }
         }
-        known.hint(now);
+        known.refresh_soon(now);
     }
 
     /// Whether to refresh the members now. Returns true to only one caller at a time, who must
-    /// report the result to [`Endpoints::refreshed`].
+    /// report the result to [`EndpointPool::refreshed`].
     pub(crate) fn is_refresh_due(&self, now: Instant) -> bool {
         if !self.discovers {
             return false;
@@ -187,7 +189,7 @@ impl Endpoints {
         let mut known = self.lock();
         // A new term means a new leader.
         if known.term > known.listed_term && known.listed_term > 0 {
-            known.hint(now);
+            known.refresh_soon(now);
         }
         let due = !known.refreshing && now >= known.refresh_at;
         known.refreshing |= due;
@@ -217,13 +219,13 @@ impl Endpoints {
         self.merge(&mut known, cluster);
         // An election is in progress: refresh again soon.
         if cluster.leader.is_none() {
-            known.hint(now);
+            known.refresh_soon(now);
         }
         self.follow_leader(&mut known, cluster, now);
     }
 
     /// Adds the endpoints of new members and removes those of former members.
-    fn merge(&self, known: &mut Known, cluster: &Cluster) {
+    fn merge(&self, known: &mut PoolState, cluster: &Cluster) {
         let urls = cluster.members.iter().flat_map(|member| &member.client_urls);
         let listed: Vec<Endpoint> = urls.filter_map(|url| self.published(url)).collect();
         let preferred = known.nodes[known.preferred].transport.endpoint().clone();
@@ -232,20 +234,20 @@ impl Endpoints {
             self.configured.contains(endpoint) || listed.contains(endpoint)
         });
         for endpoint in listed {
-            if known.nodes.len() < ENDPOINTS_MAX && known.place(&endpoint).is_none() {
-                known.nodes.push(self.dial.node(&endpoint));
+            if known.nodes.len() < ENDPOINTS_MAX && known.index_of(&endpoint).is_none() {
+                known.nodes.push(self.factory.node(&endpoint));
             }
         }
-        known.preferred = known.place(&preferred).unwrap_or(0);
+        known.preferred = known.index_of(&preferred).unwrap_or(0);
     }
 
     /// Prefers the leader, unless all its addresses have failed recently.
-    fn follow_leader(&self, known: &mut Known, cluster: &Cluster, now: Instant) {
+    fn follow_leader(&self, known: &mut PoolState, cluster: &Cluster, now: Instant) {
         let leader = cluster.members.iter().find(|member| Some(member.id) == cluster.leader);
         let urls = leader.into_iter().flat_map(|leader| &leader.client_urls);
         let endpoints = urls.filter_map(|url| self.published(url));
-        let mut places = endpoints.filter_map(|endpoint| known.place(&endpoint));
-        if let Some(at) = places.find(|at| !known.nodes[*at].is_avoided(now)) {
+        let mut indexes = endpoints.filter_map(|endpoint| known.index_of(&endpoint));
+        if let Some(at) = indexes.find(|at| !known.nodes[*at].is_avoided(now)) {
             known.preferred = at;
         }
     }
@@ -257,47 +259,47 @@ impl Endpoints {
         if self.configured.iter().all(Endpoint::is_secured) {
             return Some(endpoint.with_tls());
         }
-        (!endpoint.is_secured() || self.dial.net.secured().is_some()).then_some(endpoint)
+        (!endpoint.is_secured() || self.factory.net.secured().is_some()).then_some(endpoint)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, PoolState> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Known {
+impl PoolState {
     /// All nodes in order, starting with the one at `first` and wrapping around.
-    fn ring(&self, first: usize) -> impl Iterator<Item = &Node> {
+    fn ring(&self, first: usize) -> impl Iterator<Item = &PoolEntry> {
         self.nodes[first..].iter().chain(&self.nodes[..first])
     }
 
-    fn place(&self, endpoint: &Endpoint) -> Option<usize> {
+    fn index_of(&self, endpoint: &Endpoint) -> Option<usize> {
         self.nodes.iter().position(|node| node.transport.endpoint() == endpoint)
     }
 
     /// Schedules an early refresh because something may have changed.
-    fn hint(&mut self, now: Instant) {
-        let soon = (self.last_refresh + HINTED_REFRESH).max(now);
+    fn refresh_soon(&mut self, now: Instant) {
+        let soon = (self.last_refresh + REFRESH_INTERVAL_MIN).max(now);
         self.refresh_at = self.refresh_at.min(soon);
     }
 }
 
-impl Node {
+impl PoolEntry {
     fn is_avoided(&self, now: Instant) -> bool {
         self.avoided_until.is_some_and(|until| now < until)
     }
 }
 
-impl Dial {
-    fn node(&self, endpoint: &Endpoint) -> Node {
+impl TransportFactory {
+    fn node(&self, endpoint: &Endpoint) -> PoolEntry {
         let transport = Transport::new(
             Arc::clone(&self.net),
             endpoint.clone(),
             self.connect_timeout,
             self.connections_max,
-            Circuit::new(self.sabotage.clone()),
+            EndpointBreaker::new(self.sabotage.clone()),
         );
-        Node { transport: Arc::new(transport), avoided_until: None }
+        PoolEntry { transport: Arc::new(transport), avoided_until: None }
     }
 }
 
@@ -311,9 +313,9 @@ mod tests {
         format!("127.0.0.1:{port}").parse().expect("an endpoint")
     }
 
-    fn endpoints(ports: &[u16], now: Instant) -> Endpoints {
+    fn endpoints(ports: &[u16], now: Instant) -> EndpointPool {
         let options = ClientOptions::new(ports.iter().map(|port| endpoint(*port)).collect());
-        Endpoints::new(Arc::new(RealNet), &options, Sabotage::default(), now)
+        EndpointPool::new(Arc::new(RealNet), &options, Sabotage::default(), now)
     }
 
     /// A cluster with these members, given as (id, port).
@@ -341,7 +343,7 @@ mod tests {
         }
     }
 
-    fn asked(endpoints: &Endpoints, now: Instant) -> Endpoint {
+    fn asked(endpoints: &EndpointPool, now: Instant) -> Endpoint {
         endpoints.preferred(now).endpoint().clone()
     }
 
@@ -377,7 +379,7 @@ mod tests {
         let now = Instant::now();
         let secured = |port| endpoint(port).with_tls();
         let options = ClientOptions::new(vec![secured(1)]);
-        let known = Endpoints::new(Arc::new(RealNet), &options, Sabotage::default(), now);
+        let known = EndpointPool::new(Arc::new(RealNet), &options, Sabotage::default(), now);
         known.refreshed(Some(&cluster(3, Some(2), &[(1, 1), (2, 2)])), now);
         assert_eq!(known.all(), [secured(1), secured(2)]);
         assert_eq!(asked(&known, now), secured(2));
@@ -396,7 +398,7 @@ mod tests {
         // The leader is avoided for a while, even if it is reported as leader again.
         known.refreshed(Some(&cluster(3, Some(2), &members)), now);
         assert_eq!(asked(&known, now), endpoint(3));
-        let later = now + AVOIDED;
+        let later = now + AVOID_FOR;
         known.refreshed(Some(&cluster(3, Some(2), &members)), later);
         assert_eq!(asked(&known, later), endpoint(2));
     }
@@ -416,7 +418,7 @@ mod tests {
         }
         assert!(known.pick(&[], now).is_some(), "when all failed, one is tried all the same");
         assert_eq!(known.after(&endpoint(1), now).endpoint(), &endpoint(2));
-        known.answered(&endpoint(3), 0);
+        known.responded(&endpoint(3), 0);
         assert_eq!(known.after(&endpoint(1), now).endpoint(), &endpoint(3));
     }
 
@@ -425,26 +427,26 @@ mod tests {
         let now = Instant::now();
         let known = endpoints(&[1, 2], now);
         assert!(!known.is_refresh_due(now));
-        let at = now + FIRST_REFRESH;
+        let at = now + FIRST_REFRESH_DELAY;
         assert!(known.is_refresh_due(at));
         assert!(!known.is_refresh_due(at), "one caller is enough");
         known.refreshed(Some(&cluster(3, Some(1), &[(1, 1)])), at);
         let quiet = at + Duration::from_secs(29);
         assert!(!known.is_refresh_due(quiet));
-        // An answer from a later term implies a new leader.
-        known.answered(&endpoint(1), 4);
+        // A response from a later term implies a new leader.
+        known.responded(&endpoint(1), 4);
         assert!(known.is_refresh_due(quiet));
         known.refreshed(Some(&cluster(4, Some(1), &[(1, 1)])), quiet);
         known.failed(&endpoint(2), quiet);
         assert!(!known.is_refresh_due(quiet), "not at once again");
-        assert!(known.is_refresh_due(quiet + HINTED_REFRESH));
+        assert!(known.is_refresh_due(quiet + REFRESH_INTERVAL_MIN));
     }
 
     #[test]
     fn a_client_without_discovery_never_refreshes_the_members() {
         let now = Instant::now();
         let options = ClientOptions { discover: false, ..ClientOptions::new(vec![endpoint(1)]) };
-        let known = Endpoints::new(Arc::new(RealNet), &options, Sabotage::default(), now);
+        let known = EndpointPool::new(Arc::new(RealNet), &options, Sabotage::default(), now);
         assert!(!known.is_refresh_due(now + Duration::from_secs(3_600)));
     }
 }

@@ -7,7 +7,7 @@ use bytes::{Buf, BytesMut};
 
 /// One message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Message {
+pub(crate) struct SseMessage {
     /// The type; `message` if the stream specifies none.
     pub(crate) event: String,
     /// The last id that the stream has set.
@@ -18,7 +18,7 @@ pub(crate) struct Message {
 
 /// Parses bytes into messages.
 #[derive(Debug)]
-pub(crate) struct Parser {
+pub(crate) struct SseParser {
     buffer: BytesMut,
     /// The number of bytes at the start of the buffer that are known to contain no line break.
     scanned: usize,
@@ -31,7 +31,7 @@ pub(crate) struct Parser {
 
 /// Why a stream cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ParseError {
+pub(crate) enum SseError {
     /// A message exceeds the size limit.
     #[error("a message is longer than {limit} bytes")]
     TooLong {
@@ -40,10 +40,10 @@ pub(crate) enum ParseError {
     },
     /// The text is not UTF-8.
     #[error("a message is not UTF-8")]
-    NotText,
+    TextDecodeError,
 }
 
-impl Parser {
+impl SseParser {
     pub(crate) fn new(message_bytes_max: usize) -> Self {
         Self {
             buffer: BytesMut::new(),
@@ -62,7 +62,7 @@ impl Parser {
     }
 
     /// The next complete message, if there is one.
-    pub(crate) fn next_message(&mut self) -> Result<Option<Message>, ParseError> {
+    pub(crate) fn next_message(&mut self) -> Result<Option<SseMessage>, SseError> {
         while let Some(line) = self.next_line()? {
             if line.is_empty() {
                 if let Some(message) = self.dispatch() {
@@ -76,18 +76,18 @@ impl Parser {
     }
 
     /// The next line without its line break, which is LF, CR LF or CR.
-    fn next_line(&mut self) -> Result<Option<String>, ParseError> {
+    fn next_line(&mut self) -> Result<Option<String>, SseError> {
         let pending = self.data.as_ref().map_or(0, String::len);
         let limit = self.message_bytes_max;
         let unseen = &self.buffer[self.scanned..];
         let Some(found) = unseen.iter().position(|byte| matches!(byte, b'\n' | b'\r')) else {
             self.scanned = self.buffer.len();
             let too_long = pending + self.buffer.len() > limit;
-            return if too_long { Err(ParseError::TooLong { limit }) } else { Ok(None) };
+            return if too_long { Err(SseError::TooLong { limit }) } else { Ok(None) };
         };
         let end = self.scanned + found;
         if pending + end > limit {
-            return Err(ParseError::TooLong { limit });
+            return Err(SseError::TooLong { limit });
         }
         let end_len = match (self.buffer[end], self.buffer.get(end + 1)) {
             // A CR at the end of the buffer may be part of a CR LF: wait for the next byte.
@@ -101,13 +101,13 @@ impl Parser {
         let line = self.buffer.split_to(end);
         self.buffer.advance(end_len);
         self.scanned = 0;
-        let line = str::from_utf8(&line).map_err(|_not_text| ParseError::NotText)?;
+        let line = str::from_utf8(&line).map_err(|_not_text| SseError::TextDecodeError)?;
         let was_at_start = std::mem::replace(&mut self.at_start, false);
         let line = if was_at_start { line.strip_prefix('\u{feff}').unwrap_or(line) } else { line };
         Ok(Some(line.to_owned()))
     }
 
-    fn take_field(&mut self, line: &str) -> Result<(), ParseError> {
+    fn take_field(&mut self, line: &str) -> Result<(), SseError> {
         let (name, value) = line.split_once(':').unwrap_or((line, ""));
         let value = value.strip_prefix(' ').unwrap_or(value);
         match name {
@@ -127,11 +127,11 @@ impl Parser {
     }
 
     /// The message completed by an empty line; `None` if it has no data.
-    fn dispatch(&mut self) -> Option<Message> {
+    fn dispatch(&mut self) -> Option<SseMessage> {
         let event = std::mem::take(&mut self.event);
         let data = self.data.take()?;
         let event = if event.is_empty() { "message".to_owned() } else { event };
-        Some(Message { event, id: self.id.clone(), data })
+        Some(SseMessage { event, id: self.id.clone(), data })
     }
 }
 
@@ -139,13 +139,13 @@ impl Parser {
 mod tests {
     use super::*;
 
-    fn message(event: &str, id: &str, data: &str) -> Message {
-        Message { event: event.to_owned(), id: id.to_owned(), data: data.to_owned() }
+    fn message(event: &str, id: &str, data: &str) -> SseMessage {
+        SseMessage { event: event.to_owned(), id: id.to_owned(), data: data.to_owned() }
     }
 
     /// Parses `stream` in pieces of `piece` bytes.
-    fn parse(stream: &[u8], piece: usize) -> Result<Vec<Message>, ParseError> {
-        let mut parser = Parser::new(64);
+    fn parse(stream: &[u8], piece: usize) -> Result<Vec<SseMessage>, SseError> {
+        let mut parser = SseParser::new(64);
         let mut messages = Vec::new();
         for bytes in stream.chunks(piece) {
             parser.push(bytes);
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_message_over_the_limit_is_refused_before_it_is_whole() {
-        let limit = ParseError::TooLong { limit: 64 };
+        let limit = SseError::TooLong { limit: 64 };
         assert_eq!(parse(&[b'x'; 65], 5), Err(limit));
         let many_lines = b"data: 0123456789\n".repeat(7);
         assert_eq!(parse(&many_lines, 4), Err(limit));
@@ -188,6 +188,6 @@ mod tests {
 
     #[test]
     fn invalid_utf8_is_refused() {
-        assert_eq!(parse(b"data: \xff\n\n", 64), Err(ParseError::NotText));
+        assert_eq!(parse(b"data: \xff\n\n", 64), Err(SseError::TextDecodeError));
     }
 }

@@ -5,7 +5,7 @@ use mainstay_client::{
     Condition, Failure, Origin, PageRequest, PutRequest, TookEffect, TxnRequest, txn_from_json,
 };
 
-use crate::scripted_node::{Node, Reply, answer, client, dead_endpoint, json, options, problem};
+use crate::scripted_node::{Node, Reply, client, dead_endpoint, json, options, problem, response};
 
 const WRITTEN: &str = r#"{"revision":"7","created":true}"#;
 
@@ -27,19 +27,19 @@ async fn a_key_is_read_with_its_history() {
         ("mainstay-version", "3"),
         ("mainstay-lease", "77"),
     ];
-    let node = Node::start([Reply::Answer(answer(200, &headers, "value"))]).await;
-    let answer = client(&[&node.endpoint]).get("dir/a b").await.expect("an answer");
-    let pair = answer.value.expect("there is such a key");
+    let node = Node::start([Reply::Respond(response(200, &headers, "value"))]).await;
+    let response = client(&[&node.endpoint]).get("dir/a b").await.expect("an answer");
+    let pair = response.value.expect("there is such a key");
     assert_eq!((&pair.key[..], &pair.value[..]), (&b"dir/a b"[..], &b"value"[..]));
     assert_eq!((pair.create_revision, pair.mod_revision, pair.version), (2, 7, 3));
-    assert_eq!((pair.lease, answer.header.revision, answer.header.cluster_id), (77, 9, 5));
+    assert_eq!((pair.lease, response.header.revision, response.header.cluster_id), (77, 9, 5));
     let seen = &node.seen()[0];
     assert_eq!(seen.line, "GET /v1/kv/dir/a%20b HTTP/1.1");
     assert_eq!(seen.headers["host"], node.endpoint.address());
 }
 
 #[tokio::test]
-async fn a_missing_key_is_an_answer_and_a_missing_route_is_an_error() {
+async fn a_missing_key_is_a_result_and_a_missing_route_is_an_error() {
     let replies = [problem(404, "not_found", "no", ""), problem(404, "unknown_route", "no", "")];
     let node = Node::start(replies).await;
     let client = client(&[&node.endpoint]);
@@ -73,7 +73,7 @@ async fn calls_share_a_connection() {
 
 #[tokio::test]
 async fn a_closed_idle_connection_does_not_fail_a_write() {
-    let closing = Reply::AnswerThenClose(answer(200, &[], WRITTEN));
+    let closing = Reply::RespondThenClose(response(200, &[], WRITTEN));
     let node = Node::start([closing, json(WRITTEN)]).await;
     let client = client(&[&node.endpoint]);
     for _ in 0..2 {
@@ -103,7 +103,7 @@ async fn a_call_fails_early_and_without_effect_if_no_endpoint_is_reachable() {
 }
 
 #[tokio::test]
-async fn a_write_without_an_origin_is_not_retried_after_a_lost_answer() {
+async fn a_write_without_an_origin_is_not_retried_after_a_lost_response() {
     for lost in [Reply::Drop, Reply::Silence] {
         let first = Node::start([lost]).await;
         let second = Node::start([json(WRITTEN)]).await;
@@ -115,7 +115,7 @@ async fn a_write_without_an_origin_is_not_retried_after_a_lost_answer() {
 }
 
 #[tokio::test]
-async fn a_write_with_an_origin_is_retried_with_it_after_a_lost_answer() {
+async fn a_write_with_an_origin_is_retried_with_it_after_a_lost_response() {
     for lost in [Reply::Drop, Reply::Silence, problem(504, "outcome_unknown", "unknown", "")] {
         let first = Node::start([lost]).await;
         let second = Node::start([json(WRITTEN)]).await;
@@ -193,7 +193,7 @@ async fn reads_are_repeated_whatever_happened_and_never_have_an_effect() {
 
 #[tokio::test]
 async fn a_server_that_is_not_a_node_is_reported_as_such() {
-    let node = Node::start([Reply::Answer(answer(200, &[], "<html>"))]).await;
+    let node = Node::start([Reply::Respond(response(200, &[], "<html>"))]).await;
     let error = client(&[&node.endpoint]).cluster().await.expect_err("no JSON");
     assert!(matches!(error.failure, Failure::Malformed { .. }));
 }
@@ -224,8 +224,8 @@ async fn a_transaction_that_only_reads_is_repeated_like_a_read() {
     let node = Node::start([Reply::Drop, json(outcome), Reply::Drop]).await;
     let client = client(&[&node.endpoint]);
     let reads = txn_from_json(br#"{"success":[{"range":{"key":"YQ=="}}]}"#).expect("a txn");
-    let answer = client.txn(TxnRequest::new(reads)).await.expect("an answer").value;
-    assert!(answer.outcome.succeeded && answer.revision == 9);
+    let response = client.txn(TxnRequest::new(reads)).await.expect("an answer").value;
+    assert!(response.outcome.succeeded && response.revision == 9);
     let writes = txn_from_json(br#"{"success":[{"delete":{"key":"YQ=="}}]}"#).expect("a txn");
     let error = client.txn(TxnRequest::new(writes)).await.expect_err("the answer is lost");
     assert_eq!(error.took_effect, TookEffect::Unknown);
@@ -273,7 +273,7 @@ async fn leases_are_granted_renewed_read_and_revoked() {
 #[tokio::test]
 async fn an_unhealthy_node_still_reports_its_health() {
     let body = r#"{"status":"unhealthy","health":"false","reason":"no disk","checks":[{"name":"disk","ok":false,"detail":""}]}"#;
-    let node = Node::start([Reply::Answer(answer(503, &[], body))]).await;
+    let node = Node::start([Reply::Respond(response(503, &[], body))]).await;
     let health = client(&[&node.endpoint]).health().await.expect("an answer").value;
     assert_eq!((health.status.as_str(), health.checks[0].ok), ("unhealthy", false));
 }
@@ -286,6 +286,6 @@ async fn the_timeout_sent_to_a_node_is_shorter_than_the_clients() {
         options(&[&node.endpoint]),
     );
     client.put(put()).await.expect("written");
-    let told: u64 = node.seen()[0].headers["mainstay-timeout-ms"].parse().expect("a number");
-    assert!((1000..=1400).contains(&told), "{told}");
+    let reported: u64 = node.seen()[0].headers["mainstay-timeout-ms"].parse().expect("a number");
+    assert!((1000..=1400).contains(&reported), "{reported}");
 }

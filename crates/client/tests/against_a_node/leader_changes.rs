@@ -47,7 +47,7 @@ async fn a_refused_transfer_fails_and_one_without_a_leader_is_retried() {
 
 #[tokio::test]
 async fn a_node_reports_its_peers_and_the_causes_of_elections() {
-    let told = r#"{"node":{"id":"11","name":"n1","leader":null,"leader_name":null,"score":1,
+    let reported = r#"{"node":{"id":"11","name":"n1","leader":null,"leader_name":null,"score":1,
         "reason":"scheduling_lag","scheduling_lag_ms":12.5,"oldest_sync_ms":0,"stall_budget_ms":300,
         "silent_peers":1,"local_pauses":"2","unknown_heartbeats":"0","new":"in a later version"},
         "peers":[{"id":"12","name":"n2","level":"suspect","phi":9.25,"suspect_threshold":9,
@@ -60,14 +60,17 @@ async fn a_node_reports_its_peers_and_the_causes_of_elections() {
         "previous_name":"n1","at_ms":1700000000000,"cause":"silence","why":"it was silent",
         "numbers":{"phi":8.25,"threshold":8},
         "phases":{"silence_ms":312,"pre_vote_ms":null,"vote_ms":6,"ready_ms":9}}]}"#;
-    let node = Node::start([Reply::Drop, json(told)]).await;
-    let answer = client(&[&node.endpoint]).failure_detector(7).await.expect("a read is repeated");
-    let told = answer.value;
-    assert_eq!((told.node.leader, told.node.score, told.node.local_pauses), (None, 1, 2));
-    let peer = &told.peers[0];
+    let node = Node::start([Reply::Drop, json(reported)]).await;
+    let response = client(&[&node.endpoint]).failure_detector(7).await.expect("a read is repeated");
+    let reported = response.value;
+    assert_eq!(
+        (reported.node.leader, reported.node.score, reported.node.local_pauses),
+        (None, 1, 2)
+    );
+    let peer = &reported.peers[0];
     assert_eq!((peer.phi, peer.suspect_threshold, peer.incarnation), (Some(9.25), 9.0, u64::MAX));
     assert_eq!(peer.ignored.total(), 10);
-    let election = &told.elections[0];
+    let election = &reported.elections[0];
     assert_eq!((election.previous, election.numbers["phi"]), (Some(11), 8.25));
     let phases = ElectionPhases {
         silence_ms: Some(312),

@@ -19,7 +19,7 @@ async fn silent_nodes() -> Vec<Node> {
 }
 
 #[tokio::test]
-async fn a_cluster_that_answers_late_is_asked_little_more_than_once_for_each_call() {
+async fn a_slow_cluster_gets_little_more_than_one_request_for_each_call() {
     const CALLS: u32 = 200;
     let nodes = silent_nodes().await;
     let timeout = Duration::from_millis(900);

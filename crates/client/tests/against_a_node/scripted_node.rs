@@ -1,4 +1,4 @@
-//! A node that answers each request with the next reply of a script.
+//! A node that serves each request with the next reply of a script.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -13,13 +13,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 /// The reaction to one request.
 #[derive(Debug, Clone)]
 pub(crate) enum Reply {
-    /// Answer and keep the connection open.
-    Answer(String),
-    /// Answer and close the connection, without announcing it in a header.
-    AnswerThenClose(String),
-    /// Close the connection without an answer.
+    /// Respond and keep the connection open.
+    Respond(String),
+    /// Respond and close the connection, without announcing it in a header.
+    RespondThenClose(String),
+    /// Close the connection without a response.
     Drop,
-    /// Never answers.
+    /// Never responds.
     Silence,
     /// Start an event stream and close the connection.
     EventsThenClose(String),
@@ -50,7 +50,7 @@ struct Script {
 }
 
 impl Node {
-    /// Starts a node with this script; after its end, requests get no answer.
+    /// Starts a node with this script; after its end, requests get no response.
     pub(crate) async fn start(replies: impl IntoIterator<Item = Reply>) -> Self {
         let mut listener = RealNet.bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("an address");
@@ -79,8 +79,8 @@ async fn serve(mut stream: Stream, script: Script, connection: usize) {
         script.seen.lock().expect("no test panics with the lock").push(request);
         let reply = script.replies.lock().expect("no test panics with the lock").pop_front();
         let (bytes, goes_on) = match reply.unwrap_or(Reply::Silence) {
-            Reply::Answer(text) => (text, true),
-            Reply::AnswerThenClose(text) => (text, false),
+            Reply::Respond(text) => (text, true),
+            Reply::RespondThenClose(text) => (text, false),
             Reply::Drop => return,
             Reply::Silence => (String::new(), true),
             Reply::EventsThenClose(text) => (events(&text), false),
@@ -111,9 +111,9 @@ async fn read_request(stream: &mut Stream, connection: usize) -> Option<Seen> {
     Some(Seen { line, headers, body, connection })
 }
 
-/// A successful answer with a JSON body.
+/// A successful response with a JSON body.
 pub(crate) fn json(body: &str) -> Reply {
-    Reply::Answer(answer(200, &[("mainstay-revision", "9"), ("mainstay-term", "2")], body))
+    Reply::Respond(response(200, &[("mainstay-revision", "9"), ("mainstay-term", "2")], body))
 }
 
 /// A problem document.
@@ -121,11 +121,11 @@ pub(crate) fn problem(status: u16, code: &str, took_effect: &str, more: &str) ->
     let body = format!(
         r#"{{"status":{status},"title":"title","detail":"detail of {code}","code":"{code}","took_effect":"{took_effect}"{more}}}"#
     );
-    Reply::Answer(answer(status, &[("mainstay-revision", "9")], &body))
+    Reply::Respond(response(status, &[("mainstay-revision", "9")], &body))
 }
 
-/// The bytes of an answer.
-pub(crate) fn answer(status: u16, headers: &[(&str, &str)], body: &str) -> String {
+/// The bytes of a response.
+pub(crate) fn response(status: u16, headers: &[(&str, &str)], body: &str) -> String {
     let mut text = format!("HTTP/1.1 {status} Reason\r\ncontent-length: {}\r\n", body.len());
     for (name, value) in headers {
         text.push_str(&format!("{name}: {value}\r\n"));

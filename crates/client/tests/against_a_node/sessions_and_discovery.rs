@@ -78,6 +78,6 @@ async fn when_an_endpoint_fails_the_members_are_asked_for_and_the_leader_is_pref
     assert_eq!(client.endpoints(), [dead, follower.endpoint.clone(), leader.endpoint.clone()]);
     client.leases().await.expect("the leader answers");
     assert_eq!(leader.seen().last().expect("it was asked").line, "GET /v1/leases HTTP/1.1");
-    let asked = follower.seen().iter().filter(|seen| seen.line.contains("/v1/cluster")).count();
-    assert_eq!(asked, 1);
+    let requests = follower.seen().iter().filter(|seen| seen.line.contains("/v1/cluster")).count();
+    assert_eq!(requests, 1);
 }

@@ -129,14 +129,14 @@ async fn a_watch_that_no_node_serves_ends_after_its_time_limit() {
 async fn cancelling_next_loses_no_message() {
     let node = Node::start([Reply::EventsThenSilence(change(5) + &change(6))]).await;
     let mut watch = client(&[&node.endpoint]).watch(from(5)).await.expect("a watch");
-    let mut told = Vec::new();
-    while told.len() < 2 {
+    let mut reported = Vec::new();
+    while reported.len() < 2 {
         let step = std::time::Duration::from_millis(1);
         if let Ok(message) = mainstay_world::timeout(step, watch.next()).await
             && let WatchMessage::Change(change) = message.expect("the watch goes on")
         {
-            told.push(change.revision);
+            reported.push(change.revision);
         }
     }
-    assert_eq!(told, [5, 6]);
+    assert_eq!(reported, [5, 6]);
 }

@@ -40,7 +40,7 @@ mod tests {
         let newest = Some(BackupPoint { time_ms: 1, revision: Some(1), sequence: 1, log_index: 1 });
         let well = || Backup { archive: Some("/backup".to_owned()), newest, ..Backup::default() };
         let away = || Backup { trouble: Some("away".to_owned()), ..well() };
-        for (backup, wanted) in [
+        for (backup, expected) in [
             (Backup::default(), None),
             (well(), Some(Verdict::Ok)),
             (away(), Some(Verdict::Warn)),
@@ -49,7 +49,7 @@ mod tests {
             (Backup { gaps: 1, ..well() }, Some(Verdict::Warn)),
             (Backup { lag_ms: 61_000.0, ..away() }, Some(Verdict::Fail)),
         ] {
-            assert_eq!(archive("n1", &backup).map(|found| found.verdict), wanted, "{backup:?}");
+            assert_eq!(archive("n1", &backup).map(|found| found.verdict), expected, "{backup:?}");
         }
     }
 }

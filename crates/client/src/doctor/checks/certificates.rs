@@ -11,9 +11,9 @@ const LEFT_WARN: Duration = Duration::from_secs(30 * DAY.as_secs());
 const LEFT_FAIL: Duration = Duration::from_secs(3 * DAY.as_secs());
 
 /// The findings about the certificates that a node presents and trusts; none without TLS.
-pub(super) fn certificates(told: &Told) -> Vec<Finding> {
-    let certificates = told.node.certificates.iter().map(|certificate| {
-        let left_ms = certificate.expires_at_ms.saturating_sub(told.node.wall_clock_ms);
+pub(super) fn certificates(status: &Told) -> Vec<Finding> {
+    let certificates = status.node.certificates.iter().map(|certificate| {
+        let left_ms = certificate.expires_at_ms.saturating_sub(status.node.wall_clock_ms);
         let left = Duration::from_millis(left_ms);
         let listener = &certificate.listener;
         // It may be one of the chain or an authority, which only the name tells.
@@ -24,11 +24,11 @@ pub(super) fn certificates(told: &Told) -> Vec<Finding> {
         };
         let remedy = "replace it in its file, which needs no restart; docs/security.md";
         if left < LEFT_FAIL {
-            Finding::fail("certificate", &name(told), found, remedy)
+            Finding::fail("certificate", &name(status), found, remedy)
         } else if left < LEFT_WARN {
-            Finding::warn("certificate", &name(told), found, remedy)
+            Finding::warn("certificate", &name(status), found, remedy)
         } else {
-            Finding::ok("certificate", &name(told), found)
+            Finding::ok("certificate", &name(status), found)
         }
     });
     certificates.collect()

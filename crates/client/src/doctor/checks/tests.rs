@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use super::*;
 use crate::{
     DiskReport, HeldUpFormat, NodeReport, NodeState, PeerReport, Span, StoreReport,
-    doctor::{Asked, Clock, Verdict},
+    doctor::{Asked, ClockOffset, Verdict},
 };
 
-fn told(id: u64) -> Told {
+fn status(id: u64) -> Told {
     let member = |id: u64| Member {
         id,
         name: format!("n{id}"),
@@ -64,18 +64,19 @@ fn told(id: u64) -> Told {
             peers: (1..=3).filter(|peer| *peer != id).map(peer).collect(),
             certificates: Vec::new(),
         },
-        clock: Clock { offset_ms: 0, uncertainty_ms: 1 },
+        clock: ClockOffset { offset_ms: 0, uncertainty_ms: 1 },
         detector: None,
         backup: None,
     }
 }
 
 fn examined(change: impl FnOnce(&mut [Told])) -> Examined {
-    let mut told: Vec<Told> = (1..=3).map(told).collect();
-    change(&mut told);
-    let asked = told
-        .into_iter()
-        .map(|told| Asked { endpoint: format!("http://n{}:2379", told.node.id), told: Ok(told) });
+    let mut status: Vec<Told> = (1..=3).map(status).collect();
+    change(&mut status);
+    let asked = status.into_iter().map(|status| Asked {
+        endpoint: format!("http://n{}:2379", status.node.id),
+        status: Ok(status),
+    });
     Examined { asked: asked.collect(), now_ms: 1_000_000_000 }
 }
 
@@ -86,9 +87,9 @@ fn verdict(findings: &[Finding], check: &str) -> Verdict {
 }
 
 #[track_caller]
-fn assert_verdict(check: &str, wanted: Verdict, change: impl FnOnce(&mut [Told])) {
+fn assert_verdict(check: &str, expected: Verdict, change: impl FnOnce(&mut [Told])) {
     let findings = judge(&examined(change));
-    assert_eq!(verdict(&findings, check), wanted, "{findings:#?}");
+    assert_eq!(verdict(&findings, check), expected, "{findings:#?}");
     for finding in &findings {
         let is_ok = finding.verdict == Verdict::Ok;
         assert_eq!(is_ok, finding.remedy.is_empty(), "what is wrong has a remedy: {finding:?}");
@@ -111,76 +112,82 @@ fn a_healthy_cluster_passes_every_check() {
 #[test]
 fn numbers_are_judged_by_their_thresholds() {
     use Verdict::{Fail, Ok, Warn};
-    for (p99_ms, wanted) in [(9.9, Ok), (10.0, Warn), (99.9, Warn), (100.0, Fail)] {
-        assert_verdict("sync", wanted, |told| told[1].node.disk.sync_p99_ms = Some(p99_ms));
+    for (p99_ms, expected) in [(9.9, Ok), (10.0, Warn), (99.9, Warn), (100.0, Fail)] {
+        assert_verdict("sync", expected, |status| status[1].node.disk.sync_p99_ms = Some(p99_ms));
     }
-    assert_verdict("sync", Fail, |told| told[1].node.disk.oldest_sync_ms = 1_000.0);
-    for (offset_ms, wanted) in [(502, Ok), (503, Warn), (30_001, Warn), (30_002, Fail)] {
-        assert_verdict("clock", if offset_ms == 502 { Warn } else { wanted }, |told| {
-            told[2].clock.offset_ms = offset_ms;
+    assert_verdict("sync", Fail, |status| status[1].node.disk.oldest_sync_ms = 1_000.0);
+    for (offset_ms, expected) in [(502, Ok), (503, Warn), (30_001, Warn), (30_002, Fail)] {
+        assert_verdict("clock", if offset_ms == 502 { Warn } else { expected }, |status| {
+            status[2].clock.offset_ms = offset_ms;
         });
     }
-    assert_verdict("clock", Ok, |told| told[2].clock.offset_ms = 501);
-    for (round_trip_ms, wanted) in [(12.4, Ok), (12.5, Warn), (37.4, Warn), (37.5, Fail)] {
-        assert_verdict("link", wanted, |told| told[0].node.peers[0].round_trip_ms = round_trip_ms);
+    assert_verdict("clock", Ok, |status| status[2].clock.offset_ms = 501);
+    for (round_trip_ms, expected) in [(12.4, Ok), (12.5, Warn), (37.4, Warn), (37.5, Fail)] {
+        assert_verdict("link", expected, |status| {
+            status[0].node.peers[0].round_trip_ms = round_trip_ms
+        });
     }
-    for (behind, wanted) in [(9_999, Ok), (10_000, Warn)] {
-        assert_verdict("lag", wanted, |told| told[0].cluster.node.committed_index = 100 + behind);
+    for (behind, expected) in [(9_999, Ok), (10_000, Warn)] {
+        assert_verdict("lag", expected, |status| {
+            status[0].cluster.node.committed_index = 100 + behind
+        });
     }
-    for (free_bytes, wanted) in [(1 << 30, Ok), ((1 << 30) - 1, Warn)] {
-        assert_verdict("disk", wanted, |told| told[0].node.disk.free_bytes = Some(free_bytes));
+    for (free_bytes, expected) in [(1 << 30, Ok), ((1 << 30) - 1, Warn)] {
+        assert_verdict("disk", expected, |status| {
+            status[0].node.disk.free_bytes = Some(free_bytes)
+        });
     }
 }
 
 #[test]
 fn problems_that_nodes_report_become_findings() {
     use Verdict::{Fail, Warn};
-    assert_verdict("disk", Fail, |told| told[0].node.disk.reserve_in_use = true);
-    assert_verdict("disk", Warn, |told| told[0].node.disk.free_bytes = None);
-    assert_verdict("quota", Warn, |told| told[0].node.store.warning = true);
-    assert_verdict("quota", Fail, |told| told[0].node.store.full = true);
-    assert_verdict("version", Warn, |told| "1.1.0".clone_into(&mut told[0].node.version));
-    assert_verdict("link", Fail, |told| told[0].node.peers[0].healthy = false);
-    assert_verdict("serving", Fail, |told| {
-        told[0].cluster.node.trouble = Some("its folder is new".to_owned());
+    assert_verdict("disk", Fail, |status| status[0].node.disk.reserve_in_use = true);
+    assert_verdict("disk", Warn, |status| status[0].node.disk.free_bytes = None);
+    assert_verdict("quota", Warn, |status| status[0].node.store.warning = true);
+    assert_verdict("quota", Fail, |status| status[0].node.store.full = true);
+    assert_verdict("version", Warn, |status| "1.1.0".clone_into(&mut status[0].node.version));
+    assert_verdict("link", Fail, |status| status[0].node.peers[0].healthy = false);
+    assert_verdict("serving", Fail, |status| {
+        status[0].cluster.node.trouble = Some("its folder is new".to_owned());
     });
-    assert_verdict("serving", Fail, |told| {
-        told[0].cluster.node.read_only = Some("disk_reserve".to_owned());
+    assert_verdict("serving", Fail, |status| {
+        status[0].cluster.node.read_only = Some("disk_reserve".to_owned());
     });
-    assert_verdict("serving", Warn, |told| {
-        told[0].cluster.node.read_only = Some("operator".to_owned());
+    assert_verdict("serving", Warn, |status| {
+        status[0].cluster.node.read_only = Some("operator".to_owned());
     });
-    assert_verdict("cluster", Fail, |told| told[0].cluster.cluster_id += 1);
-    assert_verdict("quorum", Warn, |told| {
-        told.iter_mut().for_each(|told| told.cluster.failures_tolerated = 0);
+    assert_verdict("cluster", Fail, |status| status[0].cluster.cluster_id += 1);
+    assert_verdict("quorum", Warn, |status| {
+        status.iter_mut().for_each(|status| status.cluster.failures_tolerated = 0);
     });
-    assert_verdict("quorum", Fail, |told| {
-        told.iter_mut().for_each(|told| told.cluster.leader = None);
+    assert_verdict("quorum", Fail, |status| {
+        status.iter_mut().for_each(|status| status.cluster.leader = None);
     });
 }
 
 #[test]
 fn an_unsupported_format_is_reported_with_the_node_that_lacks_it() {
     use Verdict::{Fail, Ok, Warn};
-    let knows = |told: &mut Told, oldest, newest, in_force| {
-        told.node.formats = Some(FormatReport { oldest, newest, in_force, held_up: None });
+    let knows = |status: &mut Told, oldest, newest, in_force| {
+        status.node.formats = Some(FormatReport { oldest, newest, in_force, held_up: None });
     };
-    let all = |told: &mut [Told], oldest, newest, in_force| {
-        told.iter_mut().for_each(|told| knows(told, oldest, newest, in_force));
+    let all = |status: &mut [Told], oldest, newest, in_force| {
+        status.iter_mut().for_each(|status| knows(status, oldest, newest, in_force));
     };
-    assert_verdict("format", Ok, |told| all(told, 1, 2, 2));
+    assert_verdict("format", Ok, |status| all(status, 1, 2, 2));
     // A node whose version does not report its formats yet.
-    assert_verdict("format", Ok, |told| told[2].node.formats = None);
-    assert_verdict("format", Warn, |told| knows(&mut told[0], 1, 2, 1));
-    assert_verdict("format", Fail, |told| {
-        all(told, 1, 2, 2);
-        knows(&mut told[1], 1, 1, 1);
+    assert_verdict("format", Ok, |status| status[2].node.formats = None);
+    assert_verdict("format", Warn, |status| knows(&mut status[0], 1, 2, 1));
+    assert_verdict("format", Fail, |status| {
+        all(status, 1, 2, 2);
+        knows(&mut status[1], 1, 1, 1);
     });
-    let held = examined(|told| {
-        knows(&mut told[0], 1, 2, 1);
+    let held = examined(|status| {
+        knows(&mut status[0], 1, 2, 1);
         let by = vec!["n3".to_owned()];
         let held_up = Some(HeldUpFormat { newest: 2, for_ms: 7_200_000.0, by });
-        told[0].node.formats.as_mut().expect("is there").held_up = held_up;
+        status[0].node.formats.as_mut().expect("is there").held_up = held_up;
     });
     let findings = judge(&held);
     assert_eq!(verdict(&findings, "format"), Warn);
@@ -194,8 +201,8 @@ fn a_silent_endpoint_fails_and_a_member_that_was_not_asked_warns() {
     silent.asked[1].told = Err("connection refused".to_owned());
     let findings = judge(&silent);
     assert_eq!(verdict(&findings, "reach"), Verdict::Fail);
-    let mut unknown = examined(|told| {
-        told[0].cluster.members[2].client_urls = vec!["http://elsewhere:1".to_owned()];
+    let mut unknown = examined(|status| {
+        status[0].cluster.members[2].client_urls = vec!["http://elsewhere:1".to_owned()];
     });
     unknown.asked.pop();
     assert_eq!(verdict(&judge(&unknown), "reach"), Verdict::Warn);
@@ -208,8 +215,8 @@ fn a_silent_endpoint_fails_and_a_member_that_was_not_asked_warns() {
 
 #[test]
 fn an_offset_is_measured_from_the_middle_of_the_round_trip() {
-    let mut report = told(1).node;
+    let mut report = status(1).node;
     report.wall_clock_ms = 10_600;
-    let clock = Clock::of(&report, 10_000, Duration::from_millis(200));
-    assert_eq!(clock, Clock { offset_ms: 500, uncertainty_ms: 101 });
+    let clock = ClockOffset::of(&report, 10_000, Duration::from_millis(200));
+    assert_eq!(clock, ClockOffset { offset_ms: 500, uncertainty_ms: 101 });
 }
