@@ -1,39 +1,12 @@
-//! The commands, one file each. Each translates its arguments into calls of the client, and prints
-//! the results.
+//! The commands, one file each, grouped by subject. Each translates its arguments into calls of the
+//! client, and prints the results.
 
 pub(crate) mod auth;
-pub(crate) mod backup;
-pub(crate) mod bench;
-pub(crate) mod compact;
+pub(crate) mod cluster;
 pub(crate) mod completion;
 pub(crate) mod config;
-pub(crate) mod del;
-pub(crate) mod detector;
+pub(crate) mod data;
 pub(crate) mod dev;
-pub(crate) mod doctor;
-pub(crate) mod dr;
-pub(crate) mod explain;
-pub(crate) mod get;
-pub(crate) mod health;
-pub(crate) mod holding;
-pub(crate) mod import_etcd;
-pub(crate) mod leader;
-pub(crate) mod lease;
 pub(crate) mod man;
-pub(crate) mod member;
-pub(crate) mod protection;
-pub(crate) mod put;
-pub(crate) mod read_only;
-pub(crate) mod recover;
-pub(crate) mod refusals;
-pub(crate) mod reliability;
-pub(crate) mod restore;
-pub(crate) mod restore_keys;
-pub(crate) mod role;
+pub(crate) mod recovery;
 pub(crate) mod serve;
-pub(crate) mod snapshot;
-pub(crate) mod status;
-pub(crate) mod tls;
-pub(crate) mod txn;
-pub(crate) mod user;
-pub(crate) mod watch;

@@ -7,21 +7,28 @@ use tokio::runtime::Builder;
 
 use crate::{
     arguments::{Arguments, Command, command_line},
-    cluster_arguments::ClusterArguments,
     commands::{
-        auth, backup, bench, compact, completion, config, del, detector, dev, doctor, dr, explain,
-        get, health, holding, import_etcd, leader, lease, man, member, protection, put, read_only,
-        recover, refusals, reliability, restore, restore_keys, role, serve, snapshot, status, tls,
-        txn, user, watch,
+        auth::{enable, role, tls, user},
+        cluster::{
+            detector, doctor, health, leader, member, protection, read_only, refusals, reliability,
+            status,
+        },
+        completion, config,
+        data::{compact, del, explain, get, lease, lock, put, txn, watch},
+        dev::{bench, local_cluster},
+        man,
+        recovery::{backup, dr, import_etcd, recover, restore, restore_keys, snapshot},
+        serve,
     },
     exit::Exit,
+    flags::cluster::ClusterArguments,
 };
 
 /// Runs the command of the command line.
 pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
     let cluster = arguments.cluster;
     match arguments.command {
-        Command::Dev(dev) => on_one_thread(dev::run(dev, cluster.credentials()?)),
+        Command::Dev(dev) => on_one_thread(local_cluster::run(dev, cluster.credentials()?)),
         Command::Serve(serve) => serve::run(*serve),
         Command::Completion(completion) => completion::run(&completion, command_line()),
         Command::Config(config) => config::run(&config),
@@ -50,8 +57,8 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
         Command::Txn(txn) => txn::run(txn, &client, output).await,
         Command::Watch(watch) => watch::run(watch, &client, output).await,
         Command::Explain(explain) => explain::run(explain, &client, output).await,
-        Command::Lock(lock) => holding::lock(lock, &client, output).await,
-        Command::Elect(elect) => holding::elect(elect, &client, output).await,
+        Command::Lock(lock) => lock::lock(lock, &client, output).await,
+        Command::Elect(elect) => lock::elect(elect, &client, output).await,
         Command::Lease(lease) => lease::run(lease, &client, output).await,
         Command::Compact(compact) => compact::run(&compact, &client, output).await,
         Command::ReadOnly(read_only) => read_only::run(&read_only, &client, output).await,
@@ -59,7 +66,7 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
         Command::Dr(dr) => Box::pin(dr::run(dr, &client, output)).await,
         Command::Status => status::run(&client, output).await,
         Command::Member(member) => member::run(&member, &client, output).await,
-        Command::Auth(auth) => auth::run(&auth, &client, output).await,
+        Command::Auth(auth) => enable::run(&auth, &client, output).await,
         Command::User(user) => user::run(user, &client, output).await,
         Command::Role(role) => role::run(role, &client, output).await,
         Command::Leader(leader) => leader::run(&leader, &client, output).await,

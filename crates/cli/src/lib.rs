@@ -9,24 +9,17 @@
 //! It is a library so that tests can build the program under another name. [`main`] is its only
 //! public item.
 //!
-//! Start reading at `arguments.rs`, then at any command.
+//! Start reading at `arguments.rs`, then at any command. `dispatch` runs the chosen one of
+//! `commands`; `flags` has the arguments that they share, and `output` prints for them.
 
 mod arguments;
-mod certificates;
-mod cluster_arguments;
 mod commands;
-mod complaint;
-mod credentials;
 mod dispatch;
-mod each_member;
-mod encoding;
 mod exit;
+mod flags;
 mod log;
 mod output;
-mod point_in_time;
 mod process_tree;
-mod screen;
-mod table;
 
 use std::process::ExitCode;
 
@@ -58,17 +51,17 @@ pub fn main() -> ExitCode {
     let changes = arguments.command.changes_something();
     let exit = match dispatch::run(arguments) {
         Ok(exit) => exit,
-        Err(error) if screen::is_closed_pipe(&error) => Exit::Done,
-        Err(error) if changes && screen::is_unwritten(&error) => {
-            complaint::print(&error.context(DoneUnseen), output);
+        Err(error) if stdio::is_closed_pipe(&error) => Exit::Done,
+        Err(error) if changes && stdio::is_unwritten(&error) => {
+            error_report::print(&error.context(DoneUnseen), output);
             Exit::Unknown
         }
         Err(error) => {
-            complaint::print(&error, output);
+            error_report::print(&error, output);
             Exit::of(&error)
         }
     };
-    screen::finish();
+    stdio::finish();
     ExitCode::from(exit)
 }
 

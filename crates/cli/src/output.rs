@@ -1,4 +1,9 @@
-//! The formats in which commands print their results.
+//! What commands print: the output formats, tables, error reports, and the standard streams.
+
+pub(crate) mod error_report;
+pub(crate) mod format;
+pub(crate) mod stdio;
+pub(crate) mod table;
 
 use clap::ValueEnum;
 

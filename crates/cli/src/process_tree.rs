@@ -34,7 +34,7 @@ use tokio::{
     signal::unix::{Signal as SignalStream, SignalKind, signal},
 };
 
-use crate::{complaint::note, output::Output};
+use crate::output::{Output, error_report::note};
 
 /// The name under which the executable is a supervisor. It lacks the program's name, so that
 /// `killall mainstay` leaves the supervisor to clean up.

@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Args;
 use clap_complete::Shell;
 
-use crate::{exit::Exit, screen::Screen};
+use crate::{exit::Exit, output::stdio::Screen};
 
 #[derive(Debug, Args)]
 pub(crate) struct CompletionArguments {

@@ -8,7 +8,7 @@ use mainstay_node::{Config, Options};
 
 use crate::{
     exit::{Exit, UsageError},
-    screen::{self, Screen},
+    output::{stdio, stdio::Screen},
 };
 
 #[derive(Debug, Args)]
@@ -40,7 +40,7 @@ pub(crate) fn run(arguments: &ConfigArguments) -> anyhow::Result<Exit> {
                 Config::resolve(Options::default(), Options::default(), options)
             });
             match config {
-                Ok(config) => screen::line(&format!(
+                Ok(config) => stdio::line(&format!(
                     "{} is valid: the node {} keeps its data in {}",
                     file.display(),
                     config.name,

@@ -16,8 +16,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::{
     exit::{Exit, UsageError},
     log,
+    output::{stdio, stdio::note},
     process_tree::own_program,
-    screen::{self, note},
 };
 
 #[derive(Debug, Args)]
@@ -128,7 +128,7 @@ fn shutdown() -> anyhow::Result<impl Future<Output = ()>> {
                 _ = terminate.recv() => {}
             }
             note("told twice to stop: ending at once");
-            screen::finish();
+            stdio::finish();
             process::exit(i32::from(Exit::Failed.code()));
         });
     })

@@ -1,0 +1,80 @@
+//! `mainstay auth`: enables and disables authentication.
+
+use std::io::Write as _;
+
+use clap::{Args, Subcommand};
+use mainstay_client::{AuthChange, Client};
+
+use crate::{
+    exit::Exit,
+    output::{Output, stdio::Screen},
+};
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Before it is enabled, there must be a user root with role root:\n  mainstay user \
+    add root\n  mainstay user grant-role root root\n  mainstay auth enable"
+)]
+pub(crate) struct AuthArguments {
+    #[command(subcommand)]
+    command: AuthCommand,
+}
+
+#[derive(Debug, Clone, Copy, Subcommand)]
+enum AuthCommand {
+    /// Ask every client for a user from now on
+    Enable,
+    /// Let everybody do everything
+    Disable,
+    /// Show whether authentication is enabled
+    Status,
+}
+
+impl AuthArguments {
+    /// Whether the command may change the cluster.
+    pub(crate) const fn changes_something(&self) -> bool {
+        !matches!(self.command, AuthCommand::Status)
+    }
+}
+
+pub(crate) async fn run(
+    arguments: &AuthArguments,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let change = match arguments.command {
+        AuthCommand::Enable => AuthChange::Enable {},
+        AuthCommand::Disable => AuthChange::Disable {},
+        AuthCommand::Status => {
+            let status = client.auth_status().await?.value;
+            let mut screen = Screen::new();
+            if output == Output::Json {
+                screen.json(&status)?;
+            } else {
+                let state = if status.enabled { "enabled" } else { "disabled" };
+                writeln!(screen, "{state}, auth revision {}", status.auth_revision)?;
+            }
+            screen.finish()?;
+            return Ok(Exit::Done);
+        }
+    };
+    change_auth(&change, client, output).await
+}
+
+/// Makes a change and shows the auth revision after it.
+pub(super) async fn change_auth(
+    change: &AuthChange,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let changed = client.change_auth(change).await?.value;
+    let mut screen = Screen::new();
+    match output {
+        Output::Json => screen.json(&changed)?,
+        Output::Simple | Output::Table => {
+            writeln!(screen, "done, auth revision {}", changed.auth_revision)?;
+        }
+    }
+    screen.finish()?;
+    Ok(Exit::Done)
+}

@@ -1,0 +1,196 @@
+//! `mainstay role`: adds, changes and lists roles.
+
+use std::io::Write as _;
+
+use bytes::Bytes;
+use clap::{Args, Subcommand, ValueEnum};
+use mainstay_client::{
+    AuthChange, Client, KeyAccess, Permission, Role,
+    command::{KeyRange, RangeEnd},
+};
+
+use crate::{
+    commands::auth::enable::change_auth,
+    exit::Exit,
+    output::{Output, format::legible_line, stdio::Screen, table::Table},
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct RoleArguments {
+    #[command(subcommand)]
+    command: RoleCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum RoleCommand {
+    /// Add a role
+    Add {
+        /// The new role
+        name: String,
+    },
+    /// Delete a role, also from the users that have it
+    Delete {
+        /// The role
+        name: String,
+    },
+    /// Allow a role to read or write keys
+    GrantPermission {
+        /// The role
+        role: String,
+        /// What to allow
+        #[arg(value_enum)]
+        access: Access,
+        #[command(flatten)]
+        keys: KeysArguments,
+    },
+    /// Remove the permission for exactly these keys
+    RevokePermission {
+        /// The role
+        role: String,
+        #[command(flatten)]
+        keys: KeysArguments,
+    },
+    /// Show the permissions of a role
+    Get {
+        /// The role
+        name: String,
+    },
+    /// List all roles
+    List,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Access {
+    /// Read and watch
+    Read,
+    /// Write and delete
+    Write,
+    /// Both
+    #[value(alias = "read-write")]
+    Readwrite,
+}
+
+#[derive(Debug, Args)]
+struct KeysArguments {
+    /// The key, or the first one
+    key: String,
+    /// The end of the range, which is not part of it
+    range_end: Option<String>,
+    /// Mean all keys with this prefix
+    #[arg(long, conflicts_with_all = ["range_end", "from_key"])]
+    prefix: bool,
+    /// Mean all keys from this one on
+    #[arg(long, conflicts_with = "range_end")]
+    from_key: bool,
+}
+
+impl KeysArguments {
+    fn range(self) -> KeyRange {
+        let key = Bytes::from(self.key);
+        if self.prefix && !key.is_empty() {
+            return KeyRange::prefix(key);
+        }
+        // The smallest key stands for the empty prefix.
+        let start = if key.is_empty() { Bytes::from_static(b"\0") } else { key };
+        let end = match self.range_end {
+            _ if self.prefix || self.from_key => RangeEnd::Unbounded,
+            Some(end) => RangeEnd::Before(end.into()),
+            None => RangeEnd::Single,
+        };
+        KeyRange { start, end }
+    }
+}
+
+impl RoleArguments {
+    /// Whether the command may change the cluster.
+    pub(crate) const fn changes_something(&self) -> bool {
+        !matches!(self.command, RoleCommand::Get { .. } | RoleCommand::List)
+    }
+}
+
+pub(crate) async fn run(
+    arguments: RoleArguments,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let change = match arguments.command {
+        RoleCommand::Add { name } => AuthChange::AddRole { name },
+        RoleCommand::Delete { name } => AuthChange::DeleteRole { name },
+        RoleCommand::GrantPermission { role, access, keys } => {
+            let access = match access {
+                Access::Read => KeyAccess::Read,
+                Access::Write => KeyAccess::Write,
+                Access::Readwrite => KeyAccess::ReadWrite,
+            };
+            let permission = Permission { range: keys.range(), access };
+            AuthChange::GrantPermission { role, permission }
+        }
+        RoleCommand::RevokePermission { role, keys } => {
+            AuthChange::RevokePermission { role, keys: keys.range() }
+        }
+        RoleCommand::Get { name } => return show(&[client.role(&name).await?.value], output),
+        RoleCommand::List => return show(&client.roles().await?.value, output),
+    };
+    change_auth(&change, client, output).await
+}
+
+fn show(roles: &[Role], output: Output) -> anyhow::Result<Exit> {
+    let mut screen = Screen::new();
+    match output {
+        Output::Simple => {
+            for role in roles {
+                writeln!(screen, "{}", legible_line(&role.name))?;
+                for permission in &role.permissions {
+                    writeln!(screen, "  {}", legible_line(&described(permission)))?;
+                }
+            }
+        }
+        Output::Table => {
+            let mut table = Table::new(&["ROLE", "PERMISSIONS"]);
+            for role in roles {
+                let permissions: Vec<String> = role.permissions.iter().map(described).collect();
+                table.row([role.name.clone(), permissions.join("; ")]);
+            }
+            screen.write_all(table.render().as_bytes())?;
+        }
+        Output::Json => screen.json(&roles)?,
+    }
+    screen.finish()?;
+    Ok(Exit::Done)
+}
+
+fn described(permission: &Permission) -> String {
+    let access = match permission.access {
+        KeyAccess::Read => "read",
+        KeyAccess::Write => "write",
+        KeyAccess::ReadWrite => "readwrite",
+    };
+    let KeyRange { start, end } = &permission.range;
+    let keys = match end {
+        RangeEnd::Single => start.escape_ascii().to_string(),
+        RangeEnd::Before(end) => format!("[{}, {})", start.escape_ascii(), end.escape_ascii()),
+        RangeEnd::Unbounded if start[..] == *b"\0" => "all keys".to_owned(),
+        RangeEnd::Unbounded => format!("from {} on", start.escape_ascii()),
+    };
+    format!("{access} {keys}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_a_key_a_range_a_prefix_or_all() {
+        let told = |key: &str, range_end: Option<&str>, prefix, from_key| {
+            let (key, range_end) = (key.to_owned(), range_end.map(str::to_owned));
+            let range = KeysArguments { key, range_end, prefix, from_key }.range();
+            described(&Permission { range, access: KeyAccess::Read })
+        };
+        assert_eq!(told("a", None, false, false), "read a");
+        assert_eq!(told("a", Some("c"), false, false), "read [a, c)");
+        assert_eq!(told("a", None, true, false), "read [a, b)");
+        assert_eq!(told("a", None, false, true), "read from a on");
+        assert_eq!(told("", None, true, false), "read all keys");
+        assert_eq!(told("", None, false, true), "read all keys");
+    }
+}

@@ -1,0 +1,120 @@
+//! `mainstay user`: adds, changes and lists users.
+
+use std::io::Write as _;
+
+use clap::{Args, Subcommand};
+use mainstay_client::{AuthChange, Client, Password, User};
+
+use crate::{
+    commands::auth::enable::change_auth,
+    exit::Exit,
+    flags::credentials::UserArgument,
+    output::{Output, format::legible_line, stdio::Screen, table::Table},
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct UserArguments {
+    #[command(subcommand)]
+    command: UserCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum UserCommand {
+    /// Add a user; asks for its password unless it is given
+    Add {
+        /// The new user
+        #[arg(value_name = "NAME[:PASSWORD]")]
+        account: UserArgument,
+        /// Add a user that can only log in by certificate
+        #[arg(long)]
+        no_password: bool,
+    },
+    /// Change a password, which ends all logins of the user
+    Passwd {
+        /// The user
+        #[arg(value_name = "NAME[:PASSWORD]")]
+        account: UserArgument,
+    },
+    /// Delete a user
+    Delete {
+        /// The user
+        name: String,
+    },
+    /// Give a role to a user
+    GrantRole {
+        /// The user
+        #[arg(value_name = "USER")]
+        account: String,
+        /// The role
+        role: String,
+    },
+    /// Take a role from a user
+    RevokeRole {
+        /// The user
+        #[arg(value_name = "USER")]
+        account: String,
+        /// The role
+        role: String,
+    },
+    /// Show the roles of a user
+    Get {
+        /// The user
+        name: String,
+    },
+    /// List all users
+    List,
+}
+
+impl UserArguments {
+    /// Whether the command may change the cluster.
+    pub(crate) const fn changes_something(&self) -> bool {
+        !matches!(self.command, UserCommand::Get { .. } | UserCommand::List)
+    }
+}
+
+pub(crate) async fn run(
+    arguments: UserArguments,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let new_password = |user: &UserArgument| user.password("New password of").map(Password::new);
+    let change = match arguments.command {
+        UserCommand::Add { account, no_password } => {
+            let password = if no_password { None } else { Some(new_password(&account)?) };
+            AuthChange::AddUser { name: account.name, password }
+        }
+        UserCommand::Passwd { account } => {
+            let password = new_password(&account)?;
+            AuthChange::ChangePassword { name: account.name, password }
+        }
+        UserCommand::Delete { name } => AuthChange::DeleteUser { name },
+        UserCommand::GrantRole { account, role } => AuthChange::GrantRole { user: account, role },
+        UserCommand::RevokeRole { account, role } => AuthChange::RevokeRole { user: account, role },
+        UserCommand::Get { name } => return show(&[client.user(&name).await?.value], output),
+        UserCommand::List => return show(&client.users().await?.value, output),
+    };
+    change_auth(&change, client, output).await
+}
+
+fn show(users: &[User], output: Output) -> anyhow::Result<Exit> {
+    let mut screen = Screen::new();
+    match output {
+        Output::Simple => {
+            for user in users {
+                let line = format!("{} {}", user.name, user.roles.join(","));
+                writeln!(screen, "{}", legible_line(&line))?;
+            }
+        }
+        Output::Table => {
+            let mut table = Table::new(&["USER", "ROLES", "PASSWORD"]);
+            for user in users {
+                let password = if user.has_password { "yes" } else { "no" };
+                table.row([user.name.clone(), user.roles.join(", "), password.to_owned()]);
+            }
+            screen.write_all(table.render().as_bytes())?;
+        }
+        Output::Json => screen.json(&users)?,
+    }
+    screen.finish()?;
+    Ok(Exit::Done)
+}

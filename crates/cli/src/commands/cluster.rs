@@ -1,0 +1,13 @@
+//! Commands that inspect or change the cluster and its members.
+
+pub(crate) mod detector;
+pub(crate) mod doctor;
+pub(crate) mod each_member;
+pub(crate) mod health;
+pub(crate) mod leader;
+pub(crate) mod member;
+pub(crate) mod protection;
+pub(crate) mod read_only;
+pub(crate) mod refusals;
+pub(crate) mod reliability;
+pub(crate) mod status;

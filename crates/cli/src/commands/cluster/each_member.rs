@@ -1,0 +1,91 @@
+//! Makes one call on each member, for state that is local to each node.
+
+use std::time::Duration;
+
+use anyhow::bail;
+use futures_util::future::join_all;
+use mainstay_client::{CallError, Client, ClientOptions, doctor::examine};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::{
+    exit::{Exit, UsageError},
+    output::stdio::note,
+};
+
+/// The timeout for one member.
+pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The results of a call on each member.
+pub(crate) struct EachMember<T> {
+    /// The names and the answers of the members that answered, by name.
+    pub(crate) answers: Vec<(String, T)>,
+    /// The names or endpoints of the others, and why.
+    pub(crate) failures: Vec<(String, String)>,
+}
+
+impl<T> EachMember<T> {
+    /// Calls the endpoints of `client` and all members that they know, at once; or only `node`.
+    ///
+    /// # Errors
+    /// If no member answers.
+    pub(crate) async fn call(
+        client: &Client,
+        node: Option<&str>,
+        call: impl AsyncFn(&Client) -> Result<T, CallError>,
+    ) -> anyhow::Result<Self> {
+        // If the cluster is unreachable or requires a login, this fails as every other command
+        // does.
+        client.cluster().await?;
+        let options = client.options().clone();
+        let (timeout, endpoints) = (options.timeout.min(MEMBER_TIMEOUT), options.endpoints.clone());
+        let impatient = client.with_options(ClientOptions { timeout, ..options });
+        let (mut members, mut failures) = (Vec::new(), Vec::new());
+        for asked in examine(&impatient, endpoints).await.asked {
+            match asked.told {
+                Ok(told) => {
+                    let member = client.only(asked.endpoint.parse()?);
+                    members.push((told.node.name.unwrap_or(asked.endpoint), told.node.id, member));
+                }
+                Err(why) => failures.push((asked.endpoint, why)),
+            }
+        }
+        members.sort_by_key(|(name, id, _member)| (name.clone(), *id));
+        members.dedup_by_key(|(_name, id, _member)| *id);
+        if let Some(node) = node {
+            members.retain(|(name, ..)| name == node);
+            failures.clear();
+            if members.is_empty() {
+                bail!(UsageError(format!("no member {node:?} answers; see mainstay status")));
+            }
+        }
+        let results = join_all(members.iter().map(|(_name, _id, member)| call(member))).await;
+        let (all_failed, mut answers) = (results.iter().all(Result::is_err), Vec::new());
+        for ((name, ..), result) in members.into_iter().zip(results) {
+            match result {
+                Ok(answer) => answers.push((name, answer)),
+                Err(error) if all_failed => return Err(error.into()),
+                Err(error) => failures.push((name, format!("{:#}", anyhow::Error::from(error)))),
+            }
+        }
+        Ok(Self { answers, failures })
+    }
+
+    /// The answers and the errors, by member.
+    pub(crate) fn json(&self) -> Value
+    where
+        T: Serialize,
+    {
+        let nodes: Value = self.answers.iter().map(|(name, it)| (name, json!(it))).collect();
+        let errors: Value = self.failures.iter().cloned().collect();
+        json!({"nodes": nodes, "errors": errors})
+    }
+
+    /// Reports the members that failed; the command has failed if there are any.
+    pub(crate) fn finish(&self) -> Exit {
+        for (name, why) in &self.failures {
+            note(&format!("error: {name}: {why}"));
+        }
+        if self.failures.is_empty() { Exit::Done } else { Exit::Failed }
+    }
+}

@@ -1,0 +1,286 @@
+//! `mainstay lock` and `mainstay elect`: run a command while this program holds a lock or an office.
+//!
+//! The command gets the fencing token in its environment, and this program ends with the command's
+//! exit code. Signals are passed on. If the lease may have ended, another program may soon be first:
+//! the command and all that it has started are told to stop at once, and killed when the rest of the
+//! lease is over. The lock is given back only when that whole [`ProcessTree`] has ended.
+
+use std::{
+    ffi::{OsStr, OsString},
+    io::{self, IsTerminal as _},
+    os::unix::ffi::OsStrExt as _,
+    time::Duration,
+};
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use clap::Args;
+use mainstay_client::{
+    CallError, CampaignRequest, Client, Leadership, Lock, LockRequest, QueueError,
+};
+use mainstay_process::Signal;
+use mainstay_world::{BoxFuture, sleep};
+
+use crate::{
+    exit::{Exit, Interrupted},
+    output::{
+        Output,
+        error_report::note,
+        format::{escaped, parse_duration},
+        stdio,
+        stdio::Screen,
+    },
+    process_tree::{ENDING, ProcessTree, Signals},
+};
+
+/// The time to give up a place in the queue before the program ends. Otherwise the place ends with
+/// its lease.
+const LEAVING_MAX: Duration = Duration::from_millis(250);
+
+/// The share of the time to live between the loss of the lease, as this program sees it, and the
+/// earliest time at which another program can be first: one over this.
+const REST_OF_THE_LEASE: u32 = 10;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "The command finds its fencing token in MAINSTAY_FENCING_TOKEN and the key of \
+    the lock in\nMAINSTAY_LOCK_KEY. The exit code is that of the command; 3 if the lock is taken, 4 if \
+    it was lost."
+)]
+pub(crate) struct LockArguments {
+    /// The name of the lock
+    name: String,
+    #[command(flatten)]
+    tenure: TenureArguments,
+}
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "The command finds its fencing token in MAINSTAY_FENCING_TOKEN and the key of \
+    the office in\nMAINSTAY_LOCK_KEY. The exit code is that of the command; 3 if another one is \
+    elected, 4 if the\noffice was lost."
+)]
+pub(crate) struct ElectArguments {
+    /// The name of the election
+    name: String,
+    /// What the others read while this program is elected, such as its address
+    #[arg(long, env = "MAINSTAY_VALUE", default_value = "", hide_default_value = true)]
+    value: String,
+    /// Do not stand for election: print who is elected, now and after each change
+    #[arg(long, env = "MAINSTAY_LISTEN", conflicts_with_all = ["value", "command"])]
+    listen: bool,
+    #[command(flatten)]
+    tenure: TenureArguments,
+}
+
+#[derive(Debug, Args)]
+struct TenureArguments {
+    /// For how long others wait if this program dies. A holder outlasts an outage of half as long:
+    /// choose 40s to keep the command running through a failover of sites
+    #[arg(long, env = "MAINSTAY_TTL", value_name = "TIME", default_value = "10s")]
+    #[arg(hide_env_values = true, value_parser = parse_duration)]
+    ttl: Duration,
+    /// How long to wait for the others [default: for ever]
+    #[arg(long, env = "MAINSTAY_WAIT", value_name = "TIME", value_parser = parse_duration)]
+    wait: Option<Duration>,
+    /// What to run meanwhile; without it, the key and the token are printed, and this program holds
+    /// on until it is interrupted
+    #[arg(value_name = "COMMAND", trailing_var_arg = true, allow_hyphen_values = true)]
+    command: Vec<OsString>,
+}
+
+/// The lock or office that this program holds.
+enum Held {
+    Lock(Lock),
+    Leadership(Leadership),
+}
+
+impl Held {
+    const fn token(&self) -> u64 {
+        match self {
+            Self::Lock(lock) => lock.fencing_token(),
+            Self::Leadership(office) => office.fencing_token(),
+        }
+    }
+
+    const fn key(&self) -> &Bytes {
+        match self {
+            Self::Lock(lock) => lock.key(),
+            Self::Leadership(office) => office.key(),
+        }
+    }
+
+    async fn lost(&self) {
+        match self {
+            Self::Lock(lock) => lock.lost().await,
+            Self::Leadership(office) => office.lost().await,
+        }
+    }
+
+    async fn give_back(self) -> Result<(), CallError> {
+        match self {
+            Self::Lock(lock) => lock.release().await,
+            Self::Leadership(office) => office.resign().await,
+        }
+    }
+}
+
+pub(crate) async fn lock(
+    arguments: LockArguments,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let LockArguments { name, tenure } = arguments;
+    let request = LockRequest { ttl: tenure.ttl, patience: tenure.wait, ..LockRequest::new(name) };
+    let waiting = Box::pin(async { client.lock(request).await.map(Held::Lock) });
+    hold(waiting, &tenure, output).await
+}
+
+pub(crate) async fn elect(
+    arguments: ElectArguments,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let ElectArguments { name, value, listen, tenure } = arguments;
+    if listen {
+        return follow(name, client, output).await;
+    }
+    let candidacy = CampaignRequest {
+        ttl: tenure.ttl,
+        patience: tenure.wait,
+        ..CampaignRequest::new(name, value)
+    };
+    let waiting = Box::pin(async { client.campaign(candidacy).await.map(Held::Leadership) });
+    hold(waiting, &tenure, output).await
+}
+
+/// Prints the winners of an election; never returns without an error.
+async fn follow(name: String, client: &Client, output: Output) -> anyhow::Result<Exit> {
+    let mut election = client.follow_election(name);
+    loop {
+        let elected = election.next().await.map_err(explained)?;
+        if output == Output::Json {
+            let mut screen = Screen::new();
+            screen.json(&elected.map(|elected| {
+                serde_json::json!({
+                    "value": escaped(&elected.value),
+                    "key": escaped(&elected.key),
+                    "fencing_token": elected.fencing_token.to_string(),
+                })
+            }))?;
+            screen.finish()?;
+            continue;
+        }
+        stdio::line(&elected.map_or_else(
+            || "nobody is elected".to_owned(),
+            |elected| format!("{}\t{}", elected.fencing_token, escaped(&elected.value)),
+        ))?;
+    }
+}
+
+/// Waits for the lock or office, and runs the command while it is held.
+async fn hold(
+    waiting: BoxFuture<'_, Result<Held, QueueError>>,
+    tenure: &TenureArguments,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let mut signals = Signals::new(&ENDING).context("listen for signals")?;
+    let waited = tokio::select! {
+        held = waiting => held.map_err(explained),
+        signal = signals.next() => Err(Interrupted(signal.number()).into()),
+    };
+    let held = match waited {
+        Ok(held) => held,
+        Err(error) => {
+            // The place in the queue is given up in the background.
+            sleep(LEAVING_MAX).await;
+            return Err(error);
+        }
+    };
+    let exit = if tenure.command.is_empty() {
+        stay(&held, &mut signals, output).await
+    } else {
+        run(&tenure.command, &held, tenure.ttl / REST_OF_THE_LEASE, &mut signals, output).await
+    };
+    let was_lost = matches!(exit, Ok(Exit::Unavailable));
+    if let Err(error) = held.give_back().await
+        && !was_lost
+    {
+        note(&format!("it was not given back, and ends with its lease: {error}"), output);
+    }
+    exit
+}
+
+/// Runs the command until it ends or the lease is lost.
+async fn run(
+    command: &[OsString],
+    held: &Held,
+    rest_of_the_lease: Duration,
+    signals: &mut Signals,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let token = held.token().to_string();
+    let variables = [
+        ("MAINSTAY_FENCING_TOKEN", OsStr::new(&token)),
+        ("MAINSTAY_LOCK_KEY", OsStr::from_bytes(held.key())),
+    ];
+    let mut tree = ProcessTree::start(command, variables, output).context("start the command")?;
+    loop {
+        tokio::select! {
+            code = tree.wait() => return Ok(Exit::Command(code.context("wait for the command")?)),
+            () = held.lost() => {
+                note(
+                    "the lease could not be renewed in time or has ended, so another program may soon \
+                     be first: the command is told to stop",
+                    output,
+                );
+                if !tree.stop(rest_of_the_lease).await.context("stop the command")? {
+                    note(
+                        "some processes of the command cannot be killed and may run beside the \
+                         next holder; they may belong to another user",
+                        output,
+                    );
+                }
+                return Ok(Exit::Unavailable);
+            }
+            signal = signals.next() => pass_on(signal, &tree),
+        }
+    }
+}
+
+/// Prints the lock or office, and holds it until this program is interrupted or the lease is lost.
+async fn stay(held: &Held, signals: &mut Signals, output: Output) -> anyhow::Result<Exit> {
+    let (key, token) = (escaped(held.key()), held.token().to_string());
+    match output {
+        Output::Json => {
+            let mut screen = Screen::new();
+            screen.json(&serde_json::json!({ "key": key, "fencing_token": token }))?;
+            screen.finish()?;
+        }
+        Output::Simple | Output::Table => stdio::line(&format!("{key}\t{token}"))?,
+    }
+    tokio::select! {
+        _signal = signals.next() => Ok(Exit::Done),
+        () = held.lost() => {
+            note("the lease has ended or could not be renewed in time", output);
+            Ok(Exit::Unavailable)
+        }
+    }
+}
+
+fn pass_on(signal: Signal, tree: &ProcessTree) {
+    // A terminal sends Ctrl-C to the command, too.
+    let has_it = signal == Signal::Interrupt && io::stdin().is_terminal();
+    if !has_it {
+        tree.signal(signal);
+    }
+}
+
+/// Unwraps the error of a request, so that it is explained as for other commands.
+fn explained(error: QueueError) -> anyhow::Error {
+    match error {
+        QueueError::Call(error) => error.into(),
+        QueueError::Watch(error) => error.into(),
+        error @ (QueueError::Taken { .. } | QueueError::Lost) => error.into(),
+    }
+}

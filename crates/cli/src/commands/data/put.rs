@@ -1,0 +1,128 @@
+//! `mainstay put`: writes one key.
+
+use std::io::{self, IsTerminal, Read, Write};
+
+use anyhow::bail;
+use bytes::Bytes;
+use clap::Args;
+use mainstay_client::{Client, Condition, Origin, PutRequest};
+
+use crate::{
+    exit::{Exit, UsageError},
+    output::{Output, error_report::note, stdio::Screen, table::Table},
+};
+
+/// The limit for standard input. Nodes accept far less, and report their limit.
+const INPUT_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+#[derive(Debug, Args)]
+pub(crate) struct PutArguments {
+    /// The key
+    key: String,
+    /// The value; if it is missing or '-', standard input is read, byte for byte
+    value: Option<String>,
+    /// Attach the key to this lease; it is deleted when the lease ends
+    #[arg(long, env = "MAINSTAY_LEASE", default_value_t = 0, hide_default_value = true)]
+    #[arg(value_name = "ID")]
+    lease: u64,
+    /// Write only if the key was last changed at this revision
+    #[arg(long, env = "MAINSTAY_IF_MATCH", value_name = "REVISION")]
+    if_match: Option<u64>,
+    /// Write only if the key does not exist
+    #[arg(long, env = "MAINSTAY_CREATE", visible_alias = "if-none-match")]
+    #[arg(conflicts_with = "if_match")]
+    create: bool,
+    #[command(flatten)]
+    repeat: RepeatArguments,
+}
+
+/// What makes a repeated write recognisable.
+#[derive(Debug, Args)]
+pub(crate) struct RepeatArguments {
+    /// Idempotency key of 1 to 64 bytes: writes with the same one within 5 minutes are applied once
+    /// [default: a new one]
+    #[arg(long, env = "MAINSTAY_IDEMPOTENCY_KEY", value_name = "KEY")]
+    idempotency_key: Option<String>,
+}
+
+impl RepeatArguments {
+    /// The origin of the write. If the user gave no idempotency key, a new one is generated, so
+    /// that the client can safely retry after a lost answer.
+    pub(crate) fn origin(self) -> Origin {
+        match self.idempotency_key {
+            Some(key) => Origin::Key(Bytes::from(key)),
+            None => mainstay_client::fresh_key(),
+        }
+    }
+}
+
+pub(crate) async fn run(
+    arguments: PutArguments,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let value = match arguments.value {
+        Some(text) if text != "-" => Bytes::from(text),
+        Some(_) => read_input(io::stdin().lock(), "standard input")?,
+        None => unsaid_value(output)?,
+    };
+    let condition = match arguments.if_match {
+        Some(revision) => Some(Condition::ModRevision(revision)),
+        None => arguments.create.then_some(Condition::Absent),
+    };
+    let request = PutRequest {
+        lease: arguments.lease,
+        condition,
+        origin: arguments.repeat.origin(),
+        ..PutRequest::new(arguments.key, value)
+    };
+    let written = client.put(request).await?.value;
+    let mut screen = Screen::new();
+    match output {
+        Output::Simple => writeln!(screen, "revision {}", written.revision)?,
+        Output::Table => {
+            let mut table = Table::new(&["REVISION", "CREATED"]);
+            let created = if written.created { "yes" } else { "no" };
+            table.row([written.revision.to_string(), created.to_owned()]);
+            screen.write_all(table.render().as_bytes())?;
+        }
+        Output::Json => screen.json(&serde_json::json!({
+            "revision": written.revision.to_string(),
+            "created": written.created,
+        }))?,
+    }
+    screen.finish()?;
+    Ok(Exit::Done)
+}
+
+/// Reads the value from standard input, since the command line has none.
+///
+/// Under cron or in a service, standard input is empty. Then this is an error, so that a forgotten
+/// argument does not overwrite the key with an empty value.
+fn unsaid_value(output: Output) -> anyhow::Result<Bytes> {
+    let input = io::stdin();
+    if input.is_terminal() {
+        note("type the value, and end it with Ctrl-D on a line of its own", output);
+    }
+    let value = read_input(input.lock(), "standard input")?;
+    if value.is_empty() {
+        bail!(UsageError(
+            "there is no value, and standard input is empty: nothing was written; '' is an empty \
+             value"
+                .to_owned()
+        ));
+    }
+    Ok(value)
+}
+
+/// Reads all of `input`, up to the limit. `name` describes it in error messages.
+pub(crate) fn read_input(input: impl Read, name: &str) -> anyhow::Result<Bytes> {
+    let mut bytes = Vec::new();
+    if let Err(error) = input.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes) {
+        bail!(UsageError(format!("{name} cannot be read: {error}")));
+    }
+    if bytes.len() as u64 > INPUT_BYTES_MAX {
+        bail!(UsageError(format!("{name} is longer than {INPUT_BYTES_MAX} bytes")));
+    }
+    Ok(Bytes::from(bytes))
+}

@@ -1,0 +1,228 @@
+//! `mainstay bench`: measures a cluster under load, with `mainstay_bench`.
+
+use std::{num::NonZero, thread, time::Duration};
+
+use anyhow::{Context, bail};
+use clap::Args;
+use mainstay_bench::{
+    Api, Mode, Network, PREFIX, Plan, Report, Watches, failover, interruption, measure, preload,
+    reach_etcd,
+};
+use mainstay_client::Client;
+use mainstay_tls::Protocol;
+
+use crate::{
+    exit::{Exit, UsageError},
+    flags::cluster::ClusterArguments,
+    output::{Output, error_report::note, format::parse_duration},
+};
+
+/// The default number of keys for `--mode cas`: few, so that the clients conflict.
+const CAS_KEYS: u64 = 100;
+const KEYS: u64 = 100_000;
+/// The default number of gRPC connections.
+const CONNECTIONS: u32 = 12;
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct BenchArguments {
+    /// Workload of the clients
+    #[arg(long, env = "MAINSTAY_MODE", value_enum, default_value_t, value_name = "MODE")]
+    mode: Mode,
+    /// The API that the clients use
+    #[arg(long, env = "MAINSTAY_API", value_enum, default_value_t, value_name = "API")]
+    api: Api,
+    /// Number of clients; they are spread over all endpoints
+    #[arg(long, env = "MAINSTAY_CLIENTS", default_value_t = 64, value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    clients: u32,
+    /// With --api etcd, the number of connections that the clients share [default: 12]
+    #[arg(long, env = "MAINSTAY_CONNECTIONS", value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    connections: Option<u32>,
+    /// With --mode watch, the number of clients that write
+    #[arg(long, env = "MAINSTAY_WRITERS", default_value_t = 1, value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    writers: u32,
+    /// With --api etcd, the number of streams that carry the watches [default: one each]
+    #[arg(long, env = "MAINSTAY_STREAMS", value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    streams: Option<u32>,
+    /// With --api etcd, each client watches a key of its own instead of all keys
+    #[arg(long, env = "MAINSTAY_ONE_KEY_EACH", conflicts_with = "keys")]
+    one_key_each: bool,
+    /// With --api etcd, the number of further watchers that never read their events
+    #[arg(long, env = "MAINSTAY_DEAF", default_value_t = 0, value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u32).range(0..=1_000))]
+    deaf: u32,
+    /// Number of threads for the modes put, get, stale-get, mixed and cas [default: one per core]
+    #[arg(long, env = "MAINSTAY_THREADS", value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1_024))]
+    threads: Option<u32>,
+    /// Size of a value in bytes
+    #[arg(long, env = "MAINSTAY_VALUE_SIZE", default_value_t = 256, value_name = "BYTES")]
+    #[arg(value_parser = clap::value_parser!(u32).range(0..=1_572_864))]
+    value_size: u32,
+    /// Number of different keys [default: 100000, with cas 100]
+    #[arg(long, env = "MAINSTAY_KEYS", value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=99_999_999))]
+    keys: Option<u64>,
+    /// Duration of the measurement
+    #[arg(long, env = "MAINSTAY_SECONDS", default_value_t = 10, value_name = "SECONDS")]
+    #[arg(value_parser = clap::value_parser!(u64).range(0..=86_400))]
+    seconds: u64,
+    /// Duration of the load before the measurement
+    #[arg(long, env = "MAINSTAY_WARM_UP", default_value = "1s", value_parser = parse_duration)]
+    #[arg(value_name = "TIME")]
+    warm_up: Duration,
+    /// Send this many requests per second in total, without waiting for answers (open loop)
+    #[arg(long, env = "MAINSTAY_RATE", value_name = "PER SECOND")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    rate: Option<u32>,
+    /// Write all keys before the measurement
+    #[arg(long, env = "MAINSTAY_PRELOAD")]
+    preload: bool,
+    /// Kill this process and measure the time to the next acknowledged write
+    #[arg(long, env = "MAINSTAY_KILL_PID", hide = true, value_name = "PID")]
+    kill_pid: Option<u32>,
+    /// Pause this process for a while and measure the longest time without an acknowledged write
+    #[arg(long, env = "MAINSTAY_STOP_PID", hide = true, value_name = "PID")]
+    stop_pid: Option<u32>,
+}
+
+/// Refuses what the chosen API does not support.
+fn check_api(arguments: &BenchArguments, has_user: bool) -> Result<(), UsageError> {
+    let BenchArguments { api, mode, connections, streams, one_key_each, deaf, .. } = arguments;
+    let why = match api {
+        Api::Native if connections.or(*streams).is_some() || *one_key_each || *deaf > 0 => {
+            "--connections, --streams, --one-key-each and --deaf need --api etcd".to_owned()
+        }
+        Api::Etcd if matches!(mode, Mode::Cas | Mode::Checked | Mode::Transfer) => {
+            format!("--mode {} needs --api native", mode.name())
+        }
+        Api::Etcd if has_user => "--user needs --api native".to_owned(),
+        _ => return Ok(()),
+    };
+    Err(UsageError(why))
+}
+
+fn plan(
+    arguments: &BenchArguments,
+    client: &Client,
+    cluster: &ClusterArguments,
+) -> anyhow::Result<Plan> {
+    check_api(arguments, client.credentials().is_some())?;
+    let keys = match arguments.mode {
+        Mode::Cas => CAS_KEYS,
+        _ if arguments.one_key_each => arguments.clients.into(),
+        _ => KEYS,
+    };
+    let (protocol, connections) = match arguments.api {
+        Api::Native => (Protocol::Http1, arguments.clients),
+        Api::Etcd => (Protocol::Http2, arguments.connections.unwrap_or(CONNECTIONS)),
+    };
+    let busy = if arguments.mode == Mode::Watch { arguments.writers } else { 1 };
+    let connections = connections.min(arguments.clients.max(busy)) as usize;
+    let clients = arguments.clients as usize;
+    let cores = || thread::available_parallelism().map_or(1, NonZero::get);
+    let threads = arguments.threads.map_or_else(cores, |threads| threads as usize);
+    Ok(Plan {
+        mode: arguments.mode,
+        api: arguments.api,
+        net: Network(cluster.certificates.net(&cluster.endpoints(), protocol)?),
+        credentials: client.credentials().cloned(),
+        endpoints: cluster.endpoints(),
+        clients,
+        connections,
+        threads: threads.min(connections),
+        watches: Watches {
+            writers: arguments.writers as usize,
+            streams: arguments.streams.map_or(clients, |streams| clients.min(streams as usize)),
+            one_key_each: arguments.one_key_each,
+            deaf: arguments.deaf as usize,
+        },
+        value_size: arguments.value_size as usize,
+        keys: arguments.keys.unwrap_or(keys),
+        duration: Duration::from_secs(arguments.seconds),
+        warm_up: arguments.warm_up,
+        rate: arguments.rate,
+        timeout: cluster.timeout,
+    })
+}
+
+pub(crate) async fn run(
+    arguments: BenchArguments,
+    client: &Client,
+    cluster: &ClusterArguments,
+) -> anyhow::Result<Exit> {
+    let plan = plan(&arguments, client, cluster)?;
+    for (pid, flag, mode) in [
+        (arguments.kill_pid, "--kill-pid", Mode::Failover),
+        (arguments.stop_pid, "--stop-pid", Mode::Freeze),
+    ] {
+        if pid.is_some() != (plan.mode == mode) {
+            let needs = format!("{flag} and --mode {} must be used together", mode.name());
+            bail!(UsageError(needs));
+        }
+    }
+    let interrupted = match (plan.mode, arguments.kill_pid, arguments.stop_pid) {
+        (Mode::FirstWrite, ..) => failover::first_write(&plan).await,
+        (Mode::Gap, ..) => interruption::gap(&plan).await,
+        (Mode::Transfer, ..) => interruption::transfer(&plan, client).await,
+        (_, Some(pid), _) => failover::run(&plan, pid).await,
+        (_, _, Some(pid)) => interruption::freeze(&plan, pid).await,
+        (_, None, None) => return load(&plan, arguments.preload, client, cluster.output).await,
+    };
+    crate::output::stdio::line(&interrupted?.to_string())?;
+    Ok(Exit::Done)
+}
+
+async fn load(
+    plan: &Plan,
+    preloads: bool,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    // If the cluster cannot be reached, this reports it once, instead of a million failed requests.
+    let (members, delete) = match plan.api {
+        Api::Native => (client.cluster().await?.value.members.len(), "mainstay del"),
+        Api::Etcd => reach_etcd(plan).await.map(|()| (0, "etcdctl del"))?,
+    };
+    if members > plan.endpoints.len() {
+        let (asked, all) = (plan.endpoints.len(), members);
+        let text = format!("only {asked} of {all} members get load; list all in --endpoints");
+        note(&text, output);
+    }
+    if preloads || plan.mode.writes() {
+        // Printed before the load, because a load that is interrupted or fills the store leaves
+        // keys too.
+        let text = format!(
+            "the written keys are kept for the next run; `{delete} {PREFIX} --prefix` deletes \
+             them"
+        );
+        note(&text, output);
+    }
+    if preloads {
+        preload(plan, client).await.context("write all keys first")?;
+    }
+    if plan.duration.is_zero() {
+        return Ok(Exit::Done);
+    }
+    let report = measure(plan, client).await?;
+    print(&report, output)?;
+    Ok(match report.operations() {
+        0 => Exit::Unavailable,
+        _ if report.is_broken() => Exit::Failed,
+        _ => Exit::Done,
+    })
+}
+
+fn print(report: &Report, output: Output) -> anyhow::Result<()> {
+    match output {
+        Output::Simple | Output::Table => crate::output::stdio::line(&report.text()),
+        Output::Json => {
+            let mut screen = crate::output::stdio::Screen::new();
+            screen.json(&report.json())?;
+            screen.finish()
+        }
+    }
+}

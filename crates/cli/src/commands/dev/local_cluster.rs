@@ -1,0 +1,307 @@
+//! `mainstay dev`: a real cluster of child processes on this machine, for trying things out.
+//!
+//! The nodes are child processes that run this same program with `serve`. This process starts them,
+//! reports what happens to them and stops them. It never restarts a dead node, because people use
+//! this command to see how a cluster behaves without one. The nodes die with this process, even if
+//! it is killed. If nobody reads its output, the nodes keep running.
+
+mod layout;
+mod leader_monitor;
+mod node_process;
+mod sites;
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context, bail};
+use clap::Args;
+use mainstay_client::Credentials;
+use mainstay_process::Signal;
+use mainstay_tls::authority::{Authority, Days};
+use mainstay_world::{Instant, sleep, timeout};
+use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
+
+use self::{
+    layout::{Certificates, Layout, StartedNode},
+    leader_monitor::{Leader, Narrator},
+    node_process::{Death, Node},
+};
+use crate::{
+    exit::Exit,
+    output::stdio::{BackgroundScreen, line, note, write_in_background},
+};
+
+/// How long the nodes may take to answer requests and to elect the first leader.
+const START_MAX: Duration = Duration::from_secs(20);
+/// How long the nodes may take for an orderly shutdown.
+const END_MAX: Duration = Duration::from_secs(15);
+/// How often a starting node is polled.
+const START_POLL: Duration = Duration::from_millis(5);
+
+#[derive(Debug, Args)]
+pub(crate) struct DevArguments {
+    /// How many nodes in a site, 1 to 9 [default: 3, or as many as the folder has]
+    #[arg(long, env = "MAINSTAY_NODES", value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=9))]
+    nodes: Option<u16>,
+    /// 2 starts a primary site, a standby and a witness, with automatic failover [default: 1, or as
+    /// many as the folder has]
+    #[arg(long, env = "MAINSTAY_SITES", value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=2))]
+    sites: Option<u16>,
+    /// Port for clients of the first node; the next nodes are 10 further each, peers one above; 0
+    /// picks free ports [default: 2379, or the ports that the folder has]
+    #[arg(long, env = "MAINSTAY_BASE_PORT", value_name = "PORT")]
+    base_port: Option<u16>,
+    /// Where the nodes keep their data; a folder that has a cluster continues it
+    #[arg(long, env = "MAINSTAY_DATA_DIR", default_value = "./mainstay-dev")]
+    #[arg(hide_env_values = true, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// Where to archive every change: a folder, or s3://BUCKET/PATH, gs://... or az://...
+    #[arg(long, env = "MAINSTAY_ARCHIVE", value_name = "URL")]
+    archive: Option<String>,
+    /// Speak TLS, with certificates that are made in the folder: clients need tls/ca.crt, and may
+    /// present tls/client.crt
+    #[arg(long, env = "MAINSTAY_TLS")]
+    tls: bool,
+}
+
+/// `credentials` are those of a user of the cluster, if it has any.
+pub(crate) async fn run(
+    arguments: DevArguments,
+    credentials: Option<Credentials>,
+) -> anyhow::Result<Exit> {
+    for stream in [BackgroundScreen::Output, BackgroundScreen::Errors] {
+        write_in_background(stream, |writer, lost| {
+            writer.line(&format!("({lost} lines were lost: nobody read them in time)"));
+        })?;
+    }
+    let mut signals = Signals::new()?;
+    let start = Instant::now();
+    let mut layout =
+        Layout::open(&arguments.data_dir, arguments.nodes, arguments.base_port, arguments.sites)?;
+    layout.archive = arguments.archive;
+    layout.check_ports()?;
+    layout.keep()?;
+    if arguments.tls {
+        layout.certificates = Some(certificates(&layout.folder.join("tls"))?);
+    }
+    let mut nodes = Vec::new();
+    for plan in &layout.nodes {
+        let node = Node::start(plan, &layout, credentials.clone())?;
+        nodes.push(node);
+    }
+    let narrators = tokio::select! {
+        started = start_all(&layout, &mut nodes, start) => match started {
+            Ok(narrators) => narrators,
+            Err(error) => {
+                end_all(&mut nodes, &mut signals).await;
+                return Err(error);
+            }
+        },
+        () = signals.next() => {
+            end_all(&mut nodes, &mut signals).await;
+            return Ok(Exit::Done);
+        }
+    };
+    narrate(&layout, &mut nodes, &mut signals, narrators, start).await?;
+    note("ending the nodes");
+    end_all(&mut nodes, &mut signals).await;
+    Ok(Exit::Done)
+}
+
+/// Makes the certificates of the nodes and of a client. The authority of an earlier run is kept, so
+/// that clients go on trusting the cluster.
+fn certificates(folder: &Path) -> anyhow::Result<Certificates> {
+    let authority = Authority::open(folder)?;
+    let hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
+    authority.issue("client", "root", &[], Days::default())?;
+    let node = authority.issue("node", "node", &hosts, Days::default())?;
+    Ok(Certificates { authority: authority.certificate(), node })
+}
+
+/// Waits until every node answers and there is a leader, writes `dev.json`, and prints the result.
+/// Returns a narrator for each cluster.
+async fn start_all(
+    layout: &Layout,
+    nodes: &mut [Node],
+    start: Instant,
+) -> anyhow::Result<Vec<Narrator>> {
+    let mut started = Vec::new();
+    for node in nodes.iter_mut() {
+        let id = loop {
+            if let Some(death) = node.death() {
+                bail!("{}", death_at_start(node, &death));
+            }
+            match node.client().cluster().await {
+                Ok(answer) => break answer.header.member_id,
+                Err(error) if node::needs_user(&error) => {
+                    bail!("the cluster in this folder has users: name one with --user");
+                }
+                Err(_starting) => {}
+            }
+            if start.elapsed() > START_MAX {
+                bail!("{} does not answer; its log is {}", node.name(), node.log().display());
+            }
+            sleep(START_POLL).await;
+        };
+        started.push(StartedNode { id, pid: node.pid().unwrap_or(0), plan: node.plan().clone() });
+    }
+    let mut leaders = Vec::new();
+    for cluster in clusters(nodes) {
+        leaders.push(
+            timeout(START_MAX.saturating_sub(start.elapsed()), first_leader(cluster)).await.ok(),
+        );
+    }
+    let mut invitation = None;
+    while leaders.len() > 1 && invitation.is_none() && start.elapsed() < 2 * START_MAX {
+        sleep(narrator::POLL).await;
+        invitation = sites::invitation(nodes).await;
+    }
+    // Written only now, so that scripts that wait for this file find a cluster that survives the
+    // loss of any node.
+    layout.write_dev_json(&started)?;
+    let whole =
+        format!("{} node{} up", nodes.len(), if nodes.len() == 1 { " is" } else { "s are" });
+    let took = start.elapsed().as_millis();
+    let leads = leaders.first().and_then(Option::as_ref).map_or_else(
+        || "but no leader was elected yet".to_owned(),
+        |leader| format!("{} leads", leader.name),
+    );
+    line(&format!("{whole} after {took} ms, {leads}"))?;
+    line(&layout.welcome())?;
+    invitation.as_deref().map_or(Ok(()), line)?;
+    Ok(leaders.into_iter().map(Narrator::new).collect())
+}
+
+fn clusters(nodes: &[Node]) -> impl Iterator<Item = &[Node]> {
+    nodes.chunk_by(|one, other| one.plan().is_peer_of(other.plan()))
+}
+
+/// Waits until all nodes name the same leader and know all members. Only then is the membership
+/// stored on other disks than the founder's, so that the cluster survives the loss of any node.
+async fn first_leader(nodes: &[Node]) -> Leader {
+    loop {
+        let mut leaders = Vec::new();
+        for node in nodes {
+            let Ok(answer) = node.client().cluster().await else { break };
+            let knows_all = answer.value.members.len() == nodes.len();
+            leaders.extend(narrator::leader_of(&answer.value).filter(|_leader| knows_all));
+        }
+        if leaders.len() == nodes.len() && leaders.iter().all(|leader| *leader == leaders[0]) {
+            return leaders.swap_remove(0);
+        }
+        sleep(START_POLL).await;
+    }
+}
+
+/// Reports what happens to the nodes, until a signal arrives.
+async fn narrate(
+    layout: &Layout,
+    nodes: &mut [Node],
+    signals: &mut Signals,
+    mut narrators: Vec<Narrator>,
+    start: Instant,
+) -> anyhow::Result<()> {
+    let mut told_ms = BTreeMap::new();
+    loop {
+        tokio::select! {
+            () = signals.next() => return Ok(()),
+            () = sleep(narrator::POLL) => {}
+        }
+        for node in nodes.iter_mut() {
+            if let Some(death) = node.new_death() {
+                let text = death_later(node, &death, layout);
+                line(&format!("[{}] {text}", since(start)))?;
+            }
+        }
+        let mut news = sites::news(nodes, &mut told_ms).await;
+        for (narrator, cluster) in narrators.iter_mut().zip(clusters(nodes)) {
+            let prefix = cluster[0].plan().cluster_prefix();
+            news.extend(narrator.look(cluster).await.map(|text| prefix + &text));
+        }
+        for text in news {
+            line(&format!("[{}] {text}", since(start)))?;
+        }
+    }
+}
+
+/// Stops the nodes gracefully. Nodes that take too long are killed, as are all after a second
+/// signal.
+async fn end_all(nodes: &mut [Node], signals: &mut Signals) {
+    for node in nodes.iter() {
+        node.signal(Signal::Terminate);
+    }
+    let all_ended = async {
+        for node in nodes.iter_mut() {
+            node.ended().await;
+        }
+    };
+    let patient = timeout(END_MAX, all_ended);
+    let in_order = tokio::select! {
+        ended = patient => ended.is_ok(),
+        () = signals.next() => false,
+    };
+    if !in_order {
+        for node in nodes.iter_mut() {
+            node.signal(Signal::Kill);
+            node.ended().await;
+        }
+    }
+}
+
+fn death_at_start(node: &Node, death: &Death) -> String {
+    let name = node.name();
+    let mut text = format!("{name} did not start: it {}", death.what);
+    push_log(&mut text, node, death);
+    text
+}
+
+fn death_later(node: &Node, death: &Death, layout: &Layout) -> String {
+    let mut text = format!("{} died: it {}", node.name(), death.what);
+    if !death.was_killed {
+        push_log(&mut text, node, death);
+    }
+    text.push_str("\n  start it again: ");
+    text.push_str(&node::command_line(node.plan(), layout));
+    text
+}
+
+fn push_log(text: &mut String, node: &Node, death: &Death) {
+    for last in &death.last_lines {
+        text.push_str("\n  | ");
+        text.push_str(last);
+    }
+    text.push_str(&format!("\n  its log is {}", node.log().display()));
+}
+
+/// The time since the start, for the beginning of a line.
+fn since(start: Instant) -> String {
+    format!("+{:.1}s", start.elapsed().as_secs_f64())
+}
+
+/// SIGINT and SIGTERM.
+struct Signals {
+    interrupt: SignalStream,
+    terminate: SignalStream,
+}
+
+impl Signals {
+    fn new() -> anyhow::Result<Self> {
+        Ok(Self {
+            interrupt: signal(SignalKind::interrupt()).context("listen for SIGINT")?,
+            terminate: signal(SignalKind::terminate()).context("listen for SIGTERM")?,
+        })
+    }
+
+    /// Waits for the next signal.
+    async fn next(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => {}
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! One node of a development cluster: a child process with a log file.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{self, Read, Seek, SeekFrom},
+    os::unix::{fs::OpenOptionsExt, process::ExitStatusExt},
+    path::{Path, PathBuf},
+    process::{ExitStatus, Stdio},
+    time::Duration,
+};
+
+use anyhow::Context;
+use mainstay_client::{CallError, Client, ClientOptions, Credentials, Endpoint};
+use mainstay_process::Signal;
+use mainstay_tls::Protocol;
+use tokio::process::{Child, Command};
+
+use crate::{
+    commands::dev::local_cluster::{
+        layout::{Layout, Plan, program},
+        sites,
+    },
+    flags::tls::CertificateArguments,
+};
+
+/// If the log is longer than this when its node starts, it is renamed and a new one is started.
+const LOG_BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// The number of log lines that are shown when a node dies.
+const LAST_LINES: usize = 8;
+/// How many bytes at the end of the log are searched for those lines.
+const LAST_BYTES: u64 = 16 * 1024;
+/// The timeout for requests to a node.
+const ANSWER_MAX: Duration = Duration::from_millis(200);
+
+/// Environment variables that are removed for the nodes: all nodes would inherit the same value,
+/// which makes no sense for several nodes on one machine.
+const NOT_FOR_ALL: [&str; 5] = [
+    "MAINSTAY_JOIN",
+    "MAINSTAY_CONFIG",
+    "MAINSTAY_ADVERTISE_CLIENT_URLS",
+    "MAINSTAY_ADVERTISE_PEER_ADDR",
+    "MAINSTAY_ZONE",
+];
+
+/// Environment variables that are meant for the two sites.
+const NOT_FOR_THE_WITNESS: [&str; 4] =
+    ["MAINSTAY_ARCHIVE", "MAINSTAY_ARCHIVE_ACK", "MAINSTAY_FAILOVER", "MAINSTAY_SWITCHOVER_DRILLS"];
+
+/// A node: its child process, which may have ended.
+pub(super) struct Node {
+    plan: Plan,
+    log: PathBuf,
+    child: Child,
+    client: Client,
+    death_was_told: bool,
+}
+
+/// How a node ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Death {
+    /// What happened, as a clause after "it".
+    pub(super) what: String,
+    /// Whether a signal ended it. Its log does not explain that.
+    pub(super) was_killed: bool,
+    /// The last lines of its log.
+    pub(super) last_lines: Vec<String>,
+}
+
+/// Whether a node refused a request because its credentials were missing or invalid.
+pub(super) fn needs_user(error: &CallError) -> bool {
+    error.problem().is_some_and(|problem| problem.status == 401)
+}
+
+impl Node {
+    pub(super) fn start(
+        plan: &Plan,
+        layout: &Layout,
+        credentials: Option<Credentials>,
+    ) -> anyhow::Result<Self> {
+        let log = layout.log(plan);
+        let output = open_log(&log).with_context(|| format!("open {}", log.display()))?;
+        let errors = output.try_clone().with_context(|| format!("open {}", log.display()))?;
+        let program = std::env::current_exe().context("find this program")?;
+        let mut command = Command::new(program);
+        command
+            .args(arguments(plan, layout))
+            .stdin(Stdio::null())
+            .stdout(output)
+            .stderr(errors)
+            // Ctrl-C signals the whole process group of the terminal. The nodes are in groups of
+            // their own, so that only this process decides when they stop.
+            .process_group(0)
+            .kill_on_drop(true);
+        for name in NOT_FOR_ALL {
+            command.env_remove(name);
+        }
+        if plan.is_witness {
+            for name in NOT_FOR_THE_WITNESS {
+                command.env_remove(name);
+            }
+        }
+        mainstay_process::die_with_parent(&mut command);
+        let child = command.spawn().with_context(|| format!("start {}", plan.name))?;
+        let endpoint: Endpoint = layout.url(plan).parse().context("read the address of a node")?;
+        let cacert = layout.certificates.as_ref().map(|files| files.authority.clone());
+        let certificates = CertificateArguments { cacert, ..CertificateArguments::default() };
+        let net = certificates.net(std::slice::from_ref(&endpoint), Protocol::Http1)?;
+        let options = ClientOptions {
+            timeout: ANSWER_MAX,
+            attempt_timeout: ANSWER_MAX,
+            unreachable_patience: Duration::ZERO,
+            ..ClientOptions::new(vec![endpoint])
+        };
+        let client = Client::new(net, options).with_credentials(credentials);
+        Ok(Self { plan: plan.clone(), log, child, client, death_was_told: false })
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.plan.name
+    }
+
+    pub(super) const fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    pub(super) fn log(&self) -> &Path {
+        &self.log
+    }
+
+    /// A client for short requests to this node alone.
+    pub(super) const fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// The process id; `None` once the process has ended.
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.child.id()
+    }
+
+    pub(super) fn signal(&self, signal: Signal) {
+        if let Some(pid) = self.pid() {
+            // If the process has ended in the meantime, there is nothing to signal.
+            let _ended = mainstay_process::send_signal(pid, signal);
+        }
+    }
+
+    /// Waits until the process has ended.
+    pub(super) async fn ended(&mut self) {
+        // An error means that the exit status was already collected.
+        let _status = self.child.wait().await;
+    }
+
+    /// How the node died; `None` if it is running.
+    pub(super) fn death(&mut self) -> Option<Death> {
+        let status = self.child.try_wait().ok().flatten()?;
+        let last_lines = last_lines(&self.log).unwrap_or_default();
+        Some(Death { what: describe(status), was_killed: status.signal().is_some(), last_lines })
+    }
+
+    /// The same, but only the first time that the death is noticed.
+    pub(super) fn new_death(&mut self) -> Option<Death> {
+        if self.death_was_told {
+            return None;
+        }
+        let death = self.death();
+        self.death_was_told = death.is_some();
+        death
+    }
+}
+
+/// The command-line arguments of a node.
+fn arguments(plan: &Plan, layout: &Layout) -> Vec<String> {
+    let data_dir = layout.data_dir(plan).display().to_string();
+    let [name, client, peer] = [&plan.name, &plan.client_addr, &plan.peer_addr].map(String::clone);
+    let flags = ["--name", "--data-dir", "--client-addr", "--peer-addr", "--bootstrap"];
+    let values = [name, data_dir, client, peer, layout.bootstrap(plan)];
+    let mut words = vec!["serve".to_owned()];
+    for (flag, value) in flags.into_iter().zip(values) {
+        words.extend([flag.to_owned(), value]);
+    }
+    if !plan.site.is_empty() {
+        words.extend(sites::arguments(plan, layout));
+    } else if let Some(archive) = &layout.archive {
+        words.extend(["--archive".to_owned(), archive.clone()]);
+    }
+    let Some(certificates) = &layout.certificates else { return words };
+    let [authority, certificate, key] =
+        [&certificates.authority, &certificates.node.certificate, &certificates.node.key]
+            .map(|file| file.display().to_string());
+    for (flag, file) in [
+        ("--cert-file", &certificate),
+        ("--key-file", &key),
+        ("--trusted-ca-file", &authority),
+        ("--peer-cert-file", &certificate),
+        ("--peer-key-file", &key),
+        ("--peer-trusted-ca-file", &authority),
+    ] {
+        words.extend([flag.to_owned(), file.clone()]);
+    }
+    // A client needs only the CA certificate. If it presents a certificate, that identifies its
+    // user.
+    words.push("--client-cert-auth=optional".to_owned());
+    words
+}
+
+/// The command with which the user can restart the node.
+pub(super) fn command_line(plan: &Plan, layout: &Layout) -> String {
+    let mut text = program();
+    for word in arguments(plan, layout) {
+        text.push(' ');
+        text.push_str(&word);
+    }
+    text
+}
+
+fn describe(status: ExitStatus) -> String {
+    match (status.code(), status.signal()) {
+        (_, Some(libc::SIGKILL)) => "was killed (SIGKILL)".to_owned(),
+        (_, Some(libc::SIGTERM)) => "was ended (SIGTERM)".to_owned(),
+        (_, Some(signal)) => format!("ended with signal {signal}"),
+        (Some(74), None) => "ended because its storage failed (exit code 74)".to_owned(),
+        (Some(code), None) => format!("ended with exit code {code}"),
+        (None, None) => "ended".to_owned(),
+    }
+}
+
+fn open_log(log: &Path) -> io::Result<File> {
+    if fs::metadata(log).is_ok_and(|metadata| metadata.len() > LOG_BYTES_MAX) {
+        fs::rename(log, log.with_extension("log.old"))?;
+    }
+    OpenOptions::new().create(true).append(true).mode(0o600).open(log)
+}
+
+fn last_lines(log: &Path) -> io::Result<Vec<String>> {
+    let mut file = File::open(log)?;
+    let len = file.metadata()?.len();
+    file.seek(SeekFrom::Start(len.saturating_sub(LAST_BYTES)))?;
+    let mut end = Vec::new();
+    file.take(LAST_BYTES).read_to_end(&mut end)?;
+    let end = String::from_utf8_lossy(&end);
+    let lines: Vec<_> = end.lines().filter(|line| !line.trim().is_empty()).collect();
+    let first = lines.len().saturating_sub(LAST_LINES);
+    Ok(lines[first..].iter().map(|line| (*line).to_owned()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_lines_of_a_log_are_shown() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let log = folder.path().join("n1.log");
+        let text: String = (0..10_000).map(|number| format!("line {number}\n\n")).collect();
+        fs::write(&log, text).expect("written");
+        let lines = last_lines(&log).expect("read");
+        assert_eq!(lines.len(), LAST_LINES);
+        assert_eq!(lines.last().map(String::as_str), Some("line 9999"));
+    }
+
+    #[test]
+    fn a_log_that_grew_too_long_is_set_aside() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let log = folder.path().join("n1.log");
+        fs::write(&log, "short").expect("written");
+        open_log(&log).expect("opened");
+        assert!(!folder.path().join("n1.log.old").exists());
+        File::create(&log).and_then(|file| file.set_len(LOG_BYTES_MAX + 1)).expect("grown");
+        open_log(&log).expect("opened");
+        assert!(folder.path().join("n1.log.old").exists());
+        assert_eq!(fs::metadata(&log).expect("a file").len(), 0);
+    }
+
+    #[test]
+    fn the_exit_of_a_node_is_described_in_words() {
+        for (raw, words) in [
+            (libc::SIGKILL, "was killed (SIGKILL)"),
+            (74 << 8, "ended because its storage failed (exit code 74)"),
+            (2 << 8, "ended with exit code 2"),
+            (libc::SIGABRT, "ended with signal 6"),
+        ] {
+            assert_eq!(describe(ExitStatus::from_raw(raw)), words);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! `mainstay dev --sites 2`: a primary, a standby and a witness, with the chain in the folder.
+
+use std::collections::BTreeMap;
+
+use mainstay_client::SiteStatus;
+
+use crate::commands::dev::local_cluster::{
+    layout::{Layout, Plan, program},
+    node_process::Node,
+};
+
+/// The locations: the site of the initial primary, that of the standby, and a third one for the
+/// witness.
+pub(super) const PLACES: [&str; 3] = ["a", "b", "c"];
+
+/// Distributes the plans: `nodes` to each site, then one node of the witness to each location.
+pub(super) fn distribute(plans: &mut [Plan], nodes: usize) {
+    let (of_sites, of_witness) = plans.split_at_mut(2 * nodes);
+    for (index, plan) in of_sites.iter_mut().enumerate() {
+        plan.site = PLACES[index / nodes].to_owned();
+        plan.name = format!("{}{}", plan.site, index % nodes + 1);
+    }
+    for (plan, place) in of_witness.iter_mut().zip(PLACES) {
+        (plan.name, plan.site, plan.is_witness) = (format!("w{place}"), place.to_owned(), true);
+    }
+}
+
+/// The arguments of `serve` that make a node a part of its site.
+pub(super) fn arguments(plan: &Plan, layout: &Layout) -> Vec<String> {
+    let mut words = vec!["--site".to_owned(), plan.site.clone()];
+    if !plan.is_witness {
+        let folder = layout.folder.join("archive");
+        let folder = std::path::absolute(&folder).unwrap_or(folder).display().to_string();
+        let witness = layout.nodes.iter().filter(|plan| plan.is_witness);
+        words.extend([
+            if plan.site == PLACES[0] { "--archive" } else { "--standby-of" }.to_owned(),
+            layout.archive.clone().unwrap_or(folder),
+            "--witness".to_owned(),
+            witness.map(|plan| layout.url(plan)).collect::<Vec<_>>().join(","),
+        ]);
+        if std::env::var_os("MAINSTAY_FAILOVER").is_none_or(|mode| mode.is_empty()) {
+            words.push("--failover=on".to_owned());
+        }
+    }
+    words
+}
+
+/// Instructions for killing the primary, once it accepts writes and has a standby; `None` until
+/// then.
+pub(super) async fn invitation(nodes: &[Node]) -> Option<String> {
+    let sites = statuses(nodes).await;
+    let is_ready = sites.len() == 2
+        && sites.values().all(|site| site.alarms.is_empty() && site.other.is_some());
+    let primary = &sites.values().find(|site| site.open && is_ready)?.site;
+    let pids = nodes.iter().filter(|node| node.plan().site == *primary).filter_map(Node::pid);
+    let (pids, program) =
+        (pids.map(|pid| pid.to_string()).collect::<Vec<_>>().join(" "), program());
+    Some(format!(
+        "\nSite {primary} is the primary. To lose it, and see the other one take over:\n  \
+         {program} dr status\n  kill -9 {pids}\n  {program} dr history"
+    ))
+}
+
+/// The events of the sites after `told_ms`, which is advanced.
+pub(super) async fn news(nodes: &[Node], told_ms: &mut BTreeMap<String, u64>) -> Vec<String> {
+    let mut news = Vec::new();
+    for (name, site) in statuses(nodes).await {
+        let newest_ms = site.history.last().map_or(0, |event| event.time_ms);
+        let told_ms = told_ms.entry(name).or_insert(newest_ms);
+        let events = site.history.iter().filter(|event| event.time_ms > *told_ms);
+        news.extend(events.map(|event| format!("site {}: {}", site.site, event.detail)));
+        *told_ms = newest_ms.max(*told_ms);
+    }
+    news
+}
+
+/// The status of each site, from the first of its nodes that answers.
+async fn statuses(nodes: &[Node]) -> BTreeMap<String, SiteStatus> {
+    let mut sites = BTreeMap::new();
+    for node in nodes.iter().filter(|node| !node.plan().is_witness && !node.plan().site.is_empty())
+    {
+        if !sites.contains_key(&node.plan().site)
+            && let Ok(answer) = node.client().site().await
+        {
+            sites.insert(node.plan().site.clone(), answer.value);
+        }
+    }
+    sites
+}

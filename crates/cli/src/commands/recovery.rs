@@ -1,0 +1,9 @@
+//! Commands for backups, restores, standby sites and imports.
+
+pub(crate) mod backup;
+pub(crate) mod dr;
+pub(crate) mod import_etcd;
+pub(crate) mod recover;
+pub(crate) mod restore;
+pub(crate) mod restore_keys;
+pub(crate) mod snapshot;

@@ -1,0 +1,336 @@
+//! `mainstay backup`: the state of a cluster's archive, its content, and tests of it.
+//!
+//! `status`, `now` and `drills` ask the nodes. `list`, `verify` and `lost-writes` read the archive
+//! itself, on the machine that runs the command, so they also work when the cluster is gone.
+
+mod key;
+mod listing;
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use mainstay_client::{Backup, BackupPoint, Client, Drill};
+use mainstay_node::{
+    recovery::Progress,
+    restoring::{Archive, ClusterName, Source, verify_archive},
+};
+use serde_json::json;
+
+use crate::{
+    commands::recovery::recover::Bar,
+    exit::{Exit, Refusal, UsageError},
+    output::{
+        Output,
+        format::{count, show_ms, show_time},
+        stdio::{Screen, line},
+        table::Table,
+    },
+};
+
+pub(crate) use self::key::KeyFileArgument;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "`mainstay restore` brings a whole cluster back, `mainstay restore-keys` some \
+    keys.\ndocs/backup.md describes the archive."
+)]
+pub(crate) struct BackupArguments {
+    #[command(subcommand)]
+    command: BackupCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum BackupCommand {
+    /// Show what can be restored, and how far the archive is behind
+    Status,
+    /// List the bases in the archive, from which restores start
+    List(ArchiveArguments),
+    /// Archive the present state as a base, which makes restores of later points faster
+    Now,
+    /// Read the whole archive and compare every state hash
+    Verify(ArchiveArguments),
+    /// Show the writes that a former primary had and a failover lost
+    LostWrites(ArchiveArguments),
+    /// Make or show a file with keys that encrypt the archive
+    #[command(subcommand)]
+    Key(key::KeyCommand),
+    /// List the restore drills of a node, or start one
+    Drills {
+        /// Start a drill now, and do not wait for it
+        #[arg(long, env = "MAINSTAY_START")]
+        start: bool,
+        /// How many to list
+        #[arg(long, env = "MAINSTAY_LIMIT", value_name = "COUNT", default_value_t = 20)]
+        #[arg(value_parser = clap::value_parser!(u64).range(1..=1_000), conflicts_with = "start")]
+        limit: u64,
+    },
+}
+
+/// Which archive to read.
+#[derive(Debug, Args)]
+struct ArchiveArguments {
+    /// The archive, by its URL or folder [default: that of the cluster]
+    #[arg(long, value_name = "URL", env = "MAINSTAY_FROM", hide_env_values = true)]
+    from: Option<String>,
+    /// Whose archive to take, if several clusters have one there: an id, or a directory name
+    /// [default: that of the cluster]
+    #[arg(long, value_name = "ID", env = "MAINSTAY_CLUSTER")]
+    cluster: Option<ClusterName>,
+    #[command(flatten)]
+    key_file: KeyFileArgument,
+}
+
+impl BackupArguments {
+    /// Whether the command may change the cluster or its archive.
+    pub(crate) const fn changes_something(&self) -> bool {
+        matches!(self.command, BackupCommand::Now | BackupCommand::Drills { start: true, .. })
+    }
+}
+
+pub(crate) async fn run(
+    arguments: BackupArguments,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    match arguments.command {
+        BackupCommand::Status => status(client, output).await,
+        BackupCommand::List(archive) => {
+            listing::bases(&archive.open(client).await?.0, output).await?;
+            Ok(Exit::Done)
+        }
+        BackupCommand::LostWrites(archive) => {
+            listing::lost_writes(&archive.open(client).await?.0, output).await?;
+            Ok(Exit::Done)
+        }
+        BackupCommand::Key(command) => key::run(&command, output).map(|()| Exit::Done),
+        BackupCommand::Now => {
+            let base = client.archive_base().await?.value;
+            match output {
+                Output::Json => json_line(&serde_json::to_value(base)?)?,
+                Output::Simple | Output::Table => {
+                    line(&format!("archived a base at {}", point(&base)))?;
+                }
+            }
+            Ok(Exit::Done)
+        }
+        BackupCommand::Verify(archive) => {
+            let (archive, current_chain) = archive.open(client).await?;
+            verify(&archive, current_chain, output).await
+        }
+        BackupCommand::Drills { start: true, .. } => {
+            let started = client.start_drill().await?.value.started;
+            match output {
+                Output::Json => json_line(&json!({ "started": started }))?,
+                Output::Simple | Output::Table if started => {
+                    line("a drill begins; `mainstay backup drills` will show it")?;
+                }
+                Output::Simple | Output::Table => line("a drill is running already")?,
+            }
+            Ok(Exit::Done)
+        }
+        BackupCommand::Drills { limit, .. } => {
+            let drills = client.drills(limit).await?.value;
+            match output {
+                Output::Json => json_line(&serde_json::to_value(&drills)?)?,
+                Output::Simple | Output::Table => {
+                    line(drills_table(&drills.drills).trim_end())?;
+                }
+            }
+            Ok(Exit::Done)
+        }
+    }
+}
+
+impl ArchiveArguments {
+    /// The named archive; or that of the cluster, and then also the chain that the cluster uses now.
+    async fn open(&self, client: &Client) -> anyhow::Result<(Archive, Option<String>)> {
+        let keys = self.key_file.read()?;
+        let (from, cluster, chain) = match &self.from {
+            Some(from) => (from.clone(), self.cluster, None),
+            None => {
+                let (url, Backup { cluster_id, chain, .. }) = archive_of(client).await?;
+                let chain = chain.filter(|_chain| self.cluster.is_none());
+                (url, self.cluster.or(Some(cluster_id.into())), chain)
+            }
+        };
+        match Source::find(&from, cluster, &keys).await? {
+            Source::Archive(archive) => Ok((archive, chain)),
+            Source::File(path) => {
+                let why = format!("{} is a file; --from is the URL of an archive", path.display());
+                Err(UsageError(why).into())
+            }
+        }
+    }
+}
+
+/// The whole URL of the cluster's archive, and its state.
+pub(crate) async fn archive_of(client: &Client) -> anyhow::Result<(String, Backup)> {
+    let backup = client.backup().await;
+    let backup =
+        backup.context("the cluster cannot say where its archive is; name it with --from")?;
+    Ok((url_of(&backup.value)?, backup.value))
+}
+
+fn url_of(backup: &Backup) -> Result<String, Refusal> {
+    match (&backup.url, &backup.archive) {
+        (Some(url), _) => Ok(url.clone()),
+        (None, Some(place)) if place.starts_with("file://") => Ok(place.clone()),
+        // Without its endpoint, signed requests would go to another service.
+        (None, Some(place)) => Err(Refusal(format!(
+            "the cluster archives to {place}, and this node is too old to tell the settings of that \
+             URL, such as its endpoint; give the whole URL with --from"
+        ))),
+        (None, None) => {
+            Err(Refusal("this cluster has no archive; name one with --from".to_owned()))
+        }
+    }
+}
+
+/// Shows the state of the archive; a failing archive has an exit code of its own.
+async fn status(client: &Client, output: Output) -> anyhow::Result<Exit> {
+    let backup = client.backup().await?.value;
+    match output {
+        Output::Json => json_line(&serde_json::to_value(&backup)?)?,
+        Output::Simple | Output::Table => line(status_text(&backup).trim_end())?,
+    }
+    let is_well = backup.archive.is_some() && backup.trouble.is_none();
+    Ok(if is_well { Exit::Done } else { Exit::Failed })
+}
+
+fn status_text(backup: &Backup) -> String {
+    let Some(archive) = &backup.archive else {
+        return "this cluster has no archive; start its nodes with --archive URL".to_owned();
+    };
+    let shown = |point: &Option<BackupPoint>| point.as_ref().map_or("-".to_owned(), self::point);
+    let mut rows = vec![
+        ("archive", archive.clone()),
+        ("restorable_from", shown(&backup.oldest)),
+        ("restorable_to", shown(&backup.newest)),
+        ("newest_base", shown(&backup.newest_base)),
+        ("not_archived_bytes", backup.log_bytes.to_string()),
+        ("gaps", backup.gaps.to_string()),
+    ];
+    for range in &backup.earlier {
+        rows.push((
+            "also_restorable",
+            format!("{} to {}", point(&range.oldest), point(&range.newest)),
+        ));
+    }
+    rows.extend(backup.audit_age_ms.map(|ms| ("audited", format!("{} ago", show_ms(ms)))));
+    if !backup.keys.is_empty() {
+        rows.push(("keys", backup.keys.join(", ")));
+    }
+    if let Some(trouble) = &backup.trouble {
+        rows.push(("trouble", trouble.clone()));
+    }
+    if let Some(successor) = backup.successor {
+        rows.push(("ended_for_cluster", successor.to_string()));
+    }
+    rows.iter().map(|(name, value)| format!("{name}\t{value}\n")).collect()
+}
+
+fn point(point: &BackupPoint) -> String {
+    let revision = point.revision.map_or("-".to_owned(), |revision| revision.to_string());
+    format!("revision {revision} of {} UTC", show_time(point.time_ms))
+}
+
+/// `current_chain` is the chain that the cluster uses now, which the history must lead to.
+async fn verify(
+    archive: &Archive,
+    current_chain: Option<String>,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let progress: Arc<dyn Progress> = Arc::new(Bar::default());
+    let mut found = Box::pin(verify_archive(archive, &progress)).await?;
+    let chains: Vec<_> = found.chains.iter().map(|id| format!("{id:016x}")).collect();
+    if let Some(current) = current_chain.filter(|current| !chains.contains(current)) {
+        found.problems.push(format!(
+            "the cluster uses the chain {current}, but the last segment of chain {}, which leads \
+             on to it, is missing or damaged; verify and restore later points with --cluster {current}",
+            chains.last().map_or("", String::as_str),
+        ));
+    }
+    if output == Output::Json {
+        json_line(&json!({
+            "chains": chains,
+            "bases": found.bases.to_string(),
+            "segments": found.segments.to_string(),
+            "hashes_compared": found.comparisons.to_string(),
+            "problems": found.problems,
+        }))?;
+    } else {
+        let problems = found.problems.iter().map(|problem| format!("problem\t{problem}\n"));
+        line(&format!(
+            "{}chains read: {}, bases: {}, segments: {}, state hashes compared: {}; {}",
+            problems.collect::<String>(),
+            chains.len(),
+            found.bases,
+            found.segments,
+            found.comparisons,
+            if found.problems.is_empty() { "all is well" } else { "see above" },
+        ))?;
+    }
+    Ok(if found.problems.is_empty() { Exit::Done } else { Exit::Failed })
+}
+
+fn drills_table(drills: &[Drill]) -> String {
+    if drills.is_empty() {
+        return "this node has done no drill yet; another node may have, or start one with --start"
+            .to_owned();
+    }
+    let mut table = Table::new(&["BEGAN (UTC)", "POINT", "REVISION", "TOOK", "LOST", "RESULT"]);
+    for drill in drills {
+        table.row([
+            show_time(drill.started_ms),
+            drill.point.clone(),
+            drill.revision.to_string(),
+            show_ms(drill.restore_ms),
+            show_ms(drill.lost_ms),
+            drill.error.clone().unwrap_or_else(|| count(drill.hashes_compared, "hash", "hashes")),
+        ]);
+    }
+    table.render()
+}
+
+fn json_line(document: &serde_json::Value) -> anyhow::Result<()> {
+    let mut screen = Screen::new();
+    screen.json(document)?;
+    screen.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bucket_is_not_opened_without_its_settings() {
+        let url = |archive: &str, url: Option<&str>| {
+            let (archive, url) = (Some(archive.to_owned()), url.map(str::to_owned));
+            url_of(&Backup { archive, url, ..Backup::default() }).map_err(|refusal| refusal.0)
+        };
+        let whole = "s3://bucket/path?endpoint=http://127.0.0.1:9000";
+        assert_eq!(url("s3://bucket/path", Some(whole)).as_deref(), Ok(whole));
+        assert_eq!(url("file:///backup", None).as_deref(), Ok("file:///backup"));
+        assert!(url("s3://bucket/path", None).is_err_and(|why| why.contains("--from")));
+    }
+
+    #[test]
+    fn a_drill_shows_how_long_it_took_and_what_would_be_lost() {
+        let good = Drill {
+            started_ms: 1_797_701_400_000,
+            point: "newest".to_owned(),
+            revision: 812,
+            hashes_compared: 3,
+            restore_ms: 4_200,
+            lost_ms: 900,
+            error: None,
+        };
+        let bad = Drill { error: Some("the archive is away".to_owned()), ..good.clone() };
+        let table = drills_table(&[bad, good]);
+        for wanted in ["2026-12-19 17:30:00", "812", "4200ms", "900ms", "3 hashes", "is away"] {
+            assert!(table.contains(wanted), "{wanted} is missing in\n{table}");
+        }
+        assert!(drills_table(&[]).contains("no drill yet"));
+    }
+}

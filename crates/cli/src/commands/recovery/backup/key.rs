@@ -1,0 +1,91 @@
+//! `mainstay backup key`: makes and shows key files; and the flag by which other commands get one.
+
+use std::{io::Write as _, path::PathBuf};
+
+use clap::{Args, Subcommand};
+use mainstay_node::key_file::{CLEAR_ENTRY, KeyFile, Keys};
+use serde_json::json;
+
+use crate::{
+    exit::UsageError,
+    output::{Output, error_report::note, stdio::Screen, table::Table},
+};
+
+/// The key file of a command that reads an archive, or reads or writes a snapshot.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct KeyFileArgument {
+    /// The file with the keys that encrypt archives and saved snapshots
+    #[arg(long, value_name = "FILE", env = "MAINSTAY_ARCHIVE_KEY_FILE", hide_env_values = true)]
+    archive_key_file: Option<PathBuf>,
+}
+
+impl KeyFileArgument {
+    pub(crate) fn read(&self) -> Result<Keys, UsageError> {
+        let Some(path) = &self.archive_key_file else { return Ok(Keys::default()) };
+        let file = KeyFile::read(path);
+        file.map(|file| file.keys).map_err(|error| UsageError(mainstay_world::with_causes(&error)))
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum KeyCommand {
+    /// Make a key file with one new key
+    New {
+        /// The file, which must not exist
+        file: PathBuf,
+        /// Refuse objects that are not encrypted; for an archive that is still empty
+        #[arg(long, env = "MAINSTAY_ENCRYPTED_ONLY")]
+        encrypted_only: bool,
+    },
+    /// Add a new key at the end of a key file; it writes once its line is moved to the top
+    Add {
+        /// The key file
+        file: PathBuf,
+    },
+    /// List the ids of the keys in a key file
+    List {
+        /// The key file
+        file: PathBuf,
+    },
+}
+
+pub(super) fn run(command: &KeyCommand, output: Output) -> anyhow::Result<()> {
+    match command {
+        KeyCommand::New { file, encrypted_only } => {
+            show(&KeyFile::create(file, !encrypted_only)?.keys, output)?;
+            let advice = "keep a copy of this file apart from the nodes and the archive: without it \
+                nothing can be restored. docs/security.md says how a running cluster begins to use it";
+            note(advice, output);
+        }
+        KeyCommand::Add { file } => {
+            show(&KeyFile::add_key(file)?.keys, output)?;
+            let advice = "give this file to every node of every site and restart them; only then \
+                move the new line to the top, and do the same again";
+            note(advice, output);
+        }
+        KeyCommand::List { file } => show(&KeyFile::read(file)?.keys, output)?,
+    }
+    Ok(())
+}
+
+fn show(keys: &Keys, output: Output) -> anyhow::Result<()> {
+    let mut table = Table::new(&["ID", "USE"]);
+    let mut screen = Screen::new();
+    for (at, id) in keys.names().into_iter().enumerate() {
+        let purpose = match (at == 0, id == CLEAR_ENTRY) {
+            (true, false) => "writes and reads",
+            (false, false) => "reads",
+            (true, true) => "writes and reads without encryption",
+            (false, true) => "reads what is not encrypted, without authentication",
+        };
+        match output {
+            Output::Simple => writeln!(screen, "{id}\t{purpose}")?,
+            Output::Table => table.row([id, purpose.to_owned()]),
+            Output::Json => screen.json(&json!({ "id": id, "writes": at == 0 }))?,
+        }
+    }
+    if output == Output::Table {
+        screen.write_all(table.render().as_bytes())?;
+    }
+    screen.finish()
+}

@@ -1,0 +1,249 @@
+//! `mainstay dr`: a primary and its standby.
+//!
+//! The endpoints may name nodes of both sites. All are asked, and an order goes to the site that it is
+//! meant for.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use clap::{Args, Subcommand};
+use futures_util::future::join_all;
+use mainstay_client::{Client, ClientOptions, SiteOrder, SitePlan, SiteRequest, SiteStatus};
+use serde_json::json;
+
+use crate::{
+    commands::recovery::recover::is_confirmed,
+    exit::{Exit, Refusal},
+    output::{
+        Output,
+        format::{legible_line, show_ms, show_time},
+        stdio::{line, note},
+        table::Table,
+    },
+};
+
+/// How long a node is waited for; those of a lost site may never answer.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Args)]
+#[command(after_help = "Name nodes of both sites as endpoints. docs/sites.md describes the setup.")]
+pub(crate) struct DrArguments {
+    #[command(subcommand)]
+    command: DrCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum DrCommand {
+    /// Show which site is the primary, how far the standby is behind, and what a failover would lose
+    Status,
+    /// List failovers, switchovers and drills with their RTO and RPO
+    History,
+    /// Make the standby the primary, without losing a write
+    Switchover(Rehearsal),
+    /// Make the standby the primary in place of a lost one
+    Failover {
+        #[command(flatten)]
+        rehearsal: Rehearsal,
+        /// Even if the witness does not allow it, or to a fenced cluster; says what that gives up,
+        /// and asks
+        #[arg(long)]
+        force: bool,
+        /// Do not ask
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Switch over to the site that was the first primary
+    Failback(Rehearsal),
+    /// Switch over and back, as a test
+    Drill(Rehearsal),
+}
+
+#[derive(Debug, Args)]
+struct Rehearsal {
+    /// Say what would happen, what would be lost and how long it would take
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// A site, and a client of the node that described it.
+struct Asked {
+    client: Client,
+    status: SiteStatus,
+}
+
+impl DrArguments {
+    /// Whether the command may change the roles.
+    pub(crate) const fn changes_something(&self) -> bool {
+        !matches!(self.command, DrCommand::Status | DrCommand::History)
+    }
+}
+
+pub(crate) async fn run(
+    arguments: DrArguments,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let sites = ask_all(client).await?;
+    let (order, Rehearsal { dry_run }, force, yes) = match arguments.command {
+        DrCommand::Status => return status(&sites, output),
+        DrCommand::History => return history(&sites, output),
+        DrCommand::Switchover(rehearsal) => (SiteOrder::Switchover, rehearsal, false, true),
+        DrCommand::Failback(rehearsal) => (SiteOrder::Failback, rehearsal, false, true),
+        DrCommand::Drill(rehearsal) => (SiteOrder::Drill, rehearsal, false, true),
+        DrCommand::Failover { rehearsal, force, yes } => {
+            (SiteOrder::Failover, rehearsal, force, yes)
+        }
+    };
+    let is_fenced = |site: &Asked| site.status.role == "fenced";
+    if force && sites.len() > 1 && sites.iter().any(is_fenced) {
+        let why = "a fenced cluster is among the endpoints, and a forced failover to it replaces the \
+                   data of the others; nothing was done. Name only the endpoints of the site that \
+                   is to take over";
+        return Err(Refusal(why.to_owned()).into());
+    }
+    // If no site has the required role, the first one is asked: its refusal says what to do.
+    let is_meant = |site: &&Asked| {
+        !is_fenced(site) && (site.status.role == "primary") != (order == SiteOrder::Failover)
+    };
+    let newest = sites.iter().filter(is_meant).max_by_key(|site| site.status.epoch);
+    let client = &newest.unwrap_or(&sites[0]).client;
+    if force && !yes && !dry_run {
+        let plan = client.order_site(order, SiteRequest { dry_run: true, force }).await?.value;
+        note(&describe(&plan));
+        if !is_confirmed("Fail over")? {
+            return Err(Refusal("the answer was not yes: nothing was done".to_owned()).into());
+        }
+    }
+    let plan = client.order_site(order, SiteRequest { dry_run, force }).await?.value;
+    line(&if output == Output::Json { json!(plan).to_string() } else { describe(&plan) })?;
+    Ok(Exit::Done)
+}
+
+/// The status of each site among the endpoints, from its leader if that answers; never empty.
+async fn ask_all(client: &Client) -> anyhow::Result<Vec<Asked>> {
+    let options = client.options();
+    let ask = options.endpoints.iter().map(async |endpoint| {
+        let client = client.with_options(ClientOptions {
+            endpoints: vec![endpoint.clone()],
+            discover: false,
+            timeout: options.timeout.min(ANSWER_MAX),
+            unreachable_patience: Duration::ZERO,
+            ..options.clone()
+        });
+        client.site().await.map(|answer| Asked { client, status: answer.value })
+    });
+    let mut answers: Vec<Asked> = join_all(ask).await.into_iter().flatten().collect();
+    if answers.is_empty() {
+        // Retry with the regular client, for the same timeout and error as in any other command.
+        answers.push(Asked { client: client.clone(), status: client.site().await?.value });
+    }
+    answers.sort_by_key(|asked| (asked.status.epoch, asked.status.leads, asked.status.revision));
+    let best: BTreeMap<_, _> =
+        answers.into_iter().map(|asked| (asked.status.cluster_id, asked)).collect();
+    let mut sites: Vec<Asked> = best.into_values().collect();
+    sites.sort_by_key(|asked| asked.status.site.clone());
+    Ok(sites)
+}
+
+fn status(sites: &[Asked], output: Output) -> anyhow::Result<Exit> {
+    let sites: Vec<&SiteStatus> = sites.iter().map(|asked| &asked.status).collect();
+    if output == Output::Json {
+        return line(&json!({ "sites": sites }).to_string()).map(|()| Exit::Done);
+    }
+    let mut table = Table::new(&["SITE", "ROLE", "EPOCH", "REVISION", "LAG", "PERMIT", "FAILOVER"]);
+    let mut remarks = Vec::new();
+    for site in &sites {
+        let name = name(&site.site, site.cluster_id);
+        table.row([
+            name.clone(),
+            site.role.clone(),
+            site.epoch.to_string(),
+            site.revision.to_string(),
+            duration(site.lag_ms),
+            duration(site.permit_ms),
+            site.failover.clone(),
+        ]);
+        if site.role == "standby" {
+            remarks
+                .push(format!("A failover to {name} {}.", loss(site.revision, site.loss_ms_max)));
+        }
+        if let Some(other) = &site.other
+            && sites.iter().all(|site| site.cluster_id != other.cluster_id)
+        {
+            let (name, age) = (self::name(&other.site, other.cluster_id), show_ms(other.age_ms));
+            remarks.push(format!(
+                "Site {name} ({}) reported revision {} {age} ago.",
+                other.endpoint, other.revision
+            ));
+        }
+        remarks.extend(site.alarms.iter().map(|alarm| format!("alarm at {name}: {alarm}")));
+    }
+    line(table.render().trim_end())?;
+    remarks.iter().try_for_each(|remark| line(&legible_line(remark)))?;
+    Ok(Exit::Done)
+}
+
+fn history(sites: &[Asked], output: Output) -> anyhow::Result<Exit> {
+    let mut events = Vec::new();
+    for Asked { status, .. } in sites {
+        events.extend(
+            status.history.iter().map(|event| (name(&status.site, status.cluster_id), event)),
+        );
+    }
+    events.sort_by_key(|(_site, event)| event.time_ms);
+    if output == Output::Json {
+        let with_site = events.iter().map(|(site, event)| {
+            let mut event = json!(event);
+            event["site"] = json!(site);
+            event
+        });
+        return line(&json!({ "events": with_site.collect::<Vec<_>>() }).to_string())
+            .map(|()| Exit::Done);
+    }
+    if events.is_empty() {
+        line("nothing has happened yet")?;
+    }
+    for (site, event) in events {
+        let mut text =
+            format!("{}  {site}  {}, epoch {}", show_time(event.time_ms), event.event, event.epoch);
+        for (what, ms) in [("RTO", event.rto_ms), ("RPO", event.rpo_ms)] {
+            text.extend(ms.map(|ms| format!(", {what} {ms} ms")));
+        }
+        text.extend((event.within_targets == Some(false)).then_some(", beyond the target"));
+        line(&legible_line(&format!("{text}: {}", event.detail)))?;
+    }
+    Ok(Exit::Done)
+}
+
+fn describe(plan: &SitePlan) -> String {
+    let (loss, ms, epoch) =
+        (loss(plan.kept_revision, plan.loss_ms_max), plan.duration_ms, plan.epoch);
+    if !plan.dry_run {
+        return format!(
+            "The primary takes writes in epoch {epoch}, after {ms} ms. The change {loss}."
+        );
+    }
+    let steps = (1..).zip(&plan.steps).map(|(number, step)| format!("{number}. {step}\n"));
+    let overrides = plan.overrides.iter().map(|fact| format!("It is forced although {fact}.\n"));
+    let text: String = steps.chain(overrides).collect();
+    format!("{text}It takes about {ms} ms and {loss}.\nNothing was changed.")
+}
+
+fn loss(revision: u64, loss_ms_max: Option<u64>) -> String {
+    match loss_ms_max {
+        Some(0) => "loses no acknowledged write".to_owned(),
+        Some(ms) => format!(
+            "keeps every write up to revision {revision}, and loses those of the primary's last {} at most",
+            show_ms(ms)
+        ),
+        None if revision == 0 => "keeps only what this cluster has".to_owned(),
+        None => format!("keeps every write up to revision {revision}, and may lose all later ones"),
+    }
+}
+
+fn name(site: &str, cluster_id: u64) -> String {
+    if site.is_empty() { cluster_id.to_string() } else { site.to_owned() }
+}
+
+fn duration(ms: Option<u64>) -> String {
+    ms.map_or("-".to_owned(), |ms| format!("{ms} ms"))
+}

@@ -1,0 +1,105 @@
+//! Tests of the page size, and of reading leases from a member that lags behind its cluster.
+
+use std::{convert::Infallible, sync::Arc, sync::Mutex};
+
+use http::{HeaderMap, Request};
+use http_body_util::{BodyExt, Full};
+use hyper::{body::Incoming, server::conn::http2, service::service_fn};
+use hyper_util::rt::TokioIo;
+use mainstay_etcd_protocol::{channel::WorldExecutor, mvccpb};
+use mainstay_world::{Net, RealNet};
+
+use crate::commands::recovery::import_etcd::etcd::*;
+
+#[test]
+fn the_page_limit_grows_gradually_towards_the_target_size_and_shrinks_at_once() {
+    let page = |keys: usize, value: usize| {
+        let pair = mvccpb::KeyValue {
+            key: Bytes::from_static(b"key"),
+            value: Bytes::from(vec![0; value]),
+            ..mvccpb::KeyValue::default()
+        };
+        RangeResponse { kvs: vec![pair; keys], ..RangeResponse::default() }
+    };
+    assert_eq!(next_limit(16, &page(16, 10)), 32, "twice as many at most");
+    assert_eq!(next_limit(PAGE_KEYS_MAX, &page(2_048, 10)), PAGE_KEYS_MAX);
+    assert_eq!(next_limit(512, &page(512, 100_000)), 10, "a page has about a megabyte");
+    assert_eq!(next_limit(16, &page(16, 1_500_000)), 1, "one key at least");
+}
+
+/// A protobuf message whose fields are all numbers.
+fn message(fields: &[(u8, u64)]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for (field, number) in fields {
+        bytes.push(field << 3);
+        let mut rest = *number;
+        while rest > 0x7f {
+            bytes.push((rest & 0x7f) as u8 | 0x80);
+            rest >>= 7;
+        }
+        bytes.push(u8::try_from(rest).expect("seven bits are left"));
+    }
+    bytes
+}
+
+/// The message in a gRPC frame.
+fn framed(message: &[u8]) -> Bytes {
+    let len = u32::try_from(message.len()).expect("a short message");
+    Bytes::from([&[0][..], &len.to_be_bytes(), message].concat())
+}
+
+/// A member that has applied none of the cluster's grants until it answers a linearizable read. Its
+/// leader knows that leases 7 and 8 are alive and that lease 9 has expired.
+async fn lagging_member() -> (String, Arc<Mutex<Vec<String>>>) {
+    let mut listener = RealNet.bind("127.0.0.1:0").await.expect("a free port");
+    let address = listener.local_addr().expect("an address").to_string();
+    let asked = Arc::new(Mutex::new(Vec::<String>::new()));
+    let log = Arc::clone(&asked);
+    world::spawn(async move {
+        let (stream, _peer) = listener.accept().await.expect("accepts");
+        let answer = service_fn(move |request: Request<Incoming>| {
+            let log = Arc::clone(&log);
+            async move {
+                let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
+                let body = request.into_body().collect().await.expect("a request").to_bytes();
+                let has_read = {
+                    let mut log = log.lock().expect("no test panics with the lock");
+                    log.push(method.clone());
+                    log.iter().any(|method| method == "Range")
+                };
+                let answer = match method.as_str() {
+                    "LeaseLeases" if has_read => {
+                        [&[2 << 3 | 2, 2][..], &message(&[(1, 8)])].concat()
+                    }
+                    // The id is the first field of the request.
+                    "LeaseTimeToLive" => match body[6] {
+                        id @ (7 | 8) => message(&[(2, id.into()), (3, 50), (4, 60)]),
+                        id => message(&[(2, id.into()), (3, u64::MAX)]),
+                    },
+                    _ => Vec::new(),
+                };
+                let trailers = HeaderMap::from_iter([(
+                    http::HeaderName::from_static("grpc-status"),
+                    HeaderValue::from_static("0"),
+                )]);
+                let body = Full::new(framed(&answer)).with_trailers(async { Some(Ok(trailers)) });
+                let response = http::Response::builder().header("content-type", "application/grpc");
+                Ok::<_, Infallible>(response.body(body).expect("a response"))
+            }
+        });
+        let connection = http2::Builder::new(WorldExecutor);
+        drop(connection.serve_connection(TokioIo::new(stream), answer).await);
+    });
+    (address, asked)
+}
+
+#[tokio::test]
+async fn a_lagging_member_does_not_hide_live_leases() {
+    let (address, asked) = lagging_member().await;
+    let endpoint = address.parse().expect("an endpoint");
+    let mut etcd = Etcd::connect(Arc::new(RealNet), vec![endpoint]).await.expect("connects");
+    let leases = etcd.leases(&BTreeSet::from([7, 9])).await.expect("answers");
+    let lease = |id| Lease { id, ttl_ms: 60_000, remaining_ms: 50_000 };
+    assert_eq!(leases, [lease(7), lease(8)]);
+    assert_eq!(asked.lock().expect("no test panics with the lock")[..2], ["Range", "LeaseLeases"]);
+}

@@ -1,0 +1,252 @@
+//! `mainstay recover`: creates a new cluster from the remaining data folders after a majority was
+//! lost.
+//!
+//! It works on the data folders of stopped nodes, and contacts members of the old cluster only to
+//! make sure that none is running. It first shows its findings, the possible data loss and its
+//! decisions, and then asks for confirmation, unless `--yes` was given. The recovery itself is in
+//! `mainstay_node::recovery`.
+
+mod findings;
+
+pub(crate) use self::findings::{done, new_cluster_json};
+
+use std::{
+    io::{self, BufRead as _, Write as _},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use clap::Args;
+use indicatif::{ProgressBar, ProgressStyle};
+use mainstay_client::{Client, ClientOptions, Endpoint};
+use mainstay_node::recovery::{Answering, Findings, Progress, Survey};
+use mainstay_world::Net;
+
+use crate::{
+    exit::{Exit, Refusal, UsageError},
+    flags::cluster::ClusterArguments,
+    output::{
+        Output,
+        stdio::{Screen, line, note},
+    },
+};
+
+/// The timeout for a member at its client address.
+const CLIENT_DEADLINE: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Give the data folders of all nodes that are left, copied to this machine if \
+    need be: the one\nwhose log goes furthest is used, and none of them is changed. Then start the \
+    new node and\nlet others join it. docs/runbook/lost-quorum.md has the whole procedure."
+)]
+pub(crate) struct RecoverArguments {
+    /// The data folder of a stopped node; give all that are left
+    #[arg(long = "data-dir", value_name = "DIR", required = true)]
+    data_dirs: Vec<PathBuf>,
+    /// Where the new cluster's first node gets its data folder [default: the best DIR.recovered]
+    #[arg(long, value_name = "DIR")]
+    into: Option<PathBuf>,
+    /// What to call that node [default: as the node of the best folder]
+    #[arg(long)]
+    name: Option<String>,
+    /// Show what was found and what may be lost, and do nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask
+    #[arg(long, conflicts_with = "dry_run")]
+    yes: bool,
+    /// Go on although a node of the old cluster answers, or the cluster needs no recovery
+    #[arg(long)]
+    force: bool,
+}
+
+pub(crate) async fn run(
+    arguments: RecoverArguments,
+    cluster: &ClusterArguments,
+) -> anyhow::Result<Exit> {
+    let output = cluster.output;
+    if output == Output::Json && !arguments.yes && !arguments.dry_run {
+        let why = "with --output json nobody is asked: give --dry-run to look, or --yes to do it";
+        return Err(UsageError(why.to_owned()).into());
+    }
+    let progress: Arc<dyn Progress> = Arc::new(Bar::default());
+    let survey = Survey::of(&arguments.data_dirs, &progress).await?;
+    let findings = survey.findings();
+    let best = &findings.folders[findings.best].path;
+    let into = arguments.into.clone().unwrap_or_else(|| recovered_beside(best));
+    if output != Output::Json {
+        line(findings::text(&findings, &into).trim_end())?;
+    }
+    let net = cluster.net()?;
+    let mut answering = survey.answering(&net).await;
+    answering.extend(answering_clients(&findings, &net).await);
+    if let Some(refusal) = refusal(&findings, &answering) {
+        if arguments.force {
+            note(&format!("warning: {refusal}; going on because of --force"));
+        } else {
+            let command = "mainstay recover --force";
+            return Err(Refusal(format!("{refusal}, or say {command} if you know better")).into());
+        }
+    }
+    if arguments.dry_run {
+        if output == Output::Json {
+            show_json(&findings::json(&findings, &into, None))?;
+        }
+        return Ok(Exit::Done);
+    }
+    let question = format!("Make a new cluster in {}", into.display());
+    if !arguments.yes && !is_confirmed(&question)? {
+        return Err(Refusal("the answer was not yes: nothing was done".to_owned()).into());
+    }
+    // Boxed, because the future contains a whole store.
+    let new = Box::pin(survey.found(&into, arguments.name, &progress)).await?;
+    match output {
+        Output::Json => show_json(&findings::json(&findings, &into, Some(&new)))?,
+        Output::Simple | Output::Table => line(done(&new, &into).trim_end())?,
+    }
+    Ok(Exit::Done)
+}
+
+fn show_json(document: &serde_json::Value) -> anyhow::Result<()> {
+    let mut screen = Screen::new();
+    screen.json(document)?;
+    screen.finish()
+}
+
+/// The folder `DIR.recovered` next to `DIR`.
+fn recovered_beside(folder: &Path) -> PathBuf {
+    let mut name = folder.file_name().unwrap_or_default().to_os_string();
+    name.push(".recovered");
+    folder.with_file_name(name)
+}
+
+/// Why the recovery should not be done; `None` if nothing speaks against it.
+fn refusal(findings: &Findings, answering: &[Answering]) -> Option<String> {
+    if !answering.is_empty() {
+        let who = answering.iter().map(|member| {
+            let Answering { name, address, is_certain } = member;
+            if *is_certain {
+                format!("{name} answers at {address}")
+            } else {
+                format!("something takes connections at {address}, where {name} was")
+            }
+        });
+        let who: Vec<_> = who.collect();
+        return Some(format!(
+            "the old cluster may live: {}; nothing was done. If a majority of its nodes can run, \
+             start them: nothing is lost then. Otherwise stop every node that answers",
+            who.join(", ")
+        ));
+    }
+    findings.is_quorum.then(|| {
+        "these are the folders of a majority of the voters: nothing is lost, and nothing was done. \
+         Start these nodes with `mainstay serve`, and they go on by themselves"
+            .to_owned()
+    })
+}
+
+/// The members of the old cluster that still answer at their client addresses.
+async fn answering_clients(findings: &Findings, net: &Arc<dyn Net>) -> Vec<Answering> {
+    let mut answering = Vec::new();
+    for member in &findings.members {
+        for url in &member.record.client_urls {
+            let Ok(endpoint) = url.parse::<Endpoint>() else { continue };
+            let options =
+                ClientOptions { timeout: CLIENT_DEADLINE, ..ClientOptions::new(vec![endpoint]) };
+            // Requesting the version needs no login, even if authentication is enabled.
+            let answer = Client::new(Arc::clone(net), options).version().await;
+            if answer.is_ok_and(|answer| answer.header.cluster_id == findings.cluster_id) {
+                answering.push(Answering {
+                    name: member.record.name.clone(),
+                    address: url.clone(),
+                    is_certain: true,
+                });
+            }
+        }
+    }
+    answering
+}
+
+/// Asks for confirmation. Every answer except `yes` declines.
+pub(crate) fn is_confirmed(what: &str) -> anyhow::Result<bool> {
+    let mut error = io::stderr().lock();
+    write!(error, "{what}? Type yes to go on: ")?;
+    error.flush()?;
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer)?;
+    Ok(answer.trim() == "yes")
+}
+
+/// A progress bar on standard error, reused for one task after the other.
+#[derive(Default)]
+pub(crate) struct Bar(Mutex<Option<ProgressBar>>);
+
+impl Bar {
+    fn with(&self, act: impl FnOnce(&mut Option<ProgressBar>)) {
+        act(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+}
+
+impl Progress for Bar {
+    fn begin(&self, what: String, bytes: u64) {
+        let style = ProgressStyle::with_template("{msg} [{bar:40}] {bytes} of {total_bytes}")
+            .expect("the template is a constant");
+        let bar = ProgressBar::new(bytes).with_style(style).with_message(what);
+        self.with(|current| *current = Some(bar));
+    }
+
+    fn begin_steps(&self, what: String, steps: u64) {
+        let style = ProgressStyle::with_template("{msg} [{bar:40}] {pos} of {len}, {eta} left")
+            .expect("the template is a constant");
+        let bar = ProgressBar::new(steps).with_style(style).with_message(what);
+        self.with(|current| *current = Some(bar));
+    }
+
+    fn advance(&self, bytes: u64) {
+        self.with(|bar| {
+            if let Some(bar) = bar {
+                bar.inc(bytes);
+            }
+        });
+    }
+
+    fn end(&self) {
+        self.with(|bar| {
+            if let Some(bar) = bar.take() {
+                bar.finish_and_clear();
+            }
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_new_folder_is_next_to_the_old_one() {
+        assert_eq!(recovered_beside(Path::new("/data/n1")), Path::new("/data/n1.recovered"));
+        assert_eq!(recovered_beside(Path::new("n1.mainstay/")), Path::new("n1.mainstay.recovered"));
+    }
+
+    #[test]
+    fn members_that_still_answer_are_named_with_their_addresses() {
+        let answering = [
+            Answering { name: "n1".to_owned(), address: "a:1".to_owned(), is_certain: true },
+            Answering { name: "n2".to_owned(), address: "b:2".to_owned(), is_certain: false },
+        ];
+        let refusal = refusal(&findings::tests::findings(), &answering).expect("is refused");
+        assert!(refusal.contains("n1 answers at a:1"), "{refusal}");
+        assert!(refusal.contains("something takes connections at b:2"), "{refusal}");
+    }
+
+    #[test]
+    fn a_cluster_that_can_simply_be_started_is_not_recovered() {
+        let mut findings = findings::tests::findings();
+        assert_eq!(refusal(&findings, &[]), None);
+        findings.is_quorum = true;
+        assert!(refusal(&findings, &[]).is_some_and(|why| why.contains("mainstay serve")));
+    }
+}

@@ -1,0 +1,144 @@
+//! `mainstay restore`: makes a new cluster of any point of an archive, or of a saved snapshot.
+//!
+//! The state is restored in memory first. Then the command shows what it is and what the new cluster
+//! will be, asks for confirmation unless `--yes` was given, and writes it. The restore itself is in
+//! `mainstay_node::restoring`.
+
+mod summary;
+
+use std::{path::PathBuf, sync::Arc};
+
+use clap::Args;
+use mainstay_node::{
+    recovery::Progress,
+    restoring::{ClusterName, Restoration, Source, Target, check_place},
+};
+
+use crate::{
+    commands::recovery::{
+        backup::KeyFileArgument,
+        recover::{Bar, is_confirmed},
+    },
+    exit::{Exit, Refusal, UsageError},
+    flags::point_in_time::parse_point_in_time,
+    output::{
+        Output,
+        stdio::{Screen, line},
+    },
+};
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "The old cluster and the archive stay as they are. Then start the new node and let \
+    others join it.\ndocs/restore.md explains what happens to revisions, leases and sessions."
+)]
+pub(crate) struct RestoreArguments {
+    #[command(flatten)]
+    source: SourceArguments,
+    /// Where the new cluster's first node gets its data folder
+    #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
+    into: Option<PathBuf>,
+    /// What to call that node [default: as DIR]
+    #[arg(long)]
+    name: Option<String>,
+    /// Restore everything in memory, show what it is, and write nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask
+    #[arg(long, conflicts_with = "dry_run")]
+    yes: bool,
+    /// Take only the processor time that nothing else wants; restore drills do that
+    #[arg(long, hide = true)]
+    low_priority: bool,
+}
+
+/// Where and which state to restore.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct SourceArguments {
+    /// The archive, by its URL or folder, or a file of `mainstay` or `etcdctl snapshot save`
+    #[arg(long, value_name = "URL|FILE")]
+    pub(crate) from: String,
+    /// Whose archive to take, if several clusters have one there: an id, or a directory name
+    #[arg(long, value_name = "ID")]
+    pub(crate) cluster: Option<ClusterName>,
+    /// The state at this revision [default: the newest]
+    #[arg(long, value_name = "REVISION", conflicts_with = "time")]
+    pub(crate) revision: Option<u64>,
+    /// The state at this time, such as 2026-12-19T17:30:00Z or '10m ago'
+    #[arg(long, value_name = "TIME", value_parser = parse_point_in_time)]
+    pub(crate) time: Option<u64>,
+    #[command(flatten)]
+    pub(crate) key_file: KeyFileArgument,
+}
+
+impl SourceArguments {
+    /// Restores the wanted state in memory.
+    pub(crate) async fn restore(
+        &self,
+        progress: &Arc<dyn Progress>,
+    ) -> anyhow::Result<Restoration> {
+        let keys = self.key_file.read()?;
+        match Source::find(&self.from, self.cluster, &keys).await? {
+            Source::Archive(archive) => {
+                Ok(Restoration::of_archive(&archive, self.target(), progress).await?)
+            }
+            Source::File(_path) if self.target() != Target::Newest => {
+                let why = "a file has one state only: leave out --revision and --time, or give an \
+                    archive with --from";
+                Err(UsageError(why.to_owned()).into())
+            }
+            Source::File(path) => Ok(Restoration::of_file(&path, &keys, progress)?),
+        }
+    }
+
+    fn target(&self) -> Target {
+        match (self.revision, self.time) {
+            (Some(revision), _) => Target::Revision(revision),
+            (None, Some(time)) => Target::Time(time),
+            (None, None) => Target::Newest,
+        }
+    }
+}
+
+pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::Result<Exit> {
+    if output == Output::Json && !arguments.yes && !arguments.dry_run {
+        let why = "with --output json nobody is asked: give --dry-run to look, or --yes to do it";
+        return Err(UsageError(why.to_owned()).into());
+    }
+    if arguments.low_priority {
+        mainstay_world::lower_priority();
+    }
+    if let Some(into) = &arguments.into {
+        check_place(into)?;
+    }
+    let progress: Arc<dyn Progress> = Arc::new(Bar::default());
+    // Boxed, because the futures contain a whole store.
+    let restoration = Box::pin(arguments.source.restore(&progress)).await?;
+    let restored = restoration.summary().clone();
+    let into = arguments.into.as_deref();
+    if output != Output::Json {
+        line(summary::text(&restored, into).trim_end())?;
+    }
+    let Some(into) = into.filter(|_into| !arguments.dry_run) else {
+        if output == Output::Json {
+            show_json(&summary::json(&restored, into, None))?;
+        }
+        return Ok(Exit::Done);
+    };
+    let question = format!("Make a new cluster in {}", into.display());
+    if !arguments.yes && !is_confirmed(&question)? {
+        return Err(Refusal("the answer was not yes: nothing was done".to_owned()).into());
+    }
+    let new = Box::pin(restoration.found(into, arguments.name, &progress)).await?;
+    match output {
+        Output::Json => show_json(&summary::json(&restored, Some(into), Some(&new)))?,
+        Output::Simple | Output::Table => line(summary::done(&restored, &new, into).trim_end())?,
+    }
+    Ok(Exit::Done)
+}
+
+fn show_json(document: &serde_json::Value) -> anyhow::Result<()> {
+    let mut screen = Screen::new();
+    screen.json(document)?;
+    screen.finish()
+}

@@ -1,0 +1,173 @@
+//! The text and JSON that a restore prints: what was restored, what the new cluster will be, and
+//! afterwards the next steps.
+
+use std::{fmt::Write as _, path::Path};
+
+use mainstay_node::{
+    recovery::NewCluster,
+    restoring::{SavedFileKind, SourceKind, Summary},
+};
+use serde_json::{Value, json};
+
+use crate::{
+    commands::recovery::recover,
+    output::format::{count, legible_line, show_time},
+};
+
+/// The information on which the user decides.
+pub(super) fn text(restored: &Summary, into: Option<&Path>) -> String {
+    let mut text = String::new();
+    let mut say = |line: String| {
+        writeln!(text, "{line}").expect("a string takes all that is written");
+    };
+    say(match restored.cluster_id {
+        0 => format!("From {}:", restored.from),
+        id => format!("From {}, cluster {id} in epoch {}:", restored.from, restored.epoch),
+    });
+    say(format!("  the state at {}", point(restored)));
+    say(format!(
+        "  {} and {}",
+        count(restored.keys, "key", "keys"),
+        count(restored.leases, "lease", "leases")
+    ));
+    match restored.kind {
+        SourceKind::Archive { newest_revision, newest_wall_ms, entries, comparisons } => {
+            say(format!(
+                "  {} applied on top of a base; the state hash was the cluster's at {}",
+                count(entries, "entry", "entries"),
+                count(comparisons, "point", "points"),
+            ));
+            if newest_revision > restored.revision {
+                say(format!(
+                    "  the archive goes on to revision {newest_revision} of {} UTC; later writes \
+                     are left out",
+                    show_time(newest_wall_ms)
+                ));
+            }
+        }
+        SourceKind::File(SavedFileKind::Mainstay) => {}
+        SourceKind::File(SavedFileKind::Etcd { had_hash, had_authentication }) => {
+            if !had_hash {
+                say("  the file has no hash, so damaged values go unnoticed".to_owned());
+            }
+            if had_authentication {
+                say("  etcd asked for passwords, and so will the new cluster: users and roles \
+                     are restored with them"
+                    .to_owned());
+            }
+        }
+    }
+    for omitted in &restored.omitted {
+        say(legible_line(&format!("  left out: {omitted}")));
+    }
+    if let Some(into) = into {
+        say(format!(
+            "The new cluster: in epoch {}, with a new id and one node, in\n  {}\n\
+             It begins at revision {} or above, higher than any that clients can have seen; \
+             everything\nbelow reads as compacted, leases get their whole time to live, and \
+             sessions and idempotency\nkeys stay.",
+            restored.epoch + 1,
+            into.display(),
+            restored.revision_new,
+        ));
+    }
+    text
+}
+
+/// The result, and the next steps.
+pub(super) fn done(restored: &Summary, new: &NewCluster, into: &Path) -> String {
+    format!("Restored: {}.\n{}", point(restored), recover::done(new, into))
+}
+
+/// Describes the exact point that the restore reached.
+fn point(restored: &Summary) -> String {
+    let Summary { revision, sequence, wall_ms, .. } = restored;
+    let written = match wall_ms {
+        0 => String::new(),
+        wall_ms => format!(", last written {}.{:03} UTC", show_time(*wall_ms), wall_ms % 1_000),
+    };
+    format!("revision {revision}, sequence {sequence}{written}")
+}
+
+/// The same as JSON.
+pub(super) fn json(restored: &Summary, into: Option<&Path>, new: Option<&NewCluster>) -> Value {
+    let newest = match restored.kind {
+        SourceKind::Archive { newest_revision, newest_wall_ms, .. } => json!({
+            "revision": newest_revision.to_string(),
+            "wall_ms": newest_wall_ms.to_string(),
+        }),
+        SourceKind::File(_) => Value::Null,
+    };
+    let (entries, comparisons) = match restored.kind {
+        SourceKind::Archive { entries, comparisons, .. } => (entries, comparisons),
+        SourceKind::File(_) => (0, 0),
+    };
+    json!({
+        "from": restored.from,
+        "cluster_id": restored.cluster_id.to_string(),
+        "epoch": restored.epoch.to_string(),
+        "revision": restored.revision.to_string(),
+        "sequence": restored.sequence.to_string(),
+        "wall_ms": restored.wall_ms.to_string(),
+        "keys": restored.keys.to_string(),
+        "leases": restored.leases.to_string(),
+        "entries": entries.to_string(),
+        "hashes_compared": comparisons.to_string(),
+        "newest": newest,
+        "omitted": restored.omitted,
+        "into": into.map(|into| into.display().to_string()),
+        "new_cluster": new.map(recover::new_cluster_json),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn summary() -> Summary {
+        Summary {
+            from: "file:///backup".to_owned(),
+            kind: SourceKind::Archive {
+                newest_revision: 900,
+                newest_wall_ms: 1_797_701_500_000,
+                entries: 12,
+                comparisons: 3,
+            },
+            cluster_id: 7,
+            epoch: 1,
+            revision: 812,
+            sequence: 901,
+            wall_ms: 1_797_701_400_250,
+            keys: 1,
+            leases: 0,
+            revision_new: 5_000_000,
+            omitted: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn the_text_states_the_restored_point_and_the_omitted_changes() {
+        let text = text(&summary(), Some(Path::new("/new")));
+        for wanted in [
+            "cluster 7 in epoch 1",
+            "revision 812, sequence 901, last written 2026-12-19 17:30:00.250 UTC",
+            "1 key and 0 leases",
+            "the archive goes on to revision 900",
+            "in epoch 2",
+            "begins at revision 5000000",
+        ] {
+            assert!(text.contains(wanted), "{wanted} is missing in\n{text}");
+        }
+    }
+
+    #[test]
+    fn the_limitations_of_an_etcd_snapshot_are_stated() {
+        let kind = SavedFileKind::Etcd { had_hash: false, had_authentication: true };
+        let omitted = vec!["a permission of the role r".to_owned()];
+        let summary = Summary { kind: SourceKind::File(kind), cluster_id: 0, omitted, ..summary() };
+        let text = text(&summary, None);
+        assert!(text.contains("left out: a permission of the role r"), "{text}");
+        assert!(text.contains("has no hash") && text.contains("users and roles"), "{text}");
+        assert!(!text.contains("The new cluster"), "{text}");
+    }
+}

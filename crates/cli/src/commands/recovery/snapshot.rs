@@ -1,0 +1,206 @@
+//! `mainstay snapshot`: saves the whole state of a cluster in one file, and shows what a file holds.
+//!
+//! A file appears under its name only when it is complete, synced and read back. `mainstay restore`
+//! makes a new cluster of it. With a key file it is encrypted as it arrives, so nothing reaches the
+//! disk in the clear.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{self, ErrorKind, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use indicatif::{ProgressBar, ProgressStyle};
+use mainstay_client::{Client, Consistency};
+use mainstay_node::{
+    key_file::{Encryptor, Keys},
+    restoring::{SnapshotStatus, snapshot_status},
+};
+use serde_json::json;
+
+use crate::{
+    commands::{data::get::ConsistencyArgument, recovery::backup::KeyFileArgument},
+    exit::{Exit, Refusal},
+    output::{
+        Output,
+        format::show_time,
+        stdio::{Screen, line},
+        table::Table,
+    },
+};
+
+#[derive(Debug, Args)]
+#[command(after_help = "`mainstay restore --from FILE` makes a new cluster of it. A file has one \
+    state; an archive\n(`serve --archive URL`) has every state of the last days.")]
+pub(crate) struct SnapshotArguments {
+    #[command(subcommand)]
+    command: SnapshotCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum SnapshotCommand {
+    /// Save the whole state of the cluster in a new file
+    Save {
+        /// The file, which must not exist
+        file: PathBuf,
+        /// How fresh the state must be; a node without a leader can save a stale one
+        #[arg(long, env = "MAINSTAY_CONSISTENCY", value_enum, default_value_t)]
+        #[arg(value_name = "KIND")]
+        consistency: ConsistencyArgument,
+        #[command(flatten)]
+        key_file: KeyFileArgument,
+    },
+    /// Verify a file, and show whose state it has
+    Status {
+        /// The file
+        file: PathBuf,
+        #[command(flatten)]
+        key_file: KeyFileArgument,
+    },
+}
+
+pub(crate) async fn run(
+    arguments: SnapshotArguments,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    match arguments.command {
+        SnapshotCommand::Save { file, consistency, key_file } => {
+            let status = save(client, &file, consistency.into(), &key_file.read()?).await?;
+            show(&status, &file, output)?;
+        }
+        SnapshotCommand::Status { file, key_file } => {
+            show(&snapshot_status(&file, &key_file.read()?)?, &file, output)?;
+        }
+    }
+    Ok(Exit::Done)
+}
+
+/// Saves the state to a new file.
+async fn save(
+    client: &Client,
+    path: &Path,
+    consistency: Consistency,
+    keys: &Keys,
+) -> anyhow::Result<SnapshotStatus> {
+    if fs::symlink_metadata(path).is_ok() {
+        return Err(taken(path).into());
+    }
+    let unfinished = Unfinished::new(path);
+    let write = || format!("write {}", unfinished.path.display());
+    let mut file = unfinished.create().with_context(write)?;
+    let mut stream = client.snapshot(consistency).await?;
+    let style = ProgressStyle::with_template("{spinner} saving: {bytes}, {bytes_per_sec}")
+        .expect("the template is a constant");
+    let bar = ProgressBar::no_length().with_style(style);
+    let mut encrypted = Vec::new();
+    let mut encryptor = Encryptor::of_snapshot(keys, &mut encrypted);
+    while let Some(bytes) = stream.next().await? {
+        if let Some(encryptor) = &mut encryptor {
+            encryptor.push(&bytes, &mut encrypted);
+            file.write_all(&encrypted).with_context(write)?;
+            encrypted.clear();
+        } else {
+            file.write_all(&bytes).with_context(write)?;
+        }
+        bar.inc(bytes.len() as u64);
+    }
+    if let Some(encryptor) = encryptor {
+        encryptor.finish(&mut encrypted);
+        file.write_all(&encrypted).with_context(write)?;
+    }
+    bar.finish_and_clear();
+    file.sync_all().with_context(write)?;
+    drop(file);
+    let status = snapshot_status(&unfinished.path, keys)
+        .context("the snapshot did not arrive completely; nothing was saved, try again")?;
+    // Unlike a rename, a link does not replace a file that was created in the meantime.
+    match fs::hard_link(&unfinished.path, path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(taken(path).into()),
+        // Some file systems have no links.
+        Err(_unsupported) => fs::rename(&unfinished.path, path).with_context(write)?,
+        Ok(()) => {}
+    }
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+    let folder = File::open(folder.unwrap_or_else(|| Path::new(".")));
+    folder.and_then(|folder| folder.sync_all()).with_context(write)?;
+    Ok(status)
+}
+
+fn taken(path: &Path) -> Refusal {
+    Refusal(format!("{} exists already; nothing was saved, give a new name", path.display()))
+}
+
+/// The file under its temporary name, which is removed in the end.
+struct Unfinished {
+    path: PathBuf,
+}
+
+impl Unfinished {
+    fn new(path: &Path) -> Self {
+        let mut name = path.file_name().unwrap_or_default().to_os_string();
+        name.push(format!(".{}.unfinished", std::process::id()));
+        Self { path: path.with_file_name(name) }
+    }
+
+    /// Creates the file for its owner only: it has all values and the password hashes.
+    fn create(&self) -> io::Result<File> {
+        // A killed process with the same id may have left one, with any mode.
+        let _none = fs::remove_file(&self.path);
+        OpenOptions::new().write(true).create_new(true).mode(0o600).open(&self.path)
+    }
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        let _gone = fs::remove_file(&self.path);
+    }
+}
+
+fn show(status: &SnapshotStatus, path: &Path, output: Output) -> anyhow::Result<()> {
+    let SnapshotStatus { head, position, digest, bytes, key_id } = status;
+    let key_id = key_id.map(|id| id.to_string());
+    let rows = [
+        ("file", path.display().to_string()),
+        ("bytes", bytes.to_string()),
+        ("digest", digest.to_string()),
+        ("cluster_id", head.written_by.cluster_id.to_string()),
+        ("epoch", head.written_by.epoch.to_string()),
+        ("revision", position.revision.to_string()),
+        ("sequence", position.sequence.to_string()),
+        ("state_hash", format!("{:032x}", position.hash)),
+    ];
+    let written = show_time(position.wall_ms);
+    match output {
+        Output::Simple => {
+            let rows = rows.iter().map(|(name, value)| format!("{name}\t{value}\n"));
+            let (rows, key_id) = (rows.collect::<String>(), key_id.as_deref().unwrap_or("-"));
+            line(&format!("{rows}last_write\t{written}\nkey_id\t{key_id}"))
+        }
+        Output::Table => {
+            let mut table =
+                Table::new(&["REVISION", "SEQUENCE", "LAST WRITE (UTC)", "BYTES", "KEY"]);
+            table.row([
+                position.revision.to_string(),
+                position.sequence.to_string(),
+                written,
+                bytes.to_string(),
+                key_id.unwrap_or_else(|| "-".to_owned()),
+            ]);
+            line(table.render().trim_end())
+        }
+        Output::Json => {
+            let mut document =
+                json!({ "last_write_ms": position.wall_ms.to_string(), "key_id": key_id });
+            for (name, value) in rows {
+                document[name] = value.into();
+            }
+            let mut screen = Screen::new();
+            screen.json(&document)?;
+            screen.finish()
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Flags and argument values that several commands share.
+
+pub(crate) mod cluster;
+pub(crate) mod credentials;
+pub(crate) mod point_in_time;
+pub(crate) mod tls;

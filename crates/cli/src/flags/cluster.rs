@@ -1,0 +1,110 @@
+//! The flags that all client commands share: endpoints, credentials, timeout and format.
+
+use std::{str::FromStr, sync::Arc, time::Duration};
+
+use clap::Args;
+use mainstay_client::{Client, ClientOptions, Credentials, Endpoint, EndpointError};
+use mainstay_tls::Protocol;
+use mainstay_world::Net;
+
+use crate::{
+    flags::{credentials::UserArgument, tls::CertificateArguments},
+    output::{Output, format::parse_duration},
+};
+
+/// The cluster to connect to, and the output format.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ClusterArguments {
+    /// Nodes to connect to, separated by commas; if one cannot be reached, the next is tried
+    #[arg(long, env = "MAINSTAY_ENDPOINTS", global = true, default_value = "127.0.0.1:2379")]
+    #[arg(hide_env_values = true, value_name = "URL,...", help_heading = "Cluster")]
+    endpoints: Vec<EndpointList>,
+    /// Output format
+    #[arg(long, short, env = "MAINSTAY_OUTPUT", global = true, value_enum)]
+    #[arg(default_value_t, hide_env_values = true, value_name = "FORM", help_heading = "Cluster")]
+    pub(crate) output: Output,
+    /// Time limit of a command, including retries
+    #[arg(long, env = "MAINSTAY_TIMEOUT", global = true, value_parser = parse_timeout)]
+    #[arg(default_value = "5s", hide_env_values = true, value_name = "TIME")]
+    #[arg(help_heading = "Cluster")]
+    pub(crate) timeout: Duration,
+    /// The user to log in as; asks for the password unless it is given
+    #[arg(long, env = "MAINSTAY_USER", global = true, hide_env_values = true)]
+    #[arg(value_name = "NAME[:PASSWORD]", help_heading = "Cluster")]
+    user: Option<UserArgument>,
+    #[command(flatten)]
+    pub(crate) certificates: CertificateArguments,
+}
+
+impl ClusterArguments {
+    /// The nodes to talk to.
+    pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
+        self.endpoints.iter().flat_map(|list| list.endpoints(&self.certificates)).collect()
+    }
+
+    /// The network of the cluster, with TLS if it is needed.
+    pub(crate) fn net(&self) -> anyhow::Result<Arc<dyn Net>> {
+        self.certificates.net(&self.endpoints(), Protocol::Http1)
+    }
+
+    /// The user to log in as; asks for the password if it was not given.
+    pub(crate) fn credentials(&self) -> anyhow::Result<Option<Credentials>> {
+        self.user.as_ref().map(UserArgument::credentials).transpose()
+    }
+
+    /// A client of the cluster.
+    pub(crate) fn client(&self) -> anyhow::Result<Client> {
+        let options =
+            ClientOptions { timeout: self.timeout, ..ClientOptions::new(self.endpoints()) };
+        Ok(Client::new(self.net()?, options).with_credentials(self.credentials()?))
+    }
+}
+
+/// A list of endpoints, separated by commas; a comma at the end is allowed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct EndpointList(Vec<ListedEndpoint>);
+
+impl EndpointList {
+    /// The endpoints. As in etcdctl, one without a scheme speaks TLS if certificates are given.
+    pub(crate) fn endpoints(
+        &self,
+        certificates: &CertificateArguments,
+    ) -> impl Iterator<Item = Endpoint> {
+        let with_tls = certificates.are_given();
+        self.0.iter().cloned().map(move |listed| {
+            let ListedEndpoint { endpoint, has_scheme } = listed;
+            if with_tls && !has_scheme { endpoint.with_tls() } else { endpoint }
+        })
+    }
+}
+
+impl FromStr for EndpointList {
+    type Err = EndpointError;
+
+    fn from_str(text: &str) -> Result<Self, EndpointError> {
+        let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
+        let parse = |part: &str| {
+            Ok(ListedEndpoint { endpoint: part.parse()?, has_scheme: part.contains("://") })
+        };
+        let endpoints = parts.map(parse).collect::<Result<Vec<_>, EndpointError>>()?;
+        if endpoints.is_empty() {
+            return Err(EndpointError::Malformed { text: text.to_owned() });
+        }
+        Ok(Self(endpoints))
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct ListedEndpoint {
+    endpoint: Endpoint,
+    has_scheme: bool,
+}
+
+/// Parses a timeout: between 1 ms and 1 h.
+fn parse_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = parse_duration(text)?;
+    if !(Duration::from_millis(1)..=Duration::from_secs(3_600)).contains(&timeout) {
+        return Err("it is between 1ms and 1h".to_owned());
+    }
+    Ok(timeout)
+}

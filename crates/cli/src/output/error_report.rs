@@ -1,0 +1,251 @@
+//! Error messages for failed commands: what happened, whether the request took effect, and what to
+//! do next. With `--output json`, the same as a JSON object.
+
+use std::{fmt::Write as _, io::ErrorKind};
+
+use mainstay_client::{
+    CallError, Failure, ReadOnly, TookEffect, WatchError, advice::for_command_line,
+};
+use serde::Serialize;
+
+use crate::{
+    exit::{DoneUnseen, LeaderUnknown, MembersUnknown, UsageError},
+    output::{Output, format::legible_json, stdio},
+};
+
+/// The parts of an error message.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct Complaint {
+    error: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    took_effect: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    advice: Option<String>,
+}
+
+/// Prints an additional message to standard error. With `--output json` it is a JSON object, so
+/// that programs can parse everything on standard error.
+pub(crate) fn note(text: &str, output: Output) {
+    match output {
+        Output::Json => {
+            stdio::note(&legible_json(&serde_json::json!({ "note": text }).to_string()))
+        }
+        Output::Simple | Output::Table => stdio::note(text),
+    }
+}
+
+/// Prints `error` to standard error.
+pub(crate) fn print(error: &anyhow::Error, output: Output) {
+    let complaint = Complaint::of(error);
+    let text = match output {
+        Output::Json => {
+            let document = serde_json::to_string(&complaint);
+            legible_json(&document.expect("a complaint has string keys and cannot fail"))
+        }
+        Output::Simple | Output::Table => complaint.text(),
+    };
+    stdio::note(&text);
+}
+
+impl Complaint {
+    fn of(error: &anyhow::Error) -> Self {
+        let call = error.downcast_ref::<CallError>().or_else(|| match error.downcast_ref() {
+            Some(WatchError::Ended { source, .. }) => Some(&**source),
+            _ => None,
+        });
+        let advice = match (call, error.downcast_ref::<WatchError>()) {
+            (_, Some(WatchError::Compacted { compact_revision })) => Some(format!(
+                "read the keys again, then watch with --from-revision {compact_revision} or later"
+            )),
+            (_, Some(WatchError::StoreReplaced)) => Some(
+                "read the keys again, and watch from the revision that comes with them".to_owned(),
+            ),
+            (_, Some(WatchError::Ended { next_revision, .. })) => {
+                Some(format!("go on with --from-revision {next_revision}"))
+            }
+            (Some(_), None) if error.is::<LeaderUnknown>() => Some(
+                "`mainstay status` shows who leads; ask again if that is not who should".to_owned(),
+            ),
+            (Some(_), None) if error.is::<MembersUnknown>() => Some(
+                "`mainstay member list` shows who is a member; ask again if that is not as it should be"
+                    .to_owned(),
+            ),
+            (Some(call), None) => advice(call),
+            (None, None) if error.is::<DoneUnseen>() => {
+                Some("do not repeat it; look at what is there now instead".to_owned())
+            }
+            (None, None) => {
+                error.is::<UsageError>().then(|| "see --help of the command".to_owned())
+            }
+        };
+        Self {
+            error: for_command_line(chain(error)),
+            code: call.and_then(|call| call.code()).map(str::to_owned),
+            took_effect: match call {
+                Some(call) => Some(match call.took_effect {
+                    TookEffect::Yes => "yes",
+                    TookEffect::No => "no",
+                    TookEffect::Unknown => "unknown",
+                }),
+                None => error.is::<DoneUnseen>().then_some("yes"),
+            },
+            advice,
+        }
+    }
+
+    fn text(&self) -> String {
+        let mut text = format!("error: {}", self.error);
+        if let Some(advice) = &self.advice {
+            write!(text, "\n  help: {advice}").expect("a string takes all that is written");
+        }
+        text
+    }
+}
+
+/// The error and its causes, joined by colons. A cause that the text before already contains is
+/// omitted.
+pub(crate) fn chain(error: &anyhow::Error) -> String {
+    let mut text = String::new();
+    let mut last = String::new();
+    for cause in error.chain() {
+        let cause = cause.to_string();
+        if last.contains(&cause) {
+            continue;
+        }
+        if !text.is_empty() {
+            text.push_str(": ");
+        }
+        text.push_str(&cause);
+        last = cause;
+    }
+    text
+}
+
+/// Advice for a failed call.
+fn advice(error: &CallError) -> Option<String> {
+    if error.took_effect == TookEffect::Unknown {
+        let text = "read before you write again, or repeat the very same command with the same \
+            --idempotency-key: it takes effect once";
+        return Some(text.to_owned());
+    }
+    let text = match &error.failure {
+        Failure::Unreachable { source, .. } if source.kind() == ErrorKind::PermissionDenied => {
+            "--cacert names the authority to trust, --cert and --key your own certificate; \
+             docs/security.md has each of these errors"
+        }
+        Failure::Unreachable { .. } => {
+            "start a cluster with `mainstay dev`, or name its nodes with --endpoints"
+        }
+        Failure::TimedOut { .. } | Failure::Lost { .. } | Failure::NotSent { .. } => {
+            "try again, name more nodes with --endpoints, or allow more time with --timeout"
+        }
+        Failure::Malformed { .. } => {
+            "check --endpoints: something else than a Mainstay node answers there"
+        }
+        Failure::Refused(problem) => match problem.code.as_str() {
+            "no_leader" | "not_ready" | "shutting_down" => {
+                "try again shortly; `mainstay status` shows which nodes are missing"
+            }
+            "read_only" => match problem.read_only() {
+                Some(ReadOnly::Operator) => "`mainstay read-only off` lets writes in again",
+                // The message of the node already says to delete keys and to compact.
+                Some(ReadOnly::Quota) => {
+                    "`mainstay compact REVISION` takes the revision that `mainstay del` printed last"
+                }
+                Some(ReadOnly::DisasterRecovery) => {
+                    "name both sites as endpoints, or read with --consistency stale"
+                }
+                Some(ReadOnly::Import) => return None,
+                _ => "`mainstay health` shows what holds writes back; reads go on",
+            },
+            "unknown_member" => "`mainstay status` shows the members",
+            "not_healthy" | "lagging" | "no_candidate" => {
+                "`mainstay detector` shows who is well; try again, or name another node"
+            }
+            "exists" | "compare_failed" => "read the key again and decide anew",
+            "compacted" => "name a newer revision; a read without one is of the present",
+            "too_large" | "key_too_large" | "too_many_operations" => {
+                "send less at a time, or raise the limit with PUT /v1/cluster/settings"
+            }
+            "overloaded" | "idempotency_full" => "try again later, or send less at a time",
+            _ => return None,
+        },
+        Failure::Busy { .. } | Failure::Cancelled { .. } | Failure::Unsendable { .. } => {
+            return None;
+        }
+    };
+    Some(text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use anyhow::{Context, anyhow};
+    use mainstay_client::Problem;
+
+    fn refused(code: &str, took_effect: TookEffect) -> CallError {
+        let problem = Problem {
+            status: 503,
+            code: code.to_owned(),
+            title: String::new(),
+            detail: "there is no leader right now".to_owned(),
+            took_effect,
+            retry_after_ms: None,
+            reason: None,
+            compact_revision: None,
+        };
+        CallError { took_effect, attempts: 1, failure: Failure::Refused(Box::new(problem)) }
+    }
+
+    #[test]
+    fn a_complaint_says_what_happened_whether_it_took_effect_and_what_to_do() {
+        let text = Complaint::of(&refused("no_leader", TookEffect::No).into()).text();
+        assert_eq!(
+            text,
+            "error: the request failed and had no effect: there is no leader right now\n  \
+             help: try again shortly; `mainstay status` shows which nodes are missing"
+        );
+        let text = Complaint::of(&refused("no_leader", TookEffect::Unknown).into()).text();
+        assert!(text.contains("it is unknown whether it took effect"), "{text}");
+        assert!(text.contains("--idempotency-key"), "{text}");
+    }
+
+    #[test]
+    fn a_lost_transfer_is_not_advised_to_be_repeated_with_a_key() {
+        let lost = Err::<(), _>(refused("outcome_unknown", TookEffect::Unknown));
+        let error = lost.context(LeaderUnknown).expect_err("an error");
+        let text = Complaint::of(&error).text();
+        assert!(
+            text.starts_with("error: it is unknown who leads now: the request failed"),
+            "{text}"
+        );
+        assert!(text.contains("mainstay status") && !text.contains("--idempotency-key"), "{text}");
+    }
+
+    #[test]
+    fn the_json_error_has_the_same_content() {
+        let complaint = Complaint::of(&refused("no_leader", TookEffect::No).into());
+        let json = serde_json::to_value(&complaint).expect("writes");
+        assert_eq!(json["code"], "no_leader");
+        assert_eq!(json["took_effect"], "no");
+    }
+
+    #[test]
+    fn a_write_whose_result_cannot_be_printed_is_reported_as_done() {
+        let error = anyhow::Error::from(std::io::Error::other("no space")).context(DoneUnseen);
+        let complaint = Complaint::of(&error);
+        assert_eq!(complaint.took_effect, Some("yes"));
+        let text = complaint.text();
+        assert!(text.starts_with("error: the request was carried out, but"), "{text}");
+        assert!(text.contains("no space") && text.contains("do not repeat it"), "{text}");
+    }
+
+    #[test]
+    fn each_cause_is_printed_once() {
+        let error =
+            Err::<(), _>(anyhow!("no such file")).context("no such file").context("read it");
+        assert_eq!(chain(&error.expect_err("an error")), "read it: no such file");
+    }
+}
