@@ -1,5 +1,5 @@
-//! A minimal HTTP/1.1 client for the load generator: one request at a time, no allocation for an
-//! respond.
+//! A minimal HTTP/1.1 client for the load generator: one request at a time, no allocation for a
+//! response.
 //!
 //! It understands only the responses of a Mainstay node, which have a `Content-Length`; anything else
 //! is an error. `mainstay_client` is the client for applications.

@@ -12,11 +12,11 @@ use mainstay_process::{Signal, send_signal};
 use mainstay_world::{Instant, spawn};
 use serde_json::{Value, json};
 
-use crate::{failover::Writer, plan::Plan};
+use crate::{failover::FailoverWriter, plan::Plan};
 
 /// Transfers the leadership to a node that the cluster chooses.
 pub async fn transfer(plan: &Plan, client: &Client) -> anyhow::Result<Value> {
-    let mut writer = Writer::new(plan);
+    let mut writer = FailoverWriter::new(plan);
     writer.until_steady(plan).await.context("nothing was handed over")?;
     let client = client.clone();
     let transfer = spawn(async move { client.transfer_leadership(None).await });
@@ -34,7 +34,7 @@ pub async fn transfer(plan: &Plan, client: &Client) -> anyhow::Result<Value> {
 
 /// Freezes the process until writes succeed without it, then resumes it.
 pub async fn freeze(plan: &Plan, pid: u32) -> anyhow::Result<Value> {
-    let mut writer = Writer::new(plan);
+    let mut writer = FailoverWriter::new(plan);
     writer.until_steady(plan).await.context("nothing was frozen")?;
     let frozen = FrozenProcess::new(pid).with_context(|| format!("freeze process {pid}"))?;
     let without_it = writer.until_steady(plan).await?;
@@ -49,7 +49,7 @@ pub async fn freeze(plan: &Plan, pid: u32) -> anyhow::Result<Value> {
 /// Writes for the duration given on the command line, while the calling script interrupts the
 /// cluster.
 pub async fn gap(plan: &Plan) -> anyhow::Result<Value> {
-    let mut writer = Writer::new(plan);
+    let mut writer = FailoverWriter::new(plan);
     writer.until_steady(plan).await.context("nothing was measured")?;
     let begun = Instant::now();
     let mut longest = Duration::ZERO;

@@ -20,13 +20,10 @@ use mainstay_resilience::{Backoff, RetryBudget};
 use mainstay_world::{BoxFuture, Instant, random_u64, sleep};
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::call::{Call, unsendable};
 use self::{
     call::Idempotency,
     policy::{RetryDecision, decide},
-};
-pub(crate) use self::{
-    call::{Call, unsendable},
-    policy::is_transient,
 };
 use crate::{
     client::{Client, ClientState},

@@ -81,6 +81,6 @@ fn decide_on_refusal(problem: &Problem, repeatable: bool, is_read: bool) -> Retr
 
 /// Whether the cause may pass without any action, so that a retry here or at another node may
 /// succeed.
-pub(crate) const fn is_transient(reason: &ReadOnly) -> bool {
+const fn is_transient(reason: &ReadOnly) -> bool {
     matches!(reason, ReadOnly::NoQuorum | ReadOnly::StorageFailed)
 }

@@ -75,7 +75,7 @@ fn examined(change: impl FnOnce(&mut [Told])) -> Examined {
     change(&mut status);
     let asked = status.into_iter().map(|status| Asked {
         endpoint: format!("http://n{}:2379", status.node.id),
-        status: Ok(status),
+        told: Ok(status),
     });
     Examined { asked: asked.collect(), now_ms: 1_000_000_000 }
 }
