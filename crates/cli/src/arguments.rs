@@ -171,7 +171,7 @@ const FOREIGN_FLAGS: [(&str, &[&str]); 8] = [
 pub(crate) fn command_line() -> clap::Command {
     let words: Vec<_> =
         std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
-    environment::heeding(all_arguments(), &words)
+    environment::with_applicable_variables(all_arguments(), &words)
 }
 
 /// The parser with all commands. Help and completion omit the flags that a command refuses.

@@ -122,7 +122,7 @@ pub(crate) struct Refusal(pub(crate) String);
 /// The request took effect, but its result could not be printed.
 #[derive(Debug, thiserror::Error)]
 #[error("the request was carried out, but what it did cannot be shown")]
-pub(crate) struct DoneUnseen;
+pub(crate) struct ResultNotPrinted;
 
 /// A server other than a node, such as the etcd to import from, cannot be reached. Nothing took
 /// effect.

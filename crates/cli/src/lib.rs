@@ -31,7 +31,7 @@ use clap::{
 
 use crate::{
     arguments::Arguments,
-    exit::{DoneUnseen, Exit},
+    exit::{Exit, ResultNotPrinted},
 };
 
 /// Runs the program: parses the arguments of the process, runs the command and prints its result.
@@ -52,8 +52,8 @@ pub fn main() -> ExitCode {
     let exit = match dispatch::run(arguments) {
         Ok(exit) => exit,
         Err(error) if stdio::is_closed_pipe(&error) => Exit::Done,
-        Err(error) if changes && stdio::is_unwritten(&error) => {
-            error_report::print(&error.context(DoneUnseen), output);
+        Err(error) if changes && stdio::is_stdout_error(&error) => {
+            error_report::print(&error.context(ResultNotPrinted), output);
             Exit::Unknown
         }
         Err(error) => {

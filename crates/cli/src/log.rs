@@ -13,7 +13,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::{
     exit::UsageError,
-    output::{stdio, stdio::BackgroundScreen},
+    output::{stdio, stdio::StdStream},
 };
 
 /// The default levels for libraries, which the option `log` can override: at the level `warn`,
@@ -36,7 +36,7 @@ pub(crate) fn start(config: &Config) -> anyhow::Result<()> {
             bail!(UsageError(format!("the option log cannot be {:?}: {error}", config.log)))
         }
     };
-    let writer = stdio::write_in_background(BackgroundScreen::Errors, |_writer, lost| {
+    let writer = stdio::write_in_background(StdStream::Errors, |_writer, lost| {
         tracing::warn!(lost, "log lines were lost: standard error did not take them in time");
     })?;
     let audit = config.audit_log.as_ref().map(audit_writer).transpose()?;
@@ -53,9 +53,7 @@ fn audit_writer(target: &AuditLog) -> anyhow::Result<BackgroundWriter> {
         );
     };
     match target {
-        AuditLog::Stdout => {
-            Ok(stdio::write_in_background(BackgroundScreen::Output, report_dropped)?)
-        }
+        AuditLog::Stdout => Ok(stdio::write_in_background(StdStream::Output, report_dropped)?),
         AuditLog::File(path) => {
             let file = RotatedFile::open(path)
                 .with_context(|| format!("open the audit log {}", path.display()))?;

@@ -12,7 +12,7 @@ use super::FOREIGN_FLAGS;
 
 /// Removes from `all` the variables that do not apply. `words` is the command line, beginning with
 /// the program's name.
-pub(super) fn heeding(all: Command, words: &[String]) -> Command {
+pub(super) fn with_applicable_variables(all: Command, words: &[String]) -> Command {
     // Words after `--` are not flags.
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
     let words = &words[..end];
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn a_variable_is_ignored_if_the_command_line_sets_or_excludes_its_flag() {
         let names = |line: &str| -> Vec<String> {
-            let all = heeding(super::super::all_arguments(), &words(line));
+            let all = with_applicable_variables(super::super::all_arguments(), &words(line));
             let get = all.find_subcommand("get").expect("get").get_arguments();
             let variables = all.get_arguments().chain(get).filter_map(Arg::get_env);
             variables.map(|name| name.to_string_lossy().into_owned()).collect()
@@ -142,7 +142,10 @@ mod tests {
 
     #[test]
     fn a_command_that_refuses_a_flag_does_not_read_its_variable() {
-        let all = heeding(super::super::all_arguments(), &words("mainstay serve --name get"));
+        let all = with_applicable_variables(
+            super::super::all_arguments(),
+            &words("mainstay serve --name get"),
+        );
         let serve = all.find_subcommand("serve").expect("serve").get_arguments();
         let read: Vec<_> = all.get_arguments().chain(serve).filter_map(Arg::get_env).collect();
         assert_eq!(read, ["MAINSTAY_CONFIG"]);

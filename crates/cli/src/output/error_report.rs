@@ -9,13 +9,13 @@ use mainstay_client::{
 use serde::Serialize;
 
 use crate::{
-    exit::{DoneUnseen, LeaderUnknown, MembersUnknown, UsageError},
+    exit::{LeaderUnknown, MembersUnknown, ResultNotPrinted, UsageError},
     output::{Output, format::legible_json, stdio},
 };
 
 /// The parts of an error message.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Complaint {
+struct ErrorReport {
     error: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     code: Option<String>,
@@ -38,18 +38,18 @@ pub(crate) fn note(text: &str, output: Output) {
 
 /// Prints `error` to standard error.
 pub(crate) fn print(error: &anyhow::Error, output: Output) {
-    let complaint = Complaint::of(error);
+    let report = ErrorReport::of(error);
     let text = match output {
         Output::Json => {
-            let document = serde_json::to_string(&complaint);
+            let document = serde_json::to_string(&report);
             legible_json(&document.expect("a complaint has string keys and cannot fail"))
         }
-        Output::Simple | Output::Table => complaint.text(),
+        Output::Simple | Output::Table => report.text(),
     };
     stdio::note(&text);
 }
 
-impl Complaint {
+impl ErrorReport {
     fn of(error: &anyhow::Error) -> Self {
         let call = error.downcast_ref::<CallError>().or_else(|| match error.downcast_ref() {
             Some(WatchError::Ended { source, .. }) => Some(&**source),
@@ -73,7 +73,7 @@ impl Complaint {
                     .to_owned(),
             ),
             (Some(call), None) => advice(call),
-            (None, None) if error.is::<DoneUnseen>() => {
+            (None, None) if error.is::<ResultNotPrinted>() => {
                 Some("do not repeat it; look at what is there now instead".to_owned())
             }
             (None, None) => {
@@ -89,7 +89,7 @@ impl Complaint {
                     TookEffect::No => "no",
                     TookEffect::Unknown => "unknown",
                 }),
-                None => error.is::<DoneUnseen>().then_some("yes"),
+                None => error.is::<ResultNotPrinted>().then_some("yes"),
             },
             advice,
         }
@@ -201,13 +201,13 @@ mod tests {
 
     #[test]
     fn a_complaint_says_what_happened_whether_it_took_effect_and_what_to_do() {
-        let text = Complaint::of(&refused("no_leader", TookEffect::No).into()).text();
+        let text = ErrorReport::of(&refused("no_leader", TookEffect::No).into()).text();
         assert_eq!(
             text,
             "error: the request failed and had no effect: there is no leader right now\n  \
              help: try again shortly; `mainstay status` shows which nodes are missing"
         );
-        let text = Complaint::of(&refused("no_leader", TookEffect::Unknown).into()).text();
+        let text = ErrorReport::of(&refused("no_leader", TookEffect::Unknown).into()).text();
         assert!(text.contains("it is unknown whether it took effect"), "{text}");
         assert!(text.contains("--idempotency-key"), "{text}");
     }
@@ -216,7 +216,7 @@ mod tests {
     fn a_lost_transfer_is_not_advised_to_be_repeated_with_a_key() {
         let lost = Err::<(), _>(refused("outcome_unknown", TookEffect::Unknown));
         let error = lost.context(LeaderUnknown).expect_err("an error");
-        let text = Complaint::of(&error).text();
+        let text = ErrorReport::of(&error).text();
         assert!(
             text.starts_with("error: it is unknown who leads now: the request failed"),
             "{text}"
@@ -226,18 +226,19 @@ mod tests {
 
     #[test]
     fn the_json_error_has_the_same_content() {
-        let complaint = Complaint::of(&refused("no_leader", TookEffect::No).into());
-        let json = serde_json::to_value(&complaint).expect("writes");
+        let report = ErrorReport::of(&refused("no_leader", TookEffect::No).into());
+        let json = serde_json::to_value(&report).expect("writes");
         assert_eq!(json["code"], "no_leader");
         assert_eq!(json["took_effect"], "no");
     }
 
     #[test]
     fn a_write_whose_result_cannot_be_printed_is_reported_as_done() {
-        let error = anyhow::Error::from(std::io::Error::other("no space")).context(DoneUnseen);
-        let complaint = Complaint::of(&error);
-        assert_eq!(complaint.took_effect, Some("yes"));
-        let text = complaint.text();
+        let error =
+            anyhow::Error::from(std::io::Error::other("no space")).context(ResultNotPrinted);
+        let report = ErrorReport::of(&error);
+        assert_eq!(report.took_effect, Some("yes"));
+        let text = report.text();
         assert!(text.starts_with("error: the request was carried out, but"), "{text}");
         assert!(text.contains("no space") && text.contains("do not repeat it"), "{text}");
     }

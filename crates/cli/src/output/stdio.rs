@@ -1,7 +1,7 @@
 //! Writes to standard output, and handles a reader that closes the pipe.
 //!
 //! `println!` panics when the reader of a pipe has closed it. Here this is an ordinary error, at
-//! which the program stops without a message. All other write errors are marked as [`Unwritten`]:
+//! which the program stops without a message. All other write errors are marked as [`StdoutError`]:
 //! by then the request has taken effect, so the exit code must not say that it failed.
 //!
 //! On a terminal, everything that is not printable is escaped here, so a name or a message from
@@ -31,11 +31,11 @@ static ERRORS: OnceLock<BackgroundWriter> = OnceLock::new();
 /// The audit log, if it is a file.
 static AUDIT: OnceLock<BackgroundWriter> = OnceLock::new();
 
-/// The answer could not be written to standard output. This error is wrapped in an `io::Error` of
+/// The response could not be written to standard output. This error is wrapped in an `io::Error` of
 /// the same kind.
 #[derive(Debug, thiserror::Error)]
 #[error("the answer cannot be written to standard output: {0}")]
-pub(crate) struct Unwritten(io::Error);
+pub(crate) struct StdoutError(io::Error);
 
 /// Buffered standard output; flushed by [`Screen::finish`].
 pub(crate) struct Screen {
@@ -87,7 +87,7 @@ impl Write for Screen {
 
 /// One of the two output streams of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum BackgroundScreen {
+pub(crate) enum StdStream {
     /// Standard output.
     Output,
     /// Standard error.
@@ -96,14 +96,14 @@ pub(crate) enum BackgroundScreen {
 
 /// From now on, writes to this stream neither block nor fail.
 pub(crate) fn write_in_background(
-    screen: BackgroundScreen,
+    screen: StdStream,
     report_dropped: ReportDropped,
 ) -> io::Result<BackgroundWriter> {
     // A duplicated file descriptor, because the streams of the standard library are locked during a
     // write.
     let (stream, place) = match screen {
-        BackgroundScreen::Output => (io::stdout().as_fd().try_clone_to_owned()?, &OUTPUT),
-        BackgroundScreen::Errors => (io::stderr().as_fd().try_clone_to_owned()?, &ERRORS),
+        StdStream::Output => (io::stdout().as_fd().try_clone_to_owned()?, &OUTPUT),
+        StdStream::Errors => (io::stderr().as_fd().try_clone_to_owned()?, &ERRORS),
     };
     let writer = BackgroundWriter::start(File::from(stream), report_dropped)?;
     Ok(place.get_or_init(|| writer).clone())
@@ -163,21 +163,21 @@ pub(crate) fn note(text: &str) {
 }
 
 fn unwritten(error: io::Error) -> io::Error {
-    io::Error::new(error.kind(), Unwritten(error))
+    io::Error::new(error.kind(), StdoutError(error))
 }
 
 /// Whether the error means that the reader of standard output has closed the pipe.
 pub(crate) fn is_closed_pipe(error: &anyhow::Error) -> bool {
-    is_unwritten(error)
+    is_stdout_error(error)
         && error
             .downcast_ref()
             .is_some_and(|error: &io::Error| error.kind() == ErrorKind::BrokenPipe)
 }
 
 /// Whether the error means that standard output could not be written.
-pub(crate) fn is_unwritten(error: &anyhow::Error) -> bool {
+pub(crate) fn is_stdout_error(error: &anyhow::Error) -> bool {
     let cause = error.downcast_ref().and_then(|error: &io::Error| error.get_ref());
-    cause.is_some_and(|cause| cause.is::<Unwritten>())
+    cause.is_some_and(|cause| cause.is::<StdoutError>())
 }
 
 #[cfg(test)]
@@ -187,11 +187,11 @@ mod tests {
     #[test]
     fn only_errors_of_standard_output_count_as_unwritten() {
         let of = |kind: ErrorKind| anyhow::Error::from(unwritten(kind.into()));
-        assert!(is_unwritten(&of(ErrorKind::StorageFull)));
+        assert!(is_stdout_error(&of(ErrorKind::StorageFull)));
         assert!(!is_closed_pipe(&of(ErrorKind::StorageFull)));
         assert!(is_closed_pipe(&of(ErrorKind::BrokenPipe)));
         // A broken connection must not end the program without a message.
         let connection = anyhow::Error::from(io::Error::from(ErrorKind::BrokenPipe));
-        assert!(!is_unwritten(&connection) && !is_closed_pipe(&connection));
+        assert!(!is_stdout_error(&connection) && !is_closed_pipe(&connection));
     }
 }

@@ -39,7 +39,7 @@ enum RoleCommand {
         role: String,
         /// What to allow
         #[arg(value_enum)]
-        access: Access,
+        access: AccessArgument,
         #[command(flatten)]
         keys: KeysArguments,
     },
@@ -60,7 +60,7 @@ enum RoleCommand {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Access {
+enum AccessArgument {
     /// Read and watch
     Read,
     /// Write and delete
@@ -118,9 +118,9 @@ pub(crate) async fn run(
         RoleCommand::Delete { name } => AuthChange::DeleteRole { name },
         RoleCommand::GrantPermission { role, access, keys } => {
             let access = match access {
-                Access::Read => KeyAccess::Read,
-                Access::Write => KeyAccess::Write,
-                Access::Readwrite => KeyAccess::ReadWrite,
+                AccessArgument::Read => KeyAccess::Read,
+                AccessArgument::Write => KeyAccess::Write,
+                AccessArgument::Readwrite => KeyAccess::ReadWrite,
             };
             let permission = Permission { range: keys.range(), access };
             AuthChange::GrantPermission { role, permission }
@@ -181,16 +181,16 @@ mod tests {
 
     #[test]
     fn keys_are_a_key_a_range_a_prefix_or_all() {
-        let told = |key: &str, range_end: Option<&str>, prefix, from_key| {
+        let describe = |key: &str, range_end: Option<&str>, prefix, from_key| {
             let (key, range_end) = (key.to_owned(), range_end.map(str::to_owned));
             let range = KeysArguments { key, range_end, prefix, from_key }.range();
             described(&Permission { range, access: KeyAccess::Read })
         };
-        assert_eq!(told("a", None, false, false), "read a");
-        assert_eq!(told("a", Some("c"), false, false), "read [a, c)");
-        assert_eq!(told("a", None, true, false), "read [a, b)");
-        assert_eq!(told("a", None, false, true), "read from a on");
-        assert_eq!(told("", None, true, false), "read all keys");
-        assert_eq!(told("", None, false, true), "read all keys");
+        assert_eq!(describe("a", None, false, false), "read a");
+        assert_eq!(describe("a", Some("c"), false, false), "read [a, c)");
+        assert_eq!(describe("a", None, true, false), "read [a, b)");
+        assert_eq!(describe("a", None, false, true), "read from a on");
+        assert_eq!(describe("", None, true, false), "read all keys");
+        assert_eq!(describe("", None, false, true), "read all keys");
     }
 }

@@ -18,8 +18,8 @@ pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The results of a call on each member.
 pub(crate) struct EachMember<T> {
-    /// The names and the answers of the members that answered, by name.
-    pub(crate) answers: Vec<(String, T)>,
+    /// The names and the responses of the members that responded, by name.
+    pub(crate) responses: Vec<(String, T)>,
     /// The names or endpoints of the others, and why.
     pub(crate) failures: Vec<(String, String)>,
 }
@@ -28,7 +28,7 @@ impl<T> EachMember<T> {
     /// Calls the endpoints of `client` and all members that they know, at once; or only `node`.
     ///
     /// # Errors
-    /// If no member answers.
+    /// If no member responds.
     pub(crate) async fn call(
         client: &Client,
         node: Option<&str>,
@@ -43,9 +43,13 @@ impl<T> EachMember<T> {
         let (mut members, mut failures) = (Vec::new(), Vec::new());
         for asked in examine(&impatient, endpoints).await.asked {
             match asked.told {
-                Ok(told) => {
+                Ok(status) => {
                     let member = client.only(asked.endpoint.parse()?);
-                    members.push((told.node.name.unwrap_or(asked.endpoint), told.node.id, member));
+                    members.push((
+                        status.node.name.unwrap_or(asked.endpoint),
+                        status.node.id,
+                        member,
+                    ));
                 }
                 Err(why) => failures.push((asked.endpoint, why)),
             }
@@ -60,23 +64,23 @@ impl<T> EachMember<T> {
             }
         }
         let results = join_all(members.iter().map(|(_name, _id, member)| call(member))).await;
-        let (all_failed, mut answers) = (results.iter().all(Result::is_err), Vec::new());
+        let (all_failed, mut responses) = (results.iter().all(Result::is_err), Vec::new());
         for ((name, ..), result) in members.into_iter().zip(results) {
             match result {
-                Ok(answer) => answers.push((name, answer)),
+                Ok(response) => responses.push((name, response)),
                 Err(error) if all_failed => return Err(error.into()),
                 Err(error) => failures.push((name, format!("{:#}", anyhow::Error::from(error)))),
             }
         }
-        Ok(Self { answers, failures })
+        Ok(Self { responses, failures })
     }
 
-    /// The answers and the errors, by member.
+    /// The responses and the errors, by member.
     pub(crate) fn json(&self) -> Value
     where
         T: Serialize,
     {
-        let nodes: Value = self.answers.iter().map(|(name, it)| (name, json!(it))).collect();
+        let nodes: Value = self.responses.iter().map(|(name, it)| (name, json!(it))).collect();
         let errors: Value = self.failures.iter().cloned().collect();
         json!({"nodes": nodes, "errors": errors})
     }

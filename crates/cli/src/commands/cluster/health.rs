@@ -13,31 +13,33 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct HealthArguments {
-    /// Only ask whether the process of each node answers, as a liveness probe does; a node without a
+    /// Only ask whether the process of each node responds, as a liveness probe does; a node without a
     /// quorum passes
     #[arg(long, env = "MAINSTAY_LIVE")]
     live: bool,
 }
 
-/// The answer of one endpoint, or why there is none.
-struct Finding {
+/// The response of one endpoint, or why there is none.
+struct EndpointHealth {
     endpoint: Endpoint,
     took: Duration,
-    said: Result<Health, String>,
+    result: Result<Health, String>,
 }
 
-impl Finding {
-    fn is_well(&self) -> bool {
+impl EndpointHealth {
+    fn is_healthy(&self) -> bool {
         // A standby takes no writes, however healthy it is.
-        self.said.as_ref().is_ok_and(|health| health.health == "true" || health.status == "healthy")
+        self.result
+            .as_ref()
+            .is_ok_and(|health| health.health == "true" || health.status == "healthy")
     }
 
     fn status(&self) -> &str {
-        self.said.as_ref().map_or("unreachable", |health| &health.status)
+        self.result.as_ref().map_or("unreachable", |health| &health.status)
     }
 
     fn reason(&self) -> String {
-        match &self.said {
+        match &self.result {
             Err(reason) => reason.clone(),
             Ok(health) if health.reason.is_empty() => "-".to_owned(),
             Ok(health) => health.reason.clone(),
@@ -45,7 +47,7 @@ impl Finding {
     }
 }
 
-/// Exit code 0 means that every endpoint can serve writes, or answers if only that is asked.
+/// Exit code 0 means that every endpoint can serve writes, or responds if only that is asked.
 pub(crate) async fn run(
     arguments: &HealthArguments,
     client: &Client,
@@ -57,14 +59,14 @@ pub(crate) async fn run(
         }
         return Ok(Exit::Done);
     }
-    let asked: Vec<_> = client
+    let tasks: Vec<_> = client
         .options()
         .endpoints
         .iter()
-        .map(|endpoint| spawn(ask(client.only(endpoint.clone()), endpoint.clone())))
+        .map(|endpoint| spawn(query(client.only(endpoint.clone()), endpoint.clone())))
         .collect();
     let mut findings = Vec::new();
-    for finding in asked {
+    for finding in tasks {
         findings.push(finding.await?);
     }
     let mut screen = Screen::new();
@@ -82,23 +84,23 @@ pub(crate) async fn run(
         }
         Output::Table => screen.write_all(table(&findings).as_bytes())?,
         Output::Json => {
-            let json = |finding: &Finding| {
+            let json = |finding: &EndpointHealth| {
                 serde_json::json!({
                     "endpoint": finding.endpoint.to_string(),
                     "took_ms": whole_ms(finding.took),
                     "status": finding.status(),
-                    "health": if finding.is_well() { "true" } else { "false" },
+                    "health": if finding.is_healthy() { "true" } else { "false" },
                     "reason": finding.reason(),
-                    "checks": finding.said.as_ref().map(|health| &health.checks).ok(),
+                    "checks": finding.result.as_ref().map(|health| &health.checks).ok(),
                 })
             };
             screen.json(&findings.iter().map(json).collect::<Vec<_>>())?;
         }
     }
     screen.finish()?;
-    let sick = findings.iter().filter(|finding| !finding.is_well()).count();
+    let sick = findings.iter().filter(|finding| !finding.is_healthy()).count();
     if sick > 0 {
-        // The answer in JSON already says this.
+        // The response in JSON already says this.
         if output != Output::Json {
             note(&format!("{sick} of {} endpoints cannot serve writes", findings.len()), output);
         }
@@ -107,24 +109,24 @@ pub(crate) async fn run(
     Ok(Exit::Done)
 }
 
-async fn ask(client: Client, endpoint: Endpoint) -> Finding {
+async fn query(client: Client, endpoint: Endpoint) -> EndpointHealth {
     let start = Instant::now();
-    let said = client.health().await;
+    let result = client.health().await;
     let took = start.elapsed();
-    let said = said.map(|answer| answer.value).map_err(|error| match error.failure {
+    let result = result.map(|response| response.value).map_err(|error| match error.failure {
         Failure::Unreachable { source, .. } => source.to_string(),
         failure => failure.to_string(),
     });
-    Finding { endpoint, took, said }
+    EndpointHealth { endpoint, took, result }
 }
 
-fn table(findings: &[Finding]) -> String {
+fn table(findings: &[EndpointHealth]) -> String {
     let mut table = Table::new(&["ENDPOINT", "STATUS", "WRITES", "TOOK MS", "REASON"]);
     for finding in findings {
         table.row([
             finding.endpoint.to_string(),
             finding.status().to_owned(),
-            if finding.is_well() { "yes" } else { "no" }.to_owned(),
+            if finding.is_healthy() { "yes" } else { "no" }.to_owned(),
             finding.took.as_millis().to_string(),
             finding.reason(),
         ]);

@@ -31,13 +31,13 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Exit> {
     let LeaderCommand::Transfer { node } = &arguments.command;
     let change = match client.transfer_leadership(node.as_deref()).await {
-        Ok(answer) => answer.value,
+        Ok(response) => response.value,
         Err(error) if error.took_effect == TookEffect::Unknown => {
             return Err(error).context(LeaderUnknown);
         }
         Err(error) => return Err(error.into()),
     };
-    stdio::show(output, &change, || sentence(&change), || table(&change))?;
+    stdio::show(output, &change, || describe(&change), || table(&change))?;
     Ok(exit(&change, node.is_some()))
 }
 
@@ -50,7 +50,7 @@ fn exit(change: &LeaderChange, named: bool) -> Exit {
 }
 
 /// The result in one sentence.
-fn sentence(change: &LeaderChange) -> String {
+fn describe(change: &LeaderChange) -> String {
     let [from, leader, wanted] = names(change);
     let LeaderChange { term, took_ms, .. } = change;
     if !change.changed {
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn one_sentence_names_the_leader_and_whether_it_is_the_requested_one() {
-        for (change, said) in [
+        for (change, expected) in [
             (change(2, 2), "n2 leads since term 5, after 12 ms; it was n1"),
             (
                 change(3, 2),
@@ -120,7 +120,7 @@ mod tests {
                 "n1 leads already, in term 5; nothing was done",
             ),
         ] {
-            assert_eq!(sentence(&change), said);
+            assert_eq!(describe(&change), expected);
         }
     }
 

@@ -100,7 +100,7 @@ pub(crate) async fn run(
         MemberCommand::List => return list(client, output).await,
     };
     let change = match changed {
-        Ok(answer) => answer.value,
+        Ok(response) => response.value,
         Err(error) if error.took_effect == TookEffect::Unknown => {
             return Err(error).context(MembersUnknown);
         }

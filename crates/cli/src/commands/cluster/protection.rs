@@ -50,7 +50,7 @@ pub(crate) async fn run(
         }
     })
     .await?;
-    let text = format!("{}\n{}", settings(&each.answers), limits(&each.answers));
+    let text = format!("{}\n{}", settings(&each.responses), limits(&each.responses));
     stdio::show(output, &each.json(), || text.trim_end().to_owned(), || text.clone())?;
     if arguments.changes_something() {
         note("a node keeps the change until it restarts; its option protection makes it permanent");
@@ -59,9 +59,9 @@ pub(crate) async fn run(
 }
 
 /// One row for each value of a setting, so that a member that differs stands out.
-fn settings(answers: &[(String, Protection)]) -> String {
+fn settings(responses: &[(String, Protection)]) -> String {
     let mut nodes: BTreeMap<_, Vec<&str>> = BTreeMap::new();
-    for (node, protection) in answers {
+    for (node, protection) in responses {
         for setting in &protection.settings {
             nodes.entry(setting).or_default().push(node);
         }
@@ -73,10 +73,10 @@ fn settings(answers: &[(String, Protection)]) -> String {
     table.render()
 }
 
-fn limits(answers: &[(String, Protection)]) -> String {
+fn limits(responses: &[(String, Protection)]) -> String {
     let mut table = Table::new(&["NODE", "LIMIT", "REFUSED", "DELAYED", "OBSERVED"]);
     let mut is_empty = true;
-    for (node, protection) in answers {
+    for (node, protection) in responses {
         for limit in &protection.limits {
             let counts = [limit.refused, limit.delayed, limit.observed];
             if counts != [0; 3] {

@@ -14,11 +14,11 @@ use crate::{
 pub(crate) struct ReadOnlyArguments {
     /// Whether writes are to be held back [default: show how it is]
     #[arg(value_enum)]
-    switch: Option<Switch>,
+    switch: Option<OnOff>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Switch {
+enum OnOff {
     /// Refuse what clients begin; leases live on, and so do stale and fresh reads and watches
     On,
     /// Take writes again
@@ -38,13 +38,13 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let is_on = match arguments.switch {
-        Some(switch) => client.set_read_only(switch == Switch::On).await?.value.read_only,
+        Some(switch) => client.set_read_only(switch == OnOff::On).await?.value.read_only,
         None => {
             let cluster = client.cluster().await?.value;
             cluster.settings.get("read_only").and_then(serde_json::Value::as_bool).unwrap_or(false)
         }
     };
-    // The node may refuse writes for another reason as well. If the node does not answer this
+    // The node may refuse writes for another reason as well. If the node does not respond to this
     // second request after the switch succeeded, the reason is omitted, because an error would
     // suggest that the switch failed.
     let other = match client.cluster().await {

@@ -48,9 +48,10 @@ pub(crate) async fn run(
         Ok(member.refusals(at_ms.clone(), of_user.as_deref(), *limit).await?.value)
     });
     let members = members.await?;
-    let answers = members.answers.iter();
-    let mut all: Vec<_> =
-        answers.flat_map(|(node, found)| found.refusals.iter().map(move |it| (node, it))).collect();
+    let responses = members.responses.iter();
+    let mut all: Vec<_> = responses
+        .flat_map(|(node, found)| found.refusals.iter().map(move |it| (node, it)))
+        .collect();
     all.sort_by_key(|(_node, refusal)| Reverse(refusal.at_ms));
     let rows = all.into_iter().map(|(node, it)| {
         let user = if it.user.is_empty() { "-" } else { &it.user };

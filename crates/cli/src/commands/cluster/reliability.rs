@@ -32,12 +32,12 @@ enum ReliabilityCommand {
         breaker: String,
         /// Keep it in this state until the next reset or restart
         #[arg(long, value_enum, value_name = "STATE")]
-        hold: Option<Hold>,
+        hold: Option<ForcedStateArgument>,
     },
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum Hold {
+enum ForcedStateArgument {
     /// Make no calls
     Open,
     /// Make all calls, however many fail
@@ -59,18 +59,18 @@ pub(crate) async fn run(
     let node = arguments.node.as_deref();
     if let Some(ReliabilityCommand::Reset { breaker, hold }) = &arguments.command {
         let force = hold.map(|hold| match hold {
-            Hold::Open => ForcedBreakerState::Open,
-            Hold::Closed => ForcedBreakerState::Closed,
+            ForcedStateArgument::Open => ForcedBreakerState::Open,
+            ForcedStateArgument::Closed => ForcedBreakerState::Closed,
         });
         let reset = async |member: &Client| Ok(member.reset_breaker(breaker, force).await?.value);
         let each = EachMember::call(client, node, reset).await?;
-        let text = breakers(each.answers.iter().map(|(node, breaker)| (node, breaker)));
+        let text = breakers(each.responses.iter().map(|(node, breaker)| (node, breaker)));
         stdio::show(output, &each.json(), || text.trim_end().to_owned(), || text.clone())?;
         return Ok(each.finish());
     }
     let ask = async |member: &Client| Ok(member.reliability().await?.value);
     let each = EachMember::call(client, node, ask).await?;
-    let reports: Vec<_> = each.answers.iter().map(|(_node, report)| report).collect();
+    let reports: Vec<_> = each.responses.iter().map(|(_node, report)| report).collect();
     let text = overview(&reports);
     stdio::show(output, &each.json(), || text.trim_end().to_owned(), || text.clone())?;
     let exit = each.finish();

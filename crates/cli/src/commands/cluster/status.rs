@@ -1,6 +1,6 @@
 //! `mainstay status`: shows the members as the queried node sees them, and the progress of each.
 //!
-//! The first endpoint that answers provides the list of members. Each member is then queried for
+//! The first endpoint that responds provides the list of members. Each member is then queried for
 //! its own revision and applied index, because only the node itself knows them. Its lag is the
 //! number of entries that it has not applied yet, up to the highest commit index that any member
 //! reports.
@@ -24,7 +24,7 @@ const CERTIFICATE_DAYS_WARN: u64 = 30;
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
-    // All requests share one deadline. Members that do not answer in time are shown without their
+    // All requests share one deadline. Members that do not respond in time are shown without their
     // state.
     let deadline = Instant::now() + client.options().timeout;
     let left = || deadline.since(Instant::now()).min(MEMBER_TIMEOUT);
@@ -37,8 +37,8 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
             screen.write_all(headline(&cluster).as_bytes())?;
             screen.write_all(b"\n")?;
             screen.write_all(members_table(&cluster.members, &states).as_bytes())?;
-            let troubles = troubles(&cluster.members, &states);
-            screen.write_all(legible(troubles.as_bytes()).as_bytes())?;
+            let problems = problems(&cluster.members, &states);
+            screen.write_all(legible(problems.as_bytes()).as_bytes())?;
             // Without a leader there is no autopilot, and this part is omitted.
             if let Ok(Ok(autopilot)) = timeout(left(), client.autopilot(0)).await {
                 screen.write_all(advice(&autopilot.value).as_bytes())?;
@@ -50,14 +50,14 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
     Ok(Exit::Done)
 }
 
-/// The states that the members report about themselves; members that do not answer in time are
+/// The states that the members report about themselves; members that do not respond in time are
 /// missing.
 async fn states(
     client: &Client,
     members: &[Member],
     timeout: Duration,
 ) -> BTreeMap<u64, NodeState> {
-    let asked: Vec<_> = members
+    let tasks: Vec<_> = members
         .iter()
         .filter_map(|member| {
             let endpoint = client.endpoint_of(member.client_urls.first()?)?;
@@ -72,8 +72,8 @@ async fn states(
         })
         .collect();
     let mut states = BTreeMap::new();
-    for answer in asked {
-        states.extend(answer.await.ok().flatten());
+    for response in tasks {
+        states.extend(response.await.ok().flatten());
     }
     states
 }
@@ -106,7 +106,7 @@ fn members_table(members: &[Member], states: &BTreeMap<u64, NodeState>) -> Strin
     let mut table = Table::new(&head);
     for member in members {
         let state = states.get(&member.id);
-        let told = |number: fn(&NodeState) -> u64| {
+        let column = |number: fn(&NodeState) -> u64| {
             state.map_or_else(|| "-".to_owned(), |state| number(state).to_string())
         };
         table.row([
@@ -114,8 +114,8 @@ fn members_table(members: &[Member], states: &BTreeMap<u64, NodeState>) -> Strin
             member.id.to_string(),
             member.role.clone(),
             if member.healthy { "yes" } else { "no" }.to_owned(),
-            told(|state| state.revision),
-            told(|state| state.applied_index),
+            column(|state| state.revision),
+            column(|state| state.applied_index),
             state.map_or_else(|| "-".to_owned(), |state| lag(state, states).to_string()),
             member.client_urls.iter().map(|url| bare(url)).collect::<Vec<_>>().join(","),
         ]);
@@ -129,9 +129,9 @@ fn lag(state: &NodeState, states: &BTreeMap<u64, NodeState>) -> u64 {
     committed.saturating_sub(state.applied_index)
 }
 
-/// One line for each member that does not answer, and for each reason why a member does not serve
+/// One line for each member that does not respond, and for each reason why a member does not serve
 /// or refuses writes.
-fn troubles(members: &[Member], states: &BTreeMap<u64, NodeState>) -> String {
+fn problems(members: &[Member], states: &BTreeMap<u64, NodeState>) -> String {
     let mut text = String::new();
     for member in members {
         let Some(state) = states.get(&member.id) else {
@@ -179,7 +179,7 @@ fn bare(url: &str) -> &str {
     url.strip_prefix("http://").unwrap_or(url)
 }
 
-/// The answer of `GET /v1/cluster`, extended by the state that each member reports about itself.
+/// The response of `GET /v1/cluster`, extended by the state that each member reports about itself.
 fn json(cluster: &Cluster, states: &BTreeMap<u64, NodeState>) -> serde_json::Value {
     let member = |member: &Member| {
         let state = states.get(&member.id);
@@ -278,7 +278,7 @@ mod tests {
         let (id, mut node) = state(2, 7);
         node.read_only = Some("quota".to_owned());
         let states = BTreeMap::from([state(u64::MAX - 1, 7), (id, node)]);
-        let text = troubles(&cluster().members, &states);
+        let text = problems(&cluster().members, &states);
         assert_eq!(text, "n2: refuses writes (quota)\nn3: does not answer this command\n");
     }
 

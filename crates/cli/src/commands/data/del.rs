@@ -55,11 +55,11 @@ pub(crate) async fn run(
             success: vec![Operation::Delete(Delete { range, want_previous: false })],
             failure: Vec::new(),
         };
-        let answer = client.txn(TxnRequest { origin, ..TxnRequest::new(txn) }).await?.value;
-        let Some(OperationOutcome::Deleted(outcome)) = answer.outcome.operations.first() else {
+        let response = client.txn(TxnRequest { origin, ..TxnRequest::new(txn) }).await?.value;
+        let Some(OperationOutcome::Deleted(outcome)) = response.outcome.operations.first() else {
             bail!("the node answered a delete with something else");
         };
-        Deleted { deleted: outcome.deleted, revision: answer.revision }
+        Deleted { deleted: outcome.deleted, revision: response.revision }
     } else {
         let if_mod_revision = arguments.if_match;
         client

@@ -8,7 +8,7 @@ use std::io::Write;
 use clap::Args;
 use mainstay_client::{Client, GetRequest, KeyValue, Lease, pair_json};
 
-use self::key_usage::Usage;
+use self::key_usage::KeyUsage;
 use crate::{
     commands::data::get::EncodingArguments,
     exit::Exit,
@@ -36,14 +36,14 @@ pub(crate) struct ExplainArguments {
 }
 
 /// What is known about a key.
-struct Explanation {
+struct KeyExplanation {
     /// Its versions, the newest first.
     versions: Vec<KeyValue>,
     /// Its lease, unless it has ended meanwhile.
     lease: Option<Lease>,
     /// Why there are no further versions, if there were more.
     end: Option<&'static str>,
-    usage: Usage,
+    usage: KeyUsage,
 }
 
 pub(crate) async fn run(
@@ -83,13 +83,13 @@ pub(crate) async fn run(
 async fn explain(
     arguments: &ExplainArguments,
     client: &Client,
-) -> anyhow::Result<Option<Explanation>> {
+) -> anyhow::Result<Option<KeyExplanation>> {
     let Some(newest) = client.get(GetRequest::new(arguments.key.clone())).await?.value else {
         return Ok(None);
     };
     let lease = match newest.lease {
         0 => None,
-        id => client.lease(id).await.ok().map(|answer| answer.value),
+        id => client.lease(id).await.ok().map(|response| response.value),
     };
     let mut versions = vec![newest];
     let mut end = None;
@@ -101,7 +101,7 @@ async fn explain(
         let revision = Some(last.mod_revision - 1);
         let request = GetRequest { revision, ..GetRequest::new(arguments.key.clone()) };
         match client.get(request).await {
-            Ok(answer) => match answer.value {
+            Ok(response) => match response.value {
                 Some(version) => versions.push(version),
                 None => break,
             },
@@ -112,12 +112,12 @@ async fn explain(
             Err(error) => return Err(error.into()),
         }
     }
-    let usage = Usage::ask(client, &arguments.key, arguments.limit).await?;
-    Ok(Some(Explanation { versions, lease, end, usage }))
+    let usage = KeyUsage::collect(client, &arguments.key, arguments.limit).await?;
+    Ok(Some(KeyExplanation { versions, lease, end, usage }))
 }
 
-fn text(explanation: &Explanation, encoding: Encoding) -> String {
-    let Explanation { versions, lease, end, usage } = explanation;
+fn text(explanation: &KeyExplanation, encoding: Encoding) -> String {
+    let KeyExplanation { versions, lease, end, usage } = explanation;
     let newest = &versions[0];
     let times = match newest.version {
         1 => "once".to_owned(),
@@ -165,11 +165,11 @@ mod tests {
             version,
             lease: 7,
         };
-        let explanation = Explanation {
+        let explanation = KeyExplanation {
             versions: vec![version(3, "c\n"), version(2, "b")],
             lease: Some(Lease { id: 7, ttl_ms: 30_000, remaining_ms: 12_000, keys: vec![] }),
             end: Some("earlier versions were compacted"),
-            usage: Usage::default(),
+            usage: KeyUsage::default(),
         };
         let text = text(&explanation, Encoding::Text);
         assert!(text.contains("written  3 times since revision 5, last at 8\n"), "{text}");

@@ -58,7 +58,7 @@ pub(crate) struct GetArguments {
     raw: bool,
 }
 
-/// How fresh an answer must be.
+/// How fresh a response must be.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ConsistencyArgument {
     /// Contains every write that was acknowledged before.
@@ -122,14 +122,14 @@ async fn one(arguments: GetArguments, client: &Client, output: Output) -> anyhow
         consistency: arguments.consistency.into(),
         ..GetRequest::new(arguments.key)
     };
-    let answer = client.get(request).await?;
-    tell_staleness(&answer.header, output);
+    let response = client.get(request).await?;
+    note_staleness(&response.header, output);
     let mut screen = Screen::new();
-    let pairs = answer.value.as_slice();
-    match (output, &answer.value) {
+    let pairs = response.value.as_slice();
+    match (output, &response.value) {
         (Output::Json, _) => {
             screen.json(&serde_json::json!({
-                "revision": answer.header.revision.to_string(),
+                "revision": response.header.revision.to_string(),
                 "count": pairs.len().to_string(),
                 "pairs": pairs.iter().map(pair_json).collect::<Vec<_>>(),
             }))?;
@@ -152,8 +152,8 @@ async fn one(arguments: GetArguments, client: &Client, output: Output) -> anyhow
         }
     }
     screen.finish()?;
-    if answer.value.is_none() {
-        // The answer in JSON already says this.
+    if response.value.is_none() {
+        // The response in JSON already says this.
         if output != Output::Json {
             note("there is no such key", output);
         }
@@ -164,10 +164,10 @@ async fn one(arguments: GetArguments, client: &Client, output: Output) -> anyhow
 
 async fn count(arguments: GetArguments, client: &Client, output: Output) -> anyhow::Result<Exit> {
     let request = PageRequest { count_only: true, ..page_request(&arguments) };
-    let answer = client.page(&request).await?;
-    tell_staleness(&answer.header, output);
+    let response = client.page(&request).await?;
+    note_staleness(&response.header, output);
     let mut screen = Screen::new();
-    let Page { revision, count, .. } = answer.value;
+    let Page { revision, count, .. } = response.value;
     match output {
         Output::Simple => writeln!(screen, "{count}")?,
         Output::Table => {
@@ -186,7 +186,7 @@ async fn count(arguments: GetArguments, client: &Client, output: Output) -> anyh
 
 /// Prints the pages as they arrive, so that memory does not grow with the number of keys.
 async fn many(arguments: GetArguments, client: &Client, output: Output) -> anyhow::Result<Exit> {
-    let mut pages = Pages::new(client, &arguments, output);
+    let mut pages = LimitedPages::new(client, &arguments, output);
     let mut screen = Screen::new();
     let encoding = arguments.encoding.encoding();
     let mut is_first = true;
@@ -231,7 +231,7 @@ async fn many(arguments: GetArguments, client: &Client, output: Output) -> anyho
 }
 
 /// The pages of a request, up to the limit of the command line.
-struct Pages<'a> {
+struct LimitedPages<'a> {
     client: &'a Client,
     request: PageRequest,
     /// Pairs that may still be read.
@@ -240,7 +240,7 @@ struct Pages<'a> {
     output: Output,
 }
 
-impl<'a> Pages<'a> {
+impl<'a> LimitedPages<'a> {
     fn new(client: &'a Client, arguments: &GetArguments, output: Output) -> Self {
         Self {
             client,
@@ -257,11 +257,11 @@ impl<'a> Pages<'a> {
         }
         let limit = u32::try_from(self.remaining.min(PAGE_MAX)).unwrap_or(PAGE);
         self.request.limit = Some(if self.remaining == u64::MAX { PAGE } else { limit });
-        let answer = self.client.page(&self.request).await?;
+        let response = self.client.page(&self.request).await?;
         if self.request.cursor.is_none() {
-            tell_staleness(&answer.header, self.output);
+            note_staleness(&response.header, self.output);
         }
-        let page = answer.value;
+        let page = response.value;
         if self.remaining != u64::MAX {
             self.remaining = self.remaining.saturating_sub(page.pairs.len() as u64);
         }
@@ -296,8 +296,8 @@ fn table(pairs: &[KeyValue], encoding: Encoding) -> String {
     table.render()
 }
 
-/// Prints how stale an answer may be.
-fn tell_staleness(header: &AnswerHeader, output: Output) {
+/// Prints how stale a response may be.
+fn note_staleness(header: &AnswerHeader, output: Output) {
     match header.staleness {
         Some(Staleness::Ms(ms)) => note(&format!("stale by at most {ms} ms"), output),
         Some(Staleness::Unknown) => {

@@ -139,8 +139,8 @@ fn print_granted(lease: LeaseGranted, output: Output, sentence: &str) -> anyhow:
 }
 
 async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
-    let answer = client.leases().await?;
-    let ids: Vec<_> = answer.value.iter().map(u64::to_string).collect();
+    let response = client.leases().await?;
+    let ids: Vec<_> = response.value.iter().map(u64::to_string).collect();
     let mut screen = Screen::new();
     match output {
         Output::Simple => {
@@ -156,7 +156,7 @@ async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
             screen.write_all(table.render().as_bytes())?;
         }
         Output::Json => screen.json(&serde_json::json!({
-            "revision": answer.header.revision.to_string(),
+            "revision": response.header.revision.to_string(),
             "leases": ids,
         }))?,
     }

@@ -1,4 +1,4 @@
-//! `mainstay lock` and `mainstay elect`: run a command while this program holds a lock or an office.
+//! `mainstay lock` and `mainstay elect`: run a command while this program holds a lock or leads.
 //!
 //! The command gets the fencing token in its environment, and this program ends with the command's
 //! exit code. Signals are passed on. If the lease may have ended, another program may soon be first:
@@ -35,11 +35,11 @@ use crate::{
 
 /// The time to give up a place in the queue before the program ends. Otherwise the place ends with
 /// its lease.
-const LEAVING_MAX: Duration = Duration::from_millis(250);
+const LEAVE_QUEUE_WAIT: Duration = Duration::from_millis(250);
 
-/// The share of the time to live between the loss of the lease, as this program sees it, and the
-/// earliest time at which another program can be first: one over this.
-const REST_OF_THE_LEASE: u32 = 10;
+/// After this program sees its lease as lost, no other program can be first for a tenth of the time
+/// to live. The command has that long to stop.
+const GRACE_DIVISOR: u32 = 10;
 
 #[derive(Debug, Args)]
 #[command(
@@ -51,7 +51,7 @@ pub(crate) struct LockArguments {
     /// The name of the lock
     name: String,
     #[command(flatten)]
-    tenure: TenureArguments,
+    options: HoldArguments,
 }
 
 #[derive(Debug, Args)]
@@ -70,11 +70,11 @@ pub(crate) struct ElectArguments {
     #[arg(long, env = "MAINSTAY_LISTEN", conflicts_with_all = ["value", "command"])]
     listen: bool,
     #[command(flatten)]
-    tenure: TenureArguments,
+    options: HoldArguments,
 }
 
 #[derive(Debug, Args)]
-struct TenureArguments {
+struct HoldArguments {
     /// For how long others wait if this program dies. A holder outlasts an outage of half as long:
     /// choose 40s to keep the command running through a failover of sites
     #[arg(long, env = "MAINSTAY_TTL", value_name = "TIME", default_value = "10s")]
@@ -89,38 +89,38 @@ struct TenureArguments {
     command: Vec<OsString>,
 }
 
-/// The lock or office that this program holds.
-enum Held {
+/// The lock or leadership that this program holds.
+enum HeldLock {
     Lock(Lock),
     Leadership(Leadership),
 }
 
-impl Held {
+impl HeldLock {
     const fn token(&self) -> u64 {
         match self {
             Self::Lock(lock) => lock.fencing_token(),
-            Self::Leadership(office) => office.fencing_token(),
+            Self::Leadership(leadership) => leadership.fencing_token(),
         }
     }
 
     const fn key(&self) -> &Bytes {
         match self {
             Self::Lock(lock) => lock.key(),
-            Self::Leadership(office) => office.key(),
+            Self::Leadership(leadership) => leadership.key(),
         }
     }
 
     async fn lost(&self) {
         match self {
             Self::Lock(lock) => lock.lost().await,
-            Self::Leadership(office) => office.lost().await,
+            Self::Leadership(leadership) => leadership.lost().await,
         }
     }
 
-    async fn give_back(self) -> Result<(), CallError> {
+    async fn release(self) -> Result<(), CallError> {
         match self {
             Self::Lock(lock) => lock.release().await,
-            Self::Leadership(office) => office.resign().await,
+            Self::Leadership(leadership) => leadership.resign().await,
         }
     }
 }
@@ -130,10 +130,11 @@ pub(crate) async fn lock(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let LockArguments { name, tenure } = arguments;
-    let request = LockRequest { ttl: tenure.ttl, patience: tenure.wait, ..LockRequest::new(name) };
-    let waiting = Box::pin(async { client.lock(request).await.map(Held::Lock) });
-    hold(waiting, &tenure, output).await
+    let LockArguments { name, options } = arguments;
+    let request =
+        LockRequest { ttl: options.ttl, patience: options.wait, ..LockRequest::new(name) };
+    let waiting = Box::pin(async { client.lock(request).await.map(HeldLock::Lock) });
+    hold(waiting, &options, output).await
 }
 
 pub(crate) async fn elect(
@@ -141,24 +142,24 @@ pub(crate) async fn elect(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let ElectArguments { name, value, listen, tenure } = arguments;
+    let ElectArguments { name, value, listen, options } = arguments;
     if listen {
         return follow(name, client, output).await;
     }
-    let candidacy = CampaignRequest {
-        ttl: tenure.ttl,
-        patience: tenure.wait,
+    let request = CampaignRequest {
+        ttl: options.ttl,
+        patience: options.wait,
         ..CampaignRequest::new(name, value)
     };
-    let waiting = Box::pin(async { client.campaign(candidacy).await.map(Held::Leadership) });
-    hold(waiting, &tenure, output).await
+    let waiting = Box::pin(async { client.campaign(request).await.map(HeldLock::Leadership) });
+    hold(waiting, &options, output).await
 }
 
 /// Prints the winners of an election; never returns without an error.
 async fn follow(name: String, client: &Client, output: Output) -> anyhow::Result<Exit> {
     let mut election = client.follow_election(name);
     loop {
-        let elected = election.next().await.map_err(explained)?;
+        let elected = election.next().await.map_err(unwrap_call_error)?;
         if output == Output::Json {
             let mut screen = Screen::new();
             screen.json(&elected.map(|elected| {
@@ -178,32 +179,32 @@ async fn follow(name: String, client: &Client, output: Output) -> anyhow::Result
     }
 }
 
-/// Waits for the lock or office, and runs the command while it is held.
+/// Waits for the lock or leadership, and runs the command while it is held.
 async fn hold(
-    waiting: BoxFuture<'_, Result<Held, QueueError>>,
-    tenure: &TenureArguments,
+    waiting: BoxFuture<'_, Result<HeldLock, QueueError>>,
+    options: &HoldArguments,
     output: Output,
 ) -> anyhow::Result<Exit> {
     let mut signals = Signals::new(&ENDING).context("listen for signals")?;
     let waited = tokio::select! {
-        held = waiting => held.map_err(explained),
+        held = waiting => held.map_err(unwrap_call_error),
         signal = signals.next() => Err(Interrupted(signal.number()).into()),
     };
     let held = match waited {
         Ok(held) => held,
         Err(error) => {
             // The place in the queue is given up in the background.
-            sleep(LEAVING_MAX).await;
+            sleep(LEAVE_QUEUE_WAIT).await;
             return Err(error);
         }
     };
-    let exit = if tenure.command.is_empty() {
-        stay(&held, &mut signals, output).await
+    let exit = if options.command.is_empty() {
+        hold_until_interrupted(&held, &mut signals, output).await
     } else {
-        run(&tenure.command, &held, tenure.ttl / REST_OF_THE_LEASE, &mut signals, output).await
+        run(&options.command, &held, options.ttl / GRACE_DIVISOR, &mut signals, output).await
     };
     let was_lost = matches!(exit, Ok(Exit::Unavailable));
-    if let Err(error) = held.give_back().await
+    if let Err(error) = held.release().await
         && !was_lost
     {
         note(&format!("it was not given back, and ends with its lease: {error}"), output);
@@ -214,8 +215,8 @@ async fn hold(
 /// Runs the command until it ends or the lease is lost.
 async fn run(
     command: &[OsString],
-    held: &Held,
-    rest_of_the_lease: Duration,
+    held: &HeldLock,
+    grace: Duration,
     signals: &mut Signals,
     output: Output,
 ) -> anyhow::Result<Exit> {
@@ -234,7 +235,7 @@ async fn run(
                      be first: the command is told to stop",
                     output,
                 );
-                if !tree.stop(rest_of_the_lease).await.context("stop the command")? {
+                if !tree.stop(grace).await.context("stop the command")? {
                     note(
                         "some processes of the command cannot be killed and may run beside the \
                          next holder; they may belong to another user",
@@ -243,13 +244,17 @@ async fn run(
                 }
                 return Ok(Exit::Unavailable);
             }
-            signal = signals.next() => pass_on(signal, &tree),
+            signal = signals.next() => forward_signal(signal, &tree),
         }
     }
 }
 
-/// Prints the lock or office, and holds it until this program is interrupted or the lease is lost.
-async fn stay(held: &Held, signals: &mut Signals, output: Output) -> anyhow::Result<Exit> {
+/// Prints the lock or leadership, and holds it until this program is interrupted or the lease is lost.
+async fn hold_until_interrupted(
+    held: &HeldLock,
+    signals: &mut Signals,
+    output: Output,
+) -> anyhow::Result<Exit> {
     let (key, token) = (escaped(held.key()), held.token().to_string());
     match output {
         Output::Json => {
@@ -268,16 +273,16 @@ async fn stay(held: &Held, signals: &mut Signals, output: Output) -> anyhow::Res
     }
 }
 
-fn pass_on(signal: Signal, tree: &ProcessTree) {
+fn forward_signal(signal: Signal, tree: &ProcessTree) {
     // A terminal sends Ctrl-C to the command, too.
-    let has_it = signal == Signal::Interrupt && io::stdin().is_terminal();
-    if !has_it {
+    let is_delivered = signal == Signal::Interrupt && io::stdin().is_terminal();
+    if !is_delivered {
         tree.signal(signal);
     }
 }
 
 /// Unwraps the error of a request, so that it is explained as for other commands.
-fn explained(error: QueueError) -> anyhow::Error {
+fn unwrap_call_error(error: QueueError) -> anyhow::Error {
     match error {
         QueueError::Call(error) => error.into(),
         QueueError::Watch(error) => error.into(),

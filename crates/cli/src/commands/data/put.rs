@@ -47,7 +47,7 @@ pub(crate) struct RepeatArguments {
 
 impl RepeatArguments {
     /// The origin of the write. If the user gave no idempotency key, a new one is generated, so
-    /// that the client can safely retry after a lost answer.
+    /// that the client can safely retry after a lost response.
     pub(crate) fn origin(self) -> Origin {
         match self.idempotency_key {
             Some(key) => Origin::Key(Bytes::from(key)),

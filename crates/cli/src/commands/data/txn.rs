@@ -81,22 +81,22 @@ pub(crate) async fn run(
         consistency: arguments.consistency.into(),
         origin: arguments.repeat.origin(),
     };
-    let answer = client.txn(request).await?.value;
+    let response = client.txn(request).await?.value;
     let mut screen = Screen::new();
     match output {
         Output::Simple | Output::Table => {
-            let verdict = if answer.outcome.succeeded { "succeeded" } else { "failed" };
-            writeln!(screen, "{verdict}, revision {}", answer.revision)?;
-            print_outcome(&mut screen, &answer.outcome, 1)?;
+            let verdict = if response.outcome.succeeded { "succeeded" } else { "failed" };
+            writeln!(screen, "{verdict}, revision {}", response.revision)?;
+            print_outcome(&mut screen, &response.outcome, 1)?;
         }
         Output::Json => {
-            let mut json = txn_outcome_json(&answer.outcome);
-            json["revision"] = answer.revision.to_string().into();
+            let mut json = txn_outcome_json(&response.outcome);
+            json["revision"] = response.revision.to_string().into();
             screen.json(&json)?;
         }
     }
     screen.finish()?;
-    Ok(if answer.outcome.succeeded { Exit::Done } else { Exit::NotHeld })
+    Ok(if response.outcome.succeeded { Exit::Done } else { Exit::NotHeld })
 }
 
 fn read(file: &PathBuf) -> anyhow::Result<Txn> {

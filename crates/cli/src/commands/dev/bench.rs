@@ -74,7 +74,7 @@ pub(crate) struct BenchArguments {
     #[arg(long, env = "MAINSTAY_WARM_UP", default_value = "1s", value_parser = parse_duration)]
     #[arg(value_name = "TIME")]
     warm_up: Duration,
-    /// Send this many requests per second in total, without waiting for answers (open loop)
+    /// Send this many requests per second in total, without waiting for responses (open loop)
     #[arg(long, env = "MAINSTAY_RATE", value_name = "PER SECOND")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,

@@ -25,16 +25,16 @@ use mainstay_world::{Instant, sleep, timeout};
 use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 
 use self::{
-    layout::{Certificates, Layout, StartedNode},
-    leader_monitor::{Leader, Narrator},
-    node_process::{Death, Node},
+    layout::{Certificates, ClusterLayout, StartedNode},
+    leader_monitor::{Leader, LeaderMonitor},
+    node_process::{NodeExit, NodeProcess},
 };
 use crate::{
     exit::Exit,
-    output::stdio::{BackgroundScreen, line, note, write_in_background},
+    output::stdio::{StdStream, line, note, write_in_background},
 };
 
-/// How long the nodes may take to answer requests and to elect the first leader.
+/// How long the nodes may take to serve requests and to elect the first leader.
 const START_MAX: Duration = Duration::from_secs(20);
 /// How long the nodes may take for an orderly shutdown.
 const END_MAX: Duration = Duration::from_secs(15);
@@ -74,15 +74,19 @@ pub(crate) async fn run(
     arguments: DevArguments,
     credentials: Option<Credentials>,
 ) -> anyhow::Result<Exit> {
-    for stream in [BackgroundScreen::Output, BackgroundScreen::Errors] {
+    for stream in [StdStream::Output, StdStream::Errors] {
         write_in_background(stream, |writer, lost| {
             writer.line(&format!("({lost} lines were lost: nobody read them in time)"));
         })?;
     }
     let mut signals = Signals::new()?;
     let start = Instant::now();
-    let mut layout =
-        Layout::open(&arguments.data_dir, arguments.nodes, arguments.base_port, arguments.sites)?;
+    let mut layout = ClusterLayout::open(
+        &arguments.data_dir,
+        arguments.nodes,
+        arguments.base_port,
+        arguments.sites,
+    )?;
     layout.archive = arguments.archive;
     layout.check_ports()?;
     layout.keep()?;
@@ -91,12 +95,12 @@ pub(crate) async fn run(
     }
     let mut nodes = Vec::new();
     for plan in &layout.nodes {
-        let node = Node::start(plan, &layout, credentials.clone())?;
+        let node = NodeProcess::start(plan, &layout, credentials.clone())?;
         nodes.push(node);
     }
-    let narrators = tokio::select! {
+    let monitors = tokio::select! {
         started = start_all(&layout, &mut nodes, start) => match started {
-            Ok(narrators) => narrators,
+            Ok(monitors) => monitors,
             Err(error) => {
                 end_all(&mut nodes, &mut signals).await;
                 return Err(error);
@@ -107,7 +111,7 @@ pub(crate) async fn run(
             return Ok(Exit::Done);
         }
     };
-    narrate(&layout, &mut nodes, &mut signals, narrators, start).await?;
+    supervise(&layout, &mut nodes, &mut signals, monitors, start).await?;
     note("ending the nodes");
     end_all(&mut nodes, &mut signals).await;
     Ok(Exit::Done)
@@ -123,13 +127,13 @@ fn certificates(folder: &Path) -> anyhow::Result<Certificates> {
     Ok(Certificates { authority: authority.certificate(), node })
 }
 
-/// Waits until every node answers and there is a leader, writes `dev.json`, and prints the result.
+/// Waits until every node responds and there is a leader, writes `dev.json`, and prints the result.
 /// Returns a narrator for each cluster.
 async fn start_all(
-    layout: &Layout,
-    nodes: &mut [Node],
+    layout: &ClusterLayout,
+    nodes: &mut [NodeProcess],
     start: Instant,
-) -> anyhow::Result<Vec<Narrator>> {
+) -> anyhow::Result<Vec<LeaderMonitor>> {
     let mut started = Vec::new();
     for node in nodes.iter_mut() {
         let id = loop {
@@ -137,7 +141,7 @@ async fn start_all(
                 bail!("{}", death_at_start(node, &death));
             }
             match node.client().cluster().await {
-                Ok(answer) => break answer.header.member_id,
+                Ok(response) => break response.header.member_id,
                 Err(error) if node::needs_user(&error) => {
                     bail!("the cluster in this folder has users: name one with --user");
                 }
@@ -158,7 +162,7 @@ async fn start_all(
     }
     let mut invitation = None;
     while leaders.len() > 1 && invitation.is_none() && start.elapsed() < 2 * START_MAX {
-        sleep(narrator::POLL).await;
+        sleep(monitor::POLL).await;
         invitation = sites::invitation(nodes).await;
     }
     // Written only now, so that scripts that wait for this file find a cluster that survives the
@@ -174,22 +178,22 @@ async fn start_all(
     line(&format!("{whole} after {took} ms, {leads}"))?;
     line(&layout.welcome())?;
     invitation.as_deref().map_or(Ok(()), line)?;
-    Ok(leaders.into_iter().map(Narrator::new).collect())
+    Ok(leaders.into_iter().map(LeaderMonitor::new).collect())
 }
 
-fn clusters(nodes: &[Node]) -> impl Iterator<Item = &[Node]> {
+fn clusters(nodes: &[NodeProcess]) -> impl Iterator<Item = &[NodeProcess]> {
     nodes.chunk_by(|one, other| one.plan().is_peer_of(other.plan()))
 }
 
 /// Waits until all nodes name the same leader and know all members. Only then is the membership
 /// stored on other disks than the founder's, so that the cluster survives the loss of any node.
-async fn first_leader(nodes: &[Node]) -> Leader {
+async fn first_leader(nodes: &[NodeProcess]) -> Leader {
     loop {
         let mut leaders = Vec::new();
         for node in nodes {
-            let Ok(answer) = node.client().cluster().await else { break };
-            let knows_all = answer.value.members.len() == nodes.len();
-            leaders.extend(narrator::leader_of(&answer.value).filter(|_leader| knows_all));
+            let Ok(response) = node.client().cluster().await else { break };
+            let knows_all = response.value.members.len() == nodes.len();
+            leaders.extend(monitor::leader_of(&response.value).filter(|_leader| knows_all));
         }
         if leaders.len() == nodes.len() && leaders.iter().all(|leader| *leader == leaders[0]) {
             return leaders.swap_remove(0);
@@ -199,18 +203,18 @@ async fn first_leader(nodes: &[Node]) -> Leader {
 }
 
 /// Reports what happens to the nodes, until a signal arrives.
-async fn narrate(
-    layout: &Layout,
-    nodes: &mut [Node],
+async fn supervise(
+    layout: &ClusterLayout,
+    nodes: &mut [NodeProcess],
     signals: &mut Signals,
-    mut narrators: Vec<Narrator>,
+    mut monitors: Vec<LeaderMonitor>,
     start: Instant,
 ) -> anyhow::Result<()> {
     let mut told_ms = BTreeMap::new();
     loop {
         tokio::select! {
             () = signals.next() => return Ok(()),
-            () = sleep(narrator::POLL) => {}
+            () = sleep(monitor::POLL) => {}
         }
         for node in nodes.iter_mut() {
             if let Some(death) = node.new_death() {
@@ -219,9 +223,9 @@ async fn narrate(
             }
         }
         let mut news = sites::news(nodes, &mut told_ms).await;
-        for (narrator, cluster) in narrators.iter_mut().zip(clusters(nodes)) {
+        for (monitor, cluster) in monitors.iter_mut().zip(clusters(nodes)) {
             let prefix = cluster[0].plan().cluster_prefix();
-            news.extend(narrator.look(cluster).await.map(|text| prefix + &text));
+            news.extend(monitor.poll(cluster).await.map(|text| prefix + &text));
         }
         for text in news {
             line(&format!("[{}] {text}", since(start)))?;
@@ -231,7 +235,7 @@ async fn narrate(
 
 /// Stops the nodes gracefully. Nodes that take too long are killed, as are all after a second
 /// signal.
-async fn end_all(nodes: &mut [Node], signals: &mut Signals) {
+async fn end_all(nodes: &mut [NodeProcess], signals: &mut Signals) {
     for node in nodes.iter() {
         node.signal(Signal::Terminate);
     }
@@ -253,14 +257,14 @@ async fn end_all(nodes: &mut [Node], signals: &mut Signals) {
     }
 }
 
-fn death_at_start(node: &Node, death: &Death) -> String {
+fn death_at_start(node: &NodeProcess, death: &NodeExit) -> String {
     let name = node.name();
     let mut text = format!("{name} did not start: it {}", death.what);
     push_log(&mut text, node, death);
     text
 }
 
-fn death_later(node: &Node, death: &Death, layout: &Layout) -> String {
+fn death_later(node: &NodeProcess, death: &NodeExit, layout: &ClusterLayout) -> String {
     let mut text = format!("{} died: it {}", node.name(), death.what);
     if !death.was_killed {
         push_log(&mut text, node, death);
@@ -270,7 +274,7 @@ fn death_later(node: &Node, death: &Death, layout: &Layout) -> String {
     text
 }
 
-fn push_log(text: &mut String, node: &Node, death: &Death) {
+fn push_log(text: &mut String, node: &NodeProcess, death: &NodeExit) {
     for last in &death.last_lines {
         text.push_str("\n  | ");
         text.push_str(last);

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// How long a node is waited for; those of a lost site may never answer.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 #[command(after_help = "Name nodes of both sites as endpoints. docs/sites.md describes the setup.")]
@@ -38,11 +38,11 @@ enum DrCommand {
     /// List failovers, switchovers and drills with their RTO and RPO
     History,
     /// Make the standby the primary, without losing a write
-    Switchover(Rehearsal),
+    Switchover(DryRunArguments),
     /// Make the standby the primary in place of a lost one
     Failover {
         #[command(flatten)]
-        rehearsal: Rehearsal,
+        rehearsal: DryRunArguments,
         /// Even if the witness does not allow it, or to a fenced cluster; says what that gives up,
         /// and asks
         #[arg(long)]
@@ -52,20 +52,20 @@ enum DrCommand {
         yes: bool,
     },
     /// Switch over to the site that was the first primary
-    Failback(Rehearsal),
+    Failback(DryRunArguments),
     /// Switch over and back, as a test
-    Drill(Rehearsal),
+    Drill(DryRunArguments),
 }
 
 #[derive(Debug, Args)]
-struct Rehearsal {
+struct DryRunArguments {
     /// Say what would happen, what would be lost and how long it would take
     #[arg(long)]
     dry_run: bool,
 }
 
 /// A site, and a client of the node that described it.
-struct Asked {
+struct SiteProbe {
     client: Client,
     status: SiteStatus,
 }
@@ -82,8 +82,8 @@ pub(crate) async fn run(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let sites = ask_all(client).await?;
-    let (order, Rehearsal { dry_run }, force, yes) = match arguments.command {
+    let sites = probe_all(client).await?;
+    let (order, DryRunArguments { dry_run }, force, yes) = match arguments.command {
         DrCommand::Status => return status(&sites, output),
         DrCommand::History => return history(&sites, output),
         DrCommand::Switchover(rehearsal) => (SiteOrder::Switchover, rehearsal, false, true),
@@ -93,7 +93,7 @@ pub(crate) async fn run(
             (SiteOrder::Failover, rehearsal, force, yes)
         }
     };
-    let is_fenced = |site: &Asked| site.status.role == "fenced";
+    let is_fenced = |site: &SiteProbe| site.status.role == "fenced";
     if force && sites.len() > 1 && sites.iter().any(is_fenced) {
         let why = "a fenced cluster is among the endpoints, and a forced failover to it replaces the \
                    data of the others; nothing was done. Name only the endpoints of the site that \
@@ -101,7 +101,7 @@ pub(crate) async fn run(
         return Err(Refusal(why.to_owned()).into());
     }
     // If no site has the required role, the first one is asked: its refusal says what to do.
-    let is_meant = |site: &&Asked| {
+    let is_meant = |site: &&SiteProbe| {
         !is_fenced(site) && (site.status.role == "primary") != (order == SiteOrder::Failover)
     };
     let newest = sites.iter().filter(is_meant).max_by_key(|site| site.status.epoch);
@@ -119,33 +119,34 @@ pub(crate) async fn run(
 }
 
 /// The status of each site among the endpoints, from its leader if that answers; never empty.
-async fn ask_all(client: &Client) -> anyhow::Result<Vec<Asked>> {
+async fn probe_all(client: &Client) -> anyhow::Result<Vec<SiteProbe>> {
     let options = client.options();
     let ask = options.endpoints.iter().map(async |endpoint| {
         let client = client.with_options(ClientOptions {
             endpoints: vec![endpoint.clone()],
             discover: false,
-            timeout: options.timeout.min(ANSWER_MAX),
+            timeout: options.timeout.min(RESPONSE_TIMEOUT),
             unreachable_patience: Duration::ZERO,
             ..options.clone()
         });
-        client.site().await.map(|answer| Asked { client, status: answer.value })
+        client.site().await.map(|response| SiteProbe { client, status: response.value })
     });
-    let mut answers: Vec<Asked> = join_all(ask).await.into_iter().flatten().collect();
+    let mut answers: Vec<SiteProbe> = join_all(ask).await.into_iter().flatten().collect();
     if answers.is_empty() {
         // Retry with the regular client, for the same timeout and error as in any other command.
-        answers.push(Asked { client: client.clone(), status: client.site().await?.value });
+        answers.push(SiteProbe { client: client.clone(), status: client.site().await?.value });
     }
-    answers.sort_by_key(|asked| (asked.status.epoch, asked.status.leads, asked.status.revision));
+    answers
+        .sort_by_key(|probes| (probes.status.epoch, probes.status.leads, probes.status.revision));
     let best: BTreeMap<_, _> =
-        answers.into_iter().map(|asked| (asked.status.cluster_id, asked)).collect();
-    let mut sites: Vec<Asked> = best.into_values().collect();
-    sites.sort_by_key(|asked| asked.status.site.clone());
+        answers.into_iter().map(|probes| (probes.status.cluster_id, probes)).collect();
+    let mut sites: Vec<SiteProbe> = best.into_values().collect();
+    sites.sort_by_key(|probes| probes.status.site.clone());
     Ok(sites)
 }
 
-fn status(sites: &[Asked], output: Output) -> anyhow::Result<Exit> {
-    let sites: Vec<&SiteStatus> = sites.iter().map(|asked| &asked.status).collect();
+fn status(sites: &[SiteProbe], output: Output) -> anyhow::Result<Exit> {
+    let sites: Vec<&SiteStatus> = sites.iter().map(|probes| &probes.status).collect();
     if output == Output::Json {
         return line(&json!({ "sites": sites }).to_string()).map(|()| Exit::Done);
     }
@@ -182,9 +183,9 @@ fn status(sites: &[Asked], output: Output) -> anyhow::Result<Exit> {
     Ok(Exit::Done)
 }
 
-fn history(sites: &[Asked], output: Output) -> anyhow::Result<Exit> {
+fn history(sites: &[SiteProbe], output: Output) -> anyhow::Result<Exit> {
     let mut events = Vec::new();
-    for Asked { status, .. } in sites {
+    for SiteProbe { status, .. } in sites {
         events.extend(
             status.history.iter().map(|event| (name(&status.site, status.cluster_id), event)),
         );

@@ -25,7 +25,7 @@ const LOG_BYTES_KEPT: f64 = 256.0 * MIB;
 const MIB: f64 = 1024.0 * 1024.0;
 
 /// The use of one resource of one node.
-struct Usage {
+struct ResourceUsage {
     resource: &'static str,
     /// The fraction of the limit that is used; 1 if it is reached.
     share: f64,
@@ -43,7 +43,7 @@ pub(super) async fn check(client: &Client) -> anyhow::Result<Vec<Finding>> {
     let remedy = "its capacity is unknown; run mainstay doctor";
     let silent =
         each.failures.into_iter().map(|(it, why)| Finding::fail("reach", &it, why, remedy));
-    Ok(silent.chain(judge(&each.answers)).collect())
+    Ok(silent.chain(judge(&each.responses)).collect())
 }
 
 /// A finding for each resource of each node, and a last one for the nearest limit.
@@ -60,18 +60,19 @@ fn judge(readings: &[(String, (Capacity, Capacity))]) -> Vec<Finding> {
         usages.extend(all.into_iter().flatten().map(|usage| (node, usage)));
     }
     let nearest = usages.iter().max_by(|(_, one), (_, other)| one.share.total_cmp(&other.share));
-    let first = nearest.map(|(node, Usage { resource, share, .. })| {
+    let first = nearest.map(|(node, ResourceUsage { resource, share, .. })| {
         let found = format!("{resource}: the nearest limit, at {:.0} %", 100.0 * share);
         Finding::ok("first", node, found)
     });
-    let findings = usages.into_iter().map(|(node, Usage { resource, share, detail, remedy })| {
-        let found = format!("{:.0} %: {detail}", 100.0 * share);
-        match share {
-            FAIL.. => Finding::fail(resource, node, found, remedy),
-            WARN.. => Finding::warn(resource, node, found, remedy),
-            _ => Finding::ok(resource, node, found),
-        }
-    });
+    let findings =
+        usages.into_iter().map(|(node, ResourceUsage { resource, share, detail, remedy })| {
+            let found = format!("{:.0} %: {detail}", 100.0 * share);
+            match share {
+                FAIL.. => Finding::fail(resource, node, found, remedy),
+                WARN.. => Finding::warn(resource, node, found, remedy),
+                _ => Finding::ok(resource, node, found),
+            }
+        });
     findings.chain(first).collect()
 }
 
@@ -81,7 +82,7 @@ fn rate(before: &Capacity, now: &Capacity, number: fn(&Capacity) -> f64) -> Opti
     (seconds > 0.0).then(|| (number(now) - number(before)) / seconds)
 }
 
-fn writes(before: &Capacity, now: &Capacity) -> Option<Usage> {
+fn writes(before: &Capacity, now: &Capacity) -> Option<ResourceUsage> {
     let share = rate(before, now, |it| it.busy_ms / 1_000.0)?.clamp(0.001, 1.0);
     let writes = rate(before, now, |it| it.applied_index as f64)?;
     let detail = if writes < WRITES_PER_SECOND_MIN {
@@ -91,20 +92,20 @@ fn writes(before: &Capacity, now: &Capacity) -> Option<Usage> {
     };
     let remedy = "spread clients over all members, limit the busiest with mainstay protection, or \
                   use faster processors; see docs/runbook/tuning.md";
-    Some(Usage { resource: "writes", share, detail, remedy })
+    Some(ResourceUsage { resource: "writes", share, detail, remedy })
 }
 
 /// A node that installs a snapshot holds the store twice.
-fn memory(now: &Capacity) -> Option<Usage> {
+fn memory(now: &Capacity) -> Option<ResourceUsage> {
     let (used, limit) = (now.memory_bytes? as f64, now.memory_bytes_max?.max(1) as f64);
     let peak = used + now.store_bytes as f64;
     let detail =
         format!("{} now and {} while catching up, of {}", size(used), size(peak), size(limit));
     let remedy = "give the node more memory, or delete keys and compact";
-    Some(Usage { resource: "memory", share: peak / limit, detail, remedy })
+    Some(ResourceUsage { resource: "memory", share: peak / limit, detail, remedy })
 }
 
-fn quota(before: &Capacity, now: &Capacity) -> Usage {
+fn quota(before: &Capacity, now: &Capacity) -> ResourceUsage {
     let (used, limit) = (now.store_bytes as f64, now.quota_bytes.max(1) as f64);
     let mut detail = format!("{} of {}", size(used), size(limit));
     let growth = rate(before, now, |it| it.store_bytes as f64);
@@ -112,20 +113,20 @@ fn quota(before: &Capacity, now: &Capacity) -> Usage {
         detail += &format!("; full in {} without compaction", period((limit - used) / growth));
     }
     let remedy = "delete keys and compact, or raise quota_bytes; see docs/runbook/full-disk.md";
-    Usage { resource: "quota", share: used / limit, detail, remedy }
+    ResourceUsage { resource: "quota", share: used / limit, detail, remedy }
 }
 
 /// Beside what it holds now, the disk needs room for the next snapshot and the longest log.
-fn disk(now: &Capacity) -> Option<Usage> {
+fn disk(now: &Capacity) -> Option<ResourceUsage> {
     let (store, free) = (now.store_bytes as f64, now.disk_free_bytes?.max(1) as f64);
     let needed = store + (LOG_BYTES_KEPT.max(2.0 * store) - now.log_bytes as f64).max(0.0);
     let detail = format!("log and snapshots may grow by {}, of {} free", size(needed), size(free));
     let remedy = "make room on its disk; see docs/runbook/full-disk.md";
-    Some(Usage { resource: "disk", share: needed / free, detail, remedy })
+    Some(ResourceUsage { resource: "disk", share: needed / free, detail, remedy })
 }
 
-fn connections(now: &Capacity) -> Usage {
-    Usage {
+fn connections(now: &Capacity) -> ResourceUsage {
+    ResourceUsage {
         resource: "connections",
         share: now.connections as f64 / now.connections_max.max(1) as f64,
         detail: format!("{} of {}", now.connections, now.connections_max),

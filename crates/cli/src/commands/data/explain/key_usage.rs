@@ -12,15 +12,15 @@ use crate::output::format::{Encoding, legible_line, show_time};
 
 /// What the members know about the use of a key.
 #[derive(Default)]
-pub(super) struct Usage {
+pub(super) struct KeyUsage {
     /// By revision.
     pub(super) authors: BTreeMap<u64, KeyAuthor>,
-    pub(super) nodes: Vec<Node>,
+    pub(super) nodes: Vec<MemberWatchers>,
 }
 
 /// The watchers on one member.
 #[derive(Default, Serialize)]
-pub(super) struct Node {
+pub(super) struct MemberWatchers {
     name: String,
     watchers: Vec<KeyWatcher>,
     watcher_count: u64,
@@ -28,9 +28,9 @@ pub(super) struct Node {
     error: Option<String>,
 }
 
-impl Usage {
+impl KeyUsage {
     /// Asks all members at once.
-    pub(super) async fn ask(client: &Client, key: &str, limit: u64) -> anyhow::Result<Self> {
+    pub(super) async fn collect(client: &Client, key: &str, limit: u64) -> anyhow::Result<Self> {
         let mut members = client.cluster().await?.value.members;
         members.sort_by(|one, other| one.name.cmp(&other.name));
         let mut questions = Vec::new();
@@ -45,14 +45,14 @@ impl Usage {
         }
         let mut usage = Self::default();
         for (name, question) in questions {
-            usage.nodes.push(match question.await?.map(|answer| answer.value) {
+            usage.nodes.push(match question.await?.map(|response| response.value) {
                 Ok(KeyUse { authors, watchers, watcher_count }) => {
                     usage
                         .authors
                         .extend(authors.into_iter().map(|author| (author.revision, author)));
-                    Node { name, watchers, watcher_count, error: None }
+                    MemberWatchers { name, watchers, watcher_count, error: None }
                 }
-                Err(why) => Node { name, error: Some(why), ..Node::default() },
+                Err(why) => MemberWatchers { name, error: Some(why), ..MemberWatchers::default() },
             });
         }
         Ok(usage)
@@ -77,7 +77,7 @@ impl Usage {
         let is_complete = self.nodes.iter().all(|node| node.error.is_none());
         let mut lines =
             vec![format!("watchers {count}{}", if is_complete { "" } else { " or more" })];
-        for Node { name, watchers, watcher_count, error } in &self.nodes {
+        for MemberWatchers { name, watchers, watcher_count, error } in &self.nodes {
             lines.extend(error.iter().map(|why| format!("  on {name}  unknown: {why}")));
             lines.extend(
                 watchers.iter().map(|one| format!("  on {name}  {}", watcher(one, encoding))),

@@ -28,9 +28,9 @@ const LAYOUT_JSON: &str = "layout.json";
 
 /// The nodes of a cluster and the folder with their data.
 #[derive(Debug)]
-pub(super) struct Layout {
+pub(super) struct ClusterLayout {
     pub(super) folder: PathBuf,
-    pub(super) nodes: Vec<Plan>,
+    pub(super) nodes: Vec<NodeConfig>,
     /// Where the nodes archive, if they do.
     pub(super) archive: Option<String>,
     /// What the nodes need for TLS; `None` if they speak plain text.
@@ -50,7 +50,7 @@ pub(super) struct Certificates {
 
 /// One node: its name and addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Plan {
+pub(super) struct NodeConfig {
     pub(super) name: String,
     /// `host:port` for clients.
     pub(super) client_addr: String,
@@ -63,7 +63,7 @@ pub(super) struct Plan {
     pub(super) is_witness: bool,
 }
 
-impl Plan {
+impl NodeConfig {
     /// Whether both nodes belong to one cluster.
     pub(super) fn is_peer_of(&self, other: &Self) -> bool {
         self.cluster_prefix() == other.cluster_prefix()
@@ -84,15 +84,15 @@ impl Plan {
 pub(super) struct StartedNode {
     pub(super) id: u64,
     pub(super) pid: u32,
-    pub(super) plan: Plan,
+    pub(super) plan: NodeConfig,
 }
 
 #[derive(Serialize, Deserialize)]
 struct LayoutJson {
-    nodes: Vec<Plan>,
+    nodes: Vec<NodeConfig>,
 }
 
-impl Layout {
+impl ClusterLayout {
     /// Reads the layout of `folder`. If there is none, plans a new one without writing it.
     pub(super) fn open(
         folder: &Path,
@@ -111,7 +111,7 @@ impl Layout {
             Ok(text) => {
                 let json: LayoutJson = serde_json::from_slice(&text)
                     .with_context(|| format!("read {}", file.display()))?;
-                let clusters: Vec<_> = json.nodes.chunk_by(Plan::is_peer_of).collect();
+                let clusters: Vec<_> = json.nodes.chunk_by(NodeConfig::is_peer_of).collect();
                 if sites.is_some_and(|sites| (sites > 1) != (clusters.len() > 1)) {
                     bail!(UsageError(format!(
                         "{} has another number of sites; leave --sites out to continue, or choose \
@@ -179,19 +179,19 @@ impl Layout {
         Ok(())
     }
 
-    pub(super) fn data_dir(&self, plan: &Plan) -> PathBuf {
+    pub(super) fn data_dir(&self, plan: &NodeConfig) -> PathBuf {
         self.folder.join(&plan.name)
     }
 
     /// The log file is next to the data folder, not in it, so that it survives if a user deletes
     /// the folder.
-    pub(super) fn log(&self, plan: &Plan) -> PathBuf {
+    pub(super) fn log(&self, plan: &NodeConfig) -> PathBuf {
         self.folder.join(format!("{}.log", plan.name))
     }
 
     /// `NAME=PEER,...`, the same list for every node of a cluster.
-    pub(super) fn bootstrap(&self, own: &Plan) -> String {
-        let entry = |plan: &Plan| format!("{}={}", plan.name, plan.peer_addr);
+    pub(super) fn bootstrap(&self, own: &NodeConfig) -> String {
+        let entry = |plan: &NodeConfig| format!("{}={}", plan.name, plan.peer_addr);
         self.nodes
             .iter()
             .filter(|plan| plan.is_peer_of(own))
@@ -223,7 +223,7 @@ impl Layout {
     }
 
     /// The URL at which clients reach a node.
-    pub(super) fn url(&self, plan: &Plan) -> String {
+    pub(super) fn url(&self, plan: &NodeConfig) -> String {
         let scheme = if self.certificates.is_some() { "https" } else { "http" };
         format!("{scheme}://{}", plan.client_addr)
     }
@@ -268,9 +268,9 @@ impl Layout {
 }
 
 /// Plans the nodes of a new cluster.
-fn plan(nodes: u16, base_port: u16) -> anyhow::Result<Vec<Plan>> {
+fn plan(nodes: u16, base_port: u16) -> anyhow::Result<Vec<NodeConfig>> {
     let ports = if base_port == 0 { free_ports(nodes)? } else { stepped_ports(nodes, base_port)? };
-    let node = |(index, (client, peer))| Plan {
+    let node = |(index, (client, peer))| NodeConfig {
         name: format!("n{}", index + 1),
         client_addr: format!("127.0.0.1:{client}"),
         peer_addr: format!("127.0.0.1:{peer}"),
@@ -309,7 +309,7 @@ fn free_ports(nodes: u16) -> anyhow::Result<Vec<(u16, u16)>> {
 /// cluster has.
 fn check_unchanged(
     folder: &Path,
-    plans: &[Plan],
+    plans: &[NodeConfig],
     nodes: Option<u16>,
     base_port: Option<u16>,
 ) -> anyhow::Result<()> {
@@ -376,14 +376,14 @@ mod tests {
         tempfile::tempdir().expect("a temporary folder")
     }
 
-    fn error_of(result: anyhow::Result<Layout>) -> String {
+    fn error_of(result: anyhow::Result<ClusterLayout>) -> String {
         result.expect_err("an error").to_string()
     }
 
     #[test]
     fn the_documented_ports_are_ten_apart_with_peers_one_above() {
         let folder = folder();
-        let layout = Layout::open(folder.path(), None, None, None).expect("a layout");
+        let layout = ClusterLayout::open(folder.path(), None, None, None).expect("a layout");
         let ports: Vec<_> = layout
             .nodes
             .iter()
@@ -399,17 +399,17 @@ mod tests {
     #[test]
     fn a_folder_keeps_its_nodes_and_ports() {
         let folder = folder();
-        let first = Layout::open(folder.path(), Some(2), Some(0), None).expect("a layout");
+        let first = ClusterLayout::open(folder.path(), Some(2), Some(0), None).expect("a layout");
         first.keep().expect("written");
         let first = first.nodes;
         for (nodes, base_port) in [(None, None), (Some(2), Some(0))] {
             let again =
-                Layout::open(folder.path(), nodes, base_port, None).expect("the same").nodes;
+                ClusterLayout::open(folder.path(), nodes, base_port, None).expect("the same").nodes;
             assert_eq!(again, first);
         }
-        let error = error_of(Layout::open(folder.path(), Some(3), None, None));
+        let error = error_of(ClusterLayout::open(folder.path(), Some(3), None, None));
         assert!(error.contains("cluster of 2 nodes, not 3"), "{error}");
-        let error = error_of(Layout::open(folder.path(), None, Some(1), None));
+        let error = error_of(ClusterLayout::open(folder.path(), None, Some(1), None));
         assert!(error.contains("leave --base-port out"), "{error}");
     }
 
@@ -417,14 +417,14 @@ mod tests {
     fn a_port_in_use_is_named() {
         let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = taken.local_addr().expect("an address").to_string();
-        let plan = Plan {
+        let plan = NodeConfig {
             site: String::new(),
             is_witness: false,
             name: "n1".to_owned(),
             client_addr: "127.0.0.1:0".to_owned(),
             peer_addr: address.clone(),
         };
-        let layout = Layout {
+        let layout = ClusterLayout {
             folder: PathBuf::new(),
             nodes: vec![plan],
             archive: None,
@@ -439,12 +439,13 @@ mod tests {
     fn a_cluster_that_did_not_start_leaves_the_folder_free_for_other_ports() {
         let outer = folder();
         let folder = outer.path().join("dev");
-        Layout::open(&folder, None, Some(4_000), None).expect("a layout");
+        ClusterLayout::open(&folder, None, Some(4_000), None).expect("a layout");
         assert!(!folder.exists(), "nothing is written before the ports are known to be free");
-        let other = Layout::open(&folder, None, Some(5_000), None).expect("other ports");
+        let other = ClusterLayout::open(&folder, None, Some(5_000), None).expect("other ports");
         other.keep().expect("written");
         assert!(
-            error_of(Layout::open(&folder, None, Some(4_000), None)).contains("from port 5000")
+            error_of(ClusterLayout::open(&folder, None, Some(4_000), None))
+                .contains("from port 5000")
         );
     }
 
@@ -453,13 +454,14 @@ mod tests {
         let outer = folder();
         let file = outer.path().join("file");
         fs::write(&file, "").expect("written");
-        assert!(error_of(Layout::open(&file, None, None, None)).contains("is not a folder"));
+        assert!(error_of(ClusterLayout::open(&file, None, None, None)).contains("is not a folder"));
     }
 
     #[test]
     fn ports_above_65535_are_a_usage_error() {
         let folder = folder();
-        let error = Layout::open(folder.path(), Some(3), Some(65_530), None).expect_err("too high");
+        let error =
+            ClusterLayout::open(folder.path(), Some(3), Some(65_530), None).expect_err("too high");
         assert!(error.is::<UsageError>());
         assert!(!folder.path().join("layout.json").exists());
     }
@@ -467,7 +469,7 @@ mod tests {
     #[test]
     fn dev_json_holds_what_scripts_need() {
         let folder = folder();
-        let layout = Layout::open(folder.path(), Some(1), Some(0), None).expect("a layout");
+        let layout = ClusterLayout::open(folder.path(), Some(1), Some(0), None).expect("a layout");
         let plan = layout.nodes[0].clone();
         let started = StartedNode { id: u64::MAX, pid: 7, plan: plan.clone() };
         layout.write_dev_json(&[started]).expect("written");

@@ -17,7 +17,7 @@ use tokio::process::{Child, Command};
 
 use crate::{
     commands::dev::local_cluster::{
-        layout::{Layout, Plan, program},
+        layout::{ClusterLayout, NodeConfig, program},
         sites,
     },
     flags::tls::CertificateArguments,
@@ -30,7 +30,7 @@ const LAST_LINES: usize = 8;
 /// How many bytes at the end of the log are searched for those lines.
 const LAST_BYTES: u64 = 16 * 1024;
 /// The timeout for requests to a node.
-const ANSWER_MAX: Duration = Duration::from_millis(200);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Environment variables that are removed for the nodes: all nodes would inherit the same value,
 /// which makes no sense for several nodes on one machine.
@@ -47,8 +47,8 @@ const NOT_FOR_THE_WITNESS: [&str; 4] =
     ["MAINSTAY_ARCHIVE", "MAINSTAY_ARCHIVE_ACK", "MAINSTAY_FAILOVER", "MAINSTAY_SWITCHOVER_DRILLS"];
 
 /// A node: its child process, which may have ended.
-pub(super) struct Node {
-    plan: Plan,
+pub(super) struct NodeProcess {
+    plan: NodeConfig,
     log: PathBuf,
     child: Child,
     client: Client,
@@ -57,7 +57,7 @@ pub(super) struct Node {
 
 /// How a node ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Death {
+pub(super) struct NodeExit {
     /// What happened, as a clause after "it".
     pub(super) what: String,
     /// Whether a signal ended it. Its log does not explain that.
@@ -71,10 +71,10 @@ pub(super) fn needs_user(error: &CallError) -> bool {
     error.problem().is_some_and(|problem| problem.status == 401)
 }
 
-impl Node {
+impl NodeProcess {
     pub(super) fn start(
-        plan: &Plan,
-        layout: &Layout,
+        plan: &NodeConfig,
+        layout: &ClusterLayout,
         credentials: Option<Credentials>,
     ) -> anyhow::Result<Self> {
         let log = layout.log(plan);
@@ -106,8 +106,8 @@ impl Node {
         let certificates = CertificateArguments { cacert, ..CertificateArguments::default() };
         let net = certificates.net(std::slice::from_ref(&endpoint), Protocol::Http1)?;
         let options = ClientOptions {
-            timeout: ANSWER_MAX,
-            attempt_timeout: ANSWER_MAX,
+            timeout: RESPONSE_TIMEOUT,
+            attempt_timeout: RESPONSE_TIMEOUT,
             unreachable_patience: Duration::ZERO,
             ..ClientOptions::new(vec![endpoint])
         };
@@ -119,7 +119,7 @@ impl Node {
         &self.plan.name
     }
 
-    pub(super) const fn plan(&self) -> &Plan {
+    pub(super) const fn plan(&self) -> &NodeConfig {
         &self.plan
     }
 
@@ -151,14 +151,14 @@ impl Node {
     }
 
     /// How the node died; `None` if it is running.
-    pub(super) fn death(&mut self) -> Option<Death> {
+    pub(super) fn death(&mut self) -> Option<NodeExit> {
         let status = self.child.try_wait().ok().flatten()?;
         let last_lines = last_lines(&self.log).unwrap_or_default();
-        Some(Death { what: describe(status), was_killed: status.signal().is_some(), last_lines })
+        Some(NodeExit { what: describe(status), was_killed: status.signal().is_some(), last_lines })
     }
 
     /// The same, but only the first time that the death is noticed.
-    pub(super) fn new_death(&mut self) -> Option<Death> {
+    pub(super) fn new_death(&mut self) -> Option<NodeExit> {
         if self.death_was_told {
             return None;
         }
@@ -169,7 +169,7 @@ impl Node {
 }
 
 /// The command-line arguments of a node.
-fn arguments(plan: &Plan, layout: &Layout) -> Vec<String> {
+fn arguments(plan: &NodeConfig, layout: &ClusterLayout) -> Vec<String> {
     let data_dir = layout.data_dir(plan).display().to_string();
     let [name, client, peer] = [&plan.name, &plan.client_addr, &plan.peer_addr].map(String::clone);
     let flags = ["--name", "--data-dir", "--client-addr", "--peer-addr", "--bootstrap"];
@@ -204,7 +204,7 @@ fn arguments(plan: &Plan, layout: &Layout) -> Vec<String> {
 }
 
 /// The command with which the user can restart the node.
-pub(super) fn command_line(plan: &Plan, layout: &Layout) -> String {
+pub(super) fn command_line(plan: &NodeConfig, layout: &ClusterLayout) -> String {
     let mut text = program();
     for word in arguments(plan, layout) {
         text.push(' ');

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use mainstay_client::SiteStatus;
 
 use crate::commands::dev::local_cluster::{
-    layout::{Layout, Plan, program},
-    node_process::Node,
+    layout::{ClusterLayout, NodeConfig, program},
+    node_process::NodeProcess,
 };
 
 /// The locations: the site of the initial primary, that of the standby, and a third one for the
@@ -14,7 +14,7 @@ use crate::commands::dev::local_cluster::{
 pub(super) const PLACES: [&str; 3] = ["a", "b", "c"];
 
 /// Distributes the plans: `nodes` to each site, then one node of the witness to each location.
-pub(super) fn distribute(plans: &mut [Plan], nodes: usize) {
+pub(super) fn distribute(plans: &mut [NodeConfig], nodes: usize) {
     let (of_sites, of_witness) = plans.split_at_mut(2 * nodes);
     for (index, plan) in of_sites.iter_mut().enumerate() {
         plan.site = PLACES[index / nodes].to_owned();
@@ -26,7 +26,7 @@ pub(super) fn distribute(plans: &mut [Plan], nodes: usize) {
 }
 
 /// The arguments of `serve` that make a node a part of its site.
-pub(super) fn arguments(plan: &Plan, layout: &Layout) -> Vec<String> {
+pub(super) fn arguments(plan: &NodeConfig, layout: &ClusterLayout) -> Vec<String> {
     let mut words = vec!["--site".to_owned(), plan.site.clone()];
     if !plan.is_witness {
         let folder = layout.folder.join("archive");
@@ -47,12 +47,13 @@ pub(super) fn arguments(plan: &Plan, layout: &Layout) -> Vec<String> {
 
 /// Instructions for killing the primary, once it accepts writes and has a standby; `None` until
 /// then.
-pub(super) async fn invitation(nodes: &[Node]) -> Option<String> {
+pub(super) async fn invitation(nodes: &[NodeProcess]) -> Option<String> {
     let sites = statuses(nodes).await;
     let is_ready = sites.len() == 2
         && sites.values().all(|site| site.alarms.is_empty() && site.other.is_some());
     let primary = &sites.values().find(|site| site.open && is_ready)?.site;
-    let pids = nodes.iter().filter(|node| node.plan().site == *primary).filter_map(Node::pid);
+    let pids =
+        nodes.iter().filter(|node| node.plan().site == *primary).filter_map(NodeProcess::pid);
     let (pids, program) =
         (pids.map(|pid| pid.to_string()).collect::<Vec<_>>().join(" "), program());
     Some(format!(
@@ -62,7 +63,10 @@ pub(super) async fn invitation(nodes: &[Node]) -> Option<String> {
 }
 
 /// The events of the sites after `told_ms`, which is advanced.
-pub(super) async fn news(nodes: &[Node], told_ms: &mut BTreeMap<String, u64>) -> Vec<String> {
+pub(super) async fn news(
+    nodes: &[NodeProcess],
+    told_ms: &mut BTreeMap<String, u64>,
+) -> Vec<String> {
     let mut news = Vec::new();
     for (name, site) in statuses(nodes).await {
         let newest_ms = site.history.last().map_or(0, |event| event.time_ms);
@@ -74,15 +78,15 @@ pub(super) async fn news(nodes: &[Node], told_ms: &mut BTreeMap<String, u64>) ->
     news
 }
 
-/// The status of each site, from the first of its nodes that answers.
-async fn statuses(nodes: &[Node]) -> BTreeMap<String, SiteStatus> {
+/// The status of each site, from the first of its nodes that responds.
+async fn statuses(nodes: &[NodeProcess]) -> BTreeMap<String, SiteStatus> {
     let mut sites = BTreeMap::new();
     for node in nodes.iter().filter(|node| !node.plan().is_witness && !node.plan().site.is_empty())
     {
         if !sites.contains_key(&node.plan().site)
-            && let Ok(answer) = node.client().site().await
+            && let Ok(response) = node.client().site().await
         {
-            sites.insert(node.plan().site.clone(), answer.value);
+            sites.insert(node.plan().site.clone(), response.value);
         }
     }
     sites
