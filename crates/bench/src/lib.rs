@@ -51,7 +51,7 @@ pub fn preload<'a>(plan: &'a Plan, client: &'a Client) -> BoxFuture<'a, anyhow::
 pub fn measure<'a>(plan: &'a Plan, client: &'a Client) -> BoxFuture<'a, anyhow::Result<Report>> {
     match plan.mode {
         Mode::Watch => Box::pin(watch_load::run(plan, client)),
-        Mode::WriteCheck => Box::pin(checked_writes::run(plan, client)),
+        Mode::Checked => Box::pin(checked_writes::run(plan, client)),
         _ => Box::pin(load::run(plan)),
     }
 }

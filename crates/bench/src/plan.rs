@@ -26,7 +26,7 @@ pub enum Mode {
     Watch,
     /// Write new keys through the Rust client, with sessions and retries, and check at the end that
     /// every acknowledged write exists and was applied once.
-    WriteCheck,
+    Checked,
     /// Measure how long writes are interrupted when the process --kill-pid is killed.
     #[value(hide = true)]
     Failover,

@@ -32,6 +32,7 @@ use clap::{
 use crate::{
     arguments::Arguments,
     exit::{Exit, ResultNotPrinted},
+    output::{error_report, stdio},
 };
 
 /// Runs the program: parses the arguments of the process, runs the command and prints its result.

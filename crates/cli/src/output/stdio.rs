@@ -31,7 +31,7 @@ static ERRORS: OnceLock<BackgroundWriter> = OnceLock::new();
 /// The audit log, if it is a file.
 static AUDIT: OnceLock<BackgroundWriter> = OnceLock::new();
 
-/// The response could not be written to standard output. This error is wrapped in an `io::Error` of
+/// The result could not be written to standard output. This error is wrapped in an `io::Error` of
 /// the same kind.
 #[derive(Debug, thiserror::Error)]
 #[error("the answer cannot be written to standard output: {0}")]

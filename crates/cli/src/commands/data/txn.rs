@@ -44,15 +44,15 @@ pub(crate) struct TxnArguments {
     #[arg(conflicts_with_all = ["conditions", "success", "failure"])]
     file: Option<PathBuf>,
     /// A condition; may be repeated, and all must hold
-    #[arg(long = "if", env = "MAINSTAY_IF", value_parser = sentence::parse_condition)]
+    #[arg(long = "if", env = "MAINSTAY_IF", value_parser = parser::parse_condition)]
     #[arg(value_name = "CONDITION")]
     conditions: Vec<Compare>,
     /// An operation for the case that all conditions hold; may be repeated
-    #[arg(long = "then", env = "MAINSTAY_THEN", value_parser = sentence::parse_operation)]
+    #[arg(long = "then", env = "MAINSTAY_THEN", value_parser = parser::parse_operation)]
     #[arg(value_name = "OPERATION")]
     success: Vec<Operation>,
     /// An operation for the case that a condition fails; may be repeated
-    #[arg(long = "else", env = "MAINSTAY_ELSE", value_parser = sentence::parse_operation)]
+    #[arg(long = "else", env = "MAINSTAY_ELSE", value_parser = parser::parse_operation)]
     #[arg(value_name = "OPERATION")]
     failure: Vec<Operation>,
     /// Consistency of a transaction that only reads

@@ -142,7 +142,7 @@ async fn start_all(
             }
             match node.client().cluster().await {
                 Ok(response) => break response.header.member_id,
-                Err(error) if node::needs_user(&error) => {
+                Err(error) if node_process::needs_user(&error) => {
                     bail!("the cluster in this folder has users: name one with --user");
                 }
                 Err(_starting) => {}
@@ -162,7 +162,7 @@ async fn start_all(
     }
     let mut invitation = None;
     while leaders.len() > 1 && invitation.is_none() && start.elapsed() < 2 * START_MAX {
-        sleep(monitor::POLL).await;
+        sleep(leader_monitor::POLL).await;
         invitation = sites::invitation(nodes).await;
     }
     // Written only now, so that scripts that wait for this file find a cluster that survives the
@@ -193,7 +193,7 @@ async fn first_leader(nodes: &[NodeProcess]) -> Leader {
         for node in nodes {
             let Ok(response) = node.client().cluster().await else { break };
             let knows_all = response.value.members.len() == nodes.len();
-            leaders.extend(monitor::leader_of(&response.value).filter(|_leader| knows_all));
+            leaders.extend(leader_monitor::leader_of(&response.value).filter(|_leader| knows_all));
         }
         if leaders.len() == nodes.len() && leaders.iter().all(|leader| *leader == leaders[0]) {
             return leaders.swap_remove(0);
@@ -214,7 +214,7 @@ async fn supervise(
     loop {
         tokio::select! {
             () = signals.next() => return Ok(()),
-            () = sleep(monitor::POLL) => {}
+            () = sleep(leader_monitor::POLL) => {}
         }
         for node in nodes.iter_mut() {
             if let Some(death) = node.new_death() {
@@ -270,7 +270,7 @@ fn death_later(node: &NodeProcess, death: &NodeExit, layout: &ClusterLayout) -> 
         push_log(&mut text, node, death);
     }
     text.push_str("\n  start it again: ");
-    text.push_str(&node::command_line(node.plan(), layout));
+    text.push_str(&node_process::command_line(node.plan(), layout));
     text
 }
 
