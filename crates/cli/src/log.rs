@@ -3,7 +3,7 @@
 //!
 //! The lines of the audit log go to a place of their own, in the same format.
 //!
-//! The lines go through the background writer of `screen.rs`, including those for panics of the
+//! The lines go through the background writer of `output/stdio.rs`, including those for panics of the
 //! node's tasks.
 
 use anyhow::{Context, bail};

@@ -2,7 +2,7 @@
 //! operations in a single revision.
 //!
 //! The transaction is given as JSON, in the format of `POST /v1/txn`, or as short expressions on
-//! the command line, see `txn/sentence.rs`.
+//! the command line, see `txn/parser.rs`.
 
 mod parser;
 
