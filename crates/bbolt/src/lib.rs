@@ -31,17 +31,12 @@
 //! The layout is defined by bbolt's `page.go`, `node.go`, `bucket.go` and `db.go`. Start reading at
 //! `file.rs`.
 
-mod entries;
-mod file;
-mod node;
 mod page;
-mod pages;
-mod read_page;
 mod reader;
-mod tree;
+mod writer;
 
-pub use entries::{Entries, Entry};
-pub use file::{FilePlan, FilePlanner, FileWriter, Unplanned};
 pub use page::PAGE_BYTES;
+pub use reader::cursor::{Entries, Entry};
 pub use reader::{FileReader, ReadError, Source};
-pub use tree::KEY_LEN_MAX;
+pub use writer::tree_builder::KEY_LEN_MAX;
+pub use writer::{FilePlan, FilePlanner, FileWriter, Unplanned};

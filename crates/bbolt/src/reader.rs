@@ -4,10 +4,11 @@
 //! newer valid one counts. Pages have no checksums: only the structure is checked here, and
 //! whether the bytes are those that were written is for the caller to verify.
 
-use crate::{
-    page::{MAGIC, PAGE_HEADER_LEN, PageKind, VERSION, fnv1a},
-    read_page::{ReadPage, half, short, word},
-};
+pub(crate) mod cursor;
+pub(crate) mod tree_page;
+
+use self::tree_page::{ReadPage, half, short, word};
+use crate::page::{MAGIC, PAGE_HEADER_LEN, PageKind, VERSION, fnv1a};
 
 /// The page sizes that bbolt uses: those of memory pages on all platforms.
 const PAGE_LENS: [u64; 7] = [1_024, 2_048, 4_096, 8_192, 16_384, 32_768, 65_536];

@@ -20,18 +20,18 @@
 //! Start reading at [`FailureDetector`], then `model.rs`. `docs/failure-detector.md` describes the
 //! model for users and compares it with fixed timeouts.
 
+mod arrival_stats;
 mod detector;
 mod health;
 mod heartbeat;
+mod interval_window;
 mod level;
 mod model;
 mod nanos;
+mod normal_tail;
 mod peer;
 mod reading;
-mod rhythm;
 mod settings;
-mod tail;
-mod window;
 
 pub use detector::{Deadlines, FailureDetector, PEERS_MAX, Poll, WatchError};
 pub use health::{Adaptation, OwnHealth, Reason, SCORE_MAX};
@@ -39,8 +39,8 @@ pub use heartbeat::{
     Heard, Heartbeat, Ignored, IgnoredCounts, PERIOD_MAX, PERIOD_MIN, SEQUENCE_GAP_MAX,
     SEQUENCE_MAX,
 };
+pub use interval_window::WINDOW;
 pub use level::Level;
+pub use normal_tail::PHI_MAX;
 pub use reading::{Change, OwnReading, Reading};
 pub use settings::{Settings, SettingsError};
-pub use tail::PHI_MAX;
-pub use window::WINDOW;

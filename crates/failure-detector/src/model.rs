@@ -24,9 +24,9 @@
 use std::f64::consts::LN_10;
 
 use crate::{
+    interval_window::Window,
     nanos::whole_nanos,
-    tail::{PHI_MAX, deviations_of_phi, phi_of_deviations},
-    window::Window,
+    normal_tail::{PHI_MAX, deviations_of_phi, phi_of_deviations},
 };
 
 /// The minimum deviation, in periods. It avoids a division by zero on a perfect network, and no

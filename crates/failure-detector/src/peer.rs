@@ -7,13 +7,13 @@
 use std::time::Duration;
 
 use crate::{
+    arrival_stats::Rhythm,
     health::{Adaptation, Levels},
     heartbeat::{Heard, Heartbeat, Ignored, IgnoredCounts, Step},
     level::Level,
     model::Model,
     nanos::whole_nanos,
     reading::{Change, Reading},
-    rhythm::Rhythm,
 };
 
 /// How often a pause of this node may restart the timeouts during one silence: a node that pauses

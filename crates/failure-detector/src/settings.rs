@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::tail::PHI_MAX;
+use crate::normal_tail::PHI_MAX;
 
 /// The highest level: bad health can double it, and phi must still be able to reach the result.
 const LEVEL_MAX: f64 = PHI_MAX / 2.0;

@@ -3,12 +3,16 @@
 //! The order of variants and fields is part of the log's format. New variants are added at the end,
 //! together with the lowest replicated format in which they may be proposed.
 
+pub(crate) mod duplicate_keys;
+pub(crate) mod envelope;
+pub(crate) mod import;
+pub(crate) mod validation;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    auth::AuthCommand, import::Import, query::RangeQuery, settings::Settings, site::SiteCommand,
-};
+use self::import::Import;
+use crate::{auth::AuthCommand, query::RangeQuery, settings::Settings, site::SiteCommand};
 
 pub use crate::key_range::{KeyRange, RangeEnd};
 
@@ -118,7 +122,7 @@ pub enum Operation {
     /// Deletes a range.
     Delete(Delete),
     /// A nested transaction.
-    Txn(#[serde(deserialize_with = "crate::nesting::deserialize_nested")] Txn),
+    Txn(#[serde(deserialize_with = "crate::txn_depth::deserialize_nested")] Txn),
 }
 
 /// One condition of a transaction. For a range, it must hold for every key in it; an empty range is

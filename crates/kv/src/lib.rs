@@ -31,76 +31,60 @@
 //! Start reading at `store.rs`, then `keyspace.rs`.
 
 pub mod auth;
-mod changes;
-mod chunk;
 pub mod command;
-mod compaction;
-mod deletion;
-mod duplicate_keys;
-mod envelope;
-mod idempotency;
-mod import;
-mod kept_outcome;
+mod index;
 mod key;
 mod key_range;
-mod key_trie;
-mod keyspace;
 mod lease;
-mod nesting;
+mod mvcc;
 pub mod outcome;
-mod places;
 pub mod query;
-mod range;
-mod reached;
+mod quota;
 mod session;
 mod settings;
 mod site;
-mod space;
 mod state_hash;
 mod store;
-mod transaction;
-mod twigs;
-mod validation;
-mod value;
-mod version;
+mod txn_depth;
 mod version_log;
-mod version_run;
 
 pub use auth::{AUTH_FORMAT, Auth, AuthCommand, AuthRefusal, Grants};
-pub use changes::{Changes, Event, EventKind, RevisionChanges, UnfinishedRevision};
-pub use command::{Command, Compare, Delete, Operand, Operation, Put, Relation, Txn};
-pub use envelope::{
+pub use command::envelope::{
     ENVELOPE_BYTES_MAX, ENVELOPE_FORMAT, Envelope, EnvelopeError, Origin, Proposal, Stamp,
     WALL_SKEW_MS_MAX,
 };
-pub use idempotency::IDEMPOTENCY_KEY_LEN_MAX;
-pub use import::{IMPORT_FORMAT, Import, ImportRefusal, ImportedLease};
+pub use command::import::{IMPORT_FORMAT, Import, ImportRefusal, ImportedLease};
+pub use command::{Command, Compare, Delete, Operand, Operation, Put, Relation, Txn};
 pub use key_range::{KeyRange, RangeEnd};
 pub use lease::{LEASE_TTL_MS_MAX, LEASES_MAX, LeaseView};
-pub use nesting::TXN_DEPTH_MAX;
+pub use mvcc::changes::{Changes, Event, EventKind, RevisionChanges, UnfinishedRevision};
 pub use outcome::{
     Applied, DeleteOutcome, KeepAlive, OperationOutcome, Outcome, PutOutcome, Refusal, TxnOutcome,
 };
 pub use query::{
     KeyValue, PartialCount, QueryError, RangeAnswer, RangeQuery, SortOrder, SortTarget,
 };
-pub use reached::Reached;
+pub use quota::Space;
+pub use session::idempotency::IDEMPOTENCY_KEY_LEN_MAX;
 pub use session::{SESSION_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX};
 pub use settings::{SETTINGS_FORMAT, Settings};
+pub use site::high_water_marks::Reached;
 pub use site::{
     Chain, SITE_FORMAT, Site, SiteChange, SiteCommand, SiteEvent, SiteEventKind, SitePoint,
     SiteRole, SourceBase, Successor, Takeover,
 };
-pub use space::Space;
+pub use store::txn::ANSWER_BYTES_MAX;
 pub use store::{
     Store,
+    bulk_delete::Preparation,
+    deferred_drop::Remains,
     epoch::EPOCH_JUMP,
-    history::{HistoryLost, HistoryVersion, HistoryWalk},
-    preparation::Preparation,
-    remains::Remains,
-    restore::{RestoreError, StatedPosition, StoreRestore},
+    history_walk::{HistoryLost, HistoryVersion, HistoryWalk},
     scrub::{Scrub, ScrubDamage, ScrubProgress},
-    snapshot::{SNAPSHOT_FORMAT, SnapshotWalk},
+    snapshot::{
+        SNAPSHOT_FORMAT, SnapshotWalk,
+        restore::{RestoreError, StatedPosition, StoreRestore},
+    },
 };
-pub use transaction::ANSWER_BYTES_MAX;
+pub use txn_depth::TXN_DEPTH_MAX;
 pub use version_log::Released;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     auth::AuthRefusal,
-    import::ImportRefusal,
+    command::import::ImportRefusal,
     query::{KeyValue, QueryError, RangeAnswer},
 };
 
@@ -114,7 +114,7 @@ pub enum OperationOutcome {
     /// Of a delete.
     Deleted(DeleteOutcome),
     /// Of a nested transaction.
-    Txn(#[serde(deserialize_with = "crate::nesting::deserialize_nested")] TxnOutcome),
+    Txn(#[serde(deserialize_with = "crate::txn_depth::deserialize_nested")] TxnOutcome),
 }
 
 /// The result of one keep-alive.

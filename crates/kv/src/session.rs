@@ -7,16 +7,19 @@
 //! A session ends when the replicated clock has advanced by the session's time to live (the present
 //! setting) since its last write; it is removed a little later.
 
+pub(crate) mod cached_outcome;
+pub(crate) mod idempotency;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
+use self::cached_outcome::{KeptOutcome, OutcomeDigest};
 use crate::{
-    kept_outcome::{KeptOutcome, OutcomeDigest},
     outcome::{Applied, Refusal},
     state_hash::{RowHasher, RowKind, StateHash},
-    version::ROW_OVERHEAD_BYTES,
+    version_log::version::ROW_OVERHEAD_BYTES,
 };
 
 /// The most outcomes a session keeps.

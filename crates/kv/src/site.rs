@@ -10,6 +10,7 @@
 
 mod command;
 mod event;
+pub(crate) mod high_water_marks;
 
 use serde::{Deserialize, Serialize};
 

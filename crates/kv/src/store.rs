@@ -10,42 +10,46 @@
 //!
 //! The submodules have the other methods of [`Store`]; only they can access its fields.
 
+pub(crate) mod bulk_delete;
+pub(crate) mod deferred_drop;
 mod dry_run;
 pub(crate) mod epoch;
-mod fill;
-pub(crate) mod history;
+pub(crate) mod history_walk;
 mod import;
-pub(crate) mod preparation;
 mod reads;
-pub(crate) mod remains;
-pub(crate) mod restore;
 pub(crate) mod scrub;
 mod site;
 pub(crate) mod snapshot;
+pub(crate) mod txn;
 
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 
+use self::{
+    site::seeding::Fill,
+    txn::{Check, Run},
+};
 use crate::{
     auth::{Auth, AuthTable},
-    command::Command,
-    compaction::sweep_budget,
-    deletion::Deletions,
-    envelope::{Envelope, Origin, Proposal},
-    idempotency::{IDEMPOTENCY_KEY_LEN_MAX, IdempotencyTable, scoped_key},
-    kept_outcome::{KeptOutcome, request_digest},
-    keyspace::Keyspace,
+    command::{
+        Command,
+        envelope::{Envelope, Origin, Proposal},
+    },
     lease::LeaseTable,
+    mvcc::{Keyspace, bulk_delete::Deletions, compaction::sweep_budget},
     outcome::{Applied, KeepAlive, Outcome, Refusal},
-    session::{Admission, SessionTable},
+    quota::Space,
+    session::{
+        Admission, SessionTable,
+        cached_outcome::{KeptOutcome, request_digest},
+        idempotency::{IDEMPOTENCY_KEY_LEN_MAX, IdempotencyTable, scoped_key},
+    },
     settings::Settings,
     site::Site,
-    space::Space,
     state_hash::{RowHasher, RowKind, StateHash},
-    store::{fill::Fill, import::import_hash, snapshot::Pin},
-    transaction::{Check, Run},
-    version::ROW_OVERHEAD_BYTES,
+    store::{import::import_hash, snapshot::Pin},
+    version_log::version::ROW_OVERHEAD_BYTES,
 };
 
 /// The most leases that expire with one entry.

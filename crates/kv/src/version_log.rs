@@ -18,14 +18,20 @@
 //! The versions of a key form a linked list from newest to oldest, see [`Links`]. Which version is
 //! a key's newest, and which versions may be freed, is decided by the callers.
 
+pub(crate) mod chunk;
+pub(crate) mod rank_bitmap;
+pub(crate) mod staged_versions;
+pub(crate) mod value;
+pub(crate) mod version;
+
 use std::collections::BTreeMap;
 
-use crate::{
+use self::{
     chunk::{CHUNK_SPAN, Chunk},
-    state_hash::StateHash,
+    staged_versions::VersionRun,
     version::{Links, Position, Version, VersionRef},
-    version_run::VersionRun,
 };
+use crate::state_hash::StateHash;
 
 /// The log of versions.
 #[derive(Debug, Default)]
@@ -352,8 +358,9 @@ impl<'a> ChunkView<'a> {
 
 #[cfg(test)]
 mod tests {
+    use self::value::Value;
     use super::*;
-    use crate::{key::Key, value::Value};
+    use crate::key::Key;
 
     fn version(number: u64) -> Version {
         Version {

@@ -14,9 +14,9 @@ use object_store::{
 
 use crate::{
     cloud_setup::{Bucket, Client},
+    error_mapping::{Call, ErrorResponse, already_exists, translate},
     listing::Page,
     location::CloudLocation,
-    refusal::{Call, ErrorResponse, already_exists, translate},
 };
 
 /// The most responses that are read for one page of a listing; each has up to 1,000 names.

@@ -16,11 +16,11 @@ mod cloud_objects;
 mod cloud_setup;
 mod credentials_file;
 mod environment;
+mod error_mapping;
 mod google;
 mod listing;
 mod location;
 mod open_error;
-mod refusal;
 mod s3;
 mod transport;
 

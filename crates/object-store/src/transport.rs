@@ -13,7 +13,7 @@ use object_store::{
     },
 };
 
-use crate::{cloud_setup::read_text, environment::Environment, refusal::ErrorResponse};
+use crate::{cloud_setup::read_text, environment::Environment, error_mapping::ErrorResponse};
 
 /// The longest a connection may take to be established.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);

@@ -9,14 +9,14 @@ use std::{io, sync::Arc};
 use mainstay_world::{Buggify, Disk};
 
 use crate::{
-    damage::DamageKind,
-    open_error::OpenError,
-    record::{Predecessor, read_records},
-    recovery::Newest,
-    replay::Replay,
-    segment::{ActiveSegment, SegmentRecord, segment_name},
+    error::{corruption::DamageKind, open::OpenError},
     vote::VoteRecord,
-    write_queue::SyncCallback,
+    wal::{
+        record::{Predecessor, read_records},
+        recovery::{Newest, replay::Replay},
+        segment::{ActiveSegment, SegmentRecord, segment_name},
+        write_queue::SyncCallback,
+    },
 };
 
 /// `ack-before-sync`: the log reports entries as durable before they are.

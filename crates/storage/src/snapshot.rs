@@ -6,6 +6,10 @@
 //! newest is kept. A replaced snapshot that is being read is removed when its last reader is
 //! dropped.
 
+pub(crate) mod format;
+pub(crate) mod reader;
+pub(crate) mod writer;
+
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
@@ -15,15 +19,14 @@ use bytes::Bytes;
 use mainstay_codec::{FILE_HEADER_LEN, FileKind, checksum};
 use mainstay_world::Disk;
 
+use self::format::{
+    RecordHead, SNAPSHOT_END_LEN, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotEnd, SnapshotFault,
+    SnapshotHead, SnapshotRecordKind, read_end,
+};
 use crate::{
-    damage::DamageKind,
     entry::LogPosition,
+    error::{corruption::DamageKind, open::OpenError},
     identity::Identity,
-    open_error::OpenError,
-    snapshot_format::{
-        RecordHead, SNAPSHOT_END_LEN, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotEnd,
-        SnapshotFault, SnapshotHead, SnapshotRecordKind, read_end,
-    },
 };
 
 const PREFIX: &str = "snapshot-";

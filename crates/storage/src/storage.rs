@@ -1,5 +1,7 @@
 //! The handle that the layers above use for the log, the vote and the snapshots.
 
+pub(crate) mod open;
+
 use std::{io, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -7,16 +9,20 @@ use tokio::sync::{oneshot, watch};
 
 use crate::{
     entry::{LogEntry, LogPosition},
-    failure::{SpaceState, StorageFailure},
+    error::failure::{SpaceState, StorageFailure},
     identity::Identity,
-    log_reader::{self, ReadError},
-    shared::{Phase, Shared, State},
-    snapshot::SnapshotInfo,
-    snapshot_reader::{SnapshotReadError, SnapshotReader},
-    snapshot_writer::SnapshotWriter,
-    sync_stats::SyncStats,
+    snapshot::{
+        SnapshotInfo,
+        reader::{SnapshotReadError, SnapshotReader},
+        writer::SnapshotWriter,
+    },
     vote::Vote,
-    write_queue::{SyncCallback, WriteItem},
+    wal::{
+        Phase, Shared, State,
+        reader::{self, ReadError},
+        sync_stats::SyncStats,
+        write_queue::{SyncCallback, WriteItem},
+    },
 };
 
 /// The size limit of an entry's payload in bytes.
@@ -93,7 +99,7 @@ impl Storage {
         range: Range<u64>,
         bytes_max: usize,
     ) -> Result<Vec<LogEntry>, ReadError> {
-        log_reader::read(self.shared(), range, bytes_max).await
+        reader::read(self.shared(), range, bytes_max).await
     }
 
     /// The last entry, durable or not, or the purge point if none follows it.

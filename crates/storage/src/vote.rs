@@ -29,8 +29,10 @@ use mainstay_world::{Disk, FileId};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    damage::VoteFault, failure::StorageFailure, frame::SECTOR_LEN, identity::Identity,
-    record_file::TEMPORARY,
+    disk::record_file::TEMPORARY,
+    error::{corruption::VoteFault, failure::StorageFailure},
+    identity::Identity,
+    wal::frame::SECTOR_LEN,
 };
 
 /// The vote of this node (Raft's `currentTerm` and `votedFor`).

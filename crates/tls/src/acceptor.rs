@@ -1,12 +1,16 @@
 //! Serves TLS on a listener.
 
+pub(crate) mod handshake_limiter;
+pub(crate) mod state;
+pub(crate) mod stream;
+
 use std::{io, net::SocketAddr, sync::Arc};
 
 use mainstay_world::{Listener, NetFuture, Stream};
 
+use self::{state::Accepting, stream::AcceptedStream};
 use crate::{
-    accepted::AcceptedStream, accepting::Accepting, certificate::Certificate, dialling::Protocol,
-    error::TlsError, server_options::ServerOptions,
+    certificate::Certificate, connector::Protocol, error::TlsError, server_options::ServerOptions,
 };
 
 /// Serves TLS with certificates that are reloaded when their files change. Cheap to clone.

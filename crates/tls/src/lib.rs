@@ -13,30 +13,27 @@
 //!
 //! Start reading at [`Acceptor`].
 
-mod accepted;
-mod accepting;
 mod acceptor;
 pub mod authority;
 mod certificate;
-mod diagnosis;
-mod dialling;
+mod certificate_errors;
+mod connector;
 mod error;
-mod explanation;
-mod files;
-mod reloaded;
+mod error_messages;
+mod pem_files;
+mod reloader;
 mod revocation;
 mod server_options;
 mod signing_key;
-mod turns;
 mod verification;
 
-pub use accepted::{CertifiedClient, certified_client};
 pub use acceptor::Acceptor;
+pub use acceptor::stream::{CertifiedClient, certified_client};
 pub use certificate::Certificate;
-pub use dialling::{PeerNet, Protocol, TlsNet};
+pub use connector::{PeerNet, Protocol, TlsNet};
 pub use error::TlsError;
-pub use files::Files;
-pub use reloaded::reload_now;
+pub use pem_files::Files;
+pub use reloader::reload_now;
 pub use server_options::{AllowedNames, Certificates, Mode, ServerOptions};
 pub use signing_key::{SignMethod, SigningKey};
 

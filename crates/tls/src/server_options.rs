@@ -2,7 +2,7 @@
 
 use rustls::pki_types::ServerName;
 
-use crate::files::Files;
+use crate::pem_files::Files;
 
 /// How a listener serves TLS.
 #[derive(Debug, Clone, PartialEq, Eq)]

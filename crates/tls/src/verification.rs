@@ -24,8 +24,8 @@ use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
 use crate::{
     certificate::{Certificate, date},
+    certificate_errors::{self, refusal},
     cryptography,
-    diagnosis::{self, refusal},
     revocation::{CertificateId, RevocationLists},
     server_options::AllowedNames,
 };
@@ -83,7 +83,8 @@ impl Verifier {
         usage: KeyUsage,
         now: UnixTime,
     ) -> Result<(), Error> {
-        let parsed = EndEntityCert::try_from(leaf).map_err(|error| diagnosis::of_error(&error))?;
+        let parsed =
+            EndEntityCert::try_from(leaf).map_err(|error| certificate_errors::of_error(&error))?;
         let current = self.trusted.iter().filter(|one| !one.has_expired(now));
         let anchors: Vec<_> = current.map(|one| one.anchor.clone()).collect();
         let lists = self.lists.all();
@@ -110,10 +111,12 @@ impl Verifier {
     ) -> Result<(), Error> {
         use webpki::Error::{CaUsedAsEndEntity, CertRevoked, UnknownIssuer};
 
-        let Some(own) = Certificate::read(leaf) else { return Err(diagnosis::of_error(error)) };
+        let Some(own) = Certificate::read(leaf) else {
+            return Err(certificate_errors::of_error(error));
+        };
         let is_listed = self.trusted.iter().any(|known| known.der == *leaf);
         match (error, own.is_self_signed, is_listed) {
-            (CertRevoked, ..) => Err(diagnosis::of_error(error)),
+            (CertRevoked, ..) => Err(certificate_errors::of_error(error)),
             (_, true, true) => check_dates(&own, now),
             (UnknownIssuer | CaUsedAsEndEntity, true, false) => {
                 Err(refusal("is self-signed and not trusted here"))
@@ -139,7 +142,7 @@ impl Verifier {
                 "was signed by an authority that expired on {}; renew the authority",
                 date(last)
             )),
-            _ => diagnosis::of_chain(error, chain, &issuers),
+            _ => certificate_errors::of_chain(error, chain, &issuers),
         }
     }
 
@@ -186,7 +189,7 @@ macro_rules! handshake_signatures {
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
             verify_tls12_signature(message, certificate, signed, &self.algorithms)
-                .map_err(|error| diagnosis::of_key(certificate).unwrap_or(error))
+                .map_err(|error| certificate_errors::of_key(certificate).unwrap_or(error))
         }
 
         fn verify_tls13_signature(
@@ -196,7 +199,7 @@ macro_rules! handshake_signatures {
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
             verify_tls13_signature(message, certificate, signed, &self.algorithms)
-                .map_err(|error| diagnosis::of_key(certificate).unwrap_or(error))
+                .map_err(|error| certificate_errors::of_key(certificate).unwrap_or(error))
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -10,6 +10,11 @@
 //! durable. After a failed sync, the state of the file is unknown: it must not be written or synced
 //! again (Rebello et al., "Can Applications Recover from fsync Failures?", 2020).
 
+pub(crate) mod data_dir_lock;
+pub(crate) mod interposed;
+pub(crate) mod read_only;
+pub(crate) mod real;
+
 use std::{future::Future, io, pin::Pin};
 
 use bytes::Bytes;

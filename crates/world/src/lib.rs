@@ -17,63 +17,53 @@
 //! Start reading at [`World`].
 
 mod buggify;
-mod causes;
 mod clock;
 mod disk;
+mod error_chain;
 mod error_class;
-mod folder_lock;
-mod folder_objects;
 mod history;
-mod interposed_disk;
-mod memory_objects;
 mod net;
 mod node_clock;
 mod object_store;
-mod offload;
 mod process_limits;
-mod read_only_disk;
-mod real_disk;
-mod real_net;
 mod scope;
-mod secret;
-mod supervision;
+mod secret_bytes;
+mod task;
 mod task_supervisor;
-mod when_woken;
-mod worker;
 
 use std::sync::Arc;
 
 pub use buggify::{Buggify, Saboteur};
-pub use causes::with_causes;
 pub use clock::{
     Elapsed, Instant, sleep, sleep_until, timeout, true_duration, wall_clock_ms, wall_clock_ns,
 };
+pub use disk::data_dir_lock::{FolderError, FolderLock};
+pub use disk::interposed::{DiskCall, InterposedDisk, Interposer, Intervention};
+pub use disk::read_only::{OnRead, ReadOnlyDisk};
+pub use disk::real::{RealDisk, capacity_bytes, free_bytes};
 pub use disk::{Disk, DiskFuture, FileId};
+pub use error_chain::with_causes;
 pub use error_class::{ErrorClass, is_out_of_descriptors};
-pub use folder_lock::{FolderError, FolderLock};
-pub use folder_objects::FolderObjects;
 pub use history::{History, HistoryRecord, MemoryHistory, Records};
-pub use interposed_disk::{DiskCall, InterposedDisk, Interposer, Intervention};
-pub use memory_objects::MemoryObjects;
+pub use net::real::RealNet;
 pub use net::{Listener, Net, NetFuture, Stream, Transport};
 pub use node_clock::{NodeClock, whole_ms};
+pub use object_store::file_system::FolderObjects;
+pub use object_store::memory::MemoryObjects;
 pub use object_store::{OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore};
-pub use offload::offload;
 pub use process_limits::{
     lower_priority, memory_bytes_max, memory_bytes_used, raise_open_files_limit,
 };
-pub use read_only_disk::{OnRead, ReadOnlyDisk};
-pub use real_disk::{RealDisk, capacity_bytes, free_bytes};
-pub use real_net::RealNet;
 pub use scope::{BoxFuture, JoinHandle, Scope, random_bytes, random_u64, spawn, task_supervisor};
-pub use secret::secret_bytes;
-pub use supervision::{
+pub use secret_bytes::secret_bytes;
+pub use task::offload::offload;
+pub use task::supervision::{
     restarted, spawn_critical, spawn_critical_job, spawn_critical_thread, spawn_restarted,
     spawn_restarted_thread,
 };
+pub use task::when_woken::WhenWoken;
+pub use task::worker_thread::{Worker, WorkerBusy};
 pub use task_supervisor::{TaskFailure, TaskReport, TaskSupervisor};
-pub use when_woken::WhenWoken;
-pub use worker::{Worker, WorkerBusy};
 
 /// All interfaces to the outside that a node needs.
 #[derive(Clone)]

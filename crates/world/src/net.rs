@@ -3,6 +3,8 @@
 //! Addresses are `host:port` strings and are resolved when connecting. There are no built-in
 //! timeouts: connecting through a partitioned network may hang for ever.
 
+pub(crate) mod real;
+
 use std::{any::Any, future::Future, io, net::SocketAddr, pin::Pin, sync::Arc};
 
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -5,6 +5,9 @@
 //! listed in the order of the names, and deleted. Retries, deadlines and the meaning of the names
 //! are the caller's concern.
 
+pub(crate) mod file_system;
+pub(crate) mod memory;
+
 use bytes::Bytes;
 
 use crate::BoxFuture;

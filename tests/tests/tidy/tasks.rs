@@ -20,7 +20,7 @@ const OF_A_NODE: &[&str] = &[
 ];
 
 /// The files that implement spawning.
-const MECHANISM: &[&str] = &["world/src/scope.rs", "world/src/supervision.rs"];
+const MECHANISM: &[&str] = &["world/src/scope.rs", "world/src/task/supervision.rs"];
 
 /// The files that start tasks or threads without supervision: how many, and what they serve.
 const UNSUPERVISED: &[(&str, usize, &str)] = &[
@@ -46,7 +46,7 @@ const UNSUPERVISED: &[(&str, usize, &str)] = &[
     ("http/src/server/reject.rs", 1, "one connection"),
     ("service/src/keep_alive.rs", 1, "one batch of requests"),
     ("service/src/passwords.rs", 1, "one check of a password"),
-    ("tls/src/turns.rs", 1, "one handshake"),
+    ("tls/src/acceptor/handshake_limiter.rs", 1, "one handshake"),
 ];
 
 #[test]

@@ -17,7 +17,7 @@ mod random;
 mod trace;
 
 #[cfg(test)]
-mod bars;
+mod quality_bounds;
 
 use comparison::Comparison;
 

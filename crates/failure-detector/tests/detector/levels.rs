@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mainstay_failure_detector::{FailureDetector, Level, PEERS_MAX, Settings, WatchError};
 
-use crate::pair::{PEER, PERIOD, Pair, heartbeat, ms};
+use crate::harness::{PEER, PERIOD, Pair, heartbeat, ms};
 
 #[test]
 fn a_silent_peer_is_suspected_and_fails_at_the_predicted_deadlines() {

@@ -2,9 +2,9 @@
 //! node's own health, the claims of the papers, and that no input causes a panic.
 
 mod any_input;
-mod ignored;
+mod arrival_stats;
+mod harness;
+mod ignored_heartbeats;
 mod levels;
-mod own_node;
-mod pair;
+mod local_health;
 mod papers;
-mod rhythm;

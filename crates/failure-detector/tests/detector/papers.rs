@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mainstay_failure_detector::{Level, PHI_MAX, Settings};
 
-use crate::pair::{PERIOD, Pair};
+use crate::harness::{PERIOD, Pair};
 
 /// Approximately normally distributed intervals around the period: sums of twelve uniform values.
 struct Normal(u64);

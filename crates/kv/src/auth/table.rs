@@ -11,7 +11,7 @@ use crate::{
     },
     key_range::KeyRange,
     state_hash::StateHash,
-    version::ROW_OVERHEAD_BYTES,
+    version_log::version::ROW_OVERHEAD_BYTES,
 };
 
 /// Users, roles and permissions at one auth revision.

@@ -4,10 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    reached::Reached,
-    site::{Chain, SiteEvent, SiteRole, Takeover},
-};
+use crate::site::{Chain, SiteEvent, SiteRole, Takeover, high_water_marks::Reached};
 
 /// A command that concerns the site.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

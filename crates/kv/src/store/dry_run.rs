@@ -3,8 +3,10 @@
 use crate::{
     command::Command,
     outcome::{KeepAlive, Outcome, Refusal},
-    store::Store,
-    transaction::{foresee, foresee_delete, foresee_put},
+    store::{
+        Store,
+        txn::{foresee, foresee_delete, foresee_put},
+    },
 };
 
 impl Store {

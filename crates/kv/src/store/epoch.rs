@@ -19,9 +19,8 @@
 use std::sync::Arc;
 
 use crate::{
-    envelope::Envelope,
-    reached::Reached,
-    site::{Chain, SITE_FORMAT, Site},
+    command::envelope::Envelope,
+    site::{Chain, SITE_FORMAT, Site, high_water_marks::Reached},
     store::{ENDED_LEASES_MAX, Store},
 };
 

@@ -3,17 +3,21 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    import::{Import, ImportRefusal, ImportedLease},
+    command::{
+        import::{Import, ImportRefusal, ImportedLease},
+        validation::impossible,
+    },
     key::Key,
-    keyspace::Keyspace,
     lease::{LEASE_TTL_MS_MAX, LEASES_MAX},
+    mvcc::Keyspace,
     outcome::{Outcome, Refusal},
     query::KeyValue,
     state_hash::{RowHasher, RowKind, StateHash},
     store::Store,
-    validation::impossible,
-    value::Value,
-    version::{Version, VersionRef},
+    version_log::{
+        value::Value,
+        version::{Version, VersionRef},
+    },
 };
 
 impl Store {

@@ -3,15 +3,14 @@
 use bytes::Bytes;
 
 use crate::{
-    changes::{Changes, UnfinishedRevision},
     command::Txn,
     key::Key,
     key_range::KeyRange,
     lease::LeaseView,
+    mvcc::changes::{Changes, UnfinishedRevision},
     outcome::{Refusal, TxnOutcome},
     query::{PartialCount, QueryError, RangeAnswer, RangeQuery},
-    store::Store,
-    transaction,
+    store::{Store, txn::foresee},
 };
 
 impl Store {
@@ -67,7 +66,7 @@ impl Store {
             return Err(Refusal::Unsupported);
         }
         let choices = self.check().txn(txn)?;
-        Ok(transaction::foresee(&self.keyspace, txn, &mut choices.into_iter()))
+        Ok(foresee(&self.keyspace, txn, &mut choices.into_iter()))
     }
 
     /// The lease with this id, if it exists.

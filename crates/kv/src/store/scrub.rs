@@ -12,7 +12,7 @@
 use crate::{
     state_hash::StateHash,
     store::Store,
-    version::{ROW_OVERHEAD_BYTES, VersionRef},
+    version_log::version::{ROW_OVERHEAD_BYTES, VersionRef},
 };
 
 /// A scrub in progress; it can be dropped at any time.
@@ -184,10 +184,9 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::{Command, Put},
-        envelope::Origin,
+        command::{Command, Put, envelope::Origin},
         key::Key,
-        value::Value,
+        version_log::value::Value,
     };
 
     fn put(number: u64) -> Command {

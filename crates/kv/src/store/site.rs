@@ -3,11 +3,12 @@
 //! At the primary every envelope counts in the sequence, site commands included, so they reach the
 //! standby, where they do nothing. In the other roles only the primary's envelopes count.
 
+pub(crate) mod seeding;
+
 use std::sync::Arc;
 
 use crate::{
-    command::Command,
-    envelope::Envelope,
+    command::{Command, envelope::Envelope},
     outcome::{Applied, Outcome, Refusal},
     site::{Site, SiteChange, SiteCommand, SiteEvent, SitePoint, SiteRole},
     store::Store,

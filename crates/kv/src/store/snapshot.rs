@@ -23,6 +23,8 @@
 //! marks the snapshot as complete. Storage of the chunks, and the file header, are the caller's
 //! concern.
 
+pub(crate) mod restore;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
@@ -30,14 +32,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     auth::{Auth, AuthTable},
-    idempotency::KeyRow,
     key::Key,
-    session::Session,
+    session::{Session, idempotency::KeyRow},
     settings::Settings,
     site::Site,
     store::Store,
-    version::Position,
-    version_log::{LogPin, Released},
+    version_log::{LogPin, Released, version::Position},
 };
 
 /// The newest snapshot format that this version writes and reads.

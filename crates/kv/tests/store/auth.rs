@@ -9,8 +9,8 @@ use mainstay_kv::{
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use crate::{
+    harness::{TERM, World, before, envelope, put, single},
     snapshots::chunks,
-    world::{TERM, World, before, envelope, put, single},
 };
 
 pub(crate) fn secret(text: &'static str) -> Secret {

@@ -4,7 +4,7 @@ use mainstay_kv::{
     Changes, Command, Event, EventKind, KeyRange, KeyValue, QueryError, UnfinishedRevision,
 };
 
-use crate::world::{World, bytes, delete, op_delete, op_put, single, txn};
+use crate::harness::{World, bytes, delete, op_delete, op_put, single, txn};
 
 fn changes(world: &World, from: u64) -> Changes {
     world.store.changes(from, usize::MAX).expect("readable")

@@ -2,7 +2,7 @@
 
 use mainstay_kv::{Command, KeyRange, QueryError, Refusal};
 
-use crate::world::{World, delete, put};
+use crate::harness::{World, delete, put};
 
 #[test]
 fn compacting_to_a_compacted_or_future_revision_is_refused() {

@@ -4,7 +4,7 @@ use mainstay_kv::{
     Command, EPOCH_JUMP, EventKind, KeyRange, Origin, Outcome, QueryError, RangeQuery, Reached,
 };
 
-use crate::world::{World, put, put_leased};
+use crate::harness::{World, put, put_leased};
 
 fn world_of_two_keys() -> World {
     let mut world = World::new();
@@ -111,9 +111,9 @@ fn the_revisions_of_ending_leases_are_known_before_an_entry_is_applied() {
     for (time_ms, ending) in [(4_999, 0), (5_000, 2), (9_000, 3)] {
         world.time_ms = time_ms;
         let envelope = world.envelope(Origin::Unnumbered, put("d", "v"));
-        assert_eq!(world.store.revisions_before(&envelope, crate::world::TERM), ending);
+        assert_eq!(world.store.revisions_before(&envelope, crate::harness::TERM), ending);
         // The clock of another term does not count.
-        assert_eq!(world.store.revisions_before(&envelope, crate::world::TERM + 1), 0);
+        assert_eq!(world.store.revisions_before(&envelope, crate::harness::TERM + 1), 0);
     }
     let revision = world.store.revision();
     assert_eq!(world.put("d", "v"), revision + 3 + 1);

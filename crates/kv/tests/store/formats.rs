@@ -10,7 +10,7 @@ use mainstay_kv::{
 
 use crate::{
     auth::{guarded, secret},
-    world::{TERM, World, bytes, envelope, put, put_leased},
+    harness::{TERM, World, bytes, envelope, put, put_leased},
 };
 
 fn hex(bytes: &[u8]) -> String {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mainstay_kv::{Applied, Command, Operand, Origin, Proposal, Refusal, Relation, Settings};
 
-use crate::world::{TERM, World, bytes, compare, op_put, put, txn};
+use crate::harness::{TERM, World, bytes, compare, op_put, put, txn};
 
 fn write(world: &mut World, user: &str, key: &str, command: Command) -> Applied {
     let proposal = Proposal {
@@ -11,7 +11,7 @@ fn write(world: &mut World, user: &str, key: &str, command: Command) -> Applied 
         origin: Origin::Key(bytes(key)),
         ..Proposal::unattributed(command)
     };
-    let envelope = crate::world::envelope(world.time_ms, proposal);
+    let envelope = crate::harness::envelope(world.time_ms, proposal);
     world.store.apply(envelope, TERM)
 }
 

@@ -6,7 +6,7 @@ use mainstay_kv::{
     RangeQuery, Refusal, Settings, SnapshotWalk, Store, StoreRestore,
 };
 
-use crate::world::{World, bytes, compare, delete, op_put, put, put_leased, single, txn};
+use crate::harness::{World, bytes, compare, delete, op_put, put, put_leased, single, txn};
 use mainstay_kv::{Operand, Relation};
 
 fn world() -> World {

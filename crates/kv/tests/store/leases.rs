@@ -5,7 +5,7 @@ use mainstay_kv::{
     Stamp,
 };
 
-use crate::world::{TERM, World, bytes, delete, envelope, put, put_leased};
+use crate::harness::{TERM, World, bytes, delete, envelope, put, put_leased};
 
 fn grant(id: u64, ttl_ms: u64) -> Command {
     Command::LeaseGrant { id, ttl_ms }

@@ -2,22 +2,22 @@
 //! naive model.
 
 mod auth;
+mod bulk_deletes;
 mod changes;
 mod compaction;
-mod deletions;
 mod epochs;
 mod formats;
-mod histories;
-mod history;
+mod harness;
+mod history_walks;
 mod idempotency;
 mod imports;
 mod leases;
 mod model;
+mod quota;
+mod random_histories;
 mod ranges;
 mod sessions;
 mod sites;
 mod snapshots;
-mod space;
-mod steps;
+mod strategies;
 mod transactions;
-mod world;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mainstay_kv::{KeyRange, QueryError, RangeAnswer, RangeEnd, RangeQuery, SortOrder, SortTarget};
 
-use crate::world::{World, before, bytes, delete, keys, single};
+use crate::harness::{World, before, bytes, delete, keys, single};
 
 /// Keys a, b, c, d and e; written in the order c a e b d, then b again.
 fn five_keys() -> World {

@@ -4,7 +4,7 @@ use mainstay_kv::{
     Applied, Command, Operand, Origin, Outcome, Refusal, Relation, SESSION_OUTCOMES_MAX, Settings,
 };
 
-use crate::world::{World, compare, op_get, op_put, put, txn};
+use crate::harness::{World, compare, op_get, op_put, put, txn};
 
 fn write(world: &mut World, numbers: (u64, u64, u64), command: Command) -> Applied {
     let (session, number, lowest_awaited) = numbers;

@@ -8,8 +8,8 @@ use mainstay_kv::{
 use proptest::{collection::vec, prelude::*};
 
 use crate::{
+    harness::{TERM, World, put},
     snapshots::{chunks, full_world, restore},
-    world::{TERM, World, put},
 };
 
 const CHAIN: Chain = Chain { id: 9, epoch: 1, home: 9 };

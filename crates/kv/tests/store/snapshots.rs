@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mainstay_kv::{Command, KeyRange, Origin, RestoreError, Store, StoreRestore};
 
-use crate::world::{World, bytes, delete, op_put, put, put_leased, txn};
+use crate::harness::{World, bytes, delete, op_put, put, put_leased, txn};
 
 /// A store with rows of every kind, while compacted versions are being freed.
 pub(crate) fn full_world() -> World {
@@ -69,9 +69,9 @@ fn a_restored_store_equals_the_original_and_applies_later_entries_identically() 
         let from = store.compact_revision();
         assert_eq!(restored.changes(from, usize::MAX), store.changes(from, usize::MAX));
         let next = world.envelope(Origin::Key(bytes("idempotent")), put("keyed", "1"));
-        let applied = world.store.apply(next.clone(), crate::world::TERM);
+        let applied = world.store.apply(next.clone(), crate::harness::TERM);
         assert!(applied.repeated);
-        assert_eq!(restored.apply(next, crate::world::TERM), applied);
+        assert_eq!(restored.apply(next, crate::harness::TERM), applied);
         assert_eq!(restored.hash(), world.store.hash());
     }
 }

@@ -7,7 +7,7 @@ use mainstay_kv::{
     Txn, TxnOutcome,
 };
 
-use crate::world::{
+use crate::harness::{
     World, before, bytes, compare, delete, delete_of, keys, op_delete, op_get, op_put, put, put_of,
     single, txn,
 };

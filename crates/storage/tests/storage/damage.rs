@@ -9,7 +9,7 @@ use crate::{
         SECTOR_LEN, disk_with, eight_batches, folder_after, frame_ends, is_damaged, newest_segment,
         try_open, with,
     },
-    world::{append, at, chunks, entries, entry, life, open, snapshot},
+    helpers::{append, at, chunks, entries, entry, life, open, snapshot},
 };
 
 #[test]

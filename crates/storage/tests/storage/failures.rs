@@ -7,7 +7,7 @@ use mainstay_world::{Instant, sleep};
 
 use crate::{
     faulty_disk::FaultyDisk,
-    world::{
+    helpers::{
         OURS, append, at, entries, entry, life, open, open_as, read_all, small, snapshot, submit,
     },
 };

@@ -6,7 +6,7 @@ use mainstay_storage::{LogEntry, OpenError, Recovered, Storage, StorageOptions};
 
 use crate::{
     faulty_disk::FaultyDisk,
-    world::{OURS, append, entries, life, open, open_as, read_all, small},
+    helpers::{OURS, append, entries, life, open, open_as, read_all, small},
 };
 
 pub(crate) type Files = BTreeMap<String, Vec<u8>>;

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     faulty_disk::FaultyDisk,
-    world::{append, at, entries, entry, life, open, read_all, snapshot, submit},
+    helpers::{append, at, entries, entry, life, open, read_all, snapshot, submit},
 };
 
 #[test]

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use mainstay_storage::{LogEntry, LogPosition, Recovered, Storage, StorageFailure, Vote};
 
-use crate::world::{chunks, read_all, read_snapshot};
+use crate::helpers::{chunks, read_all, read_snapshot};
 
 /// A naive log.
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mainstay_storage::{Folder, Storage, StorageOptions, Vote};
 use mainstay_world::{Buggify, Disk, RealDisk};
 
-use crate::world::{OURS, append, at, entries, entry, read_all, read_snapshot, snapshot};
+use crate::helpers::{OURS, append, at, entries, entry, read_all, read_snapshot, snapshot};
 
 fn lanes(folder: &tempfile::TempDir) -> (Arc<dyn Disk>, Arc<dyn Disk>) {
     let lane = |name| Arc::new(RealDisk::start(folder.path(), name).expect("a thread"));

@@ -7,7 +7,7 @@ use mainstay_storage::{LogPosition, Storage};
 
 use crate::{
     faulty_disk::FaultyDisk,
-    world::{append, at, chunks, entries, entry, life, open, read_all, read_snapshot, snapshot},
+    helpers::{append, at, chunks, entries, entry, life, open, read_all, read_snapshot, snapshot},
 };
 
 fn snapshot_files(disk: &FaultyDisk) -> Vec<String> {

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use rustls::pki_types::pem::PemObject as _;
 
 use super::*;
-use crate::{explanation::explain, files::Files};
+use crate::{error_messages::explain, pem_files::Files};
 
 fn path(file: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/certificates").join(file)

@@ -1,0 +1,512 @@
+//! The index: an ordered map from every key to its newest version.
+//!
+//! It is a trie that does not store keys. A key is read as a sequence of half bytes (nibbles). A
+//! branch names the first nibble in which the keys below it differ and has one child, a twig, for
+//! each value found there. Nibbles that all these keys share are skipped, so a lookup takes few
+//! steps, each of which reads one memory location. It ends at the only key that can match, and the
+//! caller compares it with the key that the version itself holds.
+//!
+//! ```text
+//! k1, k2, k25        nibble 3: 1 -> k1
+//!                              2 -> nibble 4: end -> k2
+//!                                             3   -> k25
+//! ```
+//!
+//! The structure is a PATRICIA trie (Morrison 1968) with the compact branches of a qp-trie (Finch
+//! 2015). The standard library's B-tree compares whole keys at every level and has more cache
+//! misses.
+//!
+//! Keys that are prefixes of each other can make the trie as deep as keys are long, so no function
+//! here is recursive.
+
+pub(crate) mod arena;
+
+use std::{fmt, ops::Bound};
+
+use self::arena::{Branch, Twig, Twigs};
+use crate::version_log::{
+    VersionLog,
+    version::{Version, VersionRef},
+};
+
+/// The most steps of a batched lookup; all but unusual keys need at most half of them.
+const STEPS_TOGETHER: usize = 32;
+
+/// How many lookups [`KeyTrie::replace_each`] advances together.
+const WAYS_TOGETHER: usize = 32;
+
+/// The initial capacity of a cursor's path; most paths are shorter.
+const WAY_LEN: usize = 16;
+
+/// The newest version of every key, tombstones included.
+#[derive(Default)]
+pub(crate) struct KeyTrie {
+    twigs: Twigs,
+}
+
+impl KeyTrie {
+    /// The newest version of a key, and the reference to it.
+    pub(crate) fn get<'a>(
+        &self,
+        key: &[u8],
+        log: &'a VersionLog,
+    ) -> Option<(VersionRef, &'a Version)> {
+        let closest = self.closest(key)?;
+        let version = version_of(closest, log);
+        (version.key.as_slice() == key).then_some((closest, version))
+    }
+
+    /// The leaf where the lookup of a key ends: the key's own newest version if the key exists,
+    /// otherwise that of a key with the longest common prefix.
+    fn closest(&self, key: &[u8]) -> Option<VersionRef> {
+        let mut twig = *self.twigs.root().first()?;
+        while let Some(branch) = twig.branch() {
+            twig = self.twigs[towards(branch, key)];
+        }
+        twig.newest()
+    }
+
+    /// [`Self::closest`] for many keys. The lookups advance together, one trie level at a time, so
+    /// that their cache misses overlap. A key that is not found within [`STEPS_TOGETHER`] steps is
+    /// left out: one deep key must not delay the others.
+    pub(crate) fn closest_to_each(&self, keys: &[&[u8]]) -> Vec<VersionRef> {
+        let Some(root) = self.twigs.root().first() else { return Vec::new() };
+        let mut ways = vec![*root; keys.len()];
+        for _step in 0..STEPS_TOGETHER {
+            let mut arrived = 0;
+            for (twig, key) in ways.iter_mut().zip(keys) {
+                match twig.branch() {
+                    None => arrived += 1,
+                    Some(branch) => *twig = self.twigs[towards(branch, key)],
+                }
+            }
+            if arrived == ways.len() {
+                break;
+            }
+        }
+        ways.into_iter().filter_map(Twig::newest).collect()
+    }
+
+    /// Sets the newest version of a key and returns the previous one. The new version may be
+    /// appended to the log afterwards, but before the next call to this trie.
+    pub(crate) fn insert<'a>(
+        &mut self,
+        key: &[u8],
+        newest: VersionRef,
+        log: &'a VersionLog,
+    ) -> Option<(VersionRef, &'a Version)> {
+        let leaf = Twig::leaf(newest);
+        if self.twigs.root().is_empty() {
+            self.twigs.plant(leaf);
+            return None;
+        }
+        let mut place = Twigs::ROOT;
+        while let Some(branch) = self.twigs[place].branch() {
+            place = towards(branch, key);
+        }
+        let closest = self.twigs[place].newest().expect("a way ends at a leaf");
+        let before = version_of(closest, log);
+        if before.key.as_slice() == key {
+            self.twigs[place] = leaf;
+            return Some((closest, before));
+        }
+        self.add(key, leaf, before.key.as_slice());
+        None
+    }
+
+    /// Sets the newest versions of existing keys without reading their previous versions. The
+    /// lookups advance together, as in [`Self::closest_to_each`].
+    pub(crate) fn replace_each<'a>(
+        &mut self,
+        newest: impl IntoIterator<Item = (&'a [u8], VersionRef)>,
+    ) {
+        let mut newest = newest.into_iter();
+        let mut ways = Vec::with_capacity(WAYS_TOGETHER);
+        loop {
+            let next = newest.by_ref().take(WAYS_TOGETHER);
+            ways.extend(next.map(|(key, newest)| (key, newest, Twigs::ROOT)));
+            if ways.is_empty() {
+                return;
+            }
+            let mut arrived = false;
+            while !arrived {
+                arrived = true;
+                for (key, _newest, place) in &mut ways {
+                    if let Some(branch) = self.twigs[*place].branch() {
+                        *place = towards(branch, key);
+                        arrived = false;
+                    }
+                }
+            }
+            for (_key, newest, place) in ways.drain(..) {
+                self.twigs[place] = Twig::leaf(newest);
+            }
+        }
+    }
+
+    /// Adds a new key; `closest` is the key where its lookup ended.
+    fn add(&mut self, key: &[u8], leaf: Twig, closest: &[u8]) {
+        let at = first_difference(key, closest).expect("the key is not there");
+        let mut place = Twigs::ROOT;
+        while let Some(branch) = self.twigs[place].branch().filter(|branch| branch.at < at) {
+            place = towards(branch, key);
+        }
+        let twig = self.twigs[place];
+        let symbol = symbol(key, at);
+        let branch = match twig.branch() {
+            Some(branch) if branch.at == at => self.twigs.grown(branch, symbol, leaf),
+            Some(_) | None => {
+                let others = self::symbol(closest, at);
+                let twigs = if symbol < others { [leaf, twig] } else { [twig, leaf] };
+                self.twigs.fork(at, symbol | others, twigs)
+            }
+        };
+        self.twigs[place] = branch.into();
+    }
+
+    /// Removes an existing key.
+    pub(crate) fn remove(&mut self, key: &[u8]) {
+        let mut place = Twigs::ROOT;
+        let Some(mut last) = self.twigs[place].branch() else {
+            *self = Self::default();
+            return;
+        };
+        while let Some(branch) = self.twigs[towards(last, key)].branch() {
+            place = towards(last, key);
+            last = branch;
+        }
+        self.twigs[place] = self.twigs.pruned(last, symbol(key, last.at));
+    }
+
+    /// The newest versions of the keys between two bounds, in key order. The first bound must not
+    /// be greater than the second.
+    pub(crate) fn range(
+        &self,
+        (start, end): (Bound<&[u8]>, Bound<&[u8]>),
+        log: &VersionLog,
+    ) -> Leaves<'_> {
+        let front = match start {
+            Bound::Unbounded => Gap::at(self, 0).settled(),
+            Bound::Included(key) => self.gap(key, false, log),
+            Bound::Excluded(key) => self.gap(key, true, log),
+        };
+        let back = match end {
+            Bound::Unbounded => Gap::at(self, self.twigs.root().len()),
+            Bound::Included(key) => self.gap(key, true, log),
+            Bound::Excluded(key) => self.gap(key, false, log),
+        };
+        Leaves { front, back }
+    }
+
+    /// The cursor before the first key that is greater than `key`, or not less if `greater` is
+    /// false.
+    fn gap(&self, key: &[u8], greater: bool, log: &VersionLog) -> Gap<'_> {
+        let mut gap = Gap::at(self, 0);
+        let Some(closest) = self.closest(key) else { return gap };
+        let closest = version_of(closest, log).key.as_slice();
+        let difference = first_difference(key, closest);
+        while let Some(branch) = gap.branch() {
+            match difference {
+                Some(at) if branch.at > at => break,
+                // The branch has no twig for the key's nibble: the key would be inserted between
+                // two twigs.
+                Some(at) if branch.at == at => {
+                    gap.follow(branch, branch.before(symbol(key, at)));
+                    return gap.settled();
+                }
+                Some(_) | None => gap.follow(branch, branch.nearest(symbol(key, branch.at))),
+            }
+        }
+        // The keys below are all less than the key or all greater, or the only one is equal to it.
+        let is_behind = if difference.is_none() { greater } else { closest < key };
+        if is_behind { gap.next() } else { gap.settled() }
+    }
+}
+
+impl fmt::Debug for KeyTrie {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("KeyTrie").finish_non_exhaustive()
+    }
+}
+
+/// A double-ended iterator over the newest versions of a range of keys.
+pub(crate) struct Leaves<'a> {
+    front: Gap<'a>,
+    back: Gap<'a>,
+}
+
+impl Iterator for Leaves<'_> {
+    type Item = VersionRef;
+
+    fn next(&mut self) -> Option<VersionRef> {
+        if self.front.is(&self.back) {
+            return None;
+        }
+        let newest = self.front.leaf();
+        self.front.go_on();
+        newest
+    }
+}
+
+impl DoubleEndedIterator for Leaves<'_> {
+    fn next_back(&mut self) -> Option<VersionRef> {
+        if self.front.is(&self.back) {
+            return None;
+        }
+        self.back.go_back();
+        self.back.leaf()
+    }
+}
+
+/// A cursor between two leaves, before the first or after the last. It holds the path from the root
+/// to the leaf after it: for each level the twigs and the index among them. The path always
+/// contains the root.
+struct Gap<'a> {
+    trie: &'a KeyTrie,
+    way: Vec<(&'a [Twig], usize)>,
+}
+
+impl<'a> Gap<'a> {
+    /// The cursor before the root (0) or after it (1).
+    fn at(trie: &'a KeyTrie, place: usize) -> Self {
+        let mut way = Vec::with_capacity(WAY_LEN);
+        way.push((trie.twigs.root(), place));
+        Self { trie, way }
+    }
+
+    fn is(&self, other: &Self) -> bool {
+        let (Some((twigs, at)), Some((other_twigs, other_at))) =
+            (self.way.last(), other.way.last())
+        else {
+            return false;
+        };
+        std::ptr::eq(*twigs, *other_twigs) && at == other_at
+    }
+
+    /// The twig that the path ends at; `None` past the last twig of a branch.
+    fn twig(&self) -> Option<Twig> {
+        self.way.last().and_then(|(twigs, at)| twigs.get(*at)).copied()
+    }
+
+    fn branch(&self) -> Option<Branch> {
+        self.twig().and_then(Twig::branch)
+    }
+
+    /// The leaf after the cursor.
+    fn leaf(&self) -> Option<VersionRef> {
+        self.twig().and_then(Twig::newest)
+    }
+
+    /// Extends the path below the branch that it ends at.
+    fn follow(&mut self, branch: Branch, place: usize) {
+        self.way.push((self.trie.twigs.of(branch), place));
+    }
+
+    /// Moves past everything below the end of the path.
+    fn next(mut self) -> Self {
+        self.go_on();
+        self
+    }
+
+    /// Moves to the first leaf at or after the end of the path.
+    fn settled(mut self) -> Self {
+        self.settle();
+        self
+    }
+
+    fn go_on(&mut self) {
+        if let Some((_twigs, at)) = self.way.last_mut() {
+            *at += 1;
+        }
+        self.settle();
+    }
+
+    fn settle(&mut self) {
+        while self.way.len() > 1 && self.twig().is_none() {
+            self.way.pop();
+            if let Some((_twigs, at)) = self.way.last_mut() {
+                *at += 1;
+            }
+        }
+        while let Some(branch) = self.branch() {
+            self.follow(branch, 0);
+        }
+    }
+
+    /// Moves back over the previous leaf, which must exist.
+    fn go_back(&mut self) {
+        while self.way.len() > 1 && self.way.last().is_some_and(|(_twigs, at)| *at == 0) {
+            self.way.pop();
+        }
+        if let Some((_twigs, at)) = self.way.last_mut() {
+            *at -= 1;
+        }
+        while let Some(branch) = self.branch() {
+            self.follow(branch, branch.len() - 1);
+        }
+    }
+}
+
+/// The place of the twig to follow for a key; any twig if none matches.
+fn towards(branch: Branch, key: &[u8]) -> u32 {
+    branch.towards(symbol(key, branch.at))
+}
+
+/// The symbol of a key at a nibble, as a bit: the lowest if the key has ended, then one for each
+/// value.
+fn symbol(key: &[u8], at: u32) -> u32 {
+    match key.get(at as usize / 2) {
+        None => 1,
+        Some(byte) if at.is_multiple_of(2) => 2 << (byte >> 4),
+        Some(byte) => 2 << (byte & 15),
+    }
+}
+
+/// The first nibble in which two keys differ; `None` if they are equal.
+fn first_difference(left: &[u8], right: &[u8]) -> Option<u32> {
+    let shared = left.iter().zip(right).take_while(|(left, right)| left == right).count();
+    let half = match (left.get(shared), right.get(shared)) {
+        (None, None) => return None,
+        (Some(left), Some(right)) if left >> 4 == right >> 4 => 1,
+        _ => 0,
+    };
+    Some(u32::try_from(shared * 2 + half).expect("a key has less than 2 GiB"))
+}
+
+fn version_of(newest: VersionRef, log: &VersionLog) -> &Version {
+    log.get(newest.ordinal()).expect("the index refers to versions in the log")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use self::arena::KEY_LEN_MAX;
+    use super::*;
+    use crate::{key::Key, version_log::version::Links};
+
+    /// A trie, an ordinary map with the same content, and the log that both refer to.
+    #[derive(Default)]
+    struct Twins {
+        trie: KeyTrie,
+        map: BTreeMap<Vec<u8>, VersionRef>,
+        log: VersionLog,
+    }
+
+    impl Twins {
+        fn write(&mut self, key: &[u8]) {
+            let position = (self.log.next_ordinal(), 0);
+            let version = Version::tombstone(Key::new(key), position, Links::NONE);
+            let newest = VersionRef::new(self.log.push(version), true);
+            let before = self.trie.insert(key, newest, &self.log).map(|(before, _)| before);
+            assert_eq!(before, self.map.insert(key.to_vec(), newest));
+        }
+
+        fn remove(&mut self, key: &[u8]) {
+            if self.map.remove(key).is_some() {
+                self.trie.remove(key);
+            }
+        }
+
+        fn check(&self, bounds: (Bound<&[u8]>, Bound<&[u8]>)) {
+            let expected: Vec<VersionRef> =
+                self.map.range::<[u8], _>(bounds).map(|(_, newest)| *newest).collect();
+            let range = || self.trie.range(bounds, &self.log);
+            assert_eq!(range().collect::<Vec<_>>(), expected, "{bounds:?}");
+            let mut backwards: Vec<_> = range().rev().collect();
+            backwards.reverse();
+            assert_eq!(backwards, expected, "{bounds:?} backwards");
+            let mut both = range();
+            let mut met = 0;
+            while both.next().is_some() {
+                met += 1 + usize::from(both.next_back().is_some());
+            }
+            assert_eq!(
+                (met, both.next_back()),
+                (expected.len(), None),
+                "{bounds:?} from both ends"
+            );
+        }
+    }
+
+    /// Pseudo-random numbers, the same in every run.
+    fn numbers() -> impl FnMut(u64) -> u64 {
+        let mut state = 1_u64;
+        move |below| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (state >> 33) % below
+        }
+    }
+
+    /// Short keys whose bytes differ in either nibble or both, so that many are prefixes of others.
+    fn key(number: &mut impl FnMut(u64) -> u64) -> Vec<u8> {
+        let len = number(5);
+        (0..len)
+            .map(|_| [0, 1, 0x10, 0x61, 0x62, 0xff][usize::try_from(number(6)).unwrap()])
+            .collect()
+    }
+
+    #[test]
+    fn a_trie_is_an_ordered_map_whatever_is_written_and_removed() {
+        let mut number = numbers();
+        let mut twins = Twins::default();
+        twins.check((Bound::Unbounded, Bound::Unbounded));
+        for round in 0..6_000 {
+            let key = key(&mut number);
+            // The trie alternately grows and shrinks, at times to nothing.
+            if number(4) > u64::from(round / 500 % 2 == 1) * 2 {
+                twins.write(&key)
+            } else {
+                twins.remove(&key)
+            }
+            let (one, other) = (self::key(&mut number), self::key(&mut number));
+            let (low, high) = if one < other { (&one, &other) } else { (&other, &one) };
+            twins.check((Bound::Included(low), Bound::Excluded(high)));
+            if low < high {
+                twins.check((Bound::Excluded(low), Bound::Included(high)));
+            }
+            twins.check((Bound::Unbounded, Bound::Excluded(low)));
+            twins.check((Bound::Excluded(high), Bound::Unbounded));
+            twins.check((Bound::Included(low), Bound::Included(low)));
+        }
+    }
+
+    #[test]
+    fn every_key_is_closest_to_itself_alone_and_among_many() {
+        let mut twins = Twins::default();
+        assert_eq!(twins.trie.get(b"k", &twins.log), None);
+        assert_eq!(twins.trie.closest_to_each(&[b"k"]), []);
+        let mut number = numbers();
+        (0..500).for_each(|_| twins.write(&key(&mut number)));
+        let (keys, newest): (Vec<&[u8]>, Vec<VersionRef>) =
+            twins.map.iter().map(|(key, newest)| (&key[..], *newest)).unzip();
+        assert_eq!(twins.trie.closest_to_each(&keys), newest);
+        for (key, newest) in twins.map.iter() {
+            let found = twins.trie.get(key, &twins.log).expect("it is there");
+            assert_eq!((found.0, found.1.key.as_slice()), (*newest, &key[..]));
+        }
+        assert_eq!(twins.trie.get(b"nobody", &twins.log), None);
+    }
+
+    #[test]
+    fn a_long_chain_of_prefix_keys_can_be_stored_and_dropped() {
+        let mut twins = Twins::default();
+        let longest = vec![b'k'; 3_000];
+        (0..longest.len()).for_each(|len| twins.write(&longest[..len]));
+        twins.check((Bound::Excluded(&longest[..17]), Bound::Unbounded));
+        (0..longest.len()).step_by(2).for_each(|len| twins.remove(&longest[..len]));
+        twins.check((Bound::Unbounded, Bound::Excluded(&longest[..2_000])));
+    }
+    #[test]
+    fn the_longest_keys_are_told_apart_by_their_last_half_byte() {
+        let mut twins = Twins::default();
+        let mut key = vec![b'k'; KEY_LEN_MAX];
+        for last in [b'k', b'l', b'{', b'a'] {
+            key[KEY_LEN_MAX - 1] = last;
+            twins.write(&key);
+            twins.write(&key);
+        }
+        twins.write(&key[..KEY_LEN_MAX - 1]);
+        twins.check((Bound::Unbounded, Bound::Unbounded));
+    }
+}

@@ -1,0 +1,129 @@
+//! Large deletions, prepared before the entry is applied.
+//!
+//! A deletion writes a tombstone for every key, and applying an entry locks the store exclusively:
+//! with a million keys all readers would wait for a second. So the tombstones are prepared in
+//! advance, in steps that only read the store, and applying the entry appends them as whole chunks
+//! of the log. A deletion stays atomic: readers see all of it or nothing.
+//!
+//! ```text
+//! Store::prepare        whether the next entry has large deletions, and which
+//! Store::prepare_next   a bounded number of their tombstones            readers run in between
+//! Store::apply_prepared the entry, in a fraction of the time
+//! Store::tidy           invisible clean-up: detach keys from leases, free memory    in steps again
+//! ```
+//!
+//! A preparation never changes the result. It names the position in the log for which it was made;
+//! if the deletion runs at another position, the preparation is ignored.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use crate::{
+    key::Key,
+    key_range::KeyRange,
+    lease::LeaseTable,
+    mvcc::{Keyspace, Writing},
+    version_log::{
+        staged_versions::VersionRun,
+        version::{Position, VersionRef},
+    },
+};
+
+/// The keys that a deletion covers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Range(KeyRange),
+    Lease(u64),
+}
+
+/// A deletion with its prepared tombstones.
+#[derive(Debug)]
+pub(crate) struct LargeDeletion {
+    pub(crate) extent: Extent,
+    /// The position of the first tombstone.
+    pub(crate) position: Position,
+    pub(crate) tombstones: VersionRun,
+    /// Deleted keys with their leases, which have to be detached.
+    pub(crate) leased: Vec<(Key, u64)>,
+}
+
+/// Prepared deletions and deferred clean-up; not part of the replicated state.
+#[derive(Debug, Default)]
+pub(crate) struct Deletions {
+    pub(crate) prepared: VecDeque<LargeDeletion>,
+    /// Deleted keys that are still attached to their leases.
+    leased: Vec<(Key, u64)>,
+    /// Key sets of ended leases; freeing them takes long and is deferred.
+    ended: Vec<BTreeSet<Key>>,
+}
+
+impl Deletions {
+    /// The prepared deletion of these keys, if it was made for this position.
+    pub(crate) fn take(
+        &mut self,
+        is_meant: impl FnOnce(&Extent) -> bool,
+        writing: &Writing,
+        keyspace: &Keyspace,
+    ) -> Option<LargeDeletion> {
+        let first = self.prepared.front()?;
+        let is_here = first.position == writing.position()
+            && first.tombstones.first() == keyspace.log.next_ordinal();
+        if is_here && is_meant(&first.extent) { self.prepared.pop_front() } else { None }
+    }
+
+    /// Defers detaching deleted keys from their leases.
+    pub(crate) fn forget_later(&mut self, leased: Vec<(Key, u64)>) {
+        if self.leased.is_empty() {
+            self.leased = leased;
+        } else {
+            self.leased.extend(leased);
+        }
+    }
+
+    /// Defers freeing the keys of an ended lease.
+    pub(crate) fn free_later(&mut self, keys: BTreeSet<Key>) {
+        self.ended.push(keys);
+    }
+
+    /// Whether deleted keys are still attached to leases.
+    pub(crate) const fn leases_have_more(&self) -> bool {
+        !self.leased.is_empty()
+    }
+
+    /// Does a bounded part of the deferred clean-up; returns whether there is more.
+    pub(crate) fn tidy(&mut self, leases: &mut LeaseTable, keys_max: usize) -> bool {
+        let kept = self.leased.len().saturating_sub(keys_max);
+        let mut left = keys_max - (self.leased.len() - kept);
+        for (key, lease) in self.leased.drain(kept..) {
+            leases.detach(&key, lease);
+        }
+        while left > 0
+            && let Some(keys) = self.ended.last_mut()
+        {
+            if keys.pop_last().is_none() {
+                self.ended.pop();
+            }
+            left -= 1;
+        }
+        if self.leased.is_empty() {
+            self.leased = Vec::new();
+        }
+        self.is_untidy()
+    }
+
+    pub(crate) const fn is_untidy(&self) -> bool {
+        !(self.leased.is_empty() && self.ended.is_empty())
+    }
+}
+
+impl Keyspace {
+    /// Deletes the keys whose tombstones were prepared for this position.
+    pub(crate) fn delete_prepared(&mut self, writing: &mut Writing, tombstones: VersionRun) {
+        let references = (tombstones.first()..).map(|ordinal| VersionRef::new(ordinal, true));
+        let keys = tombstones.versions().map(|tombstone| tombstone.key.as_slice());
+        self.index.replace_each(keys.zip(references));
+        self.bytes += tombstones.bytes();
+        writing.skip(tombstones.len());
+        self.live_count -= tombstones.len();
+        self.log.append(tombstones);
+    }
+}

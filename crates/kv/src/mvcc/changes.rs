@@ -1,0 +1,267 @@
+//! The source of watches: the events of each revision, in order.
+//!
+//! The log of versions is the list of events. A reader of all changes scans the log; a reader of a
+//! single key follows the links between its versions and skips everything else. A watch may start
+//! at the compaction revision itself: all events of that revision are retained, including
+//! tombstones; see `compaction`.
+//!
+//! Watchers, filters and slow readers are the concern of the watch hub, above the store.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    key_range::{KeyRange, RangeEnd},
+    mvcc::Keyspace,
+    query::{KeyValue, QueryError},
+    version_log::version::{Position, ROW_OVERHEAD_BYTES, Version},
+};
+
+/// Events of consecutive revisions.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Changes {
+    /// The revisions that wrote something, ascending, each with all its events.
+    pub revisions: Vec<RevisionChanges>,
+    /// The revision to continue from.
+    pub next_revision: u64,
+}
+
+/// All events of one revision.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevisionChanges {
+    /// The revision.
+    pub revision: u64,
+    /// Its events, in the order of its writes; each key at most once.
+    pub events: Vec<Event>,
+}
+
+/// One write as watchers see it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Event {
+    /// What happened to the key.
+    pub kind: EventKind,
+    /// The written pair; for a deletion only the key and `mod_revision` are set.
+    pub pair: KeyValue,
+    /// The replaced pair; `None` if the key did not exist or the pair is compacted.
+    pub previous: Option<KeyValue>,
+}
+
+/// What happened to a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EventKind {
+    /// It was written.
+    Put,
+    /// It was deleted.
+    Delete,
+}
+
+impl Event {
+    /// The size of the event in logical bytes.
+    #[must_use]
+    pub fn logical_bytes(&self) -> u64 {
+        let pair = |pair: &KeyValue| (pair.key.len() + pair.value.len()) as u64;
+        ROW_OVERHEAD_BYTES + pair(&self.pair) + self.previous.as_ref().map_or(0, pair)
+    }
+}
+
+/// The part already read of a revision that changed more keys than one step reads; see
+/// [`Store::changes_in_parts`](crate::Store::changes_in_parts).
+#[derive(Debug, Default)]
+pub struct UnfinishedRevision {
+    /// The next version to read.
+    next: Position,
+    events: Vec<Event>,
+}
+
+/// The most versions that one step reads for the changes of a range: a few milliseconds of work.
+const STEPS_MAX: usize = 8_192;
+
+/// The size, in ordinals, of the windows in which the versions of a single key are collected.
+const WINDOW: u64 = 4_096;
+
+/// The most windows that one step reads.
+const WINDOWS_MAX: usize = 256;
+
+impl Keyspace {
+    pub(crate) fn changes(
+        &self,
+        from_revision: u64,
+        bytes_max: usize,
+    ) -> Result<Changes, QueryError> {
+        self.check_changes_from(from_revision)?;
+        let mut revisions: Vec<RevisionChanges> = Vec::new();
+        let mut bytes = 0_u64;
+        if from_revision <= self.revision {
+            for (_, version) in self.log.from(self.log.first_at((from_revision, 0))) {
+                let revision = version.mod_revision;
+                if revisions.last().is_none_or(|last| last.revision != revision) {
+                    if !revisions.is_empty() && bytes >= bytes_max as u64 {
+                        return Ok(Changes { revisions, next_revision: revision });
+                    }
+                    revisions.push(RevisionChanges { revision, events: Vec::with_capacity(1) });
+                }
+                let event = self.event(version);
+                bytes += event.logical_bytes();
+                let last = revisions.last_mut().expect("the version's revision was just added");
+                last.events.push(event);
+            }
+        }
+        Ok(Changes { revisions, next_revision: from_revision.max(self.revision + 1) })
+    }
+
+    /// The changes of a range of keys. They may be empty although `next_revision` is not past the
+    /// present: a step reads a bounded part of the log.
+    pub(crate) fn changes_of(
+        &self,
+        range: &KeyRange,
+        from_revision: u64,
+        bytes_max: usize,
+    ) -> Result<Changes, QueryError> {
+        self.check_changes_from(from_revision)?;
+        let mut found = Found::new(bytes_max);
+        let next_revision = if from_revision > self.revision {
+            from_revision
+        } else if range.end == RangeEnd::Single {
+            self.changes_of_key(&range.start, from_revision, &mut found)
+        } else {
+            self.changes_of_range(range, (from_revision, 0), &mut found, Steps::WholeRevisions).0
+        };
+        Ok(Changes { revisions: found.revisions, next_revision })
+    }
+
+    /// As [`Self::changes_of`], but a revision that changed very many keys is read in several
+    /// steps.
+    pub(crate) fn changes_in_parts(
+        &self,
+        range: &KeyRange,
+        from_revision: u64,
+        bytes_max: usize,
+        unfinished: &mut UnfinishedRevision,
+    ) -> Result<Changes, QueryError> {
+        let UnfinishedRevision { next, events } = std::mem::take(unfinished);
+        if range.end == RangeEnd::Single || from_revision > self.revision {
+            return self.changes_of(range, from_revision, bytes_max);
+        }
+        self.check_changes_from(from_revision)?;
+        let mut found = Found::new(bytes_max);
+        let goes_on = next.0 == from_revision;
+        if goes_on && !events.is_empty() {
+            found.revisions.push(RevisionChanges { revision: from_revision, events });
+        }
+        let from = if goes_on { next } else { (from_revision, 0) };
+        let next = self.changes_of_range(range, from, &mut found, Steps::AnyPlace);
+        if next.1 > 0 {
+            let begun = found.revisions.pop_if(|last| last.revision == next.0);
+            *unfinished =
+                UnfinishedRevision { next, events: begun.map_or_else(Vec::new, |it| it.events) };
+        }
+        Ok(Changes { revisions: found.revisions, next_revision: next.0 })
+    }
+
+    /// Scans the log for changes of the range; returns the position to continue from.
+    fn changes_of_range(
+        &self,
+        range: &KeyRange,
+        from: Position,
+        found: &mut Found,
+        may_end: Steps,
+    ) -> Position {
+        let mut current = from.0;
+        let versions = self.log.from(self.log.first_at(from));
+        for (steps, (_, version)) in versions.enumerate() {
+            let position = version.position();
+            let is_next = position.0 != current;
+            if steps >= STEPS_MAX && (is_next || may_end == Steps::AnyPlace) {
+                return position;
+            }
+            if is_next && found.is_full() {
+                return position;
+            }
+            current = position.0;
+            if range.contains(version.key.as_slice()) {
+                found.add(self.event(version), current);
+            }
+        }
+        (self.revision + 1, 0)
+    }
+
+    /// Follows the links between the key's versions. They lead from new to old, so this goes
+    /// forward window by window and backwards inside each window. Returns the revision to continue
+    /// from.
+    fn changes_of_key(&self, key: &[u8], from_revision: u64, found: &mut Found) -> u64 {
+        let Some(newest) = self.newest(key) else { return self.revision + 1 };
+        let mut revision = from_revision;
+        let mut ordinals = Vec::new();
+        for _ in 0..WINDOWS_MAX {
+            let begin = self.log.first_at((revision, 0));
+            let next = match self.log.from(begin + WINDOW).next() {
+                // Windows end at the border of a revision.
+                Some((_, version)) => version.mod_revision.max(revision + 1),
+                None => self.revision + 1,
+            };
+            let end = self.log.first_at((next, 0));
+            ordinals.clear();
+            let mut at = self.log.newest_before(newest, end);
+            while let Some(reference) = at.filter(|reference| reference.ordinal() >= begin) {
+                let Some(version) = self.log.get(reference.ordinal()) else { break };
+                ordinals.push(reference.ordinal());
+                at = Some(version.previous);
+            }
+            for version in ordinals.iter().rev().filter_map(|ordinal| self.log.get(*ordinal)) {
+                if found.is_full() {
+                    return version.mod_revision;
+                }
+                found.add(self.event(version), version.mod_revision);
+            }
+            revision = next;
+            if revision > self.revision {
+                break;
+            }
+        }
+        revision
+    }
+
+    const fn check_changes_from(&self, from_revision: u64) -> Result<(), QueryError> {
+        if from_revision < self.compact_revision {
+            let (wanted, compact_revision) = (from_revision, self.compact_revision);
+            return Err(QueryError::Compacted { wanted, compact_revision });
+        }
+        Ok(())
+    }
+
+    fn event(&self, version: &Version) -> Event {
+        let kind = if version.is_tombstone() { EventKind::Delete } else { EventKind::Put };
+        Event { kind, pair: version.pair(), previous: self.previous(version) }
+    }
+}
+
+/// Where a scan of the log may stop after [`STEPS_MAX`] versions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Steps {
+    WholeRevisions,
+    AnyPlace,
+}
+
+/// The changes found so far.
+struct Found {
+    revisions: Vec<RevisionChanges>,
+    bytes: u64,
+    bytes_max: u64,
+}
+
+impl Found {
+    const fn new(bytes_max: usize) -> Self {
+        Self { revisions: Vec::new(), bytes: 0, bytes_max: bytes_max as u64 }
+    }
+
+    fn is_full(&self) -> bool {
+        !self.revisions.is_empty() && self.bytes >= self.bytes_max
+    }
+
+    fn add(&mut self, event: Event, revision: u64) {
+        self.bytes += event.logical_bytes();
+        match self.revisions.last_mut() {
+            Some(last) if last.revision == revision => last.events.push(event),
+            _ => self.revisions.push(RevisionChanges { revision, events: vec![event] }),
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The outcome of a request, kept to answer a repetition of it.
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::{
+    command::Command,
+    outcome::{Applied, Refusal},
+    version_log::version::ROW_OVERHEAD_BYTES,
+};
+
+/// An outcome, and the digest that identifies its request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeptOutcome {
+    /// Digest of the request.
+    pub(crate) request: u128,
+    /// The outcome.
+    pub(crate) applied: Applied,
+}
+
+/// The digest and the size of a kept outcome.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OutcomeDigest {
+    pub(crate) digest: u128,
+    /// The logical bytes that it counts for.
+    pub(crate) bytes: u64,
+}
+
+impl KeptOutcome {
+    /// The answer to a repeated request.
+    ///
+    /// # Errors
+    /// [`Refusal::KeyReused`] if the request differs from the first one.
+    pub(crate) fn repeat(&self, request: u128) -> Result<Applied, Refusal> {
+        if self.request == request {
+            Ok(Applied { repeated: true, ..self.applied.clone() })
+        } else {
+            Err(Refusal::KeyReused)
+        }
+    }
+
+    /// Digest and size of the kept outcome; `scratch` is overwritten.
+    pub(crate) fn digest(&self, scratch: &mut Vec<u8>) -> OutcomeDigest {
+        encode(self, scratch);
+        OutcomeDigest {
+            digest: xxh3_128(scratch),
+            bytes: scratch.len() as u64 + ROW_OVERHEAD_BYTES,
+        }
+    }
+}
+
+/// The digest that identifies a request; `scratch` is overwritten.
+pub(crate) fn request_digest(command: &Command, scratch: &mut Vec<u8>) -> u128 {
+    encode(command, scratch);
+    xxh3_128(scratch)
+}
+
+fn encode<T: Serialize>(row: &T, scratch: &mut Vec<u8>) {
+    scratch.clear();
+    mainstay_codec::encode_into(row, scratch)
+        .expect("the store's types have no sequences of unknown length");
+}
+
+impl Refusal {
+    /// Whether a repeated request gets this refusal again without being run. Refusals that may be
+    /// temporary, or that concern the idempotency key or session itself, are not kept.
+    pub(crate) const fn is_kept(&self) -> bool {
+        match self {
+            Self::KeyEmpty
+            | Self::KeyTooLarge { .. }
+            | Self::ValueTooLarge { .. }
+            | Self::KeyNotFound
+            | Self::TooManyOperations { .. }
+            | Self::DuplicateKey
+            | Self::TooDeep { .. }
+            | Self::Query(_)
+            | Self::LeaseNotFound { .. }
+            | Self::LeaseExists { .. }
+            | Self::LeaseTtlTooLarge { .. }
+            | Self::InvalidSetting { .. }
+            | Self::AnswerTooLarge { .. } => true,
+            Self::SpaceExceeded { .. }
+            | Self::ReadOnly
+            | Self::Import(_)
+            | Self::Importing
+            | Self::Auth(_)
+            | Self::SessionEnded { .. }
+            | Self::SessionNumberForgotten { .. }
+            | Self::SessionWindowExceeded { .. }
+            | Self::KeyReused
+            | Self::IdempotencyKeyLength { .. }
+            | Self::IdempotencyTableFull { .. }
+            | Self::Unsupported
+            | Self::NotPrimary
+            | Self::SiteChanged
+            | Self::Diverged
+            | Self::TooManySessions { .. }
+            | Self::TooManyLeases { .. } => false,
+        }
+    }
+}

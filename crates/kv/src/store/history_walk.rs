@@ -1,0 +1,202 @@
+//! A consistent iteration over all versions in the order of revisions, for exports to other
+//! formats.
+//!
+//! [`Store::history_begin`] fixes a point in time; [`Store::history_next`] then yields its versions
+//! in slices, repeatedly if needed, while further entries are applied. The versions are pinned as
+//! for a snapshot, see `snapshot.rs`. Any number of walks can run concurrently; the caller bounds
+//! them. Versions that compaction frees are retained until the walks end, and
+//! [`Store::retained_bytes`] returns how much that is.
+//!
+//! A walk yields what is in memory: below the compaction revision the newest version of each key,
+//! plus compacted versions not freed yet, unless [`HistoryWalk::is_swept`]. Sessions and
+//! idempotency keys are not included.
+
+use std::sync::Arc;
+
+use crate::{
+    auth::Auth,
+    store::{Store, snapshot::Pin},
+    version_log::{LogPin, Released, version::Version},
+};
+
+/// An iteration over the history; made by [`Store::history_begin`].
+#[derive(Debug)]
+pub struct HistoryWalk {
+    /// Shared with the store's pin, which detects by it that the walk was dropped.
+    token: Arc<()>,
+    log: LogPin,
+    revision: u64,
+    compact_revision: u64,
+    swept: bool,
+    importing: bool,
+    bytes: u64,
+    leases: Vec<(u64, u64)>,
+    auth: Arc<Auth>,
+    /// The ordinal at which the next slice begins.
+    next: u64,
+}
+
+/// One version of one key, borrowed from the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HistoryVersion<'a> {
+    /// The key.
+    pub key: &'a [u8],
+    /// The value; empty for a deletion.
+    pub value: &'a [u8],
+    /// The revision that wrote it.
+    pub mod_revision: u64,
+    /// Its index among the writes of that revision, from 0.
+    pub sub_revision: u32,
+    /// The revision that created the key; 0 for a deletion.
+    pub create_revision: u64,
+    /// The number of writes since the key was created; 0 for a deletion.
+    pub version: u64,
+    /// The attached lease, 0 for none.
+    pub lease: u64,
+}
+
+/// The store was replaced since the walk began, so the walk cannot continue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the store was replaced since its history began to be read; begin again")]
+pub struct HistoryLost;
+
+impl HistoryWalk {
+    /// The revision at which the walk began.
+    #[must_use]
+    pub const fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// The lowest readable revision at that time; 0 if nothing was compacted.
+    #[must_use]
+    pub const fn compact_revision(&self) -> u64 {
+        self.compact_revision
+    }
+
+    /// Whether all versions below the compaction revision that can be freed were freed.
+    #[must_use]
+    pub const fn is_swept(&self) -> bool {
+        self.swept
+    }
+
+    /// Whether an import was running: the content is then not that of a single revision.
+    #[must_use]
+    pub const fn is_importing(&self) -> bool {
+        self.importing
+    }
+
+    /// Logical bytes of the whole store at that time.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// The leases at that time by id, each with its granted time to live in milliseconds.
+    #[must_use]
+    pub fn leases(&self) -> &[(u64, u64)] {
+        &self.leases
+    }
+
+    /// Users, roles and permissions at that time.
+    #[must_use]
+    pub fn auth(&self) -> &Auth {
+        &self.auth
+    }
+
+    /// Restarts the walk at the first version.
+    pub const fn rewind(&mut self) {
+        self.next = 0;
+    }
+}
+
+impl HistoryVersion<'_> {
+    /// Whether the key was deleted.
+    #[must_use]
+    pub const fn is_deletion(&self) -> bool {
+        self.version == 0
+    }
+}
+
+impl Store {
+    /// Begins a walk at the present state. Versions that compaction frees are retained until the
+    /// walk is ended or dropped.
+    pub fn history_begin(&mut self) -> HistoryWalk {
+        self.release_abandoned_histories();
+        let log = self.keyspace.log.pin();
+        let (pin, token) = Pin::new(log);
+        self.history_pins.push(pin);
+        HistoryWalk {
+            token,
+            log,
+            revision: self.revision(),
+            compact_revision: self.compact_revision(),
+            swept: self.keyspace.sweep.is_none(),
+            importing: self.import_source.is_some(),
+            bytes: self.space().bytes,
+            leases: self.leases.rows().map(|(id, ttl_ms, _deadline_ms)| (id, ttl_ms)).collect(),
+            auth: Arc::clone(self.auth()),
+            next: 0,
+        }
+    }
+
+    /// Passes the next versions to `show`: about `bytes_budget` logical bytes, and at least one
+    /// version. Returns whether there was any.
+    ///
+    /// # Errors
+    /// [`HistoryLost`] if the walk does not belong to this store.
+    pub fn history_next(
+        &self,
+        walk: &mut HistoryWalk,
+        bytes_budget: u64,
+        mut show: impl FnMut(HistoryVersion<'_>),
+    ) -> Result<bool, HistoryLost> {
+        if !self.history_pins.iter().any(|pin| pin.is_of(&walk.token)) {
+            return Err(HistoryLost);
+        }
+        let first = walk.next;
+        let mut bytes = 0;
+        for (ordinal, version) in self.keyspace.log.pinned_from(walk.log, first) {
+            show(shown(version));
+            walk.next = ordinal + 1;
+            bytes += version.logical_bytes();
+            if bytes >= bytes_budget {
+                break;
+            }
+        }
+        Ok(walk.next > first)
+    }
+
+    /// Ends a walk, finished or not, and returns the versions retained for it, for the caller to
+    /// drop.
+    #[expect(clippy::needless_pass_by_value, reason = "an ended walk must not go on")]
+    pub fn history_end(&mut self, walk: HistoryWalk) -> Option<Released> {
+        let at = self.history_pins.iter().position(|pin| pin.is_of(&walk.token))?;
+        let pin = self.history_pins.swap_remove(at);
+        Some(self.keyspace.log.unpin(pin.log()))
+    }
+
+    /// Logical bytes of compacted versions that are retained for walks and a snapshot.
+    #[must_use]
+    pub const fn retained_bytes(&self) -> u64 {
+        self.keyspace.log.retained_bytes()
+    }
+
+    pub(crate) fn release_abandoned_histories(&mut self) {
+        while let Some(at) = self.history_pins.iter().position(Pin::is_abandoned) {
+            let pin = self.history_pins.swap_remove(at);
+            self.keyspace.log.unpin(pin.log());
+        }
+    }
+}
+
+fn shown(version: &Version) -> HistoryVersion<'_> {
+    HistoryVersion {
+        key: version.key.as_slice(),
+        value: version.value.as_slice(),
+        mod_revision: version.mod_revision,
+        sub_revision: version.sub_revision,
+        create_revision: version.create_revision,
+        version: version.version,
+        lease: version.lease,
+    }
+}

@@ -1,0 +1,458 @@
+//! Building a store from the chunks of a snapshot.
+//!
+//! All input is validated: the checksum and number of each chunk, every row before it is used, and
+//! at the end the hash of the restored state against the one in the snapshot's header. Invalid
+//! bytes return an error; they never cause a panic or an incorrect store.
+
+use std::sync::Arc;
+
+use mainstay_codec::DecodeError;
+use serde::de::DeserializeOwned;
+
+use crate::{
+    index::arena::KEY_LEN_MAX,
+    key::Key,
+    session::cached_outcome::KeptOutcome,
+    store::{
+        Store,
+        snapshot::{
+            CHECKSUM_LEN, CHUNK_HEADER_LEN, ChunkKind, Header, IdempotencyRow, ImportRow, LeaseRow,
+            ROW_HEADER_LEN, SNAPSHOT_FORMAT, SessionOutcomeRow, SessionOwnerRow, SessionRow,
+        },
+    },
+    version_log::version::{Position, Version, VersionRef},
+};
+
+/// An upper bound for sequence and revision; counting on from here cannot overflow.
+const COUNT_MAX: u64 = u64::MAX / 2;
+
+/// A store being built from a snapshot; see [`Store::snapshot_next`].
+#[derive(Debug)]
+pub struct StoreRestore {
+    store: Store,
+    header: Option<Header>,
+    /// The number of the next chunk.
+    next_chunk: u32,
+    /// The kind of the last chunk; kinds must be in order.
+    kind: ChunkKind,
+    last_position: Position,
+    scratch: Vec<u8>,
+}
+
+/// The position and hash of the state, as the snapshot's header declares them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StatedPosition {
+    /// The store's sequence.
+    pub sequence: u64,
+    /// The store's revision.
+    pub revision: u64,
+    /// The leader's wall clock at the newest entry, in milliseconds since 1970.
+    pub wall_ms: u64,
+    /// The hash of the state.
+    pub hash: u128,
+    /// The replicated format of the state.
+    pub format: u64,
+}
+
+/// Bytes that are not the next chunk of a snapshot, or an incomplete snapshot. The restore cannot
+/// continue: fetch the snapshot again, or another one.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    /// Shorter than a chunk's header.
+    #[error("{len} bytes are too few for a chunk of a snapshot")]
+    Short {
+        /// Bytes found.
+        len: usize,
+    },
+    /// The checksum does not match.
+    #[error(
+        "chunk {number} of the snapshot is damaged: checksum {found:#010x}, computed {computed:#010x}"
+    )]
+    Checksum {
+        /// The number that was expected.
+        number: u32,
+        /// The checksum that the chunk carries.
+        found: u32,
+        /// The checksum of its bytes.
+        computed: u32,
+    },
+    /// A chunk out of order.
+    #[error("chunk {found} of the snapshot came where chunk {expected} was due")]
+    Order {
+        /// The number that was expected.
+        expected: u32,
+        /// The number found.
+        found: u32,
+    },
+    /// A chunk of an unexpected kind.
+    #[error("chunk {number} of the snapshot has kind {kind}, which does not belong there")]
+    Kind {
+        /// The chunk.
+        number: u32,
+        /// Its kind.
+        kind: u8,
+    },
+    /// Written by a newer version.
+    #[error("snapshot format {found} is newer than this program knows ({SNAPSHOT_FORMAT})")]
+    NewerFormat {
+        /// The snapshot's format.
+        found: u16,
+    },
+    /// A row that cannot be decoded.
+    #[error("chunk {number} of the snapshot holds a malformed row")]
+    Malformed {
+        /// The chunk.
+        number: u32,
+        /// The error of the codec.
+        #[source]
+        source: DecodeError,
+    },
+    /// A row that is truncated or inconsistent with earlier ones.
+    #[error("chunk {number} of the snapshot holds a row that cannot be: {what}")]
+    Contradiction {
+        /// The chunk.
+        number: u32,
+        /// What is wrong.
+        what: &'static str,
+    },
+    /// The last chunk is missing.
+    #[error("the snapshot ends after {chunks} chunks, before its last")]
+    Incomplete {
+        /// Chunks seen.
+        chunks: u32,
+    },
+    /// The hash of the restored state differs from the one in the header.
+    #[error("the snapshot's state has hash {computed:032x}, its header says {stated:032x}")]
+    Hash {
+        /// The hash in the header.
+        stated: u128,
+        /// The hash of the restored state.
+        computed: u128,
+    },
+}
+
+impl StoreRestore {
+    /// A restore that expects the first chunk.
+    #[must_use]
+    pub fn new() -> Self {
+        Self {
+            store: Store::new(),
+            header: None,
+            next_chunk: 0,
+            kind: ChunkKind::Header,
+            last_position: (0, 0),
+            scratch: Vec::new(),
+        }
+    }
+
+    /// Adds the next chunk, exactly as [`Store::snapshot_next`] returned it.
+    ///
+    /// # Errors
+    /// [`RestoreError`], after which the restore cannot continue.
+    pub fn push(&mut self, chunk: &[u8]) -> Result<(), RestoreError> {
+        let Some((head, rows)) = chunk.split_first_chunk::<CHUNK_HEADER_LEN>() else {
+            return Err(RestoreError::Short { len: chunk.len() });
+        };
+        let word =
+            |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
+        let number = self.next_chunk;
+        let (found, computed) = (word(0), mainstay_codec::checksum(0, &chunk[CHECKSUM_LEN..]));
+        if found != computed {
+            return Err(RestoreError::Checksum { number, found, computed });
+        }
+        if word(CHECKSUM_LEN) != number {
+            return Err(RestoreError::Order { expected: number, found: word(CHECKSUM_LEN) });
+        }
+        let kind = self.next_kind(head[CHUNK_HEADER_LEN - 1])?;
+        self.kind = kind;
+        self.next_chunk += 1;
+        let mut rows = Rows { number, rest: rows };
+        while let Some(row) = rows.next()? {
+            let what = match kind {
+                ChunkKind::Header => self.header(rows.decode(row)?)?,
+                ChunkKind::Import => self.import(rows.decode(row)?),
+                ChunkKind::Site => {
+                    self.store.site = Arc::new(rows.decode(row)?);
+                    Ok(())
+                }
+                ChunkKind::Auth => self.store.auth.restore(rows.decode(row)?),
+                ChunkKind::Leases => self.lease(rows.decode(row)?),
+                ChunkKind::Sessions => self.session(rows.decode(row)?),
+                ChunkKind::SessionOwners => self.session_owner(&rows.decode(row)?),
+                ChunkKind::SessionOutcomes => self.session_outcome(rows.decode(row)?),
+                ChunkKind::IdempotencyKeys => self.idempotency_key(rows.decode(row)?),
+                ChunkKind::Versions => self.version(rows.decode(row)?),
+                ChunkKind::End => Err("the last chunk has no rows"),
+            };
+            what.map_err(|what| RestoreError::Contradiction { number, what })?;
+        }
+        if kind == ChunkKind::Header && self.header.is_none() {
+            let what = "the first chunk has no header";
+            return Err(RestoreError::Contradiction { number, what });
+        }
+        Ok(())
+    }
+
+    /// The position that the snapshot's header declares; known after the first chunk, and verified
+    /// only if [`finish`](Self::finish) succeeds.
+    #[must_use]
+    pub fn stated(&self) -> Option<StatedPosition> {
+        let Header { sequence, revision, wall_ms, hash, ref settings, .. } =
+            *self.header.as_ref()?;
+        Some(StatedPosition { sequence, revision, wall_ms, hash, format: settings.format })
+    }
+
+    /// Whether the last chunk was pushed.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.kind == ChunkKind::End
+    }
+
+    /// The restored store, if it is complete and has the expected hash.
+    ///
+    /// # Errors
+    /// [`RestoreError`]; the snapshot cannot be used.
+    pub fn finish(mut self) -> Result<Store, RestoreError> {
+        let incomplete = RestoreError::Incomplete { chunks: self.next_chunk };
+        let Some(header) = self.header.filter(|_| self.kind == ChunkKind::End) else {
+            return Err(incomplete);
+        };
+        self.store.auth.restored();
+        let (stated, computed) = (header.hash, self.store.hash());
+        if stated != computed {
+            return Err(RestoreError::Hash { stated, computed });
+        }
+        Ok(self.store)
+    }
+
+    fn next_kind(&self, kind: u8) -> Result<ChunkKind, RestoreError> {
+        // In the order in which they must appear.
+        const KINDS: [ChunkKind; 11] = [
+            ChunkKind::Header,
+            ChunkKind::Import,
+            ChunkKind::Site,
+            ChunkKind::Auth,
+            ChunkKind::Leases,
+            ChunkKind::Sessions,
+            ChunkKind::SessionOwners,
+            ChunkKind::SessionOutcomes,
+            ChunkKind::IdempotencyKeys,
+            ChunkKind::Versions,
+            ChunkKind::End,
+        ];
+        let first = self.next_chunk == 0;
+        let ended = !first && self.kind == ChunkKind::End;
+        let place = |kind: u8| KINDS.iter().position(|known| *known as u8 == kind);
+        let place_before = place(self.kind as u8);
+        place(kind)
+            .filter(|place| Some(*place) >= place_before && !ended)
+            .map(|place| KINDS[place])
+            .filter(|kind| first == (*kind == ChunkKind::Header))
+            .ok_or(RestoreError::Kind { number: self.next_chunk, kind })
+    }
+
+    fn header(&mut self, header: Header) -> Result<Result<(), &'static str>, RestoreError> {
+        if header.format > SNAPSHOT_FORMAT {
+            return Err(RestoreError::NewerFormat { found: header.format });
+        }
+        if self.header.is_some() {
+            return Ok(Err("there is a second header"));
+        }
+        if header.settings.check().is_err() {
+            return Ok(Err("its settings contradict themselves"));
+        }
+        if header.compact_revision > header.revision {
+            return Ok(Err("its revisions contradict each other"));
+        }
+        if header.sequence > COUNT_MAX || header.revision > COUNT_MAX {
+            return Ok(Err("it counts further than any store can have come"));
+        }
+        self.store.keyspace.revision = header.revision;
+        self.store.keyspace.compact_revision = header.compact_revision;
+        self.store.keyspace.sweep = header.sweep;
+        self.store.sequence = header.sequence;
+        self.store.clock_ms = header.clock_ms;
+        self.store.wall_max_ms = header.wall_ms;
+        self.store.wall_ms = header.wall_ms;
+        self.store.set_settings(header.settings.clone());
+        self.header = Some(header);
+        Ok(Ok(()))
+    }
+
+    fn import(&mut self, row: ImportRow) -> Result<(), &'static str> {
+        match self.store.import_source.replace(row.source) {
+            None => Ok(()),
+            Some(_) => Err("there are two imports"),
+        }
+    }
+
+    fn lease(&mut self, row: LeaseRow) -> Result<(), &'static str> {
+        if row.id == 0 || self.store.leases.contains(row.id) {
+            return Err("a lease has no id of its own");
+        }
+        self.store.leases.insert(row.id, row.ttl_ms, row.deadline_ms);
+        Ok(())
+    }
+
+    fn session(&mut self, row: SessionRow) -> Result<(), &'static str> {
+        if self.store.sessions.session_from(row.id).is_some() {
+            return Err("sessions do not ascend");
+        }
+        self.store.sessions.insert(row.id, row.last_write_ms, row.lowest_awaited);
+        Ok(())
+    }
+
+    fn session_owner(&mut self, row: &SessionOwnerRow<String>) -> Result<(), &'static str> {
+        let is_named = !row.owner.is_empty();
+        let owned = is_named.then(|| self.store.sessions.set_owner(row.session, &row.owner));
+        owned.flatten().ok_or("an owner has no session or no name, or comes twice")
+    }
+
+    fn session_outcome(&mut self, row: SessionOutcomeRow<KeptOutcome>) -> Result<(), &'static str> {
+        let digest = row.kept.digest(&mut self.scratch);
+        self.store
+            .sessions
+            .keep(row.session, row.number, row.kept, digest)
+            .ok_or("an outcome has no session, or comes twice")
+    }
+
+    fn idempotency_key(&mut self, row: IdempotencyRow<KeptOutcome>) -> Result<(), &'static str> {
+        if self.store.idempotency.sequence_of(&row.key).is_some() {
+            return Err("an idempotency key comes twice");
+        }
+        let digest = row.kept.digest(&mut self.scratch);
+        self.store
+            .idempotency
+            .keep(row.key, row.applied_ms, row.kept, digest)
+            .ok_or("two idempotency keys have one sequence")
+    }
+
+    fn version(&mut self, version: Version) -> Result<(), &'static str> {
+        let keyspace = &mut self.store.keyspace;
+        let position = version.position();
+        if position <= self.last_position || version.mod_revision > keyspace.revision {
+            return Err("versions do not ascend, or lie in the future");
+        }
+        if version.key.len() > KEY_LEN_MAX {
+            return Err("a key is longer than any may be");
+        }
+        if version.version > version.mod_revision {
+            return Err("a version counts more writes than there were");
+        }
+        let is_tombstone = version.is_tombstone();
+        if is_tombstone
+            && (version.create_revision, version.lease, version.value.len()) != (0, 0, 0)
+        {
+            return Err("a deletion has a creation, a lease or a value");
+        }
+        self.last_position = position;
+        let (lease, bytes) = (version.lease, version.logical_bytes());
+        let reference = VersionRef::new(keyspace.log.next_ordinal(), is_tombstone);
+        let key = version.key.as_slice();
+        let previous = keyspace.index.insert(key, reference, &keyspace.log);
+        let before = previous.map(|(_, before)| before);
+        let lease_before = before.map_or(0, |before| before.lease);
+        let replaced = before.is_some_and(|before| !before.is_tombstone());
+        let links = keyspace.log.links_after(previous);
+        let version = Version {
+            // Versions of a key share the key's bytes.
+            key: before.map_or_else(|| version.key.clone(), |before| before.key.clone()),
+            ..version
+        };
+        let version = version.linked(links);
+        let key: Key = version.key.clone();
+        keyspace.live_count += u64::from(!is_tombstone);
+        keyspace.live_count -= u64::from(replaced);
+        keyspace.bytes += bytes;
+        keyspace.log.push(version);
+        // Old versions may name leases that ended long ago, so a missing lease is not an error.
+        self.store.leases.detach(&key, lease_before);
+        self.store.leases.attach(key, lease);
+        Ok(())
+    }
+}
+
+impl Default for StoreRestore {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// The rows of a chunk.
+struct Rows<'a> {
+    number: u32,
+    rest: &'a [u8],
+}
+
+impl<'a> Rows<'a> {
+    fn next(&mut self) -> Result<Option<&'a [u8]>, RestoreError> {
+        if self.rest.is_empty() {
+            return Ok(None);
+        }
+        let row = self.rest.split_first_chunk::<ROW_HEADER_LEN>().and_then(|(len, rest)| {
+            let len = usize::try_from(u32::from_le_bytes(*len)).ok()?;
+            rest.split_at_checked(len)
+        });
+        let Some((row, rest)) = row else {
+            let what = "it ends early";
+            return Err(RestoreError::Contradiction { number: self.number, what });
+        };
+        self.rest = rest;
+        Ok(Some(row))
+    }
+
+    fn decode<T: DeserializeOwned>(&self, row: &[u8]) -> Result<T, RestoreError> {
+        let number = self.number;
+        mainstay_codec::decode(row, row.len())
+            .map_err(|source| RestoreError::Malformed { number, source })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::{Command, Delete, KeyRange, Origin, Put};
+
+    /// The contradiction that is reported for a snapshot of this store.
+    fn contradiction(mut store: Store) -> &'static str {
+        let mut walk = store.snapshot_begin();
+        let mut restore = StoreRestore::new();
+        let refused = std::iter::from_fn(|| store.snapshot_next(&mut walk, 1))
+            .find_map(|chunk| restore.push(&chunk).err());
+        match refused {
+            Some(RestoreError::Contradiction { what, .. }) => what,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Such a lease would own a key that compaction removes, and ending the lease would look it up.
+    #[test]
+    fn a_deletion_that_names_a_lease_is_refused() {
+        let key = Bytes::from_static(b"k");
+        let value = Some(Bytes::from_static(b"v"));
+        let put = Put { key: key.clone(), value, lease: Some(0), want_previous: false };
+        let delete = Delete { range: KeyRange::key(key), want_previous: false };
+        let mut store = Store::new();
+        for command in [
+            Command::LeaseGrant { id: 5, ttl_ms: 9_000 },
+            Command::Put(put),
+            Command::Delete(delete),
+        ] {
+            store.carry_out(Origin::Unnumbered, command);
+        }
+        store.keyspace.log.damage(1, |tombstone| tombstone.lease = 5);
+        assert_eq!(contradiction(store), "a deletion has a creation, a lease or a value");
+    }
+
+    /// The index could not distinguish it from other keys.
+    #[test]
+    fn a_key_over_the_maximum_length_is_refused() {
+        let (key, value) = (Bytes::from_static(b"k"), Some(Bytes::new()));
+        let put = Put { key, value, lease: Some(0), want_previous: false };
+        let mut store = Store::new();
+        store.carry_out(Origin::Unnumbered, Command::Put(put));
+        store.keyspace.log.damage(0, |version| version.key = Key::new(&[b'k'; KEY_LEN_MAX + 1]));
+        assert_eq!(contradiction(store), "a key is longer than any may be");
+    }
+}

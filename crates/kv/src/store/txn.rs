@@ -1,0 +1,340 @@
+//! Runs puts, deletes and transactions.
+//!
+//! A transaction takes three steps, as in etcd:
+//!
+//! 1. Choose: all compares, nested ones included, are evaluated against the state before the
+//!    transaction, which gives the path through the branches.
+//! 2. Check: everything on that path that could be refused is checked now. After this nothing can
+//!    fail, so there is no rollback.
+//! 3. Run: the operations of the path, in order; reads of the present see earlier writes.
+
+use crate::{
+    command::{Compare, Delete, Operand, Operation, Put, Relation, Txn},
+    key_range::RangeEnd,
+    lease::LeaseTable,
+    mvcc::{
+        Keyspace, Writing,
+        bulk_delete::{Deletions, Extent},
+        range::Counting,
+    },
+    outcome::{DeleteOutcome, OperationOutcome, PutOutcome, Refusal, TxnOutcome},
+    query::{RangeAnswer, RangeQuery},
+    quota::Space,
+    settings::Settings,
+    version_log::version::{ROW_OVERHEAD_BYTES, Version},
+};
+
+/// The approximate limit of the pairs, in bytes, that the outcome of one command may carry.
+///
+/// Outcomes are sent between nodes and kept for repeated requests. The limit is checked before the
+/// command runs, so it does not foresee operations of a transaction that change what a later
+/// limited read of it returns.
+pub const ANSWER_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
+/// The state that checks read.
+pub(crate) struct Check<'a> {
+    pub(crate) keyspace: &'a Keyspace,
+    pub(crate) leases: &'a LeaseTable,
+    pub(crate) settings: &'a Settings,
+    pub(crate) clock_ms: u64,
+    pub(crate) space: Space,
+}
+
+/// The state that commands change.
+pub(crate) struct Run<'a> {
+    pub(crate) keyspace: &'a mut Keyspace,
+    pub(crate) leases: &'a mut LeaseTable,
+    pub(crate) deletions: &'a mut Deletions,
+}
+
+/// The branches that a transaction takes: its own first, then those of the nested transactions on
+/// its path, in order.
+pub(crate) type Choices = Vec<bool>;
+
+impl Check<'_> {
+    pub(crate) fn put(&self, put: &Put) -> Result<(), Refusal> {
+        self.put_on_path(put)?;
+        self.room_to_grow()
+    }
+
+    pub(crate) fn delete(&self, delete: &Delete) -> Result<(), Refusal> {
+        if !delete.want_previous || delete.range.end == RangeEnd::Single {
+            return Ok(());
+        }
+        let mut left = ANSWER_BYTES_MAX;
+        take_all(&mut left, self.keyspace.present(&delete.range))
+    }
+
+    /// Chooses the path of a transaction and checks the operations on it.
+    pub(crate) fn txn(&self, txn: &Txn) -> Result<Choices, Refusal> {
+        let mut choices = Vec::with_capacity(1);
+        self.choose(txn, &mut choices);
+        let mut path = Vec::new();
+        collect_path(txn, &mut choices.iter().copied(), &mut path);
+        let mut grows = false;
+        for operation in &path {
+            match operation {
+                Operation::Put(put) => {
+                    self.put_on_path(put)?;
+                    grows = true;
+                }
+                Operation::Range(query) => {
+                    self.keyspace.end_of(query.revision)?;
+                }
+                Operation::Delete(_) | Operation::Txn(_) => {}
+            }
+        }
+        self.answer_size(&path)?;
+        if grows {
+            self.room_to_grow()?;
+        }
+        Ok(choices)
+    }
+
+    fn put_on_path(&self, put: &Put) -> Result<(), Refusal> {
+        let keeps = put.value.is_none() || put.lease.is_none();
+        if keeps && self.keyspace.get(&put.key).is_none() {
+            return Err(Refusal::KeyNotFound);
+        }
+        match put.lease {
+            Some(id) if id != 0 && !self.leases.is_alive(id, self.clock_ms) => {
+                Err(Refusal::LeaseNotFound { id })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    const fn room_to_grow(&self) -> Result<(), Refusal> {
+        if self.space.full {
+            let Space { bytes, quota_bytes, .. } = self.space;
+            return Err(Refusal::SpaceExceeded { bytes, quota_bytes });
+        }
+        Ok(())
+    }
+
+    fn choose(&self, txn: &Txn, choices: &mut Choices) {
+        let holds = txn.compares.iter().all(|compare| self.holds(compare));
+        choices.push(holds);
+        for operation in if holds { &txn.success } else { &txn.failure } {
+            if let Operation::Txn(nested) = operation {
+                self.choose(nested, choices);
+            }
+        }
+    }
+
+    fn holds(&self, compare: &Compare) -> bool {
+        let mut present = self.keyspace.present(&compare.range).peekable();
+        if present.peek().is_none() {
+            return holds_for(compare, None);
+        }
+        present.all(|version| holds_for(compare, Some(version)))
+    }
+
+    /// Checks that the result of the path stays within [`ANSWER_BYTES_MAX`].
+    fn answer_size(&self, path: &[&Operation]) -> Result<(), Refusal> {
+        let pair_max = self.settings.key_bytes_max + self.settings.value_bytes_max;
+        let most = |count: u64| count.saturating_mul(pair_max + ROW_OVERHEAD_BYTES);
+        let worst = |operation: &&Operation| match operation {
+            Operation::Range(query) if query.count_only => 0,
+            Operation::Range(query) if query.range.end == RangeEnd::Single => most(1),
+            Operation::Range(query) if query.limit > 0 => most(query.limit),
+            Operation::Range(_) => u64::MAX,
+            Operation::Put(put) => most(u64::from(put.want_previous)),
+            Operation::Delete(delete) if !delete.want_previous => 0,
+            Operation::Delete(delete) if delete.range.end == RangeEnd::Single => most(1),
+            Operation::Delete(_) => u64::MAX,
+            Operation::Txn(_) => 0,
+        };
+        if path.iter().map(worst).fold(0, u64::saturating_add) <= ANSWER_BYTES_MAX {
+            return Ok(());
+        }
+        let mut left = ANSWER_BYTES_MAX;
+        for operation in path {
+            match operation {
+                Operation::Range(query) => {
+                    let selection = self.keyspace.select(query, Counting::Returned)?;
+                    let len = |version: &&Version| match query.keys_only {
+                        true => version.key.len() as u64 + ROW_OVERHEAD_BYTES,
+                        false => version.logical_bytes(),
+                    };
+                    take(&mut left, selection.versions.iter().map(len).sum())?;
+                    take(&mut left, written_in(path, query))?;
+                }
+                Operation::Put(put) if put.want_previous => {
+                    take_all(&mut left, self.keyspace.get(&put.key).into_iter())?;
+                }
+                Operation::Delete(delete) if delete.want_previous => {
+                    take_all(&mut left, self.keyspace.present(&delete.range))?;
+                }
+                Operation::Put(_) | Operation::Delete(_) | Operation::Txn(_) => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Run<'_> {
+    pub(crate) fn put(&mut self, writing: &mut Writing, put: Put) -> PutOutcome {
+        let present = if put.want_previous { self.keyspace.get(&put.key) } else { None };
+        let previous = present.map(|present| Box::new(present.pair()));
+        let replaced = self.keyspace.put(writing, &put.key, put.value, put.lease);
+        self.leases.move_key(replaced.key, replaced.lease_before, replaced.lease);
+        PutOutcome { created: replaced.created, previous }
+    }
+
+    pub(crate) fn delete(&mut self, writing: &mut Writing, delete: &Delete) -> DeleteOutcome {
+        let previous = if delete.want_previous {
+            self.keyspace.present(&delete.range).map(Version::pair).collect()
+        } else {
+            Vec::new()
+        };
+        let is_meant = |extent: &Extent| *extent == Extent::Range(delete.range.clone());
+        if let Some(prepared) = self.deletions.take(is_meant, writing, self.keyspace) {
+            let deleted = prepared.tombstones.len();
+            self.keyspace.delete_prepared(writing, prepared.tombstones);
+            self.deletions.forget_later(prepared.leased);
+            return DeleteOutcome { deleted, previous };
+        }
+        let removed = self.keyspace.delete(writing, &delete.range);
+        for gone in removed.iter().filter(|gone| gone.lease != 0) {
+            self.leases.detach(&gone.key, gone.lease);
+        }
+        DeleteOutcome { deleted: removed.len() as u64, previous }
+    }
+
+    /// Removes a lease and deletes its keys; returns their number, or `None` if the lease does not
+    /// exist.
+    pub(crate) fn end_lease(&mut self, id: u64) -> Option<u64> {
+        let keys = self.leases.remove(id)?;
+        let deleted = keys.len() as u64;
+        let mut writing = self.keyspace.begin();
+        let is_meant = |extent: &Extent| *extent == Extent::Lease(id);
+        if let Some(prepared) = self.deletions.take(is_meant, &writing, self.keyspace) {
+            self.keyspace.delete_prepared(&mut writing, prepared.tombstones);
+            self.deletions.free_later(keys);
+        } else {
+            for key in &keys {
+                self.keyspace.delete_key(&mut writing, key);
+            }
+        }
+        self.keyspace.end(writing);
+        Some(deleted)
+    }
+
+    /// Runs a transaction along its checked path.
+    pub(crate) fn txn(
+        &mut self,
+        writing: &mut Writing,
+        txn: Txn,
+        choices: &mut impl Iterator<Item = bool>,
+    ) -> TxnOutcome {
+        let succeeded = choices.next().expect("a choice was made for every transaction");
+        let branch = if succeeded { txn.success } else { txn.failure };
+        let operations = branch
+            .into_iter()
+            .map(|operation| match operation {
+                Operation::Range(query) => OperationOutcome::Range(read(self.keyspace, &query)),
+                Operation::Put(put) => OperationOutcome::Put(self.put(writing, put)),
+                Operation::Delete(delete) => {
+                    OperationOutcome::Deleted(self.delete(writing, &delete))
+                }
+                Operation::Txn(nested) => OperationOutcome::Txn(self.txn(writing, nested, choices)),
+            })
+            .collect();
+        TxnOutcome { succeeded, operations }
+    }
+}
+
+/// The outcome of a transaction along its checked path, without running its writes.
+pub(crate) fn foresee(
+    keyspace: &Keyspace,
+    txn: &Txn,
+    choices: &mut impl Iterator<Item = bool>,
+) -> TxnOutcome {
+    let succeeded = choices.next().expect("a choice was made for every transaction");
+    let branch = if succeeded { &txn.success } else { &txn.failure };
+    let outcome = |operation: &Operation| match operation {
+        Operation::Range(query) => OperationOutcome::Range(read(keyspace, query)),
+        Operation::Txn(nested) => OperationOutcome::Txn(foresee(keyspace, nested, choices)),
+        Operation::Put(put) => OperationOutcome::Put(foresee_put(keyspace, put)),
+        Operation::Delete(delete) => OperationOutcome::Deleted(foresee_delete(keyspace, delete)),
+    };
+    TxnOutcome { succeeded, operations: branch.iter().map(outcome).collect() }
+}
+
+pub(crate) fn foresee_put(keyspace: &Keyspace, put: &Put) -> PutOutcome {
+    let present = keyspace.get(&put.key);
+    let previous = present.filter(|_| put.want_previous).map(|present| Box::new(present.pair()));
+    PutOutcome { created: present.is_none(), previous }
+}
+
+pub(crate) fn foresee_delete(keyspace: &Keyspace, delete: &Delete) -> DeleteOutcome {
+    let present = || keyspace.present(&delete.range);
+    let previous = delete.want_previous.then(|| present().map(Version::pair).collect());
+    DeleteOutcome { deleted: present().count() as u64, previous: previous.unwrap_or_default() }
+}
+
+fn read(keyspace: &Keyspace, query: &RangeQuery) -> RangeAnswer {
+    keyspace.range(query).expect("the revision was checked and cannot change meanwhile")
+}
+
+/// The operations on the chosen path; nested transactions are replaced by their operations.
+pub(crate) fn collect_path<'a>(
+    txn: &'a Txn,
+    choices: &mut impl Iterator<Item = bool>,
+    path: &mut Vec<&'a Operation>,
+) {
+    let succeeded = choices.next().expect("a choice was made for every transaction");
+    for operation in if succeeded { &txn.success } else { &txn.failure } {
+        match operation {
+            Operation::Txn(nested) => collect_path(nested, choices, path),
+            Operation::Range(_) | Operation::Put(_) | Operation::Delete(_) => path.push(operation),
+        }
+    }
+}
+
+/// The bytes that the transaction itself writes into the range of a read, at most.
+fn written_in(path: &[&Operation], query: &RangeQuery) -> u64 {
+    let written = |operation: &&Operation| match operation {
+        Operation::Put(put) if query.range.contains(&put.key) => {
+            put.value.as_ref().map_or(0, |value| value.len() as u64)
+        }
+        _ => 0,
+    };
+    path.iter().map(written).sum()
+}
+
+fn take(left: &mut u64, bytes: u64) -> Result<(), Refusal> {
+    *left = left.checked_sub(bytes).ok_or(Refusal::AnswerTooLarge { limit: ANSWER_BYTES_MAX })?;
+    Ok(())
+}
+
+fn take_all<'a>(
+    left: &mut u64,
+    mut versions: impl Iterator<Item = &'a Version>,
+) -> Result<(), Refusal> {
+    versions.try_for_each(|version| take(left, version.logical_bytes()))
+}
+
+/// Whether a condition holds for a version, or for a missing key.
+fn holds_for(compare: &Compare, version: Option<&Version>) -> bool {
+    let attribute = |of: fn(&Version) -> u64| version.map_or(0, of).cast_signed();
+    let ordering = match &compare.operand {
+        Operand::Version(operand) => attribute(|version| version.version).cmp(operand),
+        Operand::CreateRevision(operand) => {
+            attribute(|version| version.create_revision).cmp(operand)
+        }
+        Operand::ModRevision(operand) => attribute(|version| version.mod_revision).cmp(operand),
+        Operand::Lease(operand) => attribute(|version| version.lease).cmp(operand),
+        Operand::Value(operand) => match version {
+            Some(version) => version.value.as_slice().cmp(operand),
+            None => return false,
+        },
+    };
+    match compare.relation {
+        Relation::Equal => ordering.is_eq(),
+        Relation::Greater => ordering.is_gt(),
+        Relation::Less => ordering.is_lt(),
+        Relation::NotEqual => ordering.is_ne(),
+    }
+}

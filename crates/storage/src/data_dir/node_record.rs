@@ -1,0 +1,191 @@
+//! The record that identifies a data folder: its permanent node id, and its cluster.
+//!
+//! It is a small file named `folder` (see `record_file`): the header has the kind "FOLD", cluster id,
+//! node id and epoch, and the body the name and the removal mark in the codec's format.
+//!
+//! A folder without the record counts as new only if it has no log, vote or snapshot. Otherwise the
+//! record was lost, and a node that generated a new id there would be a second node with the same
+//! data.
+
+use std::{io, sync::Arc};
+
+use bytes::Bytes;
+use mainstay_codec::{CIPHER_CLEAR, FileHeader, FileHeaderError, FileKind};
+use mainstay_world::Disk;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    disk::{record_file, retrying_disk::RetryingDisk},
+    identity::advice_on_header,
+    snapshot::snapshot_number,
+    vote::vote_number,
+    wal::segment::segment_id,
+};
+
+/// The newest format of folder records that this program can read; it writes this format.
+const FOLDER_FORMAT: u16 = 1;
+const FILE_NAME: &str = "folder";
+/// The longest name of a node in bytes, which bounds the size of the file.
+pub const FOLDER_NAME_BYTES_MAX: usize = 1024;
+const BODY_LEN_MAX: usize = FOLDER_NAME_BYTES_MAX + 64;
+
+/// The record of a data folder.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Folder {
+    /// The id of the node, generated at random when the folder was created; never 0.
+    pub node_id: u64,
+    /// The cluster of the node; 0 while it has none.
+    pub cluster_id: u64,
+    /// The epoch of that cluster.
+    pub epoch: u64,
+    /// The node's name.
+    pub name: String,
+    /// Whether the node was removed from its cluster, which is permanent.
+    pub removed: bool,
+}
+
+/// The content after the header.
+#[derive(Serialize, Deserialize)]
+struct Body {
+    name: String,
+    removed: bool,
+}
+
+/// Why the record of a folder cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum FolderReadError {
+    /// The record cannot be read from the disk.
+    #[error("cannot {action} the folder record; nothing was changed")]
+    Read {
+        /// The failed action, as a verb.
+        action: &'static str,
+        /// The error of the disk.
+        #[source]
+        source: io::Error,
+    },
+    /// The record belongs to another program or a newer version, or its header is damaged.
+    #[error("the folder record cannot be used; nothing was changed, {}", advice_on_header(.0))]
+    Header(#[source] FileHeaderError),
+    /// The checksum or the encoding is wrong.
+    #[error(
+        "the folder record is damaged; keep the folder aside and let this node join again with an \
+         empty one"
+    )]
+    Damaged,
+    /// The record is missing in a folder that is not new.
+    #[error(
+        "the folder has no record of whose it is, but has the file {found}; keep the folder aside \
+         and let this node join again with an empty one"
+    )]
+    Missing {
+        /// A file that exists only in folders with a record.
+        found: String,
+    },
+}
+
+impl Folder {
+    /// Reads the record of the folder on `disk`; `None` if the folder is new. The returned record
+    /// is durable.
+    ///
+    /// # Errors
+    /// [`FolderReadError`].
+    pub async fn load(disk: &Arc<dyn Disk>) -> Result<Option<Self>, FolderReadError> {
+        let disk = RetryingDisk::over(Arc::clone(disk));
+        let failed = |action| move |source| FolderReadError::Read { action, source };
+        let names = disk.list().await.map_err(failed("look for"))?;
+        if !names.iter().any(|name| name == FILE_NAME) {
+            return match names.into_iter().find(|name| belongs_to_a_node(name)) {
+                Some(found) => Err(FolderReadError::Missing { found }),
+                None => Ok(None),
+            };
+        }
+        let file = disk.open(FILE_NAME).await.map_err(failed("open"))?;
+        let read = disk.read_at(file, 0, record_file::BODY_AT + BODY_LEN_MAX + 1).await;
+        drop(disk.close(file));
+        let folder = Self::from_bytes(&read.map_err(failed("read"))?)?;
+        // The content was synced before the file got its name, but the name may not be durable yet.
+        disk.sync_directory().await.map_err(failed("sync"))?;
+        Ok(Some(folder))
+    }
+
+    /// Writes the record; it is durable when this returns.
+    ///
+    /// # Errors
+    /// The error of the disk; the previous record may then still be in effect.
+    ///
+    /// # Panics
+    /// If the name is longer than [`FOLDER_NAME_BYTES_MAX`].
+    pub async fn save(&self, disk: &Arc<dyn Disk>) -> io::Result<()> {
+        record_file::replace(disk, FILE_NAME, self.to_bytes()).await
+    }
+
+    fn to_bytes(&self) -> Bytes {
+        assert!(
+            self.name.len() <= FOLDER_NAME_BYTES_MAX,
+            "a node's name has at most {FOLDER_NAME_BYTES_MAX} bytes"
+        );
+        let header = FileHeader {
+            kind: FileKind::Folder,
+            format: FOLDER_FORMAT,
+            cipher: CIPHER_CLEAR,
+            cluster_id: self.cluster_id,
+            node_id: self.node_id,
+            epoch: self.epoch,
+            key_id: 0,
+        };
+        let body = Body { name: self.name.clone(), removed: self.removed };
+        let body = mainstay_codec::encode(&body).expect("a string and a flag have known lengths");
+        record_file::to_bytes(&header, &body)
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Result<Self, FolderReadError> {
+        let header = FileHeader::from_bytes(bytes, FileKind::Folder, FOLDER_FORMAT)
+            .map_err(FolderReadError::Header)?;
+        let body = record_file::body(bytes).ok_or(FolderReadError::Damaged)?;
+        let body: Body = mainstay_codec::decode(body, BODY_LEN_MAX)
+            .map_err(|_malformed| FolderReadError::Damaged)?;
+        Ok(Self {
+            node_id: header.node_id,
+            cluster_id: header.cluster_id,
+            epoch: header.epoch,
+            name: body.name,
+            removed: body.removed,
+        })
+    }
+}
+
+/// Whether the file can only come from a node that had a record.
+fn belongs_to_a_node(name: &str) -> bool {
+    segment_id(name).is_some() || vote_number(name).is_some() || snapshot_number(name).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn folder() -> Folder {
+        Folder { node_id: 3, cluster_id: 7, epoch: 1, name: "a".to_owned(), removed: false }
+    }
+
+    #[test]
+    fn golden_bytes_of_a_folder_record() {
+        let bytes = folder().to_bytes();
+        assert_eq!(&bytes[..14], b"MAINSTAYFOLD\x01\x00");
+        assert_eq!(bytes[64..68], [3, 0, 0, 0]);
+        assert_eq!(bytes[72..], [1, b'a', 0]);
+        assert_eq!(Folder::from_bytes(&bytes).expect("reads"), folder());
+    }
+
+    #[test]
+    fn every_flipped_bit_and_every_prefix_is_refused() {
+        let bytes = folder().to_bytes();
+        for bit in 0..bytes.len() * 8 {
+            let mut damaged = bytes.to_vec();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert!(Folder::from_bytes(&damaged).is_err(), "bit {bit} was not noticed");
+        }
+        for end in 0..bytes.len() {
+            assert!(Folder::from_bytes(&bytes[..end]).is_err(), "prefix of {end} bytes");
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Why a folder cannot be opened.
+//!
+//! Each message states the finding, that nothing was changed, and the remedy.
+
+use std::io;
+
+use crate::{
+    entry::LogPosition,
+    error::{
+        corruption::{Damage, DamageKind},
+        failure::is_full,
+    },
+    identity::ForeignFile,
+};
+
+/// Why this node must not use the folder.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// A call to the disk failed.
+    #[error("cannot {action} {file}")]
+    File {
+        /// The failed action, as a verb.
+        action: &'static str,
+        /// The file's name.
+        file: String,
+        /// The error of the disk.
+        #[source]
+        source: io::Error,
+    },
+    /// There is no room for the segment or the vote file that is written at start.
+    #[error("no room to {action} {file}; free some space and start again, nothing was lost")]
+    NoRoom {
+        /// The failed action, as a verb.
+        action: &'static str,
+        /// The file's name.
+        file: String,
+        /// The error of the disk.
+        #[source]
+        source: io::Error,
+    },
+    /// A file of another node, cluster, epoch or program, or with a newer format.
+    #[error("{file} cannot be used; nothing was changed, {}", source.advice())]
+    Foreign {
+        /// The file's name.
+        file: String,
+        /// The reason.
+        #[source]
+        source: ForeignFile,
+    },
+    /// A file was damaged after it was written.
+    #[error(
+        "{file} is damaged at byte {offset} and acknowledged writes may be missing; nothing was \
+         changed, keep the folder aside and let this node join again with an empty one"
+    )]
+    Damaged {
+        /// The file's name.
+        file: String,
+        /// The offset in the file, in bytes.
+        offset: u64,
+        /// The kind of damage.
+        #[source]
+        source: Damage,
+    },
+    /// A file that must exist is missing.
+    #[error(
+        "the folder has no {missing} though it has {present}; a file was removed or lost, keep \
+         the folder aside and let this node join again with an empty one"
+    )]
+    Missing {
+        /// The kind of the missing file.
+        missing: &'static str,
+        /// The kind of the file that proves that it existed.
+        present: &'static str,
+    },
+    /// The oldest segments are missing, and no snapshot covers their entries.
+    #[error(
+        "the log begins after {purged}, but the snapshot covers {}; a file was removed or lost, \
+         keep the folder aside and let this node join again with an empty one",
+        covered.map_or_else(|| "nothing".to_owned(), |covered| covered.to_string())
+    )]
+    BeginningMissing {
+        /// The position before the first entry of the log.
+        purged: LogPosition,
+        /// The last position that the newest snapshot covers.
+        covered: Option<LogPosition>,
+    },
+}
+
+impl OpenError {
+    pub(crate) fn file(action: &'static str, file: &str, source: io::Error) -> Self {
+        let file = file.to_owned();
+        if is_full(&source) {
+            Self::NoRoom { action, file, source }
+        } else {
+            Self::File { action, file, source }
+        }
+    }
+
+    pub(crate) fn foreign(file: &str, source: ForeignFile) -> Self {
+        Self::Foreign { file: file.to_owned(), source }
+    }
+
+    pub(crate) fn damaged(file: &str, offset: u64, damage: DamageKind) -> Self {
+        Self::Damaged { file: file.to_owned(), offset, source: Damage(damage) }
+    }
+}

@@ -1,0 +1,302 @@
+//! Opening a folder: read and verify everything, then make the result durable.
+//!
+//! A power loss between any two of these steps leaves a folder that can be opened again:
+//!
+//! 1. read the vote, the first and last records of the snapshots, and the log; refuse files that
+//!    are damaged or belong to others
+//! 2. write the vote to a new file, sync it, rename it, sync the folder
+//! 3. write the end of the log to a new segment, sync it, rename it, sync the folder
+//! 4. remove the replaced files
+//!
+//! Only then is the content of the log reported. The vote is written before the log, so a folder
+//! with a log but no vote must have lost its vote.
+
+use std::sync::{Arc, Mutex};
+
+use mainstay_world::{BoxFuture, Buggify, Disk, spawn_critical_job};
+use tokio::sync::{Notify, watch};
+
+use crate::{
+    data_dir::{
+        inventory::Inventory,
+        offline_reader::{FoundFiles, Lanes, read_files},
+    },
+    disk::{
+        probe::{PROBE, Probe},
+        retrying_disk::{RetryingDisk, Shortage},
+    },
+    entry::LogPosition,
+    error::{failure::SpaceState, open::OpenError},
+    identity::Identity,
+    options::StorageOptions,
+    sabotage,
+    snapshot::{SnapshotFile, SnapshotInfo},
+    storage::Storage,
+    vote::{Vote, VoteFile, VoteRecord, vote_name},
+    wal::{
+        Phase, Shared, State,
+        preallocator::Supply,
+        record::Predecessor,
+        recovery::{
+            FoundLog, ReadLimits, TornTail,
+            replay::Replay,
+            rewrite_tail::{SealPlace, seal},
+        },
+        segment::{ActiveSegment, SegmentRecord, segment_name},
+        sync_stats::SyncRecorder,
+        write_queue::WriteQueue,
+        writer::Writer,
+    },
+};
+
+/// The content of a folder when it was opened. All of it is durable.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Recovered {
+    /// The vote; `None` if the node has never voted.
+    pub vote: Option<Vote>,
+    /// The purge point: the last position that was purged.
+    pub purged: Option<LogPosition>,
+    /// The last entry, or the purge point if none follows it.
+    pub last: Option<LogPosition>,
+    /// The saved commit index; the actual one may be higher.
+    pub committed: Option<LogPosition>,
+    /// The newest snapshot.
+    pub snapshot: Option<SnapshotInfo>,
+    /// The incomplete, unacknowledged write at the end of the log, if there was one; for logging.
+    pub torn_tail: Option<TornTail>,
+}
+
+/// The two lanes of the disk and the parameters that all steps need.
+struct Opening {
+    log_disk: Arc<dyn Disk>,
+    side_disk: Arc<dyn Disk>,
+    identity: Identity,
+    options: StorageOptions,
+    buggify: Buggify,
+}
+
+impl Storage {
+    /// Opens the data folder on `log_disk`, or creates its first files. `side_disk` is a second
+    /// lane to the same folder, used for everything except writes to log and vote.
+    ///
+    /// Starts two tasks in the caller's scope. The content reported in [`Recovered`] is durable.
+    ///
+    /// # Errors
+    /// [`OpenError`]: the folder belongs to another node, is damaged, or cannot be read or written.
+    ///
+    /// # Panics
+    /// If the options are out of bounds.
+    pub fn open(
+        log_disk: Arc<dyn Disk>,
+        side_disk: Arc<dyn Disk>,
+        identity: Identity,
+        options: StorageOptions,
+        buggify: Buggify,
+    ) -> BoxFuture<'static, Result<(Self, Recovered), OpenError>> {
+        Box::pin(async move {
+            options.assert_sound();
+            let log_disk = RetryingDisk::over(log_disk);
+            let side_disk = RetryingDisk::over(side_disk);
+            Opening { log_disk, side_disk, identity, options, buggify }.run().await
+        })
+    }
+}
+
+impl Opening {
+    async fn run(self) -> Result<(Storage, Recovered), OpenError> {
+        let names = self.log_disk.list().await;
+        let names = names.map_err(|source| OpenError::file("list", "the folder", source))?;
+        let inventory = Inventory::of(names);
+
+        let lanes = Lanes { log: &self.log_disk, side: &self.side_disk };
+        let limits = ReadLimits {
+            cache_bytes: self.options.cache_bytes,
+            copy_bytes_max: self.options.copy_bytes_max,
+        };
+        let files = read_files(lanes, &self.identity, &inventory, limits).await?;
+        let covered = files.covered();
+        let FoundFiles { vote, snapshot, older_snapshots, log: found } = files;
+        // Not earlier: a folder that is refused stays as it is.
+        self.remove(inventory.leftovers.iter().cloned()).await;
+        // Remove the old spare segment first: on a full disk, its space is needed for the next
+        // steps.
+        let (unused, used): (Vec<u64>, Vec<u64>) =
+            inventory.segments.iter().partition(|id| found.is_unused(**id));
+        self.remove(unused.into_iter().map(segment_name)).await;
+
+        let next_vote = inventory.votes.last().map_or(1, |newest| newest + 1);
+        let (vote_file, vote) = self.renew_vote(next_vote, vote).await?;
+        let torn_tail = found.torn.clone();
+        let log = self.renew_log(found, covered, inventory.next_segment).await?;
+        let probe = self.open_probe(inventory.has_probe).await?;
+
+        let old_votes = inventory.votes.iter().map(|number| vote_name(*number));
+        let old_segments = used.into_iter().filter(|id| !log.keeps(*id));
+        let old_snapshots = older_snapshots.into_iter().map(|file| file.info.file_name.clone());
+        let replaced = old_votes.chain(old_segments.map(segment_name)).chain(old_snapshots);
+        self.remove(replaced).await;
+        let recovered = Recovered {
+            vote: vote.vote,
+            purged: log.replay.outline.purged(),
+            last: log.replay.outline.last(),
+            committed: log.committed(),
+            snapshot: snapshot.as_ref().map(|file| file.info.clone()),
+            torn_tail,
+        };
+        let next_snapshot = inventory.snapshots.iter().map(|(number, _name)| number + 1).max();
+        let snapshots = (snapshot.map(Arc::new), next_snapshot.unwrap_or(1));
+        Ok((self.start(log, &recovered, snapshots, vote_file, probe), recovered))
+    }
+
+    /// Starts the writer and the supply on the recovered state.
+    fn start(
+        self,
+        log: RenewedLog,
+        recovered: &Recovered,
+        (snapshot, next_snapshot_number): (Option<Arc<SnapshotFile>>, u64),
+        vote_file: VoteFile,
+        probe: Probe,
+    ) -> Storage {
+        let RenewedLog { replay, segments, active, end, next_id } = log;
+        let written = replay.outline.clone();
+        let state = State {
+            queue: WriteQueue::default(),
+            phase: Phase::Running,
+            identity: self.identity,
+            log: replay.outline,
+            tail: replay.tail,
+            frames: replay.frames,
+            synced: recovered.last,
+            synced_frame: end.sequence,
+            committed: recovered.committed,
+            vote: recovered.vote,
+            segments: segments.into(),
+            spare: None,
+            has_no_room: false,
+            active_bytes: active.offset,
+            spare_bytes: self.options.next_segment_bytes(active.len),
+            snapshot,
+            next_snapshot_number,
+            snapshot_bytes_unfinished: 0,
+            unfinished_since: None,
+            syncs: SyncRecorder::default(),
+        };
+        let shared = Arc::new(Shared {
+            state: Mutex::new(state),
+            log_disk: self.log_disk,
+            side_disk: self.side_disk,
+            options: self.options,
+            buggify: self.buggify,
+            work: Notify::new(),
+            supply_work: Notify::new(),
+            failure: watch::Sender::new(None),
+            space: watch::Sender::new(SpaceState::Ok),
+            ended: watch::Sender::new(false),
+        });
+        let committed = recovered.committed;
+        let writer = Writer {
+            shared: Arc::clone(&shared),
+            active,
+            end,
+            written,
+            committed,
+            vote_file,
+            probe,
+        };
+        let supply =
+            Supply { shared: Arc::clone(&shared), next_id, shortage: Shortage::from_now() };
+        // Both return when the storage is closed or has failed, which they report themselves.
+        spawn_critical_job("log-writer", writer.run());
+        spawn_critical_job("log-supply", supply.run());
+        Storage::new(shared)
+    }
+
+    /// Removes obsolete files. A file that cannot be removed is harmless.
+    async fn remove(&self, names: impl Iterator<Item = String>) {
+        for name in names {
+            if let Err(error) = self.side_disk.remove(&name).await {
+                tracing::warn!(%name, %error, "cannot remove a file that is not needed");
+            }
+        }
+    }
+
+    /// Writes the vote to a new file, because the one that was read may not be durable.
+    async fn renew_vote(
+        &self,
+        file_number: u64,
+        found: VoteRecord,
+    ) -> Result<(VoteFile, VoteRecord), OpenError> {
+        let record = VoteRecord { number: found.number + 1, ..found };
+        let created = VoteFile::create(&self.log_disk, &self.identity, file_number, &record).await;
+        let file =
+            created.map_err(|source| OpenError::file("write", &vote_name(file_number), source))?;
+        self.sync_directory().await?;
+        Ok((file, record))
+    }
+
+    /// Makes the end of the log durable in a new segment.
+    async fn renew_log(
+        &self,
+        found: FoundLog,
+        covered: Option<LogPosition>,
+        id: u64,
+    ) -> Result<RenewedLog, OpenError> {
+        let FoundLog { mut replay, unsealed, mut segments, outline, newest, .. } = found;
+        let (buggify, disk) = (&self.buggify, &self.log_disk);
+        let trusted =
+            sabotage::trusted_end(buggify, disk, newest, &mut segments, &mut replay).await?;
+        let (active, end) = match trusted {
+            Some(trusted) => trusted,
+            None => {
+                let restart_after = covered.filter(|covered| outline.ends_before(*covered));
+                let place = SealPlace {
+                    disk,
+                    identity: &self.identity,
+                    options: &self.options,
+                    buggify,
+                    id,
+                };
+                let sealed = seal(&place, &unsealed, restart_after, &mut replay).await?;
+                if let Some(last) = replay.outline.last() {
+                    // For the simulation: the last index that is really on disk.
+                    self.buggify.note("storage.durable", || [last.index]);
+                }
+                sealed
+            }
+        };
+        segments.push(SegmentRecord { id: active.id, seed: active.seed });
+        Ok(RenewedLog { replay, segments, active, end, next_id: id + 1 })
+    }
+
+    async fn open_probe(&self, exists: bool) -> Result<Probe, OpenError> {
+        let opened = Probe::open(Arc::clone(&self.log_disk), exists).await;
+        opened.map_err(|source| OpenError::file("make", PROBE, source))
+    }
+
+    async fn sync_directory(&self) -> Result<(), OpenError> {
+        let synced = sabotage::sync_directory(&self.buggify, &self.log_disk).await;
+        synced.map_err(|source| OpenError::file("sync", "the folder", source))
+    }
+}
+
+/// The log after its end was made durable.
+struct RenewedLog {
+    replay: Replay,
+    /// Oldest first; the last one is the active segment.
+    segments: Vec<SegmentRecord>,
+    active: ActiveSegment,
+    end: Predecessor,
+    next_id: u64,
+}
+
+impl RenewedLog {
+    fn keeps(&self, id: u64) -> bool {
+        self.segments.iter().any(|segment| segment.id == id)
+    }
+
+    /// The saved commit index, unless it is beyond the end of the log.
+    fn committed(&self) -> Option<LogPosition> {
+        let last = self.replay.outline.last()?;
+        self.replay.committed.filter(|committed| committed.index <= last.index)
+    }
+}

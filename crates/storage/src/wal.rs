@@ -1,0 +1,165 @@
+//! The state shared by the handles, the writer and the supply.
+//!
+//! One mutex protects plain values; it is held briefly and never across an await. There are two
+//! views of the log: the one that readers see, which changes at once (`log`, `tail`), and the one
+//! on disk, which follows (`frames`, `synced`).
+
+pub(crate) mod entry_cache;
+pub(crate) mod frame;
+pub(crate) mod frame_index;
+pub(crate) mod preallocator;
+pub(crate) mod reader;
+pub(crate) mod record;
+pub(crate) mod recovery;
+pub(crate) mod segment;
+pub(crate) mod sync_stats;
+pub(crate) mod term_index;
+pub(crate) mod write_queue;
+pub(crate) mod writer;
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use mainstay_world::{Buggify, Disk, Instant};
+use tokio::sync::{Notify, watch};
+
+use self::{
+    entry_cache::Tail,
+    frame_index::FrameIndex,
+    segment::{SegmentRecord, Spare},
+    sync_stats::SyncRecorder,
+    term_index::Outline,
+    write_queue::WriteQueue,
+};
+use crate::{
+    entry::LogPosition,
+    error::failure::{SpaceState, StorageFailure},
+    identity::Identity,
+    options::StorageOptions,
+    sabotage,
+    snapshot::SnapshotFile,
+    vote::Vote,
+};
+
+/// The shared part of a [`crate::Storage`].
+pub(crate) struct Shared {
+    pub(crate) state: Mutex<State>,
+    /// The lane for log and vote. It is used for writes only, so that nothing delays them.
+    pub(crate) log_disk: Arc<dyn Disk>,
+    /// The lane for everything else: snapshots, reads of old segments, creating and removing
+    /// segments.
+    pub(crate) side_disk: Arc<dyn Disk>,
+    pub(crate) options: StorageOptions,
+    pub(crate) buggify: Buggify,
+    /// Wakes the writer.
+    pub(crate) work: Notify,
+    /// Wakes the supply.
+    pub(crate) supply_work: Notify,
+    pub(crate) failure: watch::Sender<Option<StorageFailure>>,
+    pub(crate) space: watch::Sender<SpaceState>,
+    /// Whether the writer has ended.
+    pub(crate) ended: watch::Sender<bool>,
+}
+
+/// The mutable state.
+pub(crate) struct State {
+    pub(crate) queue: WriteQueue,
+    pub(crate) phase: Phase,
+    pub(crate) identity: Identity,
+    /// The log as readers see it.
+    pub(crate) log: Outline,
+    pub(crate) tail: Tail,
+    /// The log as it is on disk.
+    pub(crate) frames: FrameIndex,
+    pub(crate) synced: Option<LogPosition>,
+    pub(crate) synced_frame: u64,
+    pub(crate) committed: Option<LogPosition>,
+    /// The durable vote.
+    pub(crate) vote: Option<Vote>,
+    /// The segments on disk, oldest first; the last one is the active segment.
+    pub(crate) segments: VecDeque<SegmentRecord>,
+    pub(crate) spare: Option<Spare>,
+    /// Whether the last write to the log failed for lack of space, even though the file was
+    /// preallocated.
+    pub(crate) has_no_room: bool,
+    /// The minimum size of the next spare segment, in bytes.
+    pub(crate) spare_bytes: u64,
+    /// The used bytes of the active segment; `u64::MAX` while the writer waits for the spare one.
+    pub(crate) active_bytes: u64,
+    pub(crate) snapshot: Option<Arc<SnapshotFile>>,
+    pub(crate) next_snapshot_number: u64,
+    /// The bytes of unfinished snapshots.
+    pub(crate) snapshot_bytes_unfinished: u64,
+    /// When the pending write or sync of the writer began.
+    pub(crate) unfinished_since: Option<Instant>,
+    pub(crate) syncs: SyncRecorder,
+}
+
+/// The life cycle of the writer.
+#[derive(Debug, Clone)]
+pub(crate) enum Phase {
+    Running,
+    /// Queued items are still written; new ones are refused.
+    Closing,
+    /// Nothing is written any more, for this reason.
+    Ended(StorageFailure),
+}
+
+impl Shared {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        // A panic while the lock is held leaves these plain values usable.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Publishes a failure, if it is the first, and stops the writer and the supply.
+    pub(crate) fn fail(&self, failure: StorageFailure) {
+        self.failure.send_if_modified(|published| {
+            let is_first = published.is_none();
+            if is_first {
+                tracing::error!(error = &failure as &dyn std::error::Error, "storage failed");
+                *published = Some(failure);
+            }
+            is_first
+        });
+        self.work.notify_one();
+        self.supply_work.notify_one();
+    }
+
+    /// The published failure, if there is one.
+    pub(crate) fn failed(&self) -> Option<StorageFailure> {
+        self.failure.borrow().clone()
+    }
+
+    /// Makes the writer write the queued items and end.
+    pub(crate) fn close(&self) {
+        let mut state = self.state();
+        if matches!(state.phase, Phase::Running) {
+            state.phase = Phase::Closing;
+        }
+        drop(state);
+        self.work.notify_one();
+        self.supply_work.notify_one();
+    }
+
+    /// Syncs the folder.
+    pub(crate) async fn sync_directory(&self, disk: &Arc<dyn Disk>) -> std::io::Result<()> {
+        sabotage::sync_directory(&self.buggify, disk).await
+    }
+}
+
+impl State {
+    pub(crate) const fn is_running(&self) -> bool {
+        matches!(self.phase, Phase::Running)
+    }
+
+    /// Sets the durable end of the log, unless the log was truncated before it meanwhile.
+    pub(crate) fn note_synced(&mut self, position: Option<LogPosition>) {
+        match position {
+            // The position was truncated meanwhile, and the truncation is not yet on disk.
+            Some(position) if !self.log.holds(position) => {}
+            position => self.synced = position,
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! The supply: prepares segments in advance and removes purged ones.
+//!
+//! It is a task beside the writer that keeps one spare segment ready: filled with zeros, synced,
+//! renamed, and its name durable. So the writer can switch to it without delay. The task uses the
+//! second lane of the disk. A sync of the log still waits for what the device is writing, which takes
+//! milliseconds for a MiB, so the zeros go out in small pieces, paced by the growth of the log.
+//!
+//! It also monitors the free space. The reserve is the spare segment and space for one snapshot;
+//! the task publishes when the reserve is being used up, and when it is restored.
+
+use std::{io, sync::Arc, time::Duration};
+
+use mainstay_world::{random_u64, sleep, timeout};
+
+use crate::{
+    disk::{record_file::TEMPORARY, retrying_disk::Shortage},
+    error::failure::{SpaceState, StorageFailure, is_full},
+    wal::{
+        Phase, Shared,
+        segment::{Spare, segment_header, segment_name},
+    },
+};
+
+/// Zeros are written in pieces of this size, with this pause, as long as that is fast enough.
+const PIECE_BYTES: u64 = 64 * 1024;
+const PIECE_PAUSE: Duration = Duration::from_millis(2);
+/// The spare segment is filled at least this many times as fast as the active one.
+const LEAD: u64 = 3;
+
+/// The task.
+pub(crate) struct Supply {
+    pub(crate) shared: Arc<Shared>,
+    /// The id of the next segment.
+    pub(crate) next_id: u64,
+    /// A shortage of descriptors or memory, which is tolerated for a while.
+    pub(crate) shortage: Shortage,
+}
+
+/// A failed call, with its action and file.
+struct Trouble {
+    action: &'static str,
+    file: String,
+    source: io::Error,
+}
+
+impl Supply {
+    /// Runs until the writer ends.
+    pub(crate) async fn run(mut self) {
+        loop {
+            if self.shared.failed().is_some()
+                || matches!(self.shared.state().phase, Phase::Ended(_))
+            {
+                return;
+            }
+            self.remove_purged().await;
+            let spare = self.keep_spare().await;
+            let has_spare_room = match spare {
+                Ok(()) => {
+                    self.shortage = Shortage::from_now();
+                    true
+                }
+                Err(trouble) if is_full(&trouble.source) => {
+                    self.shortage = Shortage::from_now();
+                    false
+                }
+                Err(trouble) if self.shortage.allows_for(&trouble.source) => true,
+                Err(Trouble { action, file, source }) => {
+                    return self.shared.fail(StorageFailure::file(action, &file, source));
+                }
+            };
+            self.publish_space(has_spare_room).await;
+            let wait = self.shared.options.space_check_interval;
+            // On timeout, check again anyway.
+            let _ = timeout(wait, self.shared.supply_work.notified()).await;
+        }
+    }
+
+    /// Creates a spare segment if there is none that is large enough.
+    async fn keep_spare(&mut self) -> Result<(), Trouble> {
+        let (len, too_small) = {
+            let mut state = self.shared.state();
+            let wanted = state.spare_bytes;
+            let too_small = state.spare.take_if(|spare| spare.len < wanted);
+            if state.spare.is_some() {
+                return Ok(());
+            }
+            (wanted, too_small)
+        };
+        if let Some(spare) = too_small {
+            drop(self.shared.log_disk.close(spare.file));
+            let name = segment_name(spare.id);
+            let removed = self.shared.side_disk.remove(&name).await;
+            removed.map_err(|source| Trouble { action: "remove", file: name, source })?;
+        }
+        let id = self.next_id;
+        self.next_id += 1;
+        let name = segment_name(id);
+        let made = match self.make_segment(id, &name, len).await {
+            Ok(spare) => spare,
+            Err(trouble) => {
+                // It has one of these two names. If the removal fails, the next start removes the
+                // file.
+                let _ = self.shared.side_disk.remove(&format!("{name}{TEMPORARY}")).await;
+                let _ = self.shared.side_disk.remove(&name).await;
+                return Err(trouble);
+            }
+        };
+        self.shared.state().spare = Some(made);
+        self.shared.work.notify_one();
+        Ok(())
+    }
+
+    async fn make_segment(&self, id: u64, name: &str, len: u64) -> Result<Spare, Trouble> {
+        let disk = &self.shared.side_disk;
+        let temporary = format!("{name}{TEMPORARY}");
+        let trouble = |action| move |source| Trouble { action, file: name.to_owned(), source };
+        let identity = self.shared.state().identity;
+        let (sector, seed) = segment_header(&identity, id, random_u64());
+        let file = disk.create(&temporary).await.map_err(trouble("create"))?;
+        let filled = async {
+            let mut filled = 0;
+            while filled < len {
+                let step_end = len.min(filled + self.shared.options.preallocate_step_bytes);
+                while filled < step_end {
+                    filled = self.next_piece(filled, step_end).await;
+                    disk.allocate(file, filled).await.map_err(trouble("fill"))?;
+                }
+                disk.sync_data(file).await.map_err(trouble("sync"))?;
+            }
+            disk.write_at(file, 0, sector).await.map_err(trouble("write"))?;
+            disk.sync_data(file).await.map_err(trouble("sync"))
+        };
+        let filled = filled.await;
+        drop(disk.close(file));
+        filled?;
+        disk.rename(&temporary, name).await.map_err(trouble("rename"))?;
+        self.shared.buggify.pause("storage.after-segment-rename").await;
+        let entered = self.shared.sync_directory(disk).await;
+        entered.map_err(trouble("enter in its folder"))?;
+        let file = self.shared.log_disk.open(name).await.map_err(trouble("open"))?;
+        Ok(Spare { id, file, len, seed })
+    }
+
+    /// The end offset of the next write of zeros, at most `end`. While the spare segment is ahead
+    /// of the log, this pauses and advances by one piece; otherwise it advances enough to catch up.
+    async fn next_piece(&self, filled: u64, end: u64) -> u64 {
+        let due = {
+            let state = self.shared.state();
+            if state.is_running() { state.active_bytes.saturating_mul(LEAD) } else { end }
+        };
+        let next = (due - due % PIECE_BYTES).max(filled + PIECE_BYTES).min(end);
+        if due < filled && next < end {
+            sleep(PIECE_PAUSE).await;
+        }
+        next
+    }
+
+    /// Removes the segments that contain no more entries of the log.
+    async fn remove_purged(&self) {
+        let mut removed = false;
+        while let Some(id) = self.next_purged() {
+            let name = segment_name(id);
+            match self.shared.side_disk.remove(&name).await {
+                Ok(()) => removed = true,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                // The file is harmless; the next start tries to remove it again.
+                Err(error) => tracing::warn!(%name, %error, "cannot remove a purged segment"),
+            }
+        }
+        if removed && let Err(error) = self.shared.sync_directory(&self.shared.side_disk).await {
+            tracing::warn!(%error, "cannot sync the folder after segments were removed");
+        }
+    }
+
+    /// Removes the oldest segment from the list, if it is not needed, and returns its id.
+    fn next_purged(&self) -> Option<u64> {
+        let mut state = self.shared.state();
+        let oldest = state.segments.front()?.id;
+        let active = state.segments.back()?.id;
+        let needed = state.frames.oldest_segment().unwrap_or(active).min(active);
+        // A snapshot must cover the entries of a segment before its removal; the next start
+        // verifies that.
+        let purged = state.log.purged()?.index;
+        let covered = state.snapshot.as_ref().and_then(|snapshot| snapshot.info.last)?.index;
+        if oldest >= needed || purged > covered {
+            return None;
+        }
+        state.segments.pop_front();
+        Some(oldest)
+    }
+
+    /// Publishes whether the reserve is intact.
+    async fn publish_space(&self, has_spare_room: bool) {
+        let free = match self.shared.side_disk.free_bytes().await {
+            Ok(free) => free,
+            Err(error) => {
+                tracing::warn!(%error, "cannot ask for the free space");
+                u64::MAX
+            }
+        };
+        let (unfinished, newest, has_no_room) = {
+            let state = self.shared.state();
+            let newest = state.snapshot.as_ref().map_or(0, |snapshot| snapshot.info.bytes);
+            (state.snapshot_bytes_unfinished, newest, state.has_no_room)
+        };
+        // Allow for the next snapshot to be a quarter larger than the last one.
+        let reserve = self.shared.options.snapshot_reserve_bytes.max(newest + newest / 4);
+        let is_intact =
+            has_spare_room && !has_no_room && free.saturating_add(unfinished) >= reserve;
+        let now = if is_intact { SpaceState::Ok } else { SpaceState::ReserveUsed };
+        let changed = self.shared.space.send_if_modified(|state| {
+            let changed = *state != now;
+            *state = now;
+            changed
+        });
+        if changed {
+            match now {
+                SpaceState::Ok => tracing::info!(
+                    free_bytes = free,
+                    reserve_bytes = reserve,
+                    "the disk of the data folder has room again"
+                ),
+                SpaceState::ReserveUsed => tracing::warn!(
+                    free_bytes = free,
+                    reserve_bytes = reserve,
+                    "the disk of the data folder is nearly full: its reserve is in use"
+                ),
+            }
+            self.shared.work.notify_one();
+        }
+    }
+}

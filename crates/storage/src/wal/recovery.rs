@@ -1,0 +1,395 @@
+//! Reading the log at start, and telling a torn write from damage.
+//!
+//! The first frame of each segment states where the log ended in the previous segment. So the
+//! reader goes back from the newest segment to the oldest one, and then reads all frames forwards.
+//! Frames after a segment's stated end are ignored; existing files are never truncated.
+//!
+//! Only the newest segment has no stated end: its log ends at the first position without a valid
+//! frame. If nothing proves that a frame there was synced, this is a torn write. The proofs are a
+//! valid frame further on, data in a later segment, or a higher frame number in the vote or a
+//! snapshot, where synced frames are recorded. With such a proof, the log is damaged and the node
+//! does not start. (The saved commit index needs no rule of its own: it is written after the entry
+//! that it names, in the same frame or a later one.)
+//!
+//! Nothing is written here; `seal` makes the end of the log durable.
+
+pub(crate) mod replay;
+pub(crate) mod rewrite_tail;
+pub(crate) mod segment_files;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mainstay_world::Disk;
+
+use self::{
+    replay::Replay,
+    segment_files::{Fault, ReadFrame, SegmentFiles},
+};
+use crate::{
+    entry::LogPosition,
+    error::{corruption::DamageKind, open::OpenError},
+    identity::Identity,
+    wal::{
+        frame::FrameFault,
+        record::{Base, Predecessor, Record, read_records},
+        segment::{FRAMES_AT, SegmentRecord, segment_name},
+        term_index::Outline,
+    },
+};
+
+/// Data after the end of the log that is not a valid frame: a write that was interrupted by a power
+/// loss or a kill. It was never acknowledged.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TornTail {
+    /// The segment's file name.
+    pub file: String,
+    /// The end of the log in this file, in bytes.
+    pub offset: u64,
+}
+
+/// The log as it was read.
+pub(crate) struct FoundLog {
+    /// The replayed log, except for the last frames, which have to be made durable first.
+    pub(crate) replay: Replay,
+    /// The frames to copy, and the base record of their new segment.
+    pub(crate) unsealed: Unsealed,
+    /// The outline of the log with all its frames.
+    pub(crate) outline: Outline,
+    /// The segments with the frames of `replay`, oldest first.
+    pub(crate) segments: Vec<SegmentRecord>,
+    pub(crate) torn: Option<TornTail>,
+    /// The newest segment in use, for the planted bug that continues writing to it.
+    pub(crate) newest: Option<Newest>,
+}
+
+/// Frames that were read but may not be durable.
+pub(crate) struct Unsealed {
+    pub(crate) base: Base,
+    /// The encoded records of each frame, without the segment's base record.
+    pub(crate) payloads: Vec<Bytes>,
+    /// The sequence of the last frame.
+    pub(crate) sequence: u64,
+}
+
+/// The end of the newest segment.
+pub(crate) struct Newest {
+    pub(crate) segment: u64,
+    pub(crate) len: u64,
+    pub(crate) seed: u32,
+    pub(crate) end: Predecessor,
+    /// The last frames with offset and length, to replay them in place.
+    pub(crate) frames: Vec<(u64, usize, Bytes)>,
+}
+
+/// Reads the segments with these ids. `proven` is the highest frame number recorded as synced.
+pub(crate) async fn read_log(
+    disk: &Arc<dyn Disk>,
+    identity: &Identity,
+    ids: &[u64],
+    proven: u64,
+    limits: ReadLimits,
+) -> Result<FoundLog, OpenError> {
+    let files = SegmentFiles::open(disk, identity, ids).await?;
+    let found = LogReading { files, limits }.read(proven).await;
+    found.map_err(|fault| fault.into_open_error())
+}
+
+/// Limits of what a start keeps in memory.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadLimits {
+    pub(crate) cache_bytes: usize,
+    pub(crate) copy_bytes_max: u64,
+}
+
+struct LogReading {
+    files: SegmentFiles,
+    limits: ReadLimits,
+}
+
+impl LogReading {
+    async fn read(mut self, proven: u64) -> Result<FoundLog, Fault> {
+        let (newest, later_used) = self.newest().await?;
+        let chain = self.chain(newest).await?;
+        let mut replay: Option<Replay> = None;
+        let (last, older) = chain.split_last().expect("the chain holds the newest segment");
+        for (at, link) in older.iter().enumerate() {
+            let next = &chain[at + 1];
+            let end = next.base.predecessor.expect("links are made of predecessors");
+            let replay = self.begin(&mut replay, link)?;
+            self.read_closed(link.segment, end, replay).await?;
+        }
+        self.begin(&mut replay, last)?;
+        let replay = replay.expect("it was begun");
+        let open_end = OpenEnd { base: last.base, later_used, proven };
+        let mut found = self.read_open(last.segment, open_end, replay).await?;
+        let newest = found.keeps(last.segment).then_some(last);
+        let kept = older.iter().chain(newest).map(|link| link.segment);
+        found.segments = kept.map(|id| SegmentRecord { id, seed: self.files.seed(id) }).collect();
+        Ok(found)
+    }
+
+    /// The newest segment with a frame, and whether a later segment contains data.
+    async fn newest(&mut self) -> Result<(u64, bool), Fault> {
+        let mut later_used = false;
+        let mut first_fault = None;
+        for id in self.files.ids().into_iter().rev() {
+            match self.files.frame(id, FRAMES_AT).await? {
+                Ok(_frame) => return Ok((id, later_used)),
+                Err(fault) => {
+                    let rest = self.files.rest(id, FRAMES_AT).await?;
+                    if let Some(frame_at) = rest.frame_at {
+                        let damage = DamageKind::FrameFollows { fault, frame_at };
+                        return Err(Fault::damage(id, FRAMES_AT, damage));
+                    }
+                    later_used |= rest.used;
+                    first_fault = Some((id, fault));
+                }
+            }
+        }
+        // The first segment of a folder is created with a frame, so a log always has one.
+        let (id, fault) = first_fault.expect("a log has at least one segment");
+        Err(Fault::damage(id, FRAMES_AT, fault))
+    }
+
+    /// The segments of the log, oldest first.
+    async fn chain(&mut self, newest: u64) -> Result<Vec<Link>, Fault> {
+        let mut links = Vec::new();
+        let mut segment = newest;
+        loop {
+            let frame = self.files.frame(segment, FRAMES_AT).await?;
+            let frame = frame.map_err(|fault| Fault::damage(segment, FRAMES_AT, fault))?;
+            let Some(base) = frame.base else {
+                return Err(Fault::damage(segment, FRAMES_AT, DamageKind::NoBase));
+            };
+            let previous = base.predecessor.map_or(0, |predecessor| predecessor.checksum);
+            if frame.place.previous != previous {
+                return Err(Fault::damage(segment, FRAMES_AT, FrameFault::Chain));
+            }
+            links.push(Link { segment, base });
+            let Some(before) = base.predecessor else { break };
+            if before.segment >= segment || before.sequence >= frame.place.sequence {
+                return Err(Fault::damage(segment, FRAMES_AT, FrameFault::Chain));
+            }
+            segment = before.segment;
+            if !self.files.contains(segment) {
+                break;
+            }
+        }
+        links.reverse();
+        Ok(links)
+    }
+
+    /// Starts or continues the replay at a segment, and checks that the segment follows.
+    fn begin<'a>(
+        &self,
+        replay: &'a mut Option<Replay>,
+        link: &Link,
+    ) -> Result<&'a mut Replay, Fault> {
+        let replay =
+            replay.get_or_insert_with(|| Replay::starting_at(&link.base, self.limits.cache_bytes));
+        if replay.outline.last() != link.base.last {
+            return Err(Fault::damage(link.segment, FRAMES_AT, DamageKind::OtherBase));
+        }
+        Ok(replay)
+    }
+
+    /// Reads a segment whose end is stated by the next one.
+    async fn read_closed(
+        &mut self,
+        segment: u64,
+        end: Predecessor,
+        replay: &mut Replay,
+    ) -> Result<(), Fault> {
+        let mut offset = FRAMES_AT;
+        let mut before: Option<ReadFrame> = None;
+        while offset < end.end {
+            let frame = self.files.frame(segment, offset).await?;
+            let frame = frame.map_err(|fault| Fault::damage(segment, offset, fault))?;
+            follows(before.as_ref(), &frame)
+                .map_err(|fault| Fault::damage(segment, offset, fault))?;
+            apply(replay, segment, offset, &frame)?;
+            offset += frame.len as u64;
+            before = Some(frame);
+        }
+        let ends = before.is_some_and(|frame| {
+            frame.place.sequence == end.sequence && frame.checksum == end.checksum
+        });
+        if offset != end.end || !ends {
+            return Err(Fault::damage(segment, offset, DamageKind::OtherEnd));
+        }
+        Ok(())
+    }
+
+    /// Reads the newest segment up to the first position without a valid frame.
+    async fn read_open(
+        &mut self,
+        segment: u64,
+        open: OpenEnd,
+        mut replay: Replay,
+    ) -> Result<FoundLog, Fault> {
+        let mut held: Vec<ReadFrame> = Vec::new();
+        let mut offset = FRAMES_AT;
+        // The end of the frames of this segment that were already applied, if any.
+        let mut applied: Option<Predecessor> = None;
+        let fault = loop {
+            let frame = match self.files.frame(segment, offset).await? {
+                Ok(frame) => frame,
+                Err(fault) => break fault,
+            };
+            follows(held.last(), &frame).map_err(|fault| Fault::damage(segment, offset, fault))?;
+            offset += frame.len as u64;
+            held.push(frame);
+            if applied.is_some() || offset - FRAMES_AT > self.limits.copy_bytes_max {
+                let kept = held.len() - 1;
+                for frame in held.drain(..kept) {
+                    apply(&mut replay, segment, frame.place.offset, &frame)?;
+                    applied = Some(frame.end(segment));
+                }
+            }
+        };
+        let last = held.last().expect("the newest segment has a frame").end(segment);
+        let torn = self.judge_end(segment, last, fault, open).await?;
+        let base = Base {
+            predecessor: applied.or(open.base.predecessor),
+            purged: replay.outline.purged(),
+            last: replay.outline.last(),
+            committed: replay.committed,
+        };
+        let mut outline = replay.outline.clone();
+        for frame in &held {
+            outline_after(&mut outline, &frame.records)
+                .map_err(|damage| Fault::damage(segment, frame.place.offset, damage))?;
+        }
+        let frames =
+            held.iter().map(|frame| (frame.place.offset, frame.len, frame.records.clone()));
+        Ok(FoundLog {
+            newest: Some(Newest {
+                segment,
+                len: self.files.len(segment),
+                seed: self.files.seed(segment),
+                end: last,
+                frames: frames.collect(),
+            }),
+            unsealed: Unsealed {
+                base,
+                sequence: last.sequence,
+                payloads: held.into_iter().map(|frame| frame.records).collect(),
+            },
+            replay,
+            outline,
+            segments: Vec::new(),
+            torn,
+        })
+    }
+
+    /// Decides whether the log may end after `last`, and whether a write was torn there.
+    async fn judge_end(
+        &mut self,
+        segment: u64,
+        last: Predecessor,
+        fault: FrameFault,
+        open: OpenEnd,
+    ) -> Result<Option<TornTail>, Fault> {
+        let rest = self.files.rest(segment, last.end).await?;
+        let damage = if let Some(frame_at) = rest.frame_at {
+            Some(DamageKind::FrameFollows { fault, frame_at })
+        } else if rest.used && open.later_used {
+            Some(DamageKind::SegmentFollows { fault })
+        } else if last.sequence < open.proven {
+            let proven = open.proven;
+            Some(DamageKind::SyncedFrameMissing { last: last.sequence, proven })
+        } else {
+            None
+        };
+        match damage {
+            Some(damage) => Err(Fault::damage(segment, last.end, damage)),
+            None => Ok((rest.used || open.later_used)
+                .then(|| TornTail { file: segment_name(segment), offset: last.end })),
+        }
+    }
+}
+
+/// A segment of the log with its base record.
+struct Link {
+    segment: u64,
+    base: Base,
+}
+
+/// What is known about the end of the log before the newest segment is read.
+#[derive(Clone, Copy)]
+struct OpenEnd {
+    base: Base,
+    /// Whether a later segment contains data.
+    later_used: bool,
+    /// The highest frame number recorded as synced.
+    proven: u64,
+}
+
+impl FoundLog {
+    /// The log of a new folder.
+    pub(crate) fn empty(cache_bytes: usize) -> Self {
+        let base = Base { predecessor: None, purged: None, last: None, committed: None };
+        Self {
+            replay: Replay::starting_at(&base, cache_bytes),
+            unsealed: Unsealed { base, payloads: Vec::new(), sequence: 0 },
+            outline: Outline::default(),
+            segments: Vec::new(),
+            torn: None,
+            newest: None,
+        }
+    }
+
+    /// Checks that a snapshot covers everything that was purged; nothing else is ever purged.
+    pub(crate) fn check_beginning(&self, covered: Option<LogPosition>) -> Result<(), OpenError> {
+        match self.outline.purged() {
+            Some(purged) if covered.is_none_or(|covered| covered.index < purged.index) => {
+                Err(OpenError::BeginningMissing { purged, covered })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the segment was preallocated and has no frame of the log.
+    pub(crate) fn is_unused(&self, id: u64) -> bool {
+        self.newest.as_ref().is_some_and(|newest| id > newest.segment)
+    }
+
+    /// Whether frames in the newest segment are still needed after `unsealed` was copied.
+    fn keeps(&self, newest: u64) -> bool {
+        self.unsealed.base.predecessor.is_some_and(|end| end.segment == newest)
+    }
+}
+
+fn follows(before: Option<&ReadFrame>, frame: &ReadFrame) -> Result<(), FrameFault> {
+    let Some(before) = before else { return Ok(()) };
+    let next = before.place.sequence.checked_add(1);
+    if next == Some(frame.place.sequence) && before.checksum == frame.place.previous {
+        Ok(())
+    } else {
+        Err(FrameFault::Chain)
+    }
+}
+
+/// Applies the records of one more frame to the outline.
+fn outline_after(outline: &mut Outline, records: &Bytes) -> Result<(), DamageKind> {
+    for record in read_records(records.clone())? {
+        match record {
+            Record::Base(_) => return Err(DamageKind::BaseInside),
+            Record::Entry(entry) => outline.append(entry.position())?,
+            Record::Truncate(last) => outline.truncate_to(last),
+            Record::Purge(upto) => {
+                outline.purge(upto);
+            }
+            Record::Committed(_) => {}
+        }
+    }
+    Ok(())
+}
+
+fn apply(replay: &mut Replay, segment: u64, offset: u64, frame: &ReadFrame) -> Result<(), Fault> {
+    read_records(frame.records.clone())
+        .map_err(DamageKind::from)
+        .and_then(|records| replay.frame(segment, offset, frame.len, records))
+        .map_err(|damage| Fault::damage(segment, offset, damage))
+}

@@ -1,0 +1,88 @@
+//! Replaying the log's records, frame by frame.
+//!
+//! It is used when frames are read at start, and again for those that are copied to a new segment.
+
+use bytes::Bytes;
+
+use crate::{
+    entry::{LogEntry, LogPosition},
+    error::corruption::DamageKind,
+    wal::{
+        entry_cache::Tail,
+        frame_index::FrameIndex,
+        record::{Base, Record},
+        term_index::Outline,
+    },
+};
+
+/// The state of the log after the frames replayed so far.
+#[derive(Debug, Default)]
+pub(crate) struct Replay {
+    pub(crate) outline: Outline,
+    pub(crate) committed: Option<LogPosition>,
+    pub(crate) frames: FrameIndex,
+    pub(crate) tail: Tail,
+    /// The limit of the entries kept in memory, in bytes.
+    cache_bytes: usize,
+}
+
+impl Replay {
+    /// Starts the replay at the oldest segment.
+    pub(crate) fn starting_at(base: &Base, cache_bytes: usize) -> Self {
+        Self {
+            outline: Outline::starting_after(base.last),
+            committed: base.committed,
+            cache_bytes,
+            ..Self::default()
+        }
+    }
+
+    /// Applies the records of one frame, without the base record of its segment.
+    pub(crate) fn frame(
+        &mut self,
+        segment: u64,
+        offset: u64,
+        len: usize,
+        records: Vec<Record>,
+    ) -> Result<(), DamageKind> {
+        let mut run: Option<(u64, u64)> = None;
+        for record in records {
+            match record {
+                Record::Base(_) => return Err(DamageKind::BaseInside),
+                Record::Entry(entry) => {
+                    self.outline.append(entry.position())?;
+                    let first = run.map_or(entry.index, |(first, _last)| first);
+                    run = Some((first, entry.index));
+                    // Copy the payload: a slice would keep the whole frame in memory.
+                    let payload = Bytes::copy_from_slice(&entry.payload);
+                    self.tail.push(LogEntry { payload, ..entry });
+                }
+                Record::Truncate(last) => {
+                    let index = last.map(|last| last.index);
+                    self.outline.truncate_to(last);
+                    self.tail.truncate_after(index);
+                    self.frames.truncate_after(index);
+                }
+                Record::Purge(upto) => self.purge(upto),
+                Record::Committed(committed) => self.committed = Some(committed),
+            }
+        }
+        match run {
+            Some((first, last)) => self.frames.push(segment, offset, len, first, last),
+            None => self.frames.push_empty(len),
+        }
+        self.tail.evict(self.cache_bytes, Some(u64::MAX));
+        Ok(())
+    }
+
+    /// Purges the entries up to `upto`, or all if the log does not contain exactly that entry.
+    pub(crate) fn purge(&mut self, upto: LogPosition) {
+        if self.outline.purge(upto) {
+            self.tail.purge(upto.index);
+        } else {
+            self.tail.truncate_after(None);
+            self.frames.truncate_after(None);
+        }
+        self.frames.purge(upto.index);
+    }
+}

@@ -1,0 +1,129 @@
+//! The last step of a start: making the end of the log durable before it is reported.
+//!
+//! The last frames that were read may only be in the page cache: the process may have died between
+//! write and sync, or the sync may have failed. Another sync of the same file would prove nothing,
+//! because a kernel reports a failed write-back once and then drops it. So the frames are written
+//! again to a new segment, which is synced and renamed, and then the folder is synced. The old
+//! segments are not changed.
+
+use std::sync::Arc;
+
+use bytes::{BufMut as _, BytesMut};
+use mainstay_world::{Buggify, Disk, random_u64};
+
+use crate::{
+    disk::record_file::TEMPORARY,
+    entry::LogPosition,
+    error::{corruption::DamageKind, open::OpenError},
+    identity::Identity,
+    options::StorageOptions,
+    sabotage,
+    wal::{
+        frame::{FRAME_HEADER_LEN, FrameBuilder, FramePlace, SECTOR_LEN, SealedFrame},
+        record::{Predecessor, Record, read_records},
+        recovery::{Unsealed, replay::Replay},
+        segment::{ActiveSegment, FRAMES_AT, segment_header, segment_name},
+    },
+};
+
+/// Writes the unsealed frames to the segment `id` and makes it durable.
+///
+/// `restart_after` purges a log that does not match an installed snapshot.
+pub(crate) async fn seal(
+    place: &SealPlace<'_>,
+    unsealed: &Unsealed,
+    restart_after: Option<LogPosition>,
+    replay: &mut Replay,
+) -> Result<(ActiveSegment, Predecessor), OpenError> {
+    let mut image = Image::new(place, unsealed);
+    image.frame(|payload| Record::Base(unsealed.base).write(payload));
+    for payload in &unsealed.payloads {
+        let (offset, len) = image.frame(|bytes| bytes.extend_from_slice(payload));
+        let records = read_records(payload.clone()).map_err(DamageKind::from);
+        records
+            .and_then(|records| replay.frame(place.id, offset, len, records))
+            .map_err(|damage| image.damaged(damage))?;
+    }
+    if let Some(upto) = restart_after {
+        let (offset, len) = image.frame(|payload| Record::Purge(upto).write(payload));
+        replay
+            .frame(place.id, offset, len, vec![Record::Purge(upto)])
+            .map_err(|damage| image.damaged(damage))?;
+    }
+    image.store(place).await
+}
+
+/// Where and how the new segment is created.
+pub(crate) struct SealPlace<'a> {
+    pub(crate) disk: &'a Arc<dyn Disk>,
+    pub(crate) identity: &'a Identity,
+    pub(crate) options: &'a StorageOptions,
+    pub(crate) buggify: &'a Buggify,
+    pub(crate) id: u64,
+}
+
+/// The complete content of a segment, in memory.
+struct Image {
+    id: u64,
+    seed: u32,
+    bytes: BytesMut,
+    end: Predecessor,
+}
+
+impl Image {
+    fn new(place: &SealPlace<'_>, unsealed: &Unsealed) -> Self {
+        let (sector, seed) = segment_header(place.identity, place.id, random_u64());
+        let before = unsealed.base.predecessor.map_or(0, |end| end.checksum);
+        let end = Predecessor {
+            segment: place.id,
+            sequence: unsealed.sequence,
+            end: FRAMES_AT,
+            checksum: before,
+        };
+        Self { id: place.id, seed, bytes: BytesMut::from(sector), end }
+    }
+
+    /// Appends a frame; returns its offset and length.
+    fn frame(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> (u64, usize) {
+        let mut builder = FrameBuilder::with_capacity(SECTOR_LEN - FRAME_HEADER_LEN);
+        write(builder.payload());
+        let offset = self.end.end;
+        let sequence = self.end.sequence + 1;
+        let place = FramePlace { segment: self.id, sequence, offset, previous: self.end.checksum };
+        // The frames are written together, so no padding to a page is needed.
+        let SealedFrame { bytes, len, checksum } = builder.seal(place, self.seed, 0);
+        self.bytes.put_slice(&bytes);
+        let end = offset + len as u64;
+        self.end = Predecessor { segment: self.id, sequence, end, checksum };
+        (offset, len)
+    }
+
+    fn damaged(&self, damage: DamageKind) -> OpenError {
+        OpenError::damaged(&segment_name(self.id), self.end.end, damage)
+    }
+
+    async fn store(self, place: &SealPlace<'_>) -> Result<(ActiveSegment, Predecessor), OpenError> {
+        let (disk, options) = (place.disk, place.options);
+        let name = segment_name(self.id);
+        let temporary = format!("{name}{TEMPORARY}");
+        let failed = |action| {
+            let file = name.clone();
+            move |source| OpenError::file(action, &file, source)
+        };
+        // Leave room for some batches, so that there is time to prepare the next segment.
+        let used = self.bytes.len() as u64;
+        let len = (used + options.first_segment_bytes).next_multiple_of(SECTOR_LEN as u64);
+        let file = disk.create(&temporary).await.map_err(failed("create"))?;
+        disk.allocate(file, len).await.map_err(failed("fill"))?;
+        disk.write_at(file, 0, self.bytes.freeze()).await.map_err(failed("write"))?;
+        place.buggify.pause("storage.before-seal-sync").await;
+        disk.sync_data(file).await.map_err(failed("sync"))?;
+        disk.rename(&temporary, &name).await.map_err(failed("rename"))?;
+        place.buggify.pause("storage.after-seal-rename").await;
+        let entered = sabotage::sync_directory(place.buggify, disk).await;
+        entered.map_err(failed("enter in its folder"))?;
+        let active =
+            ActiveSegment { id: self.id, name, file, len, seed: self.seed, offset: self.end.end };
+        Ok((active, self.end))
+    }
+}

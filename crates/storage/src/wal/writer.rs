@@ -1,0 +1,222 @@
+//! The writer: the only task that writes log and vote.
+//!
+//! It takes all queued items, writes them as one frame, syncs once, and then calls all callbacks;
+//! items that arrive meanwhile form the next batch (group commit). Write and sync are submitted
+//! together, so that a batch wakes the task only once.
+//!
+//! After a failed write or sync, a file is never used again. On a full disk, the pending batch is
+//! kept, unacknowledged, until it can be written to a new file; likewise during a shortage of
+//! descriptors or memory, for up to a minute. Any other error ends the writer: the failure is
+//! published at once and reported to callers a little later.
+
+pub(crate) mod frames;
+
+use std::sync::Arc;
+
+use mainstay_world::{Instant, sleep, timeout};
+
+use crate::{
+    disk::{probe::Probe, retrying_disk::Shortage},
+    entry::LogPosition,
+    error::failure::{StorageFailure, is_full},
+    sabotage,
+    vote::{Vote, VoteFile, VoteRecord, vote_name},
+    wal::{
+        Phase, Shared,
+        record::{Predecessor, Record},
+        segment::ActiveSegment,
+        term_index::Outline,
+        write_queue::{Batch, SyncCallback},
+    },
+};
+
+/// The writer's private state: the log as written so far, and the files that it writes.
+pub(crate) struct Writer {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) active: ActiveSegment,
+    /// The end of the last frame that was written successfully.
+    pub(crate) end: Predecessor,
+    /// The log as written, which may lag behind what readers see.
+    pub(crate) written: Outline,
+    pub(crate) committed: Option<LogPosition>,
+    pub(crate) vote_file: VoteFile,
+    pub(crate) probe: Probe,
+}
+
+/// Why the writer ends, and the callbacks of its pending batch.
+struct End {
+    failure: StorageFailure,
+    waiting: Vec<SyncCallback>,
+}
+
+impl Writer {
+    /// Writes until storage is closed or fails.
+    pub(crate) async fn run(mut self) {
+        let End { failure, waiting } = loop {
+            if let Err(end) = self.turn().await {
+                break end;
+            }
+        };
+        if !matches!(failure, StorageFailure::Stopped) {
+            self.shared.fail(failure.clone());
+            // In this time a leader can hand over: it still responds, but acknowledges nothing new.
+            sleep(self.shared.options.failure_report_delay).await;
+        }
+        let abandoned = {
+            let mut state = self.shared.state();
+            state.phase = Phase::Ended(failure.clone());
+            state.unfinished_since = None;
+            state.queue.abandon()
+        };
+        for callback in waiting.into_iter().chain(abandoned) {
+            callback(Err(failure.clone()));
+        }
+        self.shared.supply_work.notify_one();
+        self.shared.ended.send_replace(true);
+    }
+
+    /// Writes one batch, or waits for one.
+    async fn turn(&mut self) -> Result<(), End> {
+        if let Some(failure) = self.shared.failed() {
+            return Err(End { failure, waiting: Vec::new() });
+        }
+        let (batch, is_closing) = {
+            let mut state = self.shared.state();
+            let is_closing = !state.is_running();
+            (state.queue.take(self.shared.options.batch_bytes_max, is_closing), is_closing)
+        };
+        match batch {
+            Some(Batch::Frame { records, callbacks }) => self.write(records, callbacks).await,
+            Some(Batch::Vote(vote, callback)) => self.save_vote(vote, callback).await,
+            None if is_closing && self.noted_commit().is_some() => {
+                self.write(Vec::new(), Vec::new()).await
+            }
+            None if is_closing => {
+                Err(End { failure: StorageFailure::Stopped, waiting: Vec::new() })
+            }
+            None => {
+                let wait = self.shared.options.probe_interval;
+                match timeout(wait, self.shared.work.notified()).await {
+                    Ok(()) => Ok(()),
+                    Err(_elapsed) => self.probe().await,
+                }
+            }
+        }
+    }
+
+    /// Writes and syncs one batch, then calls its callbacks.
+    async fn write(
+        &mut self,
+        records: Vec<Record>,
+        mut callbacks: Vec<SyncCallback>,
+    ) -> Result<(), End> {
+        // Without records there is nothing to write: everything queued before is already durable.
+        if !records.is_empty() || callbacks.is_empty() {
+            let prepared = self.prepare(records);
+            if let Err(failure) = self.store(prepared, &mut callbacks).await {
+                return Err(End { failure, waiting: callbacks });
+            }
+        }
+        for callback in callbacks {
+            callback(Ok(()));
+        }
+        Ok(())
+    }
+
+    /// Writes and syncs the vote, reports it to the caller, and then writes the second copy.
+    async fn save_vote(&mut self, vote: Vote, callback: SyncCallback) -> Result<(), End> {
+        let shared = Arc::clone(&self.shared);
+        shared.buggify.pause("storage.before-vote-sync").await;
+        let started = Instant::now();
+        let synced_frame = {
+            let mut state = shared.state();
+            state.unfinished_since = Some(started);
+            state.synced_frame
+        };
+        let record = self.vote_file.next_record(vote, synced_frame);
+        let record = sabotage::vote_record(&shared.buggify, record);
+        if let Err(error) = self.vote_file.save(&record).await
+            && let Err(failure) = self.replace_vote_file(&record, error).await
+        {
+            return Err(End { failure, waiting: vec![callback] });
+        }
+        shared.state().vote = Some(vote);
+        shared.buggify.pause("storage.after-vote-sync").await;
+        callback(Ok(()));
+        if let Err(error) = self.vote_file.copy(&record).await
+            && let Err(failure) = self.replace_vote_file(&record, error).await
+        {
+            return Err(End { failure, waiting: Vec::new() });
+        }
+        shared.state().unfinished_since = None;
+        Ok(())
+    }
+
+    /// After a temporary `failure`, saves `record` in a new file; it is durable when this returns.
+    async fn replace_vote_file(
+        &mut self,
+        record: &VoteRecord,
+        failure: StorageFailure,
+    ) -> Result<(), StorageFailure> {
+        if !failure.can_pass() {
+            return Err(failure);
+        }
+        let mut shortage = Shortage::default();
+        while let Err(failure) = self.new_vote_file(record).await {
+            self.outlast(failure, &mut shortage).await?;
+        }
+        self.shared.state().has_no_room = false;
+        Ok(())
+    }
+
+    async fn new_vote_file(&mut self, record: &VoteRecord) -> Result<(), StorageFailure> {
+        let disk = &self.shared.log_disk;
+        let identity = self.shared.state().identity;
+        let number = self.vote_file.next_file_number();
+        let failed = |source| StorageFailure::file("write", &vote_name(number), source);
+        let created = VoteFile::create(disk, &identity, number, record).await.map_err(failed)?;
+        if let Err(error) = self.shared.sync_directory(disk).await {
+            created.discard();
+            return Err(failed(error));
+        }
+        std::mem::replace(&mut self.vote_file, created).discard();
+        Ok(())
+    }
+
+    /// Pauses after a temporary `failure`, before the pending batch is written to another file.
+    pub(crate) async fn outlast(
+        &self,
+        failure: StorageFailure,
+        shortage: &mut Shortage,
+    ) -> Result<(), StorageFailure> {
+        match failure.cause() {
+            Some(error) if is_full(error) => self.wait_for_room().await,
+            Some(error) if shortage.outlasts(error).await => Ok(()),
+            _ => Err(failure),
+        }
+    }
+
+    /// Pauses on a full disk. If storage is being shut down, the pending batch is dropped.
+    async fn wait_for_room(&self) -> Result<(), StorageFailure> {
+        {
+            let mut state = self.shared.state();
+            if !state.is_running() {
+                return Err(StorageFailure::Stopped);
+            }
+            state.has_no_room = true;
+            // Waiting for free space must not count as a stalled disk.
+            state.unfinished_since = None;
+        }
+        self.shared.supply_work.notify_one();
+        sleep(self.shared.options.space_check_interval).await;
+        Ok(())
+    }
+
+    /// Checks whether an idle disk still responds.
+    async fn probe(&mut self) -> Result<(), End> {
+        self.shared.state().unfinished_since = Some(Instant::now());
+        let outcome = self.probe.try_disk().await;
+        self.shared.state().unfinished_since = None;
+        outcome.map_err(|failure| End { failure, waiting: Vec::new() })
+    }
+}

@@ -1,0 +1,253 @@
+//! How the writer stores a batch: as one frame, in the active segment if it fits, otherwise in the
+//! next.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use mainstay_world::Instant;
+
+use crate::{
+    disk::retrying_disk::Shortage,
+    entry::LogPosition,
+    error::failure::{SpaceState, StorageFailure},
+    sabotage,
+    wal::{
+        frame::{FRAME_HEADER_LEN, FrameBuilder, FramePlace, SealedFrame},
+        record::{Base, Predecessor, Record},
+        segment::{ActiveSegment, FRAMES_AT, SegmentRecord, segment_name},
+        write_queue::SyncCallback,
+        writer::Writer,
+    },
+};
+
+/// An encoded batch.
+pub(crate) struct Prepared {
+    frame: FrameBuilder,
+    /// The base record that is written first if the batch starts a new segment.
+    base: Base,
+    /// The first and the last index of the entries.
+    run: Option<(u64, u64)>,
+    cuts: Vec<Cut>,
+}
+
+/// The effect of a record on the frame index.
+enum Cut {
+    After(Option<u64>),
+    UpTo(u64),
+    Everything,
+}
+
+impl Writer {
+    /// Applies the records to the writer's view of the log, and encodes them.
+    pub(crate) fn prepare(&mut self, records: Vec<Record>) -> Prepared {
+        let len: usize = records.iter().map(Record::len_max).sum();
+        let mut prepared = Prepared {
+            frame: FrameBuilder::with_capacity(len + Record::SMALL_LEN_MAX),
+            base: Base {
+                predecessor: Some(self.end),
+                purged: self.written.purged(),
+                last: self.written.last(),
+                committed: self.committed,
+            },
+            run: None,
+            cuts: Vec::new(),
+        };
+        for record in &records {
+            record.write(prepared.frame.payload());
+            match record {
+                Record::Entry(entry) => {
+                    let appended = self.written.append(entry.position());
+                    appended.expect("entries are checked before they are queued");
+                    let first = prepared.run.map_or(entry.index, |(first, _last)| first);
+                    prepared.run = Some((first, entry.index));
+                }
+                Record::Truncate(last) => {
+                    self.written.truncate_to(*last);
+                    prepared.cuts.push(Cut::After(last.map(|last| last.index)));
+                }
+                Record::Purge(upto) => {
+                    let rest_stays = self.written.purge(*upto);
+                    let cut = if rest_stays { Cut::UpTo(upto.index) } else { Cut::Everything };
+                    prepared.cuts.push(cut);
+                }
+                Record::Base(_) | Record::Committed(_) => {
+                    unreachable!("nobody queues what the writer adds by itself")
+                }
+            }
+        }
+        if let Some(committed) = self.noted_commit() {
+            Record::Committed(committed).write(prepared.frame.payload());
+            self.committed = Some(committed);
+        }
+        prepared
+    }
+
+    /// The commit index to be saved, if it changed and everything up to it is written.
+    pub(crate) fn noted_commit(&self) -> Option<LogPosition> {
+        let noted = self.shared.state().committed;
+        noted.filter(|noted| Some(*noted) != self.committed && self.written.holds(*noted))
+    }
+
+    /// Makes a batch durable; starts a new segment if the active one is too full.
+    pub(crate) async fn store(
+        &mut self,
+        prepared: Prepared,
+        callbacks: &mut Vec<SyncCallback>,
+    ) -> Result<(), StorageFailure> {
+        let Prepared { mut frame, base, run, cuts } = prepared;
+        let mut base_len = 0;
+        let mut shortage = Shortage::default();
+        loop {
+            let is_begun = self.active.id == self.end.segment;
+            if !is_begun || self.active.offset + frame.frame_len() as u64 > self.active.len {
+                (frame, base_len) = with_base(base, &frame.records()[base_len..]);
+                self.next_segment(frame.frame_len() as u64).await?;
+            }
+            let offset = self.active.offset;
+            let sequence = self.end.sequence + 1;
+            let previous = self.end.checksum;
+            let place = FramePlace { segment: self.active.id, sequence, offset, previous };
+            let records_len = frame.records().len();
+            let sealed = frame.seal(place, self.active.seed, self.active.len);
+            let SealedFrame { bytes, len, checksum } = sealed;
+            match self.write_frame(bytes.clone(), callbacks).await {
+                Ok(took) => {
+                    self.active.offset = offset + len as u64;
+                    let end = self.active.offset;
+                    self.end = Predecessor { segment: self.active.id, sequence, end, checksum };
+                    self.publish(offset, len, run, &cuts, took);
+                    return Ok(());
+                }
+                Err(failure) if failure.can_pass() => {
+                    // Try a new segment, which may have room or work where this one did not. Pause
+                    // first if the failed segment was new as well.
+                    if self.active.id != self.end.segment {
+                        self.outlast(failure, &mut shortage).await?;
+                    }
+                    // How much of the frame was written is unknown, so this file is not written to
+                    // again.
+                    self.active.offset = self.active.len;
+                    frame = FrameBuilder::holding(&bytes[FRAME_HEADER_LEN..][..records_len]);
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+    }
+
+    /// Submits write and sync together, so that the task is woken only once.
+    async fn write_frame(
+        &mut self,
+        frame: Bytes,
+        callbacks: &mut Vec<SyncCallback>,
+    ) -> Result<Duration, StorageFailure> {
+        let shared = Arc::clone(&self.shared);
+        let (file, name) = (self.active.file, self.active.name.as_str());
+        shared.buggify.pause("storage.before-write").await;
+        let started = Instant::now();
+        shared.state().unfinished_since = Some(started);
+        let written = shared.log_disk.write_at(file, self.active.offset, frame);
+        sabotage::acknowledge(&shared.buggify, callbacks);
+        shared.buggify.pause("storage.before-sync").await;
+        // Await the sync first: when it is done the write is done, too, so the second await returns
+        // at once.
+        let synced = shared.log_disk.sync_data(file).await;
+        let offset = self.active.offset;
+        written.await.map_err(|error| StorageFailure::write(name, offset, error))?;
+        synced.map_err(|error| StorageFailure::sync(name, error))?;
+        let took = started.elapsed();
+        shared.buggify.pause("storage.after-sync").await;
+        Ok(took)
+    }
+
+    /// Publishes to readers what is durable now.
+    fn publish(
+        &self,
+        offset: u64,
+        len: usize,
+        run: Option<(u64, u64)>,
+        cuts: &[Cut],
+        took: Duration,
+    ) {
+        let mut state = self.shared.state();
+        for cut in cuts {
+            match *cut {
+                Cut::After(index) => state.frames.truncate_after(index),
+                Cut::UpTo(index) => state.frames.purge(index),
+                Cut::Everything => state.frames.truncate_after(None),
+            }
+        }
+        match run {
+            Some((first, last)) => state.frames.push(self.active.id, offset, len, first, last),
+            None => state.frames.push_empty(len),
+        }
+        if state.segments.back().is_none_or(|segment| segment.id != self.active.id) {
+            let ActiveSegment { id, seed, .. } = self.active;
+            state.segments.push_back(SegmentRecord { id, seed });
+        }
+        state.note_synced(self.written.last());
+        // For the simulation: the last index that is really on disk.
+        let last = self.written.last().map_or(0, |last| last.index);
+        self.shared.buggify.note("storage.durable", || [last]);
+        state.active_bytes = self.active.offset;
+        state.synced_frame = self.end.sequence;
+        state.has_no_room = false;
+        state.unfinished_since = None;
+        state.syncs.record(took, len as u64);
+        let synced = state.synced.map(|synced| synced.index);
+        state.tail.evict(self.shared.options.cache_bytes, synced);
+    }
+
+    /// Switches to the spare segment, which must have room for a frame of `frame_len`. Waits until
+    /// there is such a segment; on a full disk, until there is room again.
+    async fn next_segment(&mut self, frame_len: u64) -> Result<(), StorageFailure> {
+        let needed = FRAMES_AT + frame_len;
+        let waiting_since = Instant::now();
+        let spare = loop {
+            if let Some(failure) = self.shared.failed() {
+                return Err(failure);
+            }
+            let is_full = *self.shared.space.borrow() != SpaceState::Ok;
+            {
+                let mut state = self.shared.state();
+                if let Some(spare) = state.spare.take_if(|spare| spare.len >= needed) {
+                    state.spare_bytes = self.shared.options.next_segment_bytes(spare.len);
+                    state.active_bytes = 0;
+                    break spare;
+                }
+                if !state.is_running() && is_full {
+                    return Err(StorageFailure::Stopped);
+                }
+                state.spare_bytes = state.spare_bytes.max(needed);
+                state.active_bytes = u64::MAX;
+                // Waiting for free space must not count as a stalled disk.
+                state.unfinished_since = (!is_full).then_some(waiting_since);
+            }
+            self.shared.supply_work.notify_one();
+            self.shared.work.notified().await;
+        };
+        self.shared.supply_work.notify_one();
+        drop(self.shared.log_disk.close(self.active.file));
+        if self.active.id != self.end.segment {
+            // No frame was ever stored in it successfully.
+            drop(self.shared.side_disk.remove(&self.active.name));
+        }
+        self.active = ActiveSegment {
+            id: spare.id,
+            name: segment_name(spare.id),
+            file: spare.file,
+            len: spare.len,
+            seed: spare.seed,
+            offset: FRAMES_AT,
+        };
+        Ok(())
+    }
+}
+
+/// The records after the base record of a new segment, and the length of that base record.
+fn with_base(base: Base, records: &[u8]) -> (FrameBuilder, usize) {
+    let mut frame = FrameBuilder::with_capacity(Record::SMALL_LEN_MAX + records.len());
+    Record::Base(base).write(frame.payload());
+    let base_len = frame.records().len();
+    frame.payload().extend_from_slice(records);
+    (frame, base_len)
+}

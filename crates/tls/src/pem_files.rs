@@ -1,0 +1,187 @@
+//! The files for TLS, and what is in them.
+
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use rustls::{
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    sign::{CertifiedKey, SingleCertAndKey},
+};
+
+use crate::{
+    certificate::Certificate,
+    certificate_errors::NEW_KEY,
+    cryptography,
+    error::TlsError,
+    error_messages::{explain, of_certificate},
+    revocation::RevocationLists,
+};
+
+/// The files for one end of TLS connections, in PEM format.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Files {
+    /// The certificate of this end, with the chain to its authority.
+    pub certificate: Option<PathBuf>,
+    /// Its private key.
+    pub key: Option<PathBuf>,
+    /// The trusted authorities. While an authority is replaced, the file contains both.
+    pub authorities: Option<PathBuf>,
+    /// Lists of revoked certificates; may be in DER, too.
+    pub revoked: Option<PathBuf>,
+}
+
+/// The content of [`Files`].
+#[derive(Hash)]
+pub(crate) struct Contents {
+    certificate: Option<Vec<u8>>,
+    key: Option<Vec<u8>>,
+    authorities: Option<Vec<u8>>,
+    revoked: Option<Vec<u8>>,
+}
+
+/// A certificate chain and its private key.
+pub(crate) type Identity = Arc<SingleCertAndKey>;
+
+impl Files {
+    pub(crate) fn read(&self) -> Result<Contents, TlsError> {
+        let read = |file: &Option<PathBuf>| {
+            let content = file.as_ref().map(|file| {
+                std::fs::read(file)
+                    .map_err(|source| TlsError::Unreadable { file: file.clone(), source })
+            });
+            content.transpose()
+        };
+        Ok(Contents {
+            certificate: read(&self.certificate)?,
+            key: read(&self.key)?,
+            authorities: read(&self.authorities)?,
+            revoked: read(&self.revoked)?,
+        })
+    }
+
+    /// The certificate and key of this end, if it has them.
+    pub(crate) fn identity(&self, contents: &Contents) -> Result<Option<Identity>, TlsError> {
+        let certificate = self.certificate.as_deref().zip(contents.certificate.as_deref());
+        let key = self.key.as_deref().zip(contents.key.as_deref());
+        let (certificate, (file, key)) = match (certificate, key) {
+            (None, None) => return Ok(None),
+            (Some(certificate), Some(key)) => (certificate, key),
+            _ => return Err(TlsError::Incomplete),
+        };
+        let chain: Vec<CertificateDer<'_>> = all(certificate, "certificate")?;
+        let labelled = PrivateKeyDer::from_pem_slice(key).map_err(|_malformed| {
+            let file = file.to_path_buf();
+            if is_encrypted(key) {
+                TlsError::Encrypted { file }
+            } else {
+                TlsError::Missing { file, wanted: "private key" }
+            }
+        })?;
+        // As in etcd, the content tells the format, not the label.
+        let key = PrivateKeyDer::try_from(labelled.secret_der().to_vec()).unwrap_or(labelled);
+        let own = chain.first().and_then(|own| Certificate::read(own));
+        let identity = CertifiedKey::from_der(chain, key, &cryptography())
+            .map_err(|error| self.refusal_of_identity(&error, own))?;
+        Ok(Some(Arc::new(identity.into())))
+    }
+
+    /// The trusted authorities, if a file names them.
+    pub(crate) fn authorities(
+        &self,
+        contents: &Contents,
+    ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        let authorities = self.authorities.as_deref().zip(contents.authorities.as_deref());
+        authorities.map_or(Ok(Vec::new()), |authorities| all(authorities, "certificate"))
+    }
+
+    /// The revocation lists, if a file names them.
+    pub(crate) fn revoked(
+        &self,
+        contents: &Contents,
+    ) -> Result<Option<Arc<RevocationLists>>, TlsError> {
+        let Some(text) = &contents.revoked else { return Ok(None) };
+        let lists = RevocationLists::read(text).map_err(|why| unusable(&self.revoked, why))?;
+        Ok(Some(Arc::new(lists)))
+    }
+
+    /// The error for a file of authorities of which none can be read.
+    pub(crate) fn refusal_of_authorities(&self) -> TlsError {
+        let why = "none of its certificates can be read; `openssl x509 -in FILE -noout` says why";
+        unusable(&self.authorities, why)
+    }
+
+    /// The error for a configuration that rustls refuses.
+    pub(crate) fn refusal(&self, error: &rustls::Error) -> TlsError {
+        unusable(&self.certificate, explain(error))
+    }
+
+    fn refusal_of_identity(&self, error: &rustls::Error, own: Option<Certificate>) -> TlsError {
+        let path = |file: &Option<PathBuf>| file.clone().unwrap_or_default();
+        match (error, own.and_then(|own| own.unsupported_key)) {
+            (rustls::Error::InconsistentKeys(_), _) => {
+                TlsError::KeyMismatch { certificate: path(&self.certificate), key: path(&self.key) }
+            }
+            (rustls::Error::InvalidCertificate(error), _) => {
+                unusable(&self.certificate, of_certificate(error))
+            }
+            (_, Some(key)) => {
+                unusable(&self.key, format!("it is {key}, which is not supported; {NEW_KEY}"))
+            }
+            (_, None) => unusable(
+                &self.key,
+                format!(
+                    "it is damaged, an RSA key of over 4096 bits, or an EC key without its public \
+                     part; `openssl ec -in FILE -out NEW` adds that part, otherwise {NEW_KEY}"
+                ),
+            ),
+        }
+    }
+}
+
+fn unusable(file: &Option<PathBuf>, why: impl Into<String>) -> TlsError {
+    TlsError::Unusable { file: file.clone().unwrap_or_default(), why: why.into() }
+}
+
+impl Contents {
+    /// The certificate of this end, and the first of its chain and of the trusted authorities to
+    /// expire, if that is earlier. An authority that was renewed under its name does not count.
+    pub(crate) fn expiring(&self) -> Vec<Certificate> {
+        let read = |text: &Option<Vec<u8>>| -> Vec<_> {
+            let all = CertificateDer::pem_slice_iter(text.as_deref().unwrap_or_default());
+            all.filter_map(|der| Certificate::read(&der.ok()?)).collect()
+        };
+        let (chain, trusted) = (read(&self.certificate), read(&self.authorities));
+        let is_renewed = |old: &Certificate| {
+            trusted.iter().any(|new| new.subject == old.subject && new.not_after > old.not_after)
+        };
+        let all = chain.iter().chain(trusted.iter().filter(|one| !is_renewed(one)));
+        let first = all.min_by_key(|one| one.not_after);
+        let mut expiring: Vec<_> = chain.first().into_iter().chain(first).cloned().collect();
+        expiring.dedup();
+        expiring
+    }
+
+    /// A hash that detects changed contents without keeping the private key.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.hash(&mut hasher);
+        hasher.finish()
+    }
+}
+
+/// All items of a kind in a file; an error if there is none.
+fn all<T: PemObject>(
+    (file, text): (&Path, &[u8]),
+    wanted: &'static str,
+) -> Result<Vec<T>, TlsError> {
+    let missing = || TlsError::Missing { file: file.to_path_buf(), wanted };
+    let items: Result<Vec<T>, _> = T::pem_slice_iter(text).collect();
+    items.ok().filter(|items| !items.is_empty()).ok_or_else(missing)
+}
+
+fn is_encrypted(key: &[u8]) -> bool {
+    key.windows(9).any(|word| word == b"ENCRYPTED")
+}

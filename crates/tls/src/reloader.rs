@@ -1,0 +1,131 @@
+//! A value built from files, and rebuilt when their content changes.
+//!
+//! The files are compared by content, because tools replace them in many ways: in place, by
+//! renaming, or through symbolic links. A thread of its own reads them, so that a file system that
+//! hangs delays nothing else.
+
+use std::{
+    path::PathBuf,
+    sync::{Arc, Condvar, Mutex, PoisonError, RwLock, Weak},
+    time::Duration,
+};
+
+use mainstay_world::{spawn_restarted_thread, with_causes};
+use tracing::{info, warn};
+
+use crate::{
+    error::TlsError,
+    pem_files::{Contents, Files},
+};
+
+/// The interval at which the files are read.
+const INTERVAL: Duration = Duration::from_secs(3);
+
+/// The number of calls of [`reload_now`], and where the threads wait for the next.
+static RELOADS: Mutex<u64> = Mutex::new(0);
+static RELOAD_REQUESTED: Condvar = Condvar::new();
+
+/// Makes every listener and dialler of this process read its files at once, instead of within a
+/// few seconds. It does not wait for them; the log says what changed, or why files cannot be used.
+pub fn reload_now() {
+    *RELOADS.lock().unwrap_or_else(PoisonError::into_inner) += 1;
+    RELOAD_REQUESTED.notify_all();
+}
+
+type Make<T> = Box<dyn Fn(&Files, &Contents) -> Result<T, TlsError> + Send + Sync>;
+
+/// See the module comment.
+pub(crate) struct Reloaded<T> {
+    files: Files,
+    make: Make<T>,
+    value: RwLock<Arc<T>>,
+    seen: Mutex<Seen>,
+}
+
+/// The results of the last polls of the files.
+#[derive(Default)]
+struct Seen {
+    /// The fingerprint of the files in force.
+    in_force: Option<u64>,
+    /// The last error, and whether it was logged.
+    error: Option<(String, bool)>,
+}
+
+impl<T: Send + Sync + 'static> Reloaded<T> {
+    /// Reads the files, and starts to watch them.
+    pub(crate) fn open(
+        files: Files,
+        make: impl Fn(&Files, &Contents) -> Result<T, TlsError> + Send + Sync + 'static,
+    ) -> Result<Arc<Self>, TlsError> {
+        let mut reloads = *RELOADS.lock().unwrap_or_else(PoisonError::into_inner);
+        let contents = files.read()?;
+        let value = RwLock::new(Arc::new(make(&files, &contents)?));
+        let seen = Seen { in_force: Some(contents.fingerprint()), error: None };
+        let this = Self { files, make: Box::new(make), value, seen: Mutex::new(seen) };
+        let this = Arc::new(this);
+        let watched = Arc::downgrade(&this);
+        spawn_restarted_thread("certificates", move || watch(&watched, &mut reloads))
+            .map_err(TlsError::Thread)?;
+        Ok(this)
+    }
+
+    /// The value made from the last usable files.
+    pub(crate) fn get(&self) -> Arc<T> {
+        Arc::clone(&self.value.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Reads the files, and replaces the value if they changed and can be used.
+    pub(crate) fn refresh(&self) {
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let made = self.files.read().and_then(|contents| {
+            let fingerprint = contents.fingerprint();
+            if seen.in_force == Some(fingerprint) {
+                return Ok(None);
+            }
+            Ok(Some(((self.make)(&self.files, &contents)?, fingerprint)))
+        });
+        match made {
+            Ok(None) => seen.error = None,
+            Ok(Some((value, fingerprint))) => {
+                *self.value.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(value);
+                *seen = Seen { in_force: Some(fingerprint), error: None };
+                info!(file = %self.name().display(), "changed certificates are in use");
+            }
+            Err(error) => {
+                let why = with_causes(&error);
+                // Certificate and key are replaced one after the other, so only an error that lasts
+                // is worth a message.
+                let told = match seen.error.take() {
+                    Some((before, told)) if before == why => {
+                        if !told {
+                            warn!(%why, "changed certificates cannot be used; the old ones stay");
+                        }
+                        true
+                    }
+                    _ => false,
+                };
+                seen.error = Some((why, told));
+            }
+        }
+    }
+
+    fn name(&self) -> PathBuf {
+        let Files { certificate, authorities, .. } = &self.files;
+        certificate.clone().or_else(|| authorities.clone()).unwrap_or_default()
+    }
+}
+
+/// `handled` is the number of calls of [`reload_now`] that the files in force have followed.
+fn watch<T: Send + Sync + 'static>(watched: &Weak<Reloaded<T>>, handled: &mut u64) {
+    loop {
+        let reloads = RELOADS.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = RELOAD_REQUESTED.wait_timeout_while(reloads, INTERVAL, |now| now == handled);
+        let reloads = *waited.unwrap_or_else(PoisonError::into_inner).0;
+        let Some(reloaded) = watched.upgrade() else { return };
+        reloaded.refresh();
+        if std::mem::replace(handled, reloads) != reloads {
+            // An error is logged when it is seen twice, and whoever asked waits for the result.
+            reloaded.refresh();
+        }
+    }
+}

@@ -1,0 +1,349 @@
+//! The production disk: a folder of the file system, accessed by one dedicated thread.
+//!
+//! Calls never block the async runtime: each one becomes a job in the thread's queue, and its
+//! result is returned through a oneshot channel. A single thread executes the calls in order, as
+//! [`Disk`] requires. The queue is not limited by itself; its users limit it by waiting for their
+//! calls.
+
+use std::{
+    collections::BTreeMap,
+    fs::{File, OpenOptions},
+    io,
+    os::unix::fs::{FileExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    sync::mpsc,
+};
+
+use bytes::{Bytes, BytesMut};
+use rustix::fs::statvfs;
+#[cfg(target_os = "linux")]
+use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+use tokio::sync::oneshot;
+
+use crate::disk::{Disk, DiskFuture, FileId, data_dir_lock::FILE_MODE};
+
+/// The zeros that are written per call to allocate a file.
+static ZEROS: Zeros = Zeros([0; 1024 * 1024]);
+
+/// Zeros, aligned for direct I/O.
+#[repr(align(4096))]
+struct Zeros([u8; 1024 * 1024]);
+
+/// The alignment of offsets and lengths for direct I/O, in bytes.
+#[cfg(target_os = "linux")]
+const BLOCK: u64 = 4096;
+
+type Job = Box<dyn FnOnce(&mut Folder) + Send>;
+
+/// The state of the thread.
+struct Folder {
+    path: PathBuf,
+    /// The folder itself, opened at start, so that syncing it never fails for lack of a descriptor.
+    directory: File,
+    files: BTreeMap<FileId, File>,
+    next_file: u64,
+    /// Whether files are opened read-only.
+    is_read_only: bool,
+}
+
+/// A folder of the file system.
+#[derive(Debug)]
+pub struct RealDisk {
+    jobs: mpsc::Sender<Job>,
+}
+
+impl RealDisk {
+    /// Starts the thread for `folder`, which must exist.
+    ///
+    /// # Errors
+    /// If the folder cannot be opened or the thread cannot be started.
+    pub fn start(folder: &Path, thread_name: &'static str) -> io::Result<Self> {
+        Self::start_thread(folder, thread_name, false)
+    }
+
+    /// As [`Self::start`], but opens files read-only; see [`crate::ReadOnlyDisk`].
+    pub(crate) fn start_reading(folder: &Path, thread_name: &'static str) -> io::Result<Self> {
+        Self::start_thread(folder, thread_name, true)
+    }
+
+    fn start_thread(
+        folder: &Path,
+        thread_name: &'static str,
+        is_read_only: bool,
+    ) -> io::Result<Self> {
+        let (jobs, queue) = mpsc::channel::<Job>();
+        let mut folder = Folder {
+            path: folder.to_path_buf(),
+            directory: File::open(folder)?,
+            files: BTreeMap::new(),
+            next_file: 0,
+            is_read_only,
+        };
+        crate::spawn_critical_thread(thread_name, move || {
+            while let Ok(job) = queue.recv() {
+                job(&mut folder);
+            }
+        })?;
+        Ok(Self { jobs })
+    }
+
+    fn submit<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Folder) -> io::Result<T> + Send + 'static,
+    ) -> DiskFuture<T> {
+        let (answer, outcome) = oneshot::channel();
+        let job: Job = Box::new(move |folder| {
+            // The caller may have stopped waiting; the call is executed anyway.
+            let _ = answer.send(work(folder));
+        });
+        let sent = self.jobs.send(job);
+        Box::pin(async move {
+            let gone = || io::Error::other("the disk thread has ended");
+            sent.map_err(|_closed| gone())?;
+            outcome.await.map_err(|_closed| gone())?
+        })
+    }
+}
+
+impl Disk for RealDisk {
+    fn create(&self, name: &str) -> DiskFuture<FileId> {
+        let name = name.to_owned();
+        self.submit(move |folder| {
+            let mut options = OpenOptions::new();
+            options.read(true).write(true).create_new(true).mode(FILE_MODE);
+            folder.open(&name, &options)
+        })
+    }
+
+    fn open(&self, name: &str) -> DiskFuture<FileId> {
+        let name = name.to_owned();
+        self.submit(move |folder| {
+            let writes = !folder.is_read_only;
+            folder.open(&name, OpenOptions::new().read(true).write(writes))
+        })
+    }
+
+    fn close(&self, file: FileId) -> DiskFuture<()> {
+        self.submit(move |folder| {
+            folder.files.remove(&file);
+            Ok(())
+        })
+    }
+
+    fn write_at(&self, file: FileId, offset: u64, data: Bytes) -> DiskFuture<()> {
+        self.submit(move |folder| folder.file(file)?.write_all_at(&data, offset))
+    }
+
+    fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
+        self.submit(move |folder| read_up_to(folder.file(file)?, offset, len))
+    }
+
+    fn length(&self, file: FileId) -> DiskFuture<u64> {
+        self.submit(move |folder| Ok(folder.file(file)?.metadata()?.len()))
+    }
+
+    fn allocate(&self, file: FileId, len: u64) -> DiskFuture<()> {
+        self.submit(move |folder| {
+            let file = folder.file(file)?;
+            let begun = file.metadata()?.len();
+            let filled = fill_past_the_cache(file, begun, len)?;
+            fill(file, filled, len)
+        })
+    }
+
+    fn sync_data(&self, file: FileId) -> DiskFuture<()> {
+        self.submit(move |folder| sync_data(folder.file(file)?))
+    }
+
+    fn sync_directory(&self) -> DiskFuture<()> {
+        self.submit(|folder| folder.directory.sync_all())
+    }
+
+    fn rename(&self, from: &str, to: &str) -> DiskFuture<()> {
+        let (from, to) = (from.to_owned(), to.to_owned());
+        self.submit(move |folder| std::fs::rename(folder.path.join(from), folder.path.join(to)))
+    }
+
+    fn remove(&self, name: &str) -> DiskFuture<()> {
+        let name = name.to_owned();
+        self.submit(move |folder| std::fs::remove_file(folder.path.join(name)))
+    }
+
+    fn list(&self) -> DiskFuture<Vec<String>> {
+        self.submit(|folder| {
+            let mut names = Vec::new();
+            for entry in std::fs::read_dir(&folder.path)? {
+                let entry = entry?;
+                if entry.file_type()?.is_file() {
+                    names.push(entry.file_name().to_string_lossy().into_owned());
+                }
+            }
+            names.sort_unstable();
+            Ok(names)
+        })
+    }
+
+    fn free_bytes(&self) -> DiskFuture<u64> {
+        self.submit(|folder| free_bytes(&folder.path))
+    }
+}
+
+impl Folder {
+    fn open(&mut self, name: &str, options: &OpenOptions) -> io::Result<FileId> {
+        let file = options.open(self.path.join(name))?;
+        let id = FileId(self.next_file);
+        self.next_file += 1;
+        self.files.insert(id, file);
+        Ok(id)
+    }
+
+    fn file(&self, id: FileId) -> io::Result<&File> {
+        self.files.get(&id).ok_or_else(|| io::Error::other(format!("file {} is closed", id.0)))
+    }
+}
+
+fn read_up_to(file: &File, offset: u64, len: usize) -> io::Result<Bytes> {
+    let mut buffer = BytesMut::zeroed(len);
+    let mut filled = 0;
+    while filled < len {
+        match file.read_at(&mut buffer[filled..], offset + filled as u64) {
+            Ok(0) => break,
+            Ok(count) => filled += count,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    buffer.truncate(filled);
+    Ok(buffer.freeze())
+}
+
+/// Writes zeros from `at` up to `end`.
+fn fill(file: &File, mut at: u64, end: u64) -> io::Result<()> {
+    while at < end {
+        let part = usize::try_from(end - at).unwrap_or(usize::MAX).min(ZEROS.0.len());
+        file.write_all_at(&ZEROS.0[..part], at)?;
+        at += part as u64;
+    }
+    Ok(())
+}
+
+/// Writes zeros to the whole blocks between `at` and `end` with direct I/O, bypassing the page
+/// cache: copying them into it takes a tenth of the CPU of a node under load. Returns the offset
+/// reached, which is `at` if the file system does not support direct I/O.
+#[cfg(target_os = "linux")]
+fn fill_past_the_cache(file: &File, at: u64, end: u64) -> io::Result<u64> {
+    let blocks_end = end - end % BLOCK;
+    if !at.is_multiple_of(BLOCK) || at >= blocks_end {
+        return Ok(at);
+    }
+    let flags = fcntl_getfl(file)?;
+    if fcntl_setfl(file, flags | OFlags::DIRECT).is_err() {
+        return Ok(at);
+    }
+    let filled = fill(file, at, blocks_end);
+    fcntl_setfl(file, flags)?;
+    match filled {
+        Ok(()) => Ok(blocks_end),
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(at),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn fill_past_the_cache(_file: &File, at: u64, _end: u64) -> io::Result<u64> {
+    Ok(at)
+}
+
+/// Calls `fdatasync` once. The standard library retries a sync that was interrupted by a signal,
+/// but a file must not be synced again after a failed sync.
+#[cfg(target_os = "linux")]
+fn sync_data(file: &File) -> io::Result<()> {
+    Ok(rustix::fs::fdatasync(file)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn sync_data(file: &File) -> io::Result<()> {
+    file.sync_data()
+}
+
+/// The bytes that an unprivileged process can still write to the file system of `path`.
+///
+/// # Errors
+/// The error of `statvfs`.
+pub fn free_bytes(path: &Path) -> io::Result<u64> {
+    let stat = statvfs(path)?;
+    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+}
+
+/// The size of the file system of `path` in bytes.
+///
+/// # Errors
+/// The error of `statvfs`.
+pub fn capacity_bytes(path: &Path) -> io::Result<u64> {
+    let stat = statvfs(path)?;
+    Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn disk() -> (tempfile::TempDir, RealDisk) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let disk = RealDisk::start(folder.path(), "disk").expect("a thread");
+        (folder, disk)
+    }
+
+    #[tokio::test]
+    async fn files_are_for_their_owner_only() {
+        use std::os::unix::fs::PermissionsExt;
+        let (folder, disk) = disk();
+        disk.create("a").await.expect("creates");
+        let mode = std::fs::metadata(folder.path().join("a")).expect("is there").permissions();
+        assert_eq!(mode.mode() & 0o077, 0, "{mode:?}");
+    }
+
+    #[tokio::test]
+    async fn written_data_is_read_back_and_reads_stop_at_the_end() {
+        let (_folder, disk) = disk();
+        let file = disk.create("a").await.expect("creates");
+        disk.write_at(file, 3, Bytes::from_static(b"abc")).await.expect("writes");
+        assert_eq!(disk.read_at(file, 2, 100).await.expect("reads"), &b"\0abc"[..]);
+        assert_eq!(disk.length(file).await.expect("has a length"), 6);
+    }
+
+    #[tokio::test]
+    async fn calls_are_executed_in_the_order_they_are_made_even_if_nobody_waits() {
+        let (_folder, disk) = disk();
+        let file = disk.create("a").await.expect("creates");
+        drop(disk.write_at(file, 0, Bytes::from_static(b"first")));
+        drop(disk.write_at(file, 0, Bytes::from_static(b"second")));
+        assert_eq!(disk.read_at(file, 0, 6).await.expect("reads"), &b"second"[..]);
+    }
+
+    #[tokio::test]
+    async fn names_are_listed_in_order_and_an_existing_name_is_not_created_again() {
+        let (_folder, disk) = disk();
+        for name in ["b", "a"] {
+            disk.create(name).await.expect("creates");
+        }
+        disk.rename("b", "c").await.expect("renames");
+        disk.sync_directory().await.expect("syncs");
+        assert_eq!(disk.list().await.expect("lists"), ["a", "c"]);
+        let error = disk.create("a").await.expect_err("the name is taken");
+        assert_eq!(error.kind(), io::ErrorKind::AlreadyExists);
+        disk.remove("a").await.expect("removes");
+        assert_eq!(disk.list().await.expect("lists"), ["c"]);
+    }
+
+    #[tokio::test]
+    async fn an_allocated_file_is_zeros_of_the_wanted_length() {
+        let (_folder, disk) = disk();
+        let file = disk.create("a").await.expect("creates");
+        let len = ZEROS.0.len() as u64 + 5;
+        disk.allocate(file, len).await.expect("allocates");
+        assert_eq!(disk.length(file).await.expect("has a length"), len);
+        let tail = disk.read_at(file, len - 7, 100).await.expect("reads");
+        assert_eq!(tail, vec![0; 7]);
+    }
+}

@@ -1,0 +1,411 @@
+//! An object store in a local folder, or in one that is mounted from elsewhere.
+//!
+//! An object is written under a temporary name, synced, and linked to its own name, which fails if
+//! that name is taken. So an object is complete as soon as it has a name, and is never overwritten,
+//! also when several machines share the folder over NFS.
+//!
+//! A listing descends only into the folders that can hold names after the wanted one, so its cost
+//! depends on the page, not on the size of the archive.
+//!
+//! A mount point without its file system looks like an empty folder, so calls fail while the folder
+//! is empty and on another device than before. New files and folders are for their owner only.
+
+use std::{
+    fs::{self, DirBuilder, DirEntry, File},
+    io::{self, ErrorKind, Write},
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
+    path::Path,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use bytes::Bytes;
+
+use crate::{
+    BoxFuture,
+    disk::data_dir_lock::{FILE_MODE, FOLDER_MODE},
+    error_class::{ErrorClass, is_of_a_lost_server},
+    object_store::{OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore},
+    scope::random_u64,
+};
+
+/// Temporary files begin with this, and objects never do.
+const TEMPORARY_PREFIX: &str = ".";
+
+/// The folder at the top of a file system that only root can read.
+const LOST_AND_FOUND: &str = "lost+found";
+
+/// How often a file is created again because its folder was removed concurrently.
+const ATTEMPTS_MAX: usize = 3;
+
+/// Objects as files below a folder.
+#[derive(Debug, Clone)]
+pub struct FolderObjects {
+    folder: Arc<Path>,
+    place: Arc<str>,
+    mount: Arc<Mount>,
+}
+
+/// The device on which the folder was last seen with content.
+#[derive(Debug, Default)]
+struct Mount(Mutex<Option<u64>>);
+
+impl Mount {
+    /// Fails if the file system that held `folder` is no longer mounted. One that is mounted again
+    /// may have a new device number, and is recognised by its content.
+    fn check(&self, folder: &Path) -> Result<(), ObjectError> {
+        let seen = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut around = folder.ancestors().map(fs::metadata);
+        let nearest =
+            around.find(|found| !found.as_ref().is_err_and(|it| it.kind() == ErrorKind::NotFound));
+        let Some(nearest) = nearest else { return Ok(()) };
+        let device = nearest.map_err(|error| failure("read", folder, &error))?.dev();
+        let before = *seen();
+        if before == Some(device) {
+            return Ok(());
+        }
+        if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some()) {
+            *seen() = Some(device);
+        } else if before.is_some() {
+            let why = format!(
+                "{} is empty and on another file system than before: mount that again, or restart \
+                 the node to use this one",
+                folder.display()
+            );
+            return Err(ObjectError::new(ObjectErrorKind::Temporary, why));
+        }
+        Ok(())
+    }
+}
+
+impl FolderObjects {
+    /// Objects below `folder`, which is created with the first of them.
+    #[must_use]
+    pub fn new(folder: &Path) -> Self {
+        let place = format!("file://{}", folder.display()).into();
+        Self { folder: folder.into(), place, mount: Arc::default() }
+    }
+
+    /// Runs `work` on a thread that may block.
+    fn blocking<'a, T: Send + 'static>(
+        &'a self,
+        work: impl FnOnce(&Path) -> Result<T, ObjectError> + Send + 'static,
+    ) -> BoxFuture<'a, Result<T, ObjectError>> {
+        let (folder, mount) = (Arc::clone(&self.folder), Arc::clone(&self.mount));
+        let working = tokio::task::spawn_blocking(move || {
+            mount.check(&folder)?;
+            work(&folder)
+        });
+        Box::pin(async move {
+            working.await.unwrap_or_else(|_stopped| {
+                Err(ObjectError::new(ObjectErrorKind::OutcomeUnknown, "the process is stopping"))
+            })
+        })
+    }
+}
+
+impl ObjectStore for FolderObjects {
+    fn place(&self) -> &str {
+        &self.place
+    }
+
+    fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), ObjectError>> {
+        let (name, number) = (name.to_owned(), random_u64());
+        self.blocking(move |folder| create(&folder.join(name), number, &bytes))
+    }
+
+    fn get<'a>(
+        &'a self,
+        name: &'a str,
+        bytes_max: usize,
+    ) -> BoxFuture<'a, Result<Bytes, ObjectError>> {
+        let name = name.to_owned();
+        self.blocking(move |folder| {
+            let path = folder.join(name);
+            let failed = |error| failure("read", &path, &error);
+            let len = fs::metadata(&path).map_err(failed)?.len();
+            if len > bytes_max as u64 {
+                let why = format!("{} has {len} bytes, more than {bytes_max}", path.display());
+                return Err(ObjectError::new(ObjectErrorKind::Refused, why));
+            }
+            fs::read(&path).map(Bytes::from).map_err(failed)
+        })
+    }
+
+    fn list<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<ObjectEntry>, ObjectError>> {
+        let (prefix, after) = (prefix.to_owned(), after.to_owned());
+        self.blocking(move |folder| {
+            let mut found = Vec::new();
+            let walk = Walk { folder, after: &after };
+            walk.collect(&prefix, &mut found)
+                .map_err(|error| failure("list", &folder.join(&prefix), &error))?;
+            Ok(found)
+        })
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ObjectError>> {
+        let name = name.to_owned();
+        self.blocking(move |folder| {
+            let path = folder.join(name);
+            match fs::remove_file(&path) {
+                Ok(()) => {}
+                Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+                Err(error) => return Err(failure("delete", &path, &error)),
+            }
+            // Succeeds for the last object of a folder only.
+            if let Some(parent) = path.parent().filter(|parent| *parent != folder) {
+                let _ = fs::remove_dir(parent);
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Writes a file that must not exist yet, durably.
+fn create(path: &Path, number: u64, bytes: &[u8]) -> Result<(), ObjectError> {
+    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+        return Err(failure("write", path, &ErrorKind::InvalidInput.into()));
+    };
+    let name = name.to_string_lossy();
+    let temporary = parent.join(format!("{TEMPORARY_PREFIX}{name}.{number:016x}"));
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        let made = make_folder(parent).and_then(|()| write(&temporary, bytes));
+        match made {
+            Ok(()) => break,
+            // A concurrent deletion removed the folder together with its last object.
+            Err(error) if error.kind() == ErrorKind::NotFound && attempts < ATTEMPTS_MAX => {}
+            Err(error) => {
+                let _ = fs::remove_file(&temporary);
+                return Err(failure_before_link(path, &error));
+            }
+        }
+    }
+    let linked = fs::hard_link(&temporary, path);
+    // A temporary file that is left behind is never listed.
+    let _ = fs::remove_file(&temporary);
+    linked.map_err(|error| failure_of_link(path, &error))?;
+    sync_folder(parent).map_err(|error| {
+        let why = format!("{} may not be durable: {error}", path.display());
+        ObjectError::new(ObjectErrorKind::OutcomeUnknown, why)
+    })
+}
+
+fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = File::options().write(true).create_new(true).mode(FILE_MODE).open(path)?;
+    file.write_all(bytes)?;
+    file.sync_all()
+}
+
+/// Creates a folder and those above it, durably.
+fn make_folder(folder: &Path) -> io::Result<()> {
+    if folder.is_dir() {
+        return Ok(());
+    }
+    let above = folder.parent().filter(|above| !above.as_os_str().is_empty());
+    if let Some(above) = above {
+        make_folder(above)?;
+    }
+    match DirBuilder::new().mode(FOLDER_MODE).create(folder) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+        _made => sync_folder(above.unwrap_or_else(|| Path::new("."))),
+    }
+}
+
+fn sync_folder(folder: &Path) -> io::Result<()> {
+    File::open(folder)?.sync_all()
+}
+
+/// A listing in the order of whole names.
+struct Walk<'a> {
+    folder: &'a Path,
+    after: &'a str,
+}
+
+impl Walk<'_> {
+    /// Adds the objects whose names begin with `prefix`, the name of a folder.
+    fn collect(&self, prefix: &str, found: &mut Vec<ObjectEntry>) -> io::Result<()> {
+        let mut names = Vec::new();
+        match fs::read_dir(self.folder.join(prefix)) {
+            Ok(entries) => {
+                for entry in entries {
+                    names.extend(self.name_of(prefix, &entry?)?);
+                }
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            Err(error) => return Err(error),
+        }
+        names.sort_unstable();
+        for name in names {
+            if found.len() == OBJECT_PAGE_MAX {
+                break;
+            }
+            if name.ends_with('/') {
+                self.collect(&name, found)?;
+                continue;
+            }
+            match fs::metadata(self.folder.join(&name)) {
+                Ok(metadata) => found.push(ObjectEntry { name, bytes: metadata.len() }),
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// The name of a file, or of a folder with a trailing `/`, unless all its objects sort before
+    /// the wanted names.
+    fn name_of(&self, prefix: &str, entry: &DirEntry) -> io::Result<Option<String>> {
+        let own = entry.file_name();
+        let is_listed = |own: &&str| !own.starts_with(TEMPORARY_PREFIX) && *own != LOST_AND_FOUND;
+        let Some(own) = own.to_str().filter(is_listed) else {
+            return Ok(None);
+        };
+        let is_folder = entry.file_type()?.is_dir();
+        let name = format!("{prefix}{own}{}", if is_folder { "/" } else { "" });
+        let is_wanted =
+            name.as_str() > self.after || is_folder && self.after.starts_with(name.as_str());
+        Ok(is_wanted.then_some(name))
+    }
+}
+
+fn failure(action: &str, path: &Path, error: &io::Error) -> ObjectError {
+    let kind = match error.kind() {
+        ErrorKind::AlreadyExists => ObjectErrorKind::AlreadyExists,
+        ErrorKind::NotFound => ObjectErrorKind::NotFound,
+        _ if ErrorClass::of(error) != ErrorClass::Permanent => ObjectErrorKind::Temporary,
+        _ if is_of_a_lost_server(error) => ObjectErrorKind::Temporary,
+        _ => ObjectErrorKind::Refused,
+    };
+    ObjectError::new(kind, format!("cannot {action} {}: {error}", path.display()))
+}
+
+/// The error of writing the temporary file, which says nothing about the object: NFS reports a file
+/// as existing when it repeats the request that created it.
+fn failure_before_link(path: &Path, error: &io::Error) -> ObjectError {
+    let mut failed = failure("write", path, error);
+    if matches!(failed.kind, ObjectErrorKind::AlreadyExists | ObjectErrorKind::NotFound) {
+        failed.kind = ObjectErrorKind::Temporary;
+    }
+    failed
+}
+
+/// The error of giving the object its name. A server that did not respond may have done it.
+fn failure_of_link(path: &Path, error: &io::Error) -> ObjectError {
+    let mut failed = failure("make the hard link", path, error);
+    if is_of_a_lost_server(error) || failed.kind == ObjectErrorKind::NotFound {
+        failed.kind = ObjectErrorKind::OutcomeUnknown;
+    }
+    failed
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::io::Errno;
+
+    use super::*;
+    use crate::MemoryObjects;
+
+    async fn fill(store: &dyn ObjectStore) {
+        for name in ["a-b", "a/1/x", "a/1/y", "a/2/x", "b", "c/1"] {
+            let bytes = Bytes::from_static(name.as_bytes());
+            store.create(name, bytes).await.expect("it is new");
+        }
+    }
+
+    async fn names(store: &dyn ObjectStore, prefix: &str, after: &str) -> Vec<String> {
+        let listed = store.list(prefix, after).await.expect("it lists");
+        listed.into_iter().map(|entry| entry.name).collect()
+    }
+
+    #[tokio::test]
+    async fn a_folder_and_memory_list_the_same_names_in_the_same_order() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (memory, files) = (MemoryObjects::default(), FolderObjects::new(folder.path()));
+        assert_eq!(names(&files, "", "").await, [""; 0], "nothing is there yet");
+        fill(&memory).await;
+        fill(&files).await;
+        assert_eq!(names(&files, "", "").await, memory.names());
+        for prefix in ["", "a/", "a/1/", "c/", "d/"] {
+            for after in ["", "a", "a-b", "a/", "a/1/x", "a/1/xx", "a/1/z", "a/2/", "b", "c/1"] {
+                let after = if after.starts_with(prefix) { after } else { "" };
+                let expected = names(&memory, prefix, after).await;
+                assert_eq!(names(&files, prefix, after).await, expected, "{prefix:?} {after:?}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn objects_and_their_folders_are_for_their_owner_only() {
+        let root = tempfile::tempdir().expect("a folder");
+        fill(&FolderObjects::new(&root.path().join("new"))).await;
+        let mode = |name| fs::metadata(root.path().join(name)).expect("is there").mode() & 0o777;
+        assert_eq!(
+            ["new", "new/a", "new/a/1", "new/a/1/x"].map(mode),
+            [0o700, 0o700, 0o700, 0o600]
+        );
+    }
+
+    #[tokio::test]
+    async fn the_folder_that_a_file_system_keeps_for_root_is_not_entered() {
+        let root = tempfile::tempdir().expect("a folder");
+        let store = FolderObjects::new(root.path());
+        store.create("lost+found/1", Bytes::from_static(b"1")).await.expect("it is new");
+        assert_eq!(names(&store, "", "").await, [""; 0]);
+    }
+
+    #[tokio::test]
+    async fn nothing_is_written_to_a_mount_point_whose_file_system_is_gone() {
+        let root = tempfile::tempdir().expect("a folder");
+        let folder = root.path().join("archive");
+        let store = FolderObjects::new(&folder);
+        let change_device = || *store.mount.0.lock().unwrap().as_mut().expect("was seen") ^= 1;
+        let create = || store.create("a", Bytes::from_static(b"1"));
+        fill(&store).await;
+        change_device();
+        assert_eq!(names(&store, "c/", "").await, ["c/1"], "mounted again, with its content");
+        fs::remove_dir_all(&folder).expect("is removed");
+        create().await.expect("an emptied folder on the same device is filled again");
+
+        fs::remove_dir_all(&folder).expect("is removed");
+        change_device();
+        let error = create().await.expect_err("it is not mounted");
+        assert!(error.may_pass() && error.why.contains("mount that again"), "{error}");
+        store.list("", "").await.expect_err("it does not count as empty");
+        assert!(!folder.exists());
+    }
+
+    #[test]
+    fn the_errors_of_a_lost_file_server_may_pass_and_never_prove_an_object() {
+        let path = Path::new("a");
+        for errno in [Errno::STALE, Errno::IO, Errno::TIMEDOUT] {
+            assert_eq!(failure("read", path, &errno.into()).kind, ObjectErrorKind::Temporary);
+            assert_eq!(failure_of_link(path, &errno.into()).kind, ObjectErrorKind::OutcomeUnknown);
+        }
+        let exists = Errno::EXIST.into();
+        assert_eq!(failure_before_link(path, &exists).kind, ObjectErrorKind::Temporary);
+        assert_eq!(failure("read", path, &Errno::ACCESS.into()).kind, ObjectErrorKind::Refused);
+    }
+
+    #[tokio::test]
+    async fn an_object_is_created_once_and_read_as_it_was_written() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let store = FolderObjects::new(&folder.path().join("new"));
+        store.create("a/b", Bytes::from_static(b"one")).await.expect("it is new");
+        let again = store.create("a/b", Bytes::from_static(b"two")).await.expect_err("it is not");
+        assert_eq!(again.kind, ObjectErrorKind::AlreadyExists);
+        assert_eq!(store.get("a/b", 3).await.expect("it is there"), "one");
+        let large = store.get("a/b", 2).await.expect_err("it is larger");
+        assert_eq!(large.kind, ObjectErrorKind::Refused);
+        let left = fs::read_dir(folder.path().join("new/a")).expect("a folder").count();
+        assert_eq!(left, 1, "no temporary file is left");
+        store.delete("a/b").await.expect("it goes");
+        store.delete("a/b").await.expect("there is nothing to delete");
+        let gone = store.get("a/b", 3).await.expect_err("it is gone");
+        assert_eq!(gone.kind, ObjectErrorKind::NotFound);
+    }
+}
