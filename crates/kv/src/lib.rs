@@ -53,13 +53,14 @@ pub use command::envelope::{
     ENVELOPE_BYTES_MAX, ENVELOPE_FORMAT, Envelope, EnvelopeError, Origin, Proposal, Stamp,
     WALL_SKEW_MS_MAX,
 };
-pub use command::import::{IMPORT_FORMAT, Import, ImportRefusal, ImportedLease};
+pub use command::import::{IMPORT_FORMAT, Import, ImportedLease};
 pub use command::{Command, Compare, Delete, Operand, Operation, Put, Relation, Txn};
 pub use key_range::{KeyRange, RangeEnd};
 pub use lease::{LEASE_TTL_MS_MAX, LEASES_MAX, LeaseView};
 pub use mvcc::changes::{Changes, Event, EventKind, RevisionChanges, UnfinishedRevision};
 pub use outcome::{
-    Applied, DeleteOutcome, KeepAlive, OperationOutcome, Outcome, PutOutcome, Refusal, TxnOutcome,
+    Applied, DeleteOutcome, ImportRefusal, KeepAlive, OperationOutcome, Outcome, PutOutcome,
+    Refusal, TxnOutcome,
 };
 pub use query::{
     KeyValue, PartialCount, QueryError, RangeAnswer, RangeQuery, SortOrder, SortTarget,
@@ -82,7 +83,8 @@ pub use store::{
     history_walk::{HistoryLost, HistoryVersion, HistoryWalk},
     scrub::{Scrub, ScrubDamage, ScrubProgress},
     snapshot::{
-        SNAPSHOT_FORMAT, SnapshotWalk,
+        SnapshotWalk,
+        format::SNAPSHOT_FORMAT,
         restore::{RestoreError, StatedPosition, StoreRestore},
     },
 };

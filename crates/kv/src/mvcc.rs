@@ -16,6 +16,7 @@
 pub(crate) mod bulk_delete;
 pub(crate) mod changes;
 pub(crate) mod compaction;
+mod import;
 pub(crate) mod range;
 
 use std::ops::Bound;

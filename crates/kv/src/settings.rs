@@ -6,6 +6,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::{index::arena::KEY_LEN_MAX, lease::LEASE_TTL_MS_MAX, outcome::Refusal};
+
 /// The newest format that this version can apply; see [`Settings::format`].
 ///
 /// `apply` does not read this constant, otherwise two versions could apply an entry differently:
@@ -92,6 +94,61 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// The highest [`key_bytes_max`](Self::key_bytes_max).
+    pub const KEY_BYTES_MAX: u64 = KEY_LEN_MAX as u64;
+
+    /// The highest [`value_bytes_max`](Self::value_bytes_max): a key and a value must fit into an
+    /// entry, with room for a transaction around them.
+    ///
+    /// `apply` refuses settings above this and the other ceilings, so raising one needs a new
+    /// replicated format.
+    pub const VALUE_BYTES_MAX: u64 = 2 * 1024 * 1024;
+
+    /// Validates the settings.
+    ///
+    /// # Errors
+    /// [`Refusal::InvalidSetting`] for the first invalid one.
+    pub fn check(&self) -> Result<(), Refusal> {
+        const OPERATIONS_MAX: u64 = 4_096;
+        const ANY: u64 = u64::MAX;
+
+        let ranges = [
+            ("format", self.format, 1, ANY),
+            ("quota_bytes", self.quota_bytes, 1, ANY),
+            ("quota_warning_percent", self.quota_warning_percent, 1, 100),
+            ("key_bytes_max", self.key_bytes_max, 1, Self::KEY_BYTES_MAX),
+            ("value_bytes_max", self.value_bytes_max, 1, Self::VALUE_BYTES_MAX),
+            ("txn_operations_max", self.txn_operations_max, 1, OPERATIONS_MAX),
+            ("lease_ttl_ms_min", self.lease_ttl_ms_min, 1, LEASE_TTL_MS_MAX),
+            ("session_ttl_ms", self.session_ttl_ms, 1, ANY),
+            ("idempotency_ttl_ms", self.idempotency_ttl_ms, 1, ANY),
+            ("idempotency_share_percent", self.idempotency_share_percent, 1, 100),
+            ("heartbeat_ms", self.heartbeat_ms, 1, ANY),
+            ("learner_stable_ms", self.learner_stable_ms, 1, ANY),
+            ("dead_after_ms", self.dead_after_ms, 1_000, ANY),
+        ];
+        for (name, value, min, max) in ranges {
+            if value < min || value > max {
+                let why = if max == ANY {
+                    format!("it is at least {min}")
+                } else {
+                    format!("it is from {min} to {max}")
+                };
+                return Err(invalid(name, value, why));
+            }
+        }
+        if self.election_timeout_ms_min <= self.heartbeat_ms {
+            let why = format!("it must be longer than heartbeat_ms, {} ms", self.heartbeat_ms);
+            return Err(invalid("election_timeout_ms_min", self.election_timeout_ms_min, why));
+        }
+        if self.election_timeout_ms_max <= self.election_timeout_ms_min {
+            let min = self.election_timeout_ms_min;
+            let why = format!("it must be longer than election_timeout_ms_min, {min} ms");
+            return Err(invalid("election_timeout_ms_max", self.election_timeout_ms_max, why));
+        }
+        Ok(())
+    }
+
     /// The logical bytes that the table of idempotency keys may use.
     #[must_use]
     pub const fn idempotency_bytes_max(&self) -> u64 {
@@ -110,6 +167,10 @@ const fn percent_of(bytes: u64, percent: u64) -> u64 {
     (bytes / 100).saturating_mul(percent) + bytes % 100 * percent / 100
 }
 
+fn invalid(name: &str, value: u64, why: String) -> Refusal {
+    Refusal::InvalidSetting { name: name.into(), value, why: why.into() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -120,6 +181,39 @@ mod tests {
             [(1_000, 80, 800), (999, 10, 99), (u64::MAX, 100, u64::MAX), (50, 1, 0)]
         {
             assert_eq!(percent_of(bytes, percent), share);
+        }
+    }
+
+    #[test]
+    fn the_first_settings_are_valid() {
+        assert_eq!(Settings::default().check(), Ok(()));
+    }
+
+    #[test]
+    fn each_setting_has_bounds_and_is_named() {
+        let good = Settings::default;
+        let cases = [
+            ("format", Settings { format: 0, ..good() }),
+            ("quota_bytes", Settings { quota_bytes: 0, ..good() }),
+            ("quota_warning_percent", Settings { quota_warning_percent: 101, ..good() }),
+            ("key_bytes_max", Settings { key_bytes_max: 0, ..good() }),
+            ("value_bytes_max", Settings { value_bytes_max: 1 << 40, ..good() }),
+            ("txn_operations_max", Settings { txn_operations_max: 0, ..good() }),
+            ("lease_ttl_ms_min", Settings { lease_ttl_ms_min: u64::MAX, ..good() }),
+            ("session_ttl_ms", Settings { session_ttl_ms: 0, ..good() }),
+            ("idempotency_ttl_ms", Settings { idempotency_ttl_ms: 0, ..good() }),
+            ("idempotency_share_percent", Settings { idempotency_share_percent: 0, ..good() }),
+            ("heartbeat_ms", Settings { heartbeat_ms: 0, ..good() }),
+            ("learner_stable_ms", Settings { learner_stable_ms: 0, ..good() }),
+            ("dead_after_ms", Settings { dead_after_ms: 999, ..good() }),
+            ("election_timeout_ms_min", Settings { election_timeout_ms_min: 50, ..good() }),
+            ("election_timeout_ms_max", Settings { election_timeout_ms_max: 150, ..good() }),
+        ];
+        for (expected, settings) in cases {
+            match settings.check() {
+                Err(Refusal::InvalidSetting { name, .. }) => assert_eq!(&*name, expected),
+                other => panic!("{expected}: {other:?}"),
+            }
         }
     }
 }

@@ -8,19 +8,10 @@ use std::{io, sync::Arc};
 
 use mainstay_world::{Buggify, Disk};
 
-use crate::{
-    error::{corruption::DamageKind, open::OpenError},
-    vote::VoteRecord,
-    wal::{
-        record::{Predecessor, read_records},
-        recovery::{Newest, replay::Replay},
-        segment::{ActiveSegment, SegmentRecord, segment_name},
-        write_queue::SyncCallback,
-    },
-};
+use crate::vote::VoteRecord;
 
 /// `ack-before-sync`: the log reports entries as durable before they are.
-pub(crate) fn acknowledge(buggify: &Buggify, callbacks: &mut Vec<SyncCallback>) {
+pub(crate) fn acknowledge<E>(buggify: &Buggify, callbacks: &mut Vec<impl FnOnce(Result<(), E>)>) {
     if buggify.is_planted("ack-before-sync") {
         callbacks.drain(..).for_each(|callback| callback(Ok(())));
     }
@@ -37,34 +28,7 @@ pub(crate) async fn sync_directory(buggify: &Buggify, disk: &Arc<dyn Disk>) -> i
 }
 
 /// `trust-recovered-tail`: a start continues in the newest segment as if everything that can be
-/// read there were durable.
-pub(crate) async fn trusted_end(
-    buggify: &Buggify,
-    disk: &Arc<dyn Disk>,
-    newest: Option<Newest>,
-    segments: &mut Vec<SegmentRecord>,
-    replay: &mut Replay,
-) -> Result<Option<(ActiveSegment, Predecessor)>, OpenError> {
-    let Some(newest) = newest.filter(|_newest| buggify.is_planted("trust-recovered-tail")) else {
-        return Ok(None);
-    };
-    segments.retain(|segment| segment.id != newest.segment);
-    let name = segment_name(newest.segment);
-    for (offset, len, payload) in newest.frames {
-        read_records(payload)
-            .map_err(DamageKind::from)
-            .and_then(|records| replay.frame(newest.segment, offset, len, records))
-            .map_err(|damage| OpenError::damaged(&name, offset, damage))?;
-    }
-    let opened = disk.open(&name).await;
-    let file = opened.map_err(|source| OpenError::file("open", &name, source))?;
-    let active = ActiveSegment {
-        id: newest.segment,
-        name,
-        file,
-        len: newest.len,
-        seed: newest.seed,
-        offset: newest.end.end,
-    };
-    Ok(Some((active, newest.end)))
+/// read there were durable. Returns that segment only if the bug is planted.
+pub(crate) fn trusted_segment<T>(buggify: &Buggify, newest: Option<T>) -> Option<T> {
+    newest.filter(|_newest| buggify.is_planted("trust-recovered-tail"))
 }

@@ -8,6 +8,7 @@
 
 pub(crate) mod format;
 pub(crate) mod reader;
+pub(crate) mod store;
 pub(crate) mod writer;
 
 use std::sync::{
@@ -20,12 +21,15 @@ use mainstay_codec::{FILE_HEADER_LEN, FileKind, checksum};
 use mainstay_world::Disk;
 
 use self::format::{
-    RecordHead, SNAPSHOT_END_LEN, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotEnd, SnapshotFault,
-    SnapshotHead, SnapshotRecordKind, read_end,
+    RecordHead, SNAPSHOT_END_LEN, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotEnd, SnapshotHead,
+    SnapshotRecordKind, read_end,
 };
 use crate::{
     entry::LogPosition,
-    error::{corruption::DamageKind, open::OpenError},
+    error::{
+        corruption::{DamageKind, SnapshotFault},
+        open::OpenError,
+    },
     identity::Identity,
 };
 

@@ -10,7 +10,6 @@ use tokio::sync::{oneshot, watch};
 use crate::{
     entry::{LogEntry, LogPosition},
     error::failure::{SpaceState, StorageFailure},
-    identity::Identity,
     snapshot::{
         SnapshotInfo,
         reader::{SnapshotReadError, SnapshotReader},
@@ -62,31 +61,22 @@ impl Storage {
     /// # Panics
     /// If the entries do not continue the log, or one is larger than [`ENTRY_BYTES_MAX`].
     pub fn append(&self, entries: Vec<LogEntry>, on_synced: SyncCallback) {
-        let refused = {
-            let mut state = self.shared().state();
-            let refused = refusal(&state);
-            if refused.is_none() {
-                for entry in entries {
-                    assert!(entry.payload.len() <= ENTRY_BYTES_MAX, "an entry is too large");
-                    if let Err(gap) = state.log.append(entry.position()) {
-                        panic!("entries are appended without gaps: {gap}");
-                    }
-                    state.tail.push(entry.clone());
-                    state.queue.push(WriteItem::Entry(entry));
-                }
-            }
-            match refused {
-                Some(reason) => Some((on_synced, reason)),
-                None => {
-                    state.queue.push(WriteItem::Synced(on_synced));
-                    None
-                }
-            }
-        };
-        match refused {
-            Some((on_synced, reason)) => on_synced(Err(reason)),
-            None => self.shared().work.notify_one(),
+        let mut state = self.shared().state();
+        if let Some(reason) = refusal(&state) {
+            drop(state);
+            return on_synced(Err(reason));
         }
+        for entry in entries {
+            assert!(entry.payload.len() <= ENTRY_BYTES_MAX, "an entry is too large");
+            if let Err(gap) = state.log.append(entry.position()) {
+                panic!("entries are appended without gaps: {gap}");
+            }
+            state.tail.push(entry.clone());
+            state.queue.push(WriteItem::Entry(entry));
+        }
+        state.queue.push(WriteItem::Synced(on_synced));
+        drop(state);
+        self.shared().work.notify_one();
     }
 
     /// The entries of `range` up to `bytes_max` of payload, but at least one if the first exists.
@@ -258,13 +248,14 @@ impl Storage {
         last: Option<LogPosition>,
         meta: Bytes,
     ) -> io::Result<SnapshotWriter> {
-        SnapshotWriter::begin(Arc::clone(self.shared()), last, meta).await
+        let synced_frame = self.shared().state().synced_frame;
+        SnapshotWriter::begin(Arc::clone(&self.shared().snapshots), last, meta, synced_frame).await
     }
 
     /// The newest finished snapshot.
     #[must_use]
     pub fn snapshot(&self) -> Option<SnapshotInfo> {
-        self.shared().state().snapshot.as_ref().map(|snapshot| snapshot.info.clone())
+        self.shared().snapshots.state().current.as_ref().map(|snapshot| snapshot.info.clone())
     }
 
     /// Opens the newest snapshot for reading; `None` if there is none. Its file is kept until the
@@ -273,27 +264,10 @@ impl Storage {
     /// # Errors
     /// [`SnapshotReadError`]: the file cannot be read or is damaged.
     pub async fn snapshot_reader(&self) -> Result<Option<SnapshotReader>, SnapshotReadError> {
-        let (snapshot, identity) = {
-            let state = self.shared().state();
-            (state.snapshot.clone(), state.identity)
-        };
+        let snapshot = self.shared().snapshots.state().current.clone();
         let Some(snapshot) = snapshot else { return Ok(None) };
         let disk = Arc::clone(&self.shared().side_disk);
-        SnapshotReader::open(disk, &identity, snapshot).await.map(Some)
-    }
-
-    /// Sets the identity for new files, when the folder joins a cluster.
-    ///
-    /// # Panics
-    /// If the node id differs, or the folder is already in another cluster.
-    pub fn set_identity(&self, identity: Identity) {
-        let mut state = self.shared().state();
-        let current = state.identity;
-        assert!(
-            current.node_id == identity.node_id && (current.cluster_id == 0 || current == identity),
-            "a folder belongs to one node and one cluster for ever"
-        );
-        state.identity = identity;
+        SnapshotReader::open(disk, &self.shared().identity, snapshot).await.map(Some)
     }
 
     /// Writes the queued items and ends the tasks. Later calls are refused with

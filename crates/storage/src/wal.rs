@@ -39,7 +39,7 @@ use crate::{
     identity::Identity,
     options::StorageOptions,
     sabotage,
-    snapshot::SnapshotFile,
+    snapshot::store::SnapshotStore,
     vote::Vote,
 };
 
@@ -51,12 +51,14 @@ pub(crate) struct Shared {
     /// The lane for everything else: snapshots, reads of old segments, creating and removing
     /// segments.
     pub(crate) side_disk: Arc<dyn Disk>,
+    pub(crate) snapshots: Arc<SnapshotStore>,
+    pub(crate) identity: Identity,
     pub(crate) options: StorageOptions,
     pub(crate) buggify: Buggify,
     /// Wakes the writer.
     pub(crate) work: Notify,
     /// Wakes the supply.
-    pub(crate) supply_work: Notify,
+    pub(crate) supply_work: Arc<Notify>,
     pub(crate) failure: watch::Sender<Option<StorageFailure>>,
     pub(crate) space: watch::Sender<SpaceState>,
     /// Whether the writer has ended.
@@ -67,7 +69,7 @@ pub(crate) struct Shared {
 pub(crate) struct State {
     pub(crate) queue: WriteQueue,
     pub(crate) phase: Phase,
-    pub(crate) identity: Identity,
+
     /// The log as readers see it.
     pub(crate) log: Outline,
     pub(crate) tail: Tail,
@@ -88,10 +90,7 @@ pub(crate) struct State {
     pub(crate) spare_bytes: u64,
     /// The used bytes of the active segment; `u64::MAX` while the writer waits for the spare one.
     pub(crate) active_bytes: u64,
-    pub(crate) snapshot: Option<Arc<SnapshotFile>>,
-    pub(crate) next_snapshot_number: u64,
-    /// The bytes of unfinished snapshots.
-    pub(crate) snapshot_bytes_unfinished: u64,
+
     /// When the pending write or sync of the writer began.
     pub(crate) unfinished_since: Option<Instant>,
     pub(crate) syncs: SyncRecorder,

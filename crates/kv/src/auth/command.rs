@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 use crate::{
     auth::{AUTH_FORMAT, AuthRefusal, NAME_LEN_MAX, RESERVED_PREFIX, Secret},
     key_range::{KeyRange, RangeEnd},
-    settings::Settings,
 };
 
 /// A change of users, roles or permissions.
@@ -113,10 +112,10 @@ impl KeyAccess {
 }
 
 impl AuthCommand {
-    /// Validates the command against the settings, independent of users and roles.
-    pub(crate) fn check(&self, settings: &Settings) -> Result<(), AuthRefusal> {
-        if settings.format < AUTH_FORMAT {
-            return Err(AuthRefusal::FormatTooOld { in_force: settings.format });
+    /// Validates the command against the replicated format, independent of users and roles.
+    pub(crate) fn check(&self, format: u64) -> Result<(), AuthRefusal> {
+        if format < AUTH_FORMAT {
+            return Err(AuthRefusal::FormatTooOld { in_force: format });
         }
         match self {
             Self::AddUser { name, .. } if name.is_empty() => Err(AuthRefusal::UserNameEmpty),

@@ -20,13 +20,14 @@ use bytes::{BufMut, Bytes, BytesMut};
 use mainstay_codec::{DecodeError, EncodeError};
 use serde::{Deserialize, Serialize};
 
-use crate::command::Command;
+use crate::{command::Command, settings::Settings};
 
 /// The newest envelope format that this version writes and reads.
 pub const ENVELOPE_FORMAT: u16 = 1;
 
 /// The largest envelope in bytes; the largest allowed transaction fits with room to spare.
 pub const ENVELOPE_BYTES_MAX: usize = 8 * 1024 * 1024;
+const _: () = assert!(4 * Settings::VALUE_BYTES_MAX <= ENVELOPE_BYTES_MAX as u64);
 
 /// The most that two wall clocks differ by while both count as right, in milliseconds.
 pub const WALL_SKEW_MS_MAX: u64 = 10 * 60 * 1_000;

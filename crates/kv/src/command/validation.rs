@@ -1,4 +1,4 @@
-//! Validation of commands, settings and imports that does not depend on the keys.
+//! Validation of commands that does not depend on the keys.
 //!
 //! `apply` validates every command, because replicas can only rely on what is in the log. Servers
 //! validate requests first, to refuse bad ones without a round of consensus.
@@ -12,13 +12,11 @@ use crate::{
     command::{
         Command, Delete, Operation, Put, Txn,
         duplicate_keys::changed_twice,
-        envelope::ENVELOPE_BYTES_MAX,
-        import::{IMPORT_FORMAT, Import, ImportRefusal},
+        import::{IMPORT_FORMAT, Import},
     },
-    index::arena::KEY_LEN_MAX,
     key_range::{KeyRange, RangeEnd},
     lease::LEASE_TTL_MS_MAX,
-    outcome::Refusal,
+    outcome::{ImportRefusal, Refusal},
     query::KeyValue,
     settings::Settings,
     txn_depth::TXN_DEPTH_MAX,
@@ -39,7 +37,7 @@ impl Command {
             Self::Txn(txn) => txn.check(settings),
             Self::Configure(next) => next.check(),
             Self::Import(step) => step.check(settings),
-            Self::Auth(command) => Ok(command.check(settings)?),
+            Self::Auth(command) => Ok(command.check(settings.format)?),
             Self::Replicated { .. } => Err(Refusal::Unsupported),
             Self::Tick
             | Self::Compact { .. }
@@ -98,15 +96,18 @@ fn check_txn(txn: &Txn, settings: &Settings, limit: u64, depth: u64) -> Result<(
 }
 
 fn check_put(put: &Put, settings: &Settings) -> Result<(), Refusal> {
-    if put.key.is_empty() {
+    check_sizes(&put.key, put.value.as_deref().unwrap_or_default(), settings)
+}
+
+fn check_sizes(key: &[u8], value: &[u8], settings: &Settings) -> Result<(), Refusal> {
+    if key.is_empty() {
         return Err(Refusal::KeyEmpty);
     }
-    let (len, limit) = (put.key.len() as u64, settings.key_bytes_max);
+    let (len, limit) = (key.len() as u64, settings.key_bytes_max);
     if len > limit {
         return Err(Refusal::KeyTooLarge { len, limit });
     }
-    let (len, limit) =
-        (put.value.as_ref().map_or(0, |value| value.len() as u64), settings.value_bytes_max);
+    let (len, limit) = (value.len() as u64, settings.value_bytes_max);
     if len > limit {
         return Err(Refusal::ValueTooLarge { len, limit });
     }
@@ -154,17 +155,7 @@ impl Import {
 fn check_pairs(after: u64, pairs: &[KeyValue], settings: &Settings) -> Result<(), Refusal> {
     let mut last = after;
     for (at, pair) in pairs.iter().enumerate() {
-        let (len, limit) = (pair.key.len() as u64, settings.key_bytes_max);
-        if len == 0 {
-            return Err(Refusal::KeyEmpty);
-        }
-        if len > limit {
-            return Err(Refusal::KeyTooLarge { len, limit });
-        }
-        let (len, limit) = (pair.value.len() as u64, settings.value_bytes_max);
-        if len > limit {
-            return Err(Refusal::ValueTooLarge { len, limit });
-        }
+        check_sizes(&pair.key, &pair.value, settings)?;
         let (created, changed) = (pair.create_revision, pair.mod_revision);
         if changed < last || (at == 0 && changed == after) || changed > REVISION_MAX {
             return Err(impossible(at, "its revision does not come after those before it"));
@@ -179,103 +170,4 @@ fn check_pairs(after: u64, pairs: &[KeyValue], settings: &Settings) -> Result<()
 
 pub(crate) fn impossible(at: usize, why: &str) -> Refusal {
     ImportRefusal::Impossible { at: at as u64, why: why.to_owned() }.into()
-}
-
-impl Settings {
-    /// The highest [`key_bytes_max`](Self::key_bytes_max).
-    pub const KEY_BYTES_MAX: u64 = KEY_LEN_MAX as u64;
-
-    /// The highest [`value_bytes_max`](Self::value_bytes_max): a key and a value must fit into an
-    /// entry, with room for a transaction around them.
-    ///
-    /// `apply` refuses settings above this and the other ceilings, so raising one needs a new
-    /// replicated format.
-    pub const VALUE_BYTES_MAX: u64 = ENVELOPE_BYTES_MAX as u64 / 4;
-
-    /// Validates the settings.
-    ///
-    /// # Errors
-    /// [`Refusal::InvalidSetting`] for the first invalid one.
-    pub fn check(&self) -> Result<(), Refusal> {
-        const OPERATIONS_MAX: u64 = 4_096;
-        const ANY: u64 = u64::MAX;
-
-        let ranges = [
-            ("format", self.format, 1, ANY),
-            ("quota_bytes", self.quota_bytes, 1, ANY),
-            ("quota_warning_percent", self.quota_warning_percent, 1, 100),
-            ("key_bytes_max", self.key_bytes_max, 1, Self::KEY_BYTES_MAX),
-            ("value_bytes_max", self.value_bytes_max, 1, Self::VALUE_BYTES_MAX),
-            ("txn_operations_max", self.txn_operations_max, 1, OPERATIONS_MAX),
-            ("lease_ttl_ms_min", self.lease_ttl_ms_min, 1, LEASE_TTL_MS_MAX),
-            ("session_ttl_ms", self.session_ttl_ms, 1, ANY),
-            ("idempotency_ttl_ms", self.idempotency_ttl_ms, 1, ANY),
-            ("idempotency_share_percent", self.idempotency_share_percent, 1, 100),
-            ("heartbeat_ms", self.heartbeat_ms, 1, ANY),
-            ("learner_stable_ms", self.learner_stable_ms, 1, ANY),
-            ("dead_after_ms", self.dead_after_ms, 1_000, ANY),
-        ];
-        for (name, value, min, max) in ranges {
-            if value < min || value > max {
-                let why = if max == ANY {
-                    format!("it is at least {min}")
-                } else {
-                    format!("it is from {min} to {max}")
-                };
-                return Err(invalid(name, value, why));
-            }
-        }
-        if self.election_timeout_ms_min <= self.heartbeat_ms {
-            let why = format!("it must be longer than heartbeat_ms, {} ms", self.heartbeat_ms);
-            return Err(invalid("election_timeout_ms_min", self.election_timeout_ms_min, why));
-        }
-        if self.election_timeout_ms_max <= self.election_timeout_ms_min {
-            let min = self.election_timeout_ms_min;
-            let why = format!("it must be longer than election_timeout_ms_min, {min} ms");
-            return Err(invalid("election_timeout_ms_max", self.election_timeout_ms_max, why));
-        }
-        Ok(())
-    }
-}
-
-fn invalid(name: &str, value: u64, why: String) -> Refusal {
-    Refusal::InvalidSetting { name: name.into(), value, why: why.into() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_first_settings_are_valid() {
-        assert_eq!(Settings::default().check(), Ok(()));
-    }
-
-    #[test]
-    fn each_setting_has_bounds_and_is_named() {
-        let good = Settings::default;
-        let cases = [
-            ("format", Settings { format: 0, ..good() }),
-            ("quota_bytes", Settings { quota_bytes: 0, ..good() }),
-            ("quota_warning_percent", Settings { quota_warning_percent: 101, ..good() }),
-            ("key_bytes_max", Settings { key_bytes_max: 0, ..good() }),
-            ("value_bytes_max", Settings { value_bytes_max: 1 << 40, ..good() }),
-            ("txn_operations_max", Settings { txn_operations_max: 0, ..good() }),
-            ("lease_ttl_ms_min", Settings { lease_ttl_ms_min: u64::MAX, ..good() }),
-            ("session_ttl_ms", Settings { session_ttl_ms: 0, ..good() }),
-            ("idempotency_ttl_ms", Settings { idempotency_ttl_ms: 0, ..good() }),
-            ("idempotency_share_percent", Settings { idempotency_share_percent: 0, ..good() }),
-            ("heartbeat_ms", Settings { heartbeat_ms: 0, ..good() }),
-            ("learner_stable_ms", Settings { learner_stable_ms: 0, ..good() }),
-            ("dead_after_ms", Settings { dead_after_ms: 999, ..good() }),
-            ("election_timeout_ms_min", Settings { election_timeout_ms_min: 50, ..good() }),
-            ("election_timeout_ms_max", Settings { election_timeout_ms_max: 150, ..good() }),
-        ];
-        for (expected, settings) in cases {
-            match settings.check() {
-                Err(Refusal::InvalidSetting { name, .. }) => assert_eq!(&*name, expected),
-                other => panic!("{expected}: {other:?}"),
-            }
-        }
-    }
 }

@@ -1,10 +1,6 @@
 //! The kinds of damage to data that was written and synced.
 
-use crate::{
-    identity::ForeignFile,
-    snapshot::format::SnapshotFault,
-    wal::{frame::FrameFault, record::RecordFault, segment::SegmentHeaderFault, term_index::Gap},
-};
+use crate::identity::ForeignFile;
 
 /// Why a file counts as damaged, and not as torn by a power loss.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -52,4 +48,69 @@ pub(crate) enum VoteFault {
     Header,
     #[error("both copies of the vote are damaged")]
     Slots,
+}
+
+/// Why the bytes at a position are not a valid frame.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum FrameFault {
+    #[error("no frame begins here")]
+    Magic,
+    #[error("the frame says that it belongs elsewhere")]
+    Misplaced,
+    #[error("the frame is longer than its file")]
+    Length,
+    #[error("the frame's checksum is {found:#010x}, computed {computed:#010x}")]
+    Checksum { found: u32, computed: u32 },
+    #[error("the frame does not follow the one before it")]
+    Chain,
+}
+
+/// A payload with a valid checksum but invalid records: a bug in the program that wrote it, or a
+/// newer version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum RecordFault {
+    #[error("a record of unknown kind {0}; it was written by a newer version")]
+    Kind(u8),
+    #[error("a record that is cut short")]
+    Short,
+    #[error("a record of kind {0} that cannot be decoded")]
+    Body(u8),
+}
+
+/// Why a segment's header sector cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum SegmentHeaderFault {
+    #[error(transparent)]
+    Foreign(#[from] ForeignFile),
+    #[error("the first sector is damaged")]
+    Damaged,
+    #[error("the file says that it is segment {0}")]
+    OtherSegment(u64),
+}
+
+/// An entry that does not follow the last one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("entry {found} where entry {expected} should follow")]
+pub(crate) struct Gap {
+    pub(crate) expected: u64,
+    pub(crate) found: u64,
+}
+
+/// Why a file is not a valid snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum SnapshotFault {
+    #[error(transparent)]
+    Foreign(#[from] ForeignFile),
+    #[error("the end of the snapshot is missing or damaged")]
+    End,
+    #[error("the head of the snapshot is missing or damaged")]
+    Head,
+    #[error("a record's checksum is {found:#010x}, computed {computed:#010x}")]
+    Checksum { found: u32, computed: u32 },
+    #[error("a record of kind {0} that should not be here")]
+    Kind(u8),
+    #[error("a record that is longer than it may be")]
+    Length,
+    #[error("the chunks are not those that the end counts")]
+    Count,
 }

@@ -27,7 +27,7 @@ use bytes::{Bytes, BytesMut};
 use mainstay_codec::checksum;
 use serde::{Deserialize, Serialize};
 
-use crate::{entry::LogPosition, identity::ForeignFile};
+use crate::{entry::LogPosition, error::corruption::SnapshotFault};
 
 /// The newest snapshot format that this program can read; it writes this format.
 pub(crate) const SNAPSHOT_FORMAT: u16 = 1;
@@ -61,25 +61,6 @@ pub(crate) struct SnapshotEnd {
     pub(crate) chunks: u64,
     pub(crate) bytes: u64,
     pub(crate) synced_frame: u64,
-}
-
-/// Why a file is not a valid snapshot.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum SnapshotFault {
-    #[error(transparent)]
-    Foreign(#[from] ForeignFile),
-    #[error("the end of the snapshot is missing or damaged")]
-    End,
-    #[error("the head of the snapshot is missing or damaged")]
-    Head,
-    #[error("a record's checksum is {found:#010x}, computed {computed:#010x}")]
-    Checksum { found: u32, computed: u32 },
-    #[error("a record of kind {0} that should not be here")]
-    Kind(u8),
-    #[error("a record that is longer than it may be")]
-    Length,
-    #[error("the chunks are not those that the end counts")]
-    Count,
 }
 
 /// The header of a record whose body was not read yet.

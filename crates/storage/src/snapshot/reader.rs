@@ -11,13 +11,13 @@ use mainstay_codec::{FILE_HEADER_LEN, FileKind};
 use mainstay_world::{Disk, FileId};
 
 use crate::{
-    error::corruption::{Damage, DamageKind},
+    error::corruption::{Damage, DamageKind, SnapshotFault},
     identity::{ForeignFile, Identity},
     snapshot::{
         SnapshotFile, SnapshotInfo, chain_seed,
         format::{
-            RecordHead, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotEnd, SnapshotFault,
-            SnapshotRecordKind, read_end,
+            RecordHead, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotEnd, SnapshotRecordKind,
+            read_end,
         },
     },
 };

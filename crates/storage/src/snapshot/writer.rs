@@ -14,6 +14,7 @@ use mainstay_world::FileId;
 use crate::{
     disk::record_file::TEMPORARY,
     entry::LogPosition,
+    sabotage,
     snapshot::{
         SnapshotFile, SnapshotInfo, chain_seed,
         format::{
@@ -21,8 +22,8 @@ use crate::{
             SnapshotHead, SnapshotRecordKind, end_record, record_head,
         },
         snapshot_name,
+        store::SnapshotStore,
     },
-    wal::Shared,
 };
 
 /// A snapshot that is being written.
@@ -41,7 +42,7 @@ pub struct SnapshotWriter {
 
 /// The file under its temporary name; removed when dropped before the rename.
 struct TemporaryFile {
-    shared: Arc<Shared>,
+    store: Arc<SnapshotStore>,
     id: FileId,
     name: String,
     /// The bytes written, which count as used from the space reserved for a snapshot.
@@ -51,24 +52,26 @@ struct TemporaryFile {
 
 impl SnapshotWriter {
     pub(crate) async fn begin(
-        shared: Arc<Shared>,
+        store: Arc<SnapshotStore>,
         last: Option<LogPosition>,
         meta: Bytes,
+        synced_frame: u64,
     ) -> io::Result<Self> {
         assert!(
             meta.len() <= SNAPSHOT_META_BYTES_MAX,
             "a snapshot's meta record has at most {SNAPSHOT_META_BYTES_MAX} bytes"
         );
-        let (number, identity, synced_frame) = {
-            let mut state = shared.state();
-            state.next_snapshot_number += 1;
-            (state.next_snapshot_number - 1, state.identity, state.synced_frame)
+        let number = {
+            let mut state = store.state();
+            state.next_number += 1;
+            state.next_number - 1
         };
         let file_name = snapshot_name(last, number);
         let name = format!("{file_name}{TEMPORARY}");
-        let id = shared.side_disk.create(&name).await?;
-        let file = TemporaryFile { shared, id, name, bytes: 0, is_renamed: false };
-        let header = identity.header(FileKind::Snapshot, SNAPSHOT_FORMAT).to_bytes();
+        let id = store.disk.create(&name).await?;
+        let header = store.identity.header(FileKind::Snapshot, SNAPSHOT_FORMAT).to_bytes();
+        let file = TemporaryFile { store, id, name, bytes: 0, is_renamed: false };
+
         let head = mainstay_codec::encode(&SnapshotHead { last, meta: meta.clone() })
             .expect("a position and bytes have known lengths");
         let mut writer = Self {
@@ -101,8 +104,8 @@ impl SnapshotWriter {
         self.end.chunks += 1;
         self.end.bytes += chunk.len() as u64;
         self.record(SnapshotRecordKind::Chunk, chunk).await?;
-        self.file.shared.buggify.pause("storage.snapshot-chunk").await;
-        if self.unsynced >= self.file.shared.options.snapshot_sync_bytes {
+        self.file.store.buggify.pause("storage.snapshot-chunk").await;
+        if self.unsynced >= self.file.store.sync_bytes {
             self.sync().await?;
         }
         Ok(())
@@ -115,33 +118,28 @@ impl SnapshotWriter {
     pub async fn finish(mut self) -> io::Result<SnapshotInfo> {
         let end = end_record(&self.end, self.chain);
         self.put(end).await?;
-        let shared = Arc::clone(&self.file.shared);
-        let disk = &shared.side_disk;
+        let store = Arc::clone(&self.file.store);
+        let disk = &store.disk;
         self.sync().await?;
-        shared.buggify.pause("storage.before-snapshot-rename").await;
+        store.buggify.pause("storage.before-snapshot-rename").await;
         disk.rename(&self.file.name, &self.info.file_name).await?;
         self.file.is_renamed = true;
-        shared.buggify.pause("storage.after-snapshot-rename").await;
-        shared.sync_directory(disk).await?;
+        store.buggify.pause("storage.after-snapshot-rename").await;
+        sabotage::sync_directory(&store.buggify, disk).await?;
         let finished =
             Arc::new(SnapshotFile::new(self.info.clone(), self.number, Arc::clone(disk)));
         let superseded = {
-            let mut state = shared.state();
-            match &state.snapshot {
+            let mut state = store.state();
+            match &state.current {
                 Some(current) if current.is_newer_than(&finished) => Some(finished),
-                Some(_) | None => state.snapshot.replace(finished),
+                Some(_) | None => state.current.replace(finished),
             }
         };
         if let Some(superseded) = superseded {
             superseded.supersede();
         }
-        shared.supply_work.notify_one();
+        store.on_finished.notify_one();
         Ok(self.info.clone())
-    }
-
-    /// Discards the snapshot, as dropping the writer does.
-    pub fn abort(self) {
-        drop(self);
     }
 
     async fn record(&mut self, kind: SnapshotRecordKind, body: Bytes) -> io::Result<()> {
@@ -163,7 +161,7 @@ impl SnapshotWriter {
 
     async fn sync(&mut self) -> io::Result<()> {
         self.unsynced = 0;
-        let outcome = self.file.shared.side_disk.sync_data(self.file.id).await;
+        let outcome = self.file.store.disk.sync_data(self.file.id).await;
         self.note(outcome)
     }
 
@@ -185,18 +183,18 @@ impl SnapshotWriter {
         self.info.bytes += len;
         self.unsynced += len;
         self.file.bytes += len;
-        self.file.shared.state().snapshot_bytes_unfinished += len;
-        self.file.shared.side_disk.write_at(self.file.id, offset, bytes)
+        self.file.store.state().unfinished_bytes += len;
+        self.file.store.disk.write_at(self.file.id, offset, bytes)
     }
 }
 
 impl Drop for TemporaryFile {
     fn drop(&mut self) {
-        self.shared.state().snapshot_bytes_unfinished -= self.bytes;
+        self.store.state().unfinished_bytes -= self.bytes;
         // The calls submit both operations; a file that remains is removed at the next start.
-        drop(self.shared.side_disk.close(self.id));
+        drop(self.store.disk.close(self.id));
         if !self.is_renamed {
-            drop(self.shared.side_disk.remove(&self.name));
+            drop(self.store.disk.remove(&self.name));
         }
     }
 }

@@ -19,7 +19,7 @@ use tokio::sync::{Notify, watch};
 use crate::{
     data_dir::{
         inventory::Inventory,
-        offline_reader::{FoundFiles, Lanes, read_files},
+        scan::{FoundFiles, Lanes, read_files},
     },
     disk::{
         probe::{PROBE, Probe},
@@ -30,7 +30,10 @@ use crate::{
     identity::Identity,
     options::StorageOptions,
     sabotage,
-    snapshot::{SnapshotFile, SnapshotInfo},
+    snapshot::{
+        SnapshotInfo,
+        store::{SnapshotState, SnapshotStore},
+    },
     storage::Storage,
     vote::{Vote, VoteFile, VoteRecord, vote_name},
     wal::{
@@ -144,7 +147,11 @@ impl Opening {
             torn_tail,
         };
         let next_snapshot = inventory.snapshots.iter().map(|(number, _name)| number + 1).max();
-        let snapshots = (snapshot.map(Arc::new), next_snapshot.unwrap_or(1));
+        let snapshots = SnapshotState {
+            current: snapshot.map(Arc::new),
+            next_number: next_snapshot.unwrap_or(1),
+            unfinished_bytes: 0,
+        };
         Ok((self.start(log, &recovered, snapshots, vote_file, probe), recovered))
     }
 
@@ -153,7 +160,7 @@ impl Opening {
         self,
         log: RenewedLog,
         recovered: &Recovered,
-        (snapshot, next_snapshot_number): (Option<Arc<SnapshotFile>>, u64),
+        snapshots: SnapshotState,
         vote_file: VoteFile,
         probe: Probe,
     ) -> Storage {
@@ -162,7 +169,6 @@ impl Opening {
         let state = State {
             queue: WriteQueue::default(),
             phase: Phase::Running,
-            identity: self.identity,
             log: replay.outline,
             tail: replay.tail,
             frames: replay.frames,
@@ -175,20 +181,28 @@ impl Opening {
             has_no_room: false,
             active_bytes: active.offset,
             spare_bytes: self.options.next_segment_bytes(active.len),
-            snapshot,
-            next_snapshot_number,
-            snapshot_bytes_unfinished: 0,
             unfinished_since: None,
             syncs: SyncRecorder::default(),
         };
+        let supply_work = Arc::new(Notify::new());
+        let snapshots = Arc::new(SnapshotStore {
+            disk: Arc::clone(&self.side_disk),
+            identity: self.identity,
+            buggify: self.buggify.clone(),
+            sync_bytes: self.options.snapshot_sync_bytes,
+            on_finished: Arc::clone(&supply_work),
+            state: Mutex::new(snapshots),
+        });
         let shared = Arc::new(Shared {
             state: Mutex::new(state),
+            snapshots,
+            identity: self.identity,
             log_disk: self.log_disk,
             side_disk: self.side_disk,
             options: self.options,
             buggify: self.buggify,
             work: Notify::new(),
-            supply_work: Notify::new(),
+            supply_work,
             failure: watch::Sender::new(None),
             space: watch::Sender::new(SpaceState::Ok),
             ended: watch::Sender::new(false),
@@ -243,10 +257,12 @@ impl Opening {
     ) -> Result<RenewedLog, OpenError> {
         let FoundLog { mut replay, unsealed, mut segments, outline, newest, .. } = found;
         let (buggify, disk) = (&self.buggify, &self.log_disk);
-        let trusted =
-            sabotage::trusted_end(buggify, disk, newest, &mut segments, &mut replay).await?;
-        let (active, end) = match trusted {
-            Some(trusted) => trusted,
+        let (active, end) = match sabotage::trusted_segment(buggify, newest) {
+            Some(newest) => {
+                segments.retain(|segment| segment.id != newest.segment);
+                newest.replay_in_place(&mut replay)?;
+                newest.reopen(disk).await?
+            }
             None => {
                 let restart_after = covered.filter(|covered| outline.ends_before(*covered));
                 let place = SealPlace {

@@ -23,6 +23,8 @@
 use bytes::Bytes;
 use mainstay_codec::checksum;
 
+use crate::error::corruption::FrameFault;
+
 /// The unit that a disk writes atomically, in bytes; every frame starts at a multiple of it.
 pub(crate) const SECTOR_LEN: usize = 512;
 /// The size of a page in the operating system's page cache. Padding a write with zeros to the end
@@ -61,21 +63,6 @@ pub(crate) struct FrameHead {
     pub(crate) place: FramePlace,
     pub(crate) payload_len: usize,
     pub(crate) checksum: u32,
-}
-
-/// Why the bytes at a position are not a valid frame.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum FrameFault {
-    #[error("no frame begins here")]
-    Magic,
-    #[error("the frame says that it belongs elsewhere")]
-    Misplaced,
-    #[error("the frame is longer than its file")]
-    Length,
-    #[error("the frame's checksum is {found:#010x}, computed {computed:#010x}")]
-    Checksum { found: u32, computed: u32 },
-    #[error("the frame does not follow the one before it")]
-    Chain,
 }
 
 /// Builds a frame; the records are written directly into its payload.

@@ -114,7 +114,7 @@ impl Supply {
         let disk = &self.shared.side_disk;
         let temporary = format!("{name}{TEMPORARY}");
         let trouble = |action| move |source| Trouble { action, file: name.to_owned(), source };
-        let identity = self.shared.state().identity;
+        let identity = self.shared.identity;
         let (sector, seed) = segment_header(&identity, id, random_u64());
         let file = disk.create(&temporary).await.map_err(trouble("create"))?;
         let filled = async {
@@ -181,7 +181,7 @@ impl Supply {
         // A snapshot must cover the entries of a segment before its removal; the next start
         // verifies that.
         let purged = state.log.purged()?.index;
-        let covered = state.snapshot.as_ref().and_then(|snapshot| snapshot.info.last)?.index;
+        let covered = self.shared.snapshots.state().current.as_ref()?.info.last?.index;
         if oldest >= needed || purged > covered {
             return None;
         }
@@ -198,10 +198,10 @@ impl Supply {
                 u64::MAX
             }
         };
-        let (unfinished, newest, has_no_room) = {
-            let state = self.shared.state();
-            let newest = state.snapshot.as_ref().map_or(0, |snapshot| snapshot.info.bytes);
-            (state.snapshot_bytes_unfinished, newest, state.has_no_room)
+        let has_no_room = self.shared.state().has_no_room;
+        let (unfinished, newest) = {
+            let state = self.shared.snapshots.state();
+            (state.unfinished_bytes, state.current.as_ref().map_or(0, |newest| newest.info.bytes))
         };
         // Allow for the next snapshot to be a quarter larger than the last one.
         let reserve = self.shared.options.snapshot_reserve_bytes.max(newest + newest / 4);

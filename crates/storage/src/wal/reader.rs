@@ -11,12 +11,12 @@ use mainstay_world::Disk;
 use crate::{
     entry::{LogEntry, LogPosition},
     error::{
-        corruption::{Damage, DamageKind},
+        corruption::{Damage, DamageKind, FrameFault},
         failure::StorageFailure,
     },
     wal::{
         Shared, State,
-        frame::{FrameFault, FrameHead},
+        frame::FrameHead,
         frame_index::FrameSpan,
         record::{Record, read_records},
         segment::segment_name,

@@ -11,7 +11,10 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::entry::{LogEntry, LogPosition};
+use crate::{
+    entry::{LogEntry, LogPosition},
+    error::corruption::RecordFault,
+};
 
 /// The length of a record's header.
 pub(crate) const RECORD_HEADER_LEN: usize = 5;
@@ -53,18 +56,6 @@ pub(crate) struct Predecessor {
     /// The end of the last valid frame, as an offset.
     pub(crate) end: u64,
     pub(crate) checksum: u32,
-}
-
-/// A payload with a valid checksum but invalid records: a bug in the program that wrote it, or a
-/// newer version.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum RecordFault {
-    #[error("a record of unknown kind {0}; it was written by a newer version")]
-    Kind(u8),
-    #[error("a record that is cut short")]
-    Short,
-    #[error("a record of kind {0} that cannot be decoded")]
-    Body(u8),
 }
 
 const KIND_BASE: u8 = 1;

@@ -28,12 +28,14 @@ use self::{
 };
 use crate::{
     entry::LogPosition,
-    error::{corruption::DamageKind, open::OpenError},
+    error::{
+        corruption::{DamageKind, FrameFault},
+        open::OpenError,
+    },
     identity::Identity,
     wal::{
-        frame::FrameFault,
         record::{Base, Predecessor, Record, read_records},
-        segment::{FRAMES_AT, SegmentRecord, segment_name},
+        segment::{ActiveSegment, FRAMES_AT, SegmentRecord, segment_name},
         term_index::Outline,
     },
 };
@@ -59,7 +61,7 @@ pub(crate) struct FoundLog {
     /// The segments with the frames of `replay`, oldest first.
     pub(crate) segments: Vec<SegmentRecord>,
     pub(crate) torn: Option<TornTail>,
-    /// The newest segment in use, for the planted bug that continues writing to it.
+    /// The newest segment in use.
     pub(crate) newest: Option<Newest>,
 }
 
@@ -80,6 +82,27 @@ pub(crate) struct Newest {
     pub(crate) end: Predecessor,
     /// The last frames with offset and length, to replay them in place.
     pub(crate) frames: Vec<(u64, usize, Bytes)>,
+}
+
+impl Newest {
+    /// Replays the last frames where they are, without copying them to a new segment.
+    pub(crate) fn replay_in_place(&self, replay: &mut Replay) -> Result<(), OpenError> {
+        self.frames.iter().try_for_each(|(offset, len, payload)| {
+            let replayed = replay.frame(self.segment, *offset, *len, payload.clone());
+            replayed.map_err(|kind| OpenError::damaged(&segment_name(self.segment), *offset, kind))
+        })
+    }
+
+    /// Opens the segment to write after its last frame; only a planted bug does that.
+    pub(crate) async fn reopen(
+        self,
+        disk: &Arc<dyn Disk>,
+    ) -> Result<(ActiveSegment, Predecessor), OpenError> {
+        let Self { segment: id, len, seed, end, .. } = self;
+        let name = segment_name(id);
+        let file = disk.open(&name).await.map_err(|error| OpenError::file("open", &name, error))?;
+        Ok((ActiveSegment { id, name, file, len, seed, offset: end.end }, end))
+    }
 }
 
 /// Reads the segments with these ids. `proven` is the highest frame number recorded as synced.
@@ -388,8 +411,7 @@ fn outline_after(outline: &mut Outline, records: &Bytes) -> Result<(), DamageKin
 }
 
 fn apply(replay: &mut Replay, segment: u64, offset: u64, frame: &ReadFrame) -> Result<(), Fault> {
-    read_records(frame.records.clone())
-        .map_err(DamageKind::from)
-        .and_then(|records| replay.frame(segment, offset, frame.len, records))
+    replay
+        .frame(segment, offset, frame.len, frame.records.clone())
         .map_err(|damage| Fault::damage(segment, offset, damage))
 }

@@ -21,8 +21,9 @@ use mainstay_codec::{FileKind, checksum};
 use mainstay_world::{Disk, FileId};
 
 use crate::{
-    identity::{ForeignFile, Identity},
-    wal::frame::{FRAME_HEADER_LEN, FrameFault, FrameHead, SECTOR_LEN},
+    error::corruption::{FrameFault, SegmentHeaderFault},
+    identity::Identity,
+    wal::frame::{FRAME_HEADER_LEN, FrameHead, SECTOR_LEN},
 };
 
 /// The newest segment format that this program can read; it writes this format.
@@ -57,17 +58,6 @@ pub(crate) fn segment_header(identity: &Identity, id: u64, salt: u64) -> (Bytes,
     let seed = checksum(0, &sector[..CHECKSUM_AT]);
     sector[CHECKSUM_AT..].copy_from_slice(&seed.to_le_bytes());
     (sector.freeze(), seed)
-}
-
-/// Why a segment's header sector cannot be used.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum SegmentHeaderFault {
-    #[error(transparent)]
-    Foreign(#[from] ForeignFile),
-    #[error("the first sector is damaged")]
-    Damaged,
-    #[error("the file says that it is segment {0}")]
-    OtherSegment(u64),
 }
 
 /// Verifies a header sector and returns the seed of the frames' checksums.

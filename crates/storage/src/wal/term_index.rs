@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use crate::entry::LogPosition;
+use crate::{entry::LogPosition, error::corruption::Gap};
 
 /// The positions in the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -21,14 +21,6 @@ pub(crate) struct Outline {
 struct Run {
     first: u64,
     term: u64,
-}
-
-/// An entry that does not follow the last one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("entry {found} where entry {expected} should follow")]
-pub(crate) struct Gap {
-    pub(crate) expected: u64,
-    pub(crate) found: u64,
 }
 
 impl Outline {

@@ -171,7 +171,7 @@ impl Writer {
 
     async fn new_vote_file(&mut self, record: &VoteRecord) -> Result<(), StorageFailure> {
         let disk = &self.shared.log_disk;
-        let identity = self.shared.state().identity;
+        let identity = self.shared.identity;
         let number = self.vote_file.next_file_number();
         let failed = |source| StorageFailure::file("write", &vote_name(number), source);
         let created = VoteFile::create(disk, &identity, number, record).await.map_err(failed)?;

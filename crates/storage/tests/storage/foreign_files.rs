@@ -50,7 +50,10 @@ fn a_folder_keeps_its_content_when_it_joins_a_cluster() {
     life(async {
         let (storage, _recovered) = open_as(&disk, unborn, small()).await.expect("opens");
         append(&storage, entries(1..=40, 1)).await.expect("appends");
-        storage.set_identity(OURS);
+    });
+    disk.folder().kill_process();
+    life(async {
+        let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(41..=80, 1)).await.expect("appends");
     });
     disk.folder().kill_process();

@@ -64,7 +64,7 @@ fn an_abandoned_snapshot_leaves_no_file() {
             storage.snapshot_writer(Some(at(5, 1)), Bytes::new()).await.expect("begins");
         writer.write(entry(1, 1).payload).await.expect("writes");
         assert_eq!(snapshot_files(&disk).len(), 1);
-        writer.abort();
+        drop(writer);
         assert_eq!(snapshot_files(&disk), Vec::<String>::new());
         disk.folder().fail_write = Some(("snapshot-".to_owned(), ErrorKind::StorageFull));
         let error = snapshot(&storage, at(5, 1)).await.expect_err("the disk is full");

@@ -15,7 +15,7 @@ use crate::{
     session::cached_outcome::KeptOutcome,
     store::{
         Store,
-        snapshot::{
+        snapshot::format::{
             CHECKSUM_LEN, CHUNK_HEADER_LEN, ChunkKind, Header, IdempotencyRow, ImportRow, LeaseRow,
             ROW_HEADER_LEN, SNAPSHOT_FORMAT, SessionOutcomeRow, SessionOwnerRow, SessionRow,
         },

@@ -10,7 +10,7 @@ use crate::{
     wal::{
         entry_cache::Tail,
         frame_index::FrameIndex,
-        record::{Base, Record},
+        record::{Base, Record, read_records},
         term_index::Outline,
     },
 };
@@ -43,10 +43,10 @@ impl Replay {
         segment: u64,
         offset: u64,
         len: usize,
-        records: Vec<Record>,
+        payload: Bytes,
     ) -> Result<(), DamageKind> {
         let mut run: Option<(u64, u64)> = None;
-        for record in records {
+        for record in read_records(payload)? {
             match record {
                 Record::Base(_) => return Err(DamageKind::BaseInside),
                 Record::Entry(entry) => {

@@ -20,7 +20,7 @@ use crate::{
     sabotage,
     wal::{
         frame::{FRAME_HEADER_LEN, FrameBuilder, FramePlace, SECTOR_LEN, SealedFrame},
-        record::{Predecessor, Record, read_records},
+        record::{Predecessor, Record},
         recovery::{Unsealed, replay::Replay},
         segment::{ActiveSegment, FRAMES_AT, segment_header, segment_name},
     },
@@ -39,15 +39,16 @@ pub(crate) async fn seal(
     image.frame(|payload| Record::Base(unsealed.base).write(payload));
     for payload in &unsealed.payloads {
         let (offset, len) = image.frame(|bytes| bytes.extend_from_slice(payload));
-        let records = read_records(payload.clone()).map_err(DamageKind::from);
-        records
-            .and_then(|records| replay.frame(place.id, offset, len, records))
+        replay
+            .frame(place.id, offset, len, payload.clone())
             .map_err(|damage| image.damaged(damage))?;
     }
     if let Some(upto) = restart_after {
-        let (offset, len) = image.frame(|payload| Record::Purge(upto).write(payload));
+        let mut purge = Vec::new();
+        Record::Purge(upto).write(&mut purge);
+        let (offset, len) = image.frame(|bytes| bytes.extend_from_slice(&purge));
         replay
-            .frame(place.id, offset, len, vec![Record::Purge(upto)])
+            .frame(place.id, offset, len, purge.into())
             .map_err(|damage| image.damaged(damage))?;
     }
     image.store(place).await

@@ -7,17 +7,14 @@ use mainstay_world::{Disk, FileId};
 
 use crate::{
     error::{
-        corruption::{Damage, DamageKind},
+        corruption::{Damage, DamageKind, FrameFault, SegmentHeaderFault},
         open::OpenError,
     },
     identity::Identity,
     wal::{
-        frame::{FrameFault, FramePlace, SECTOR_LEN},
+        frame::{FramePlace, SECTOR_LEN},
         record::{Base, Predecessor, Record},
-        segment::{
-            FRAMES_AT, Frame, Rest, SegmentHeaderFault, SegmentReader, read_segment_header,
-            segment_name,
-        },
+        segment::{FRAMES_AT, Frame, Rest, SegmentReader, read_segment_header, segment_name},
     },
 };
 

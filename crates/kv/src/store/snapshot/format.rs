@@ -1,0 +1,164 @@
+//! The format of a snapshot of the store.
+//!
+//! A snapshot is a sequence of chunks. Each of them is, little endian:
+//!
+//! ```text
+//! 0   CRC32C of everything behind it    u32
+//! 4   number of the chunk, from 0       u32
+//! 8   kind                              u8
+//! 9   rows, each a length as u32 and that many bytes of codec
+//! ```
+//!
+//! The first chunk holds one row, a [`Header`] with the expected totals. During an import, a chunk
+//! with its source follows, and the format is 2 instead of 1. A site that has changed, and users
+//! and roles if there ever were any, follow and make the format 3.
+//! Then come leases by id, sessions by id, their owners, their
+//! outcomes, idempotency keys by sequence, and versions by position. The last chunk is empty and
+//! marks the snapshot as complete. Storage of the chunks, and the file header, are the caller's
+//! concern.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::{key::Key, settings::Settings, version_log::version::Position};
+
+/// The newest snapshot format that this version writes and reads.
+pub const SNAPSHOT_FORMAT: u16 = 3;
+
+/// Length of a chunk's header.
+pub(crate) const CHUNK_HEADER_LEN: usize = 9;
+
+/// Length of the checksum, the first field of the header.
+pub(crate) const CHECKSUM_LEN: usize = 4;
+
+/// Length of a row's header.
+pub(crate) const ROW_HEADER_LEN: usize = 4;
+
+/// What a chunk holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ChunkKind {
+    Header = 0,
+    Leases = 1,
+    Sessions = 2,
+    SessionOutcomes = 3,
+    IdempotencyKeys = 4,
+    Versions = 5,
+    End = 6,
+    /// Follows the header.
+    Import = 7,
+    /// Users and roles.
+    Auth = 8,
+    /// Follows the sessions.
+    SessionOwners = 9,
+    /// Precedes users and roles.
+    Site = 10,
+}
+
+/// The first chunk: the scalar state, and the hash that the whole state must have.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Header {
+    pub(crate) format: u16,
+    pub(crate) sequence: u64,
+    pub(crate) revision: u64,
+    pub(crate) compact_revision: u64,
+    pub(crate) sweep: Option<Position>,
+    pub(crate) clock_ms: u64,
+    pub(crate) wall_ms: u64,
+    pub(crate) settings: Settings,
+    pub(crate) hash: u128,
+}
+
+/// The running import.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct ImportRow {
+    pub(crate) source: u64,
+}
+
+/// A lease; its keys are derived from the versions.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct LeaseRow {
+    pub(crate) id: u64,
+    pub(crate) ttl_ms: u64,
+    pub(crate) deadline_ms: u64,
+}
+
+/// A session without its outcomes.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct SessionRow {
+    pub(crate) id: u64,
+    pub(crate) last_write_ms: u64,
+    pub(crate) lowest_awaited: u64,
+}
+
+/// The user that owns a session.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct SessionOwnerRow<S> {
+    pub(crate) session: u64,
+    pub(crate) owner: S,
+}
+
+/// An outcome of a session; `K` is a kept outcome, or a reference to one.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct SessionOutcomeRow<K> {
+    pub(crate) session: u64,
+    pub(crate) number: u64,
+    pub(crate) kept: K,
+}
+
+/// An idempotency key; its sequence is that of the outcome.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct IdempotencyRow<K> {
+    pub(crate) key: Key,
+    pub(crate) applied_ms: u64,
+    pub(crate) kept: K,
+}
+
+/// A chunk under construction.
+pub(crate) struct ChunkWriter {
+    bytes: Vec<u8>,
+    budget: usize,
+}
+
+impl ChunkWriter {
+    pub(crate) fn new(number: u32, kind: ChunkKind, budget: usize) -> Self {
+        let mut bytes = vec![0; CHECKSUM_LEN];
+        bytes.extend(number.to_le_bytes());
+        bytes.push(kind as u8);
+        Self { bytes, budget }
+    }
+
+    /// Writes rows until the budget is used up, and reports the position of each; `None` if there
+    /// are no rows.
+    pub(crate) fn rows<P, R: Serialize>(
+        mut self,
+        rows: impl Iterator<Item = (P, R)>,
+        mut written: impl FnMut(P),
+    ) -> Option<Bytes> {
+        let mut rows = rows.peekable();
+        rows.peek()?;
+        for (place, row) in rows {
+            self.push(&row);
+            written(place);
+            if self.bytes.len() >= self.budget {
+                break;
+            }
+        }
+        Some(self.finish())
+    }
+
+    pub(crate) fn push<R: Serialize>(&mut self, row: &R) {
+        let at = self.bytes.len();
+        self.bytes.extend([0; ROW_HEADER_LEN]);
+        mainstay_codec::encode_into(row, &mut self.bytes)
+            .expect("the store's types have no sequences of unknown length");
+        let len = u32::try_from(self.bytes.len() - at - ROW_HEADER_LEN)
+            .expect("a row is bounded by the limits on keys, values and answers");
+        self.bytes[at..at + ROW_HEADER_LEN].copy_from_slice(&len.to_le_bytes());
+    }
+
+    pub(crate) fn finish(mut self) -> Bytes {
+        let checksum = mainstay_codec::checksum(0, &self.bytes[CHECKSUM_LEN..]);
+        self.bytes[..CHECKSUM_LEN].copy_from_slice(&checksum.to_le_bytes());
+        Bytes::from(self.bytes)
+    }
+}
