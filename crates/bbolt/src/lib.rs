@@ -1,8 +1,8 @@
 //! Writes and reads bbolt files, the database format of etcd.
 //!
-//! A file is written sequentially, in one stream. A bbolt file is a tree of 4,096-byte pages. Its meta pages come first, but contain the position
-//! of the root and the number of pages, which are known only at the end. So a file is written in
-//! two passes over the same entries:
+//! A file is written sequentially, in one stream. A bbolt file is a tree of 4,096-byte pages. Its
+//! meta pages come first, but contain the position of the root and the number of pages, which are
+//! known only at the end. So a file is written in two passes over the same entries:
 //!
 //! ```text
 //! FilePlanner   keys, lengths of values  ->  FilePlan: length of the file, position of the root

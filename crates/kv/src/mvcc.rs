@@ -41,9 +41,10 @@ pub(crate) struct Keyspace {
     /// The newest version of every key that has any, tombstones included.
     pub(crate) index: KeyTrie,
     pub(crate) log: VersionLog,
-    /// The revision of the newest finished transaction.
+    /// The revision of the newest finished transaction; it only grows.
     pub(crate) revision: u64,
-    /// The lowest readable revision; 0 while nothing was compacted.
+    /// The lowest readable revision; 0 while nothing was compacted. It only grows, and never passes
+    /// `revision`.
     pub(crate) compact_revision: u64,
     /// The position where freeing compacted versions continues; `None` when nothing is left to
     /// free.
@@ -119,6 +120,7 @@ impl Keyspace {
     /// Ends a transaction: the store's revision rises if it wrote.
     #[expect(clippy::needless_pass_by_value, reason = "an ended transaction must not write again")]
     pub(crate) const fn end(&mut self, writing: Writing) {
+        assert!(writing.revision == self.revision + 1, "one transaction writes at a time");
         if writing.count > 0 {
             self.revision = writing.revision;
         }

@@ -1,8 +1,9 @@
 //! The role of a cluster in a pair of sites: primary or standby, and in which epoch.
 //!
 //! A standby applies the envelopes of the primary, wrapped in [`Command::Replicated`], and nothing
-//! else, so both have the same sequence, clock and hash. The [`Site`] is the one thing in which they
-//! differ. It is replicated within its cluster and stored in snapshots, but is no part of the hash.
+//! else, so both have the same sequence, clock and hash. The [`Site`] is the one thing in which
+//! they differ. It is replicated within its cluster and stored in snapshots, but is no part of the
+//! hash.
 //!
 //! The store only enforces the role. When to change it is decided above it.
 //!
@@ -24,8 +25,8 @@ pub const SITE_FORMAT: u64 = 3;
 /// changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Site {
-    /// The number of changes so far. A change names it, so that of two concurrent ones only the first
-    /// takes effect.
+    /// The number of changes so far. A change names it, so that of two concurrent ones only the
+    /// first takes effect.
     pub changes: u64,
     /// The cluster's role.
     pub role: SiteRole,
@@ -105,8 +106,8 @@ pub struct SitePoint {
     pub sequence: u64,
     /// The store's revision.
     pub revision: u64,
-    /// The highest wall time of all entries so far, in milliseconds since 1970. It lies in the future
-    /// if a leader's clock was ever ahead.
+    /// The highest wall time of all entries so far, in milliseconds since 1970. It lies in the
+    /// future if a leader's clock was ever ahead.
     pub wall_ms: u64,
     /// The store's hash.
     pub hash: u128,

@@ -52,7 +52,9 @@ pub struct Store {
     auth: AuthTable,
     settings: Settings,
     settings_hash: StateHash,
+    /// The number of applied envelopes; it only grows.
     sequence: u64,
+    /// The replicated clock; it never goes back.
     clock_ms: u64,
     /// The highest wall time of all entries; part of the hash and of snapshots.
     wall_max_ms: u64,
@@ -137,8 +139,8 @@ impl Store {
         self.wall_ms
     }
 
-    /// Sets the wall time of the newest entry, for a store from a snapshot whose owner knows it. The
-    /// hash stays the same.
+    /// Sets the wall time of the newest entry, for a store from a snapshot whose owner knows it.
+    /// The hash stays the same.
     pub const fn set_wall_ms(&mut self, wall_ms: u64) {
         self.wall_ms = wall_ms;
     }
@@ -229,8 +231,8 @@ impl Store {
         self.idempotency.count()
     }
 
-    /// The replicated time from which a [`Command::Tick`](crate::Command::Tick) has work to do; 0 if there is work
-    /// already.
+    /// The replicated time from which a [`Command::Tick`](crate::Command::Tick) has work to do; 0
+    /// if there is work already.
     #[must_use]
     pub fn next_deadline_ms(&self) -> Option<u64> {
         if self.keyspace.sweep.is_some() {

@@ -117,7 +117,8 @@ pub(crate) fn translate(error: &Error, call: Call) -> ObjectError {
     }
     match error {
         Error::NotFound { .. } => not_found(),
-        // This crate's own error about the credentials file; it contains none of the file's content.
+        // This crate's own error about the credentials file; it contains none of the file's
+        // content.
         Error::Unauthenticated { source, .. } if source.source().is_none() => {
             refused(source.to_string())
         }

@@ -52,8 +52,8 @@ impl<'a> Page<'a> {
 }
 
 /// Whether this is an object `NAME/`, which consoles and copy tools make for each folder.
-/// `object_store` drops the slash, so a marker is told by being empty, which no object of an archive
-/// is, or by the content of its folder following it.
+/// `object_store` drops the slash, so a marker is told by being empty, which no object of an
+/// archive is, or by the content of its folder following it.
 fn is_folder_marker(name: &str, bytes: u64, next: &str) -> bool {
     bytes == 0 || next.strip_prefix(name).is_some_and(|rest| rest.starts_with('/'))
 }

@@ -1,8 +1,8 @@
 //! An adaptive share: throttles busy clients while they slow down light ones.
 //!
 //! A [`FairQueue`](crate::FairQueue) bounds the wait for a place, but a saturated server is slow
-//! behind the queue, too. [`Neighbours`] compares the latency of light clients with their usual one,
-//! and [`AdaptiveShare`] turns its verdict into the places that one client may hold.
+//! behind the queue, too. [`Neighbours`] compares the latency of light clients with their usual
+//! one, and [`AdaptiveShare`] turns its verdict into the places that one client may hold.
 //!
 //! The cause may lie elsewhere, and a busy client may need the throughput that it asks for. So the
 //! share always suffices for about 500 requests a second, and for working off the queue in half a
@@ -132,7 +132,8 @@ impl Traffic {
         self.demand < BUSY_DEMAND || (self.rate < BUSY_RATE && self.waiting == 0)
     }
 
-    /// The places for the assured rate, rounded. By Little's law, they are proportional to the rate.
+    /// The places for the assured rate, rounded. By Little's law, they are proportional to the
+    /// rate.
     fn share_min(self) -> u32 {
         let assured = ASSURED_RATE.max(self.waiting.saturating_mul(DRAINS_PER_SECOND));
         let places = assured.saturating_mul(self.used.max(1)).saturating_add(self.rate / 2)

@@ -5,8 +5,8 @@
 //! the same time.
 //!
 //! Backoff spreads retries but does not bound their number; that is what a
-//! [`RetryBudget`](crate::RetryBudget) is for. Whether a call may be repeated at all, and how often,
-//! is decided by the caller.
+//! [`RetryBudget`](crate::RetryBudget) is for. Whether a call may be repeated at all, and how
+//! often, is decided by the caller.
 
 use std::time::Duration;
 

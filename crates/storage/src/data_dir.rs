@@ -1,5 +1,6 @@
-//! The data directory as a whole: whose it is (`node_record`), the `peer_secret`, which files it has
-//! (`inventory`), their verification (`scan`), and reading them without a node (`offline_reader`).
+//! The data directory as a whole: whose it is (`node_record`), the `peer_secret`, which files it
+//! has (`inventory`), their verification (`scan`), and reading them without a node
+//! (`offline_reader`).
 
 pub(crate) mod inventory;
 pub(crate) mod node_record;

@@ -132,7 +132,11 @@ impl Storage {
     ///
     /// # Errors
     /// [`StorageFailure`]; the node must then not act on this vote.
+    ///
+    /// # Panics
+    /// If its term is below that of the durable vote.
     pub async fn save_vote(&self, vote: Vote) -> Result<(), StorageFailure> {
+        assert!(self.vote().is_none_or(|saved| saved.term <= vote.term), "the term only grows");
         self.ask(|_state, done| vec![WriteItem::Vote(vote, done)]).await
     }
 

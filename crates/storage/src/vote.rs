@@ -142,7 +142,10 @@ pub(crate) struct VoteFile {
     file: FileId,
     name: String,
     seed: u32,
+    /// The number of the newest record; it only grows.
     number: u64,
+    /// The number of the newest record that is durable; at most `number`.
+    synced_number: u64,
 }
 
 impl VoteFile {
@@ -164,7 +167,14 @@ impl VoteFile {
             disk.rename(&temporary, &name).await
         };
         let written = written.await;
-        let created = Self { disk: Arc::clone(disk), file, name, seed, number: record.number };
+        let created = Self {
+            disk: Arc::clone(disk),
+            file,
+            name,
+            seed,
+            number: record.number,
+            synced_number: record.number,
+        };
         if let Err(error) = written {
             drop(disk.remove(&temporary));
             created.discard();
@@ -193,7 +203,14 @@ impl VoteFile {
 
     /// Writes a vote to the first slot; it is durable when this returns.
     pub(crate) async fn save(&mut self, record: &VoteRecord) -> Result<(), StorageFailure> {
-        self.write(0, record).await
+        self.write(0, record).await?;
+        self.synced_number = record.number;
+        Ok(())
+    }
+
+    /// Whether `record` was written to this file and synced.
+    pub(crate) const fn is_synced(&self, record: &VoteRecord) -> bool {
+        self.synced_number == record.number
     }
 
     /// Copies the saved vote into the second slot.

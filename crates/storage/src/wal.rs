@@ -70,15 +70,18 @@ pub(crate) struct State {
     pub(crate) queue: WriteQueue,
     pub(crate) phase: Phase,
 
-    /// The log as readers see it.
+    /// The log as readers see it: without gaps, and its purge point only grows.
     pub(crate) log: Outline,
     pub(crate) tail: Tail,
     /// The log as it is on disk.
     pub(crate) frames: FrameIndex,
+    /// The last durable entry. It advances only after a sync, and goes back only with a truncation.
     pub(crate) synced: Option<LogPosition>,
+    /// The sequence of the last synced frame; it only grows.
     pub(crate) synced_frame: u64,
+    /// The commit index as the layers above reported it.
     pub(crate) committed: Option<LogPosition>,
-    /// The durable vote.
+    /// The durable vote; its term only grows.
     pub(crate) vote: Option<Vote>,
     /// The segments on disk, oldest first; the last one is the active segment.
     pub(crate) segments: VecDeque<SegmentRecord>,

@@ -1,8 +1,8 @@
 //! TLS for Mainstay's connections, with rustls.
 //!
-//! TLS stands behind the interface [`Net`](mainstay_world::Net) of `world`: [`Acceptor::wrap`] turns
-//! a listener into one that serves TLS, and [`TlsNet`] is a network that dials with it. So peers,
-//! clients and commands contain no code for TLS, and the simulator runs without it.
+//! TLS stands behind the interface [`Net`](mainstay_world::Net) of `world`: [`Acceptor::wrap`]
+//! turns a listener into one that serves TLS, and [`TlsNet`] is a network that dials with it. So
+//! peers, clients and commands contain no code for TLS, and the simulator runs without it.
 //!
 //! Certificates, keys, authorities and revocation lists are files. They are read again when their
 //! content changes, without a restart; files that cannot be used leave the old ones in force. Open

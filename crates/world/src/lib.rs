@@ -2,10 +2,10 @@
 //!
 //! The same node code runs in production and in the simulator. All differences are behind the
 //! interfaces of this crate: [`Disk`], [`Net`], the clock ([`Instant`], [`sleep`],
-//! [`wall_clock_ms`]), entropy ([`random_u64`]), [`ObjectStore`], [`History`] and [`Buggify`]. Clock
-//! and entropy are task-local: a node runs inside one [`Scope`], which [`spawn`] passes on to new
-//! tasks. So a simulated node has its own seed and clock without passing them as parameters. The
-//! scope also has the [`TaskSupervisor`], to which background tasks report their failures.
+//! [`wall_clock_ms`]), entropy ([`random_u64`]), [`ObjectStore`], [`History`] and [`Buggify`].
+//! Clock and entropy are task-local: a node runs inside one [`Scope`], which [`spawn`] passes on to
+//! new tasks. So a simulated node has its own seed and clock without passing them as parameters.
+//! The scope also has the [`TaskSupervisor`], to which background tasks report their failures.
 //!
 //! The production implementations are here, too ([`RealDisk`], [`RealNet`], [`FolderObjects`]),
 //! except those of cloud storage and the history, which are in `object-store` and `monitoring`; the

@@ -1,5 +1,6 @@
 //! Running work beside the caller: supervised background tasks (`supervision`), short computations
-//! (`offload`) and long ones (`worker_thread`) on other threads, and waiting cheaply (`when_woken`).
+//! (`offload`) and long ones (`worker_thread`) on other threads, and waiting cheaply
+//! (`when_woken`).
 
 pub(crate) mod offload;
 pub(crate) mod supervision;

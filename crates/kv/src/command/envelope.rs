@@ -168,8 +168,8 @@ impl Envelope {
         Ok(Self::stamp_bytes(self.epoch, self.stamp, self.wall_ms, &proposal))
     }
 
-    /// The stamp and the wall time in an envelope's bytes, without decoding the rest; `None` if they
-    /// are too few.
+    /// The stamp and the wall time in an envelope's bytes, without decoding the rest; `None` if
+    /// they are too few.
     #[must_use]
     pub fn times_in(bytes: &[u8]) -> Option<(Stamp, u64)> {
         let (header, _proposal) = bytes.split_first_chunk::<HEADER_LEN>()?;

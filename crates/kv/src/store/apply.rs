@@ -44,6 +44,7 @@ impl Store {
 
     /// Applies an envelope of the primary, at the primary itself or at its standby.
     pub(crate) fn apply_in_sequence(&mut self, envelope: Envelope, entry_term: u64) -> Applied {
+        let (revision, compact_revision) = (self.revision(), self.compact_revision());
         self.sequence += 1;
         self.wall_max_ms = self.wall_max_ms.max(envelope.wall_ms);
         self.wall_ms = envelope.wall_ms;
@@ -61,6 +62,11 @@ impl Store {
         if self.scratch.capacity() > SCRATCH_BYTES_MAX {
             self.scratch = Vec::new();
         }
+        assert!(revision <= self.revision(), "the revision only grows");
+        assert!(
+            (compact_revision..=self.revision()).contains(&self.compact_revision()),
+            "the compaction revision only grows, and never passes the revision"
+        );
         applied
     }
 

@@ -10,8 +10,8 @@
 //! unchanged, so a write that is retried because its answer was lost still takes effect only once
 //! if the surviving state contains it.
 //!
-//! A store restored from an archive may be far behind the cluster that wrote it. The jump then starts
-//! at the highest numbers that the archive has seen, not at those of the restored state.
+//! A store restored from an archive may be far behind the cluster that wrote it. The jump then
+//! starts at the highest numbers that the archive has seen, not at those of the restored state.
 //!
 //! The store must be idle and outside any log. The cluster id and the number of the epoch are the
 //! caller's concern.
@@ -44,8 +44,8 @@ impl Store {
         ending.filter(|id| self.leases.key_count(*id) > 0).count() as u64
     }
 
-    /// Notes whose state this is, before [`Self::begin_epoch`]: the first primary of a pair of sites
-    /// does not store the pair's id, which is its own.
+    /// Notes whose state this is, before [`Self::begin_epoch`]: the first primary of a pair of
+    /// sites does not store the pair's id, which is its own.
     pub fn note_origin(&mut self, cluster_id: u64) {
         if self.site.chain.id == 0 && self.settings().format >= SITE_FORMAT {
             Arc::make_mut(&mut self.site).chain.home = cluster_id;

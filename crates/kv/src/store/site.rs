@@ -41,8 +41,8 @@ impl Store {
         }
     }
 
-    /// The primary's envelope in `command` and the term of its entry, if this is a standby and it is
-    /// the next one.
+    /// The primary's envelope in `command` and the term of its entry, if this is a standby and it
+    /// is the next one.
     #[must_use]
     pub fn next_replicated(&self, command: &Command) -> Option<(Envelope, u64)> {
         let Command::Replicated { source_epoch, source_sequence, source_term, envelope } = command

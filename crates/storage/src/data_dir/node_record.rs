@@ -1,7 +1,7 @@
 //! The record that identifies a data folder: its permanent node id, and its cluster.
 //!
-//! It is a small file named `folder` (see `record_file`): the header has the kind "FOLD", cluster id,
-//! node id and epoch, and the body the name and the removal mark in the codec's format.
+//! It is a small file named `folder` (see `record_file`): the header has the kind "FOLD", cluster
+//! id, node id and epoch, and the body the name and the removal mark in the codec's format.
 //!
 //! A folder without the record counts as new only if it has no log, vote or snapshot. Otherwise the
 //! record was lost, and a node that generated a new id there would be a second node with the same

@@ -1,8 +1,9 @@
 //! The file `secret`: what this node knows of the secret by which the members of its cluster
 //! recognise each other.
 //!
-//! A secret that cannot be read counts as unknown: the leader sends it again, so a damaged file must
-//! not keep the node from starting. One of another cluster or epoch is ignored for the same reason.
+//! A secret that cannot be read counts as unknown: the leader sends it again, so a damaged file
+//! must not keep the node from starting. One of another cluster or epoch is ignored for the same
+//! reason.
 
 use std::{fmt, io, sync::Arc};
 

@@ -1,8 +1,8 @@
 //! Small files with one record, which is always replaced as a whole.
 //!
 //! A file header is followed by `length u32, CRC32C u32 (of header, length and body), body`. A new
-//! record is written to a temporary file, which is synced and renamed over the old one, and then the
-//! folder is synced. So a complete record exists at all times.
+//! record is written to a temporary file, which is synced and renamed over the old one, and then
+//! the folder is synced. So a complete record exists at all times.
 
 use std::{io, sync::Arc};
 

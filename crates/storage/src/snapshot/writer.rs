@@ -33,7 +33,7 @@ pub struct SnapshotWriter {
     number: u64,
     chain: u32,
     end: SnapshotEnd,
-    /// Bytes written since the last sync.
+    /// Bytes written since the last sync; 0 when the file gets its name.
     unsynced: u64,
     /// Whether a call has failed: the content of the file is then unknown, and it is not written
     /// again.
@@ -122,6 +122,10 @@ impl SnapshotWriter {
         let disk = &store.disk;
         self.sync().await?;
         store.buggify.pause("storage.before-snapshot-rename").await;
+        assert!(
+            self.unsynced == 0 && !self.is_broken,
+            "only a whole, synced snapshot gets its name"
+        );
         disk.rename(&self.file.name, &self.info.file_name).await?;
         self.file.is_renamed = true;
         store.buggify.pause("storage.after-snapshot-rename").await;

@@ -213,6 +213,7 @@ impl Opening {
             active,
             end,
             written,
+            has_unsynced: false,
             committed,
             vote_file,
             probe,

@@ -21,6 +21,7 @@ pub(crate) struct FrameSpan {
 /// The spans of all frames that contain entries of the log.
 #[derive(Debug, Default)]
 pub(crate) struct FrameIndex {
+    /// Ascending by index, without overlap.
     spans: VecDeque<FrameSpan>,
     written: u64,
     /// The value of `written` at the end of the purged part.
@@ -96,6 +97,11 @@ impl FrameIndex {
             frames.push(span);
         }
         frames
+    }
+
+    /// The last entry on disk.
+    pub(crate) fn last_index(&self) -> Option<u64> {
+        self.spans.back().map(|span| span.last)
     }
 
     /// The oldest segment that still has entries.

@@ -2,8 +2,9 @@
 //!
 //! It is a task beside the writer that keeps one spare segment ready: filled with zeros, synced,
 //! renamed, and its name durable. So the writer can switch to it without delay. The task uses the
-//! second lane of the disk. A sync of the log still waits for what the device is writing, which takes
-//! milliseconds for a MiB, so the zeros go out in small pieces, paced by the growth of the log.
+//! second lane of the disk. A sync of the log still waits for what the device is writing, which
+//! takes milliseconds for a MiB, so the zeros go out in small pieces, paced by the growth of the
+//! log.
 //!
 //! It also monitors the free space. The reserve is the spare segment and space for one snapshot;
 //! the task publishes when the reserve is being used up, and when it is restored.

@@ -33,11 +33,15 @@ use crate::{
 /// The writer's private state: the log as written so far, and the files that it writes.
 pub(crate) struct Writer {
     pub(crate) shared: Arc<Shared>,
+    /// The segment that is being written; its id only grows.
     pub(crate) active: ActiveSegment,
     /// The end of the last frame that was written successfully.
     pub(crate) end: Predecessor,
     /// The log as written, which may lag behind what readers see.
     pub(crate) written: Outline,
+    /// Whether records were encoded that no sync has covered yet. No callback reports success while
+    /// it is set.
+    pub(crate) has_unsynced: bool,
     pub(crate) committed: Option<LogPosition>,
     pub(crate) vote_file: VoteFile,
     pub(crate) probe: Probe,
@@ -117,6 +121,7 @@ impl Writer {
                 return Err(End { failure, waiting: callbacks });
             }
         }
+        assert!(!self.has_unsynced, "nothing is reported durable before its sync");
         for callback in callbacks {
             callback(Ok(()));
         }
@@ -140,6 +145,10 @@ impl Writer {
         {
             return Err(End { failure, waiting: vec![callback] });
         }
+        assert!(
+            self.vote_file.is_synced(&record),
+            "a vote is not reported durable before its sync"
+        );
         shared.state().vote = Some(vote);
         shared.buggify.pause("storage.after-vote-sync").await;
         callback(Ok(()));

@@ -177,3 +177,14 @@ fn votes_are_durable_and_ordered_after_appends() {
         }
     });
 }
+
+#[test]
+#[should_panic(expected = "the term only grows")]
+fn a_vote_of_an_earlier_term_is_a_bug_of_the_caller() {
+    life(async {
+        let (storage, _recovered) = open(&FaultyDisk::new(1)).await.expect("opens");
+        for term in [2, 2, 1] {
+            storage.save_vote(Vote { term, node_id: 1, committed: false }).await.expect("saves");
+        }
+    });
+}

@@ -9,8 +9,8 @@ use std::{
 
 use tracing::warn;
 
-/// The mode of new folders. Data and archives hold values, password hashes and the cluster's secret,
-/// which other users of the machine must not read.
+/// The mode of new folders. Data and archives hold values, password hashes and the cluster's
+/// secret, which other users of the machine must not read.
 pub(crate) const FOLDER_MODE: u32 = 0o700;
 
 /// The mode of new files.

@@ -40,6 +40,7 @@ enum Cut {
 impl Writer {
     /// Applies the records to the writer's view of the log, and encodes them.
     pub(crate) fn prepare(&mut self, records: Vec<Record>) -> Prepared {
+        self.has_unsynced = true;
         let len: usize = records.iter().map(Record::len_max).sum();
         let mut prepared = Prepared {
             frame: FrameBuilder::with_capacity(len + Record::SMALL_LEN_MAX),
@@ -154,6 +155,7 @@ impl Writer {
         let offset = self.active.offset;
         written.await.map_err(|error| StorageFailure::write(name, offset, error))?;
         synced.map_err(|error| StorageFailure::sync(name, error))?;
+        self.has_unsynced = false;
         let took = started.elapsed();
         shared.buggify.pause("storage.after-sync").await;
         Ok(took)
@@ -169,6 +171,8 @@ impl Writer {
         took: Duration,
     ) {
         let mut state = self.shared.state();
+        assert!(!self.has_unsynced, "nothing is published as durable before its sync");
+        assert!(self.end.sequence > state.synced_frame, "the sequence of frames only grows");
         for cut in cuts {
             match *cut {
                 Cut::After(index) => state.frames.truncate_after(index),
@@ -177,7 +181,13 @@ impl Writer {
             }
         }
         match run {
-            Some((first, last)) => state.frames.push(self.active.id, offset, len, first, last),
+            Some((first, last)) => {
+                assert!(
+                    state.frames.last_index() < Some(first),
+                    "entries on disk only grow, unless they were truncated"
+                );
+                state.frames.push(self.active.id, offset, len, first, last);
+            }
             None => state.frames.push_empty(len),
         }
         if state.segments.back().is_none_or(|segment| segment.id != self.active.id) {
@@ -226,6 +236,7 @@ impl Writer {
             self.shared.work.notified().await;
         };
         self.shared.supply_work.notify_one();
+        assert!(spare.id > self.active.id, "the ids of segments only grow");
         drop(self.shared.log_disk.close(self.active.file));
         if self.active.id != self.end.segment {
             // No frame was ever stored in it successfully.
