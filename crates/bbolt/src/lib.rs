@@ -29,7 +29,7 @@
 //! uses no files, clocks or tasks.
 //!
 //! The layout is defined by bbolt's `page.go`, `node.go`, `bucket.go` and `db.go`. Start reading at
-//! `file.rs`.
+//! `writer.rs` or `reader.rs`; `page.rs` has the format that both share.
 
 mod page;
 mod reader;

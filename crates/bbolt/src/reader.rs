@@ -7,7 +7,7 @@
 pub(crate) mod cursor;
 pub(crate) mod tree_page;
 
-use self::tree_page::{ReadPage, half, short, word};
+use self::tree_page::{TreePage, read_u16, read_u32, read_u64};
 use crate::page::{MAGIC, PAGE_HEADER_LEN, PageKind, VERSION, fnv1a};
 
 /// The page sizes that bbolt uses: those of memory pages on all platforms.
@@ -111,7 +111,7 @@ impl<S: Source> FileReader<S> {
     }
 
     /// Reads a page of a tree, including its overflow pages.
-    pub(crate) fn page(&mut self, id: u64) -> Result<ReadPage, ReadError<S::Error>> {
+    pub(crate) fn page(&mut self, id: u64) -> Result<TreePage, ReadError<S::Error>> {
         let damaged = |what| ReadError::Damaged { page: id, what };
         let Meta { page_len, pages, .. } = self.meta;
         if id < 2 || id >= pages {
@@ -121,10 +121,10 @@ impl<S: Source> FileReader<S> {
         let offset = id * page_len;
         let mut bytes = vec![0; page_bytes];
         self.source.read_at(offset, &mut bytes).map_err(ReadError::Source)?;
-        if word(&bytes, 0) != Some(id) {
+        if read_u64(&bytes, 0) != Some(id) {
             return Err(damaged("it has the number of another page"));
         }
-        let covered = 1 + u64::from(short(&bytes, 12).unwrap_or_default());
+        let covered = 1 + u64::from(read_u32(&bytes, 12).unwrap_or_default());
         if covered > pages - id || covered * page_len > RUN_BYTES_MAX {
             return Err(damaged("it is longer than it can be"));
         }
@@ -134,19 +134,20 @@ impl<S: Source> FileReader<S> {
             let rest = &mut bytes[page_bytes..];
             self.source.read_at(offset + page_len, rest).map_err(ReadError::Source)?;
         }
-        ReadPage::new(bytes).map_err(damaged)
+        TreePage::new(bytes).map_err(damaged)
     }
 }
 
 /// Decodes a meta page; `None` if it is damaged or something else.
 fn meta(bytes: &[u8; META_LEN]) -> Option<Meta> {
     let body = &bytes[PAGE_HEADER_LEN..META_LEN - 8];
-    let is_meta = half(bytes, 8)? == PageKind::Meta as u16
-        && short(bytes, 16)? == MAGIC
-        && short(bytes, 20)? == VERSION
-        && word(bytes, 72)? == fnv1a(body);
-    let page_len = u64::from(short(bytes, 24)?);
-    let (root, pages, transaction) = (word(bytes, 32)?, word(bytes, 56)?, word(bytes, 64)?);
+    let is_meta = read_u16(bytes, 8)? == PageKind::Meta as u16
+        && read_u32(bytes, 16)? == MAGIC
+        && read_u32(bytes, 20)? == VERSION
+        && read_u64(bytes, 72)? == fnv1a(body);
+    let page_len = u64::from(read_u32(bytes, 24)?);
+    let (root, pages, transaction) =
+        (read_u64(bytes, 32)?, read_u64(bytes, 56)?, read_u64(bytes, 64)?);
     (is_meta && PAGE_LENS.contains(&page_len)).then_some(Meta {
         page_len,
         root,

@@ -5,9 +5,9 @@ pub(crate) mod page_sink;
 pub(crate) mod tree_builder;
 
 use self::{
-    node::{BUCKET_FLAG, Content},
-    page_sink::Pages,
-    tree_builder::{KEY_LEN_MAX, Root, Tree},
+    node::{BUCKET_FLAG, EntryValue},
+    page_sink::PageSink,
+    tree_builder::{KEY_LEN_MAX, Root, TreeBuilder},
 };
 use crate::page::{PAGE_BYTES, head};
 
@@ -31,13 +31,13 @@ impl FilePlan {
 
 /// The first pass: computes the layout from keys and value lengths.
 #[derive(Debug)]
-pub struct FilePlanner(Buckets);
+pub struct FilePlanner(BucketsBuilder);
 
 impl FilePlanner {
     /// A plan without buckets.
     #[must_use]
     pub const fn new() -> Self {
-        Self(Buckets::new(Pages::counted()))
+        Self(BucketsBuilder::new(PageSink::counted()))
     }
 
     /// Starts the next bucket.
@@ -54,7 +54,7 @@ impl FilePlanner {
     /// # Panics
     /// As [`FilePlanner::bucket`], for the key; and if no bucket was started.
     pub fn entry(&mut self, key: &[u8], value_len: usize) {
-        self.0.entry(key, Content::Length(value_len));
+        self.0.entry(key, EntryValue::Length(value_len));
     }
 
     /// The plan of the file.
@@ -75,7 +75,7 @@ impl Default for FilePlanner {
 #[derive(Debug)]
 pub struct FileWriter {
     plan: FilePlan,
-    buckets: Buckets,
+    buckets: BucketsBuilder,
 }
 
 /// The entries differ from the planned ones, so the written bytes are not a valid file.
@@ -86,7 +86,7 @@ impl FileWriter {
     /// Starts writing a planned file.
     #[must_use]
     pub fn new(plan: FilePlan) -> Self {
-        Self { plan, buckets: Buckets::new(Pages::kept(head(plan.root, plan.pages))) }
+        Self { plan, buckets: BucketsBuilder::new(PageSink::kept(head(plan.root, plan.pages))) }
     }
 
     /// Starts the next bucket.
@@ -102,7 +102,7 @@ impl FileWriter {
     /// # Panics
     /// As [`FilePlanner::entry`].
     pub fn entry(&mut self, key: &[u8], value: &[u8]) {
-        self.buckets.entry(key, Content::Bytes(value));
+        self.buckets.entry(key, EntryValue::Bytes(value));
     }
 
     /// The complete pages that were not yet taken. A caller that takes them regularly keeps the
@@ -125,16 +125,16 @@ impl FileWriter {
 
 /// The buckets of a file, in either pass.
 #[derive(Debug)]
-struct Buckets {
+struct BucketsBuilder {
     /// The tree that maps names to buckets.
-    root: Option<Tree>,
+    root: Option<TreeBuilder>,
     /// The current bucket: its name, its tree, and its last key.
-    open: Option<(Vec<u8>, Tree, Vec<u8>)>,
-    pages: Pages,
+    open: Option<(Vec<u8>, TreeBuilder, Vec<u8>)>,
+    pages: PageSink,
 }
 
-impl Buckets {
-    const fn new(pages: Pages) -> Self {
+impl BucketsBuilder {
+    const fn new(pages: PageSink) -> Self {
         Self { root: None, open: None, pages }
     }
 
@@ -142,10 +142,10 @@ impl Buckets {
         let before = self.open.as_ref().map(|(name, ..)| &name[..]).unwrap_or_default();
         assert_follows(name.as_bytes(), before);
         self.end();
-        self.open = Some((name.as_bytes().to_vec(), Tree::default(), Vec::new()));
+        self.open = Some((name.as_bytes().to_vec(), TreeBuilder::default(), Vec::new()));
     }
 
-    fn entry(&mut self, key: &[u8], value: Content<'_>) {
+    fn entry(&mut self, key: &[u8], value: EntryValue<'_>) {
         let (_name, tree, last) = self.open.as_mut().expect("an entry is of a bucket");
         assert_follows(key, last);
         last.clear();
@@ -164,22 +164,22 @@ impl Buckets {
         };
         match root {
             Root::Page(page) => {
-                names.push(BUCKET_FLAG, &name, Content::Bytes(&header(page)), &mut self.pages);
+                names.push(BUCKET_FLAG, &name, EntryValue::Bytes(&header(page)), &mut self.pages);
             }
             Root::Inline(page, _len) if self.pages.are_kept() => {
                 let mut value = header(0);
                 value.extend(page);
-                names.push(BUCKET_FLAG, &name, Content::Bytes(&value), &mut self.pages);
+                names.push(BUCKET_FLAG, &name, EntryValue::Bytes(&value), &mut self.pages);
             }
             Root::Inline(_page, len) => {
-                let value = Content::Length(BUCKET_HEADER_LEN + len);
+                let value = EntryValue::Length(BUCKET_HEADER_LEN + len);
                 names.push(BUCKET_FLAG, &name, value, &mut self.pages);
             }
         }
     }
 
     /// The page of the root, and all pages.
-    fn finish(mut self) -> (u64, Pages) {
+    fn finish(mut self) -> (u64, PageSink) {
         self.end();
         let Root::Page(root) = self.root.unwrap_or_default().finish(false, &mut self.pages) else {
             unreachable!("the root of a file is a page");

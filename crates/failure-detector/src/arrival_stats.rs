@@ -6,10 +6,10 @@
 //! model stays the same between heartbeats and only its centre moves.
 
 use crate::{
-    health::Levels,
+    health::LevelThresholds,
     heartbeat::Heartbeat,
-    interval_window::Window,
-    model::{Counts, Model},
+    interval_window::IntervalWindow,
+    model::{CachedCounts, SilenceModel},
     nanos::nanos,
 };
 
@@ -21,10 +21,10 @@ const JITTER_SHIFT: u32 = 2;
 
 /// The statistics of one sender. All times are nanoseconds.
 #[derive(Debug)]
-pub(crate) struct Rhythm {
-    window: Window,
-    counts: Counts,
-    model: Model,
+pub(crate) struct ArrivalStats {
+    window: IntervalWindow,
+    counts: CachedCounts,
+    model: SilenceModel,
     /// The smoothed deviation of the intervals from the period.
     jitter: u64,
     last: Heartbeat,
@@ -39,17 +39,17 @@ pub(crate) struct Rhythm {
     failed_wait: u64,
 }
 
-impl Rhythm {
+impl ArrivalStats {
     /// Starts with the first heartbeat of an incarnation, or the first with another period: earlier
     /// measurements do not apply.
     #[cold]
     #[inline(never)]
-    pub(crate) fn new(heartbeat: &Heartbeat, now: u64, levels: &Levels) -> Self {
-        let window = Window::new(nanos(heartbeat.period));
-        let mut rhythm = Self {
-            counts: Counts::new(&window),
+    pub(crate) fn new(heartbeat: &Heartbeat, now: u64, levels: &LevelThresholds) -> Self {
+        let window = IntervalWindow::new(nanos(heartbeat.period));
+        let mut stats = Self {
+            counts: CachedCounts::new(&window),
             window,
-            model: Model::default(),
+            model: SilenceModel::default(),
             jitter: 0,
             last: *heartbeat,
             heartbeat_at: now,
@@ -60,19 +60,19 @@ impl Rhythm {
             suspect_wait: 0,
             failed_wait: 0,
         };
-        rhythm.fit(levels);
-        rhythm
+        stats.fit(levels);
+        stats
     }
 
     /// Processes the next heartbeat of the same incarnation.
     #[inline]
-    pub(crate) fn heartbeat(&mut self, heartbeat: &Heartbeat, now: u64, levels: &Levels) {
+    pub(crate) fn heartbeat(&mut self, heartbeat: &Heartbeat, now: u64, levels: &LevelThresholds) {
         if heartbeat.period != self.last.period {
             *self = Self::new(heartbeat, now, levels);
             return;
         }
         // Skip the interval if the clock went backwards, and if queued heartbeats arrive together:
-        // they contain no information about the rhythm, and many of them would displace the whole
+        // they contain no information about the period, and many of them would displace the whole
         // window.
         if let Some(interval) = now.checked_sub(self.heartbeat_at).filter(|_| self.listened) {
             if interval > self.suspect_wait {
@@ -88,12 +88,12 @@ impl Rhythm {
     }
 
     /// Marks the present interval as invalid, because this node was not listening.
-    pub(crate) fn spoil(&mut self) {
+    pub(crate) fn skip_interval(&mut self) {
         self.listened = false;
     }
 
     /// Applies new thresholds.
-    pub(crate) fn adapt(&mut self, levels: &Levels) {
+    pub(crate) fn adapt(&mut self, levels: &LevelThresholds) {
         self.suspect_margin = self.model.margin(&levels.suspect);
         self.failed_margin = self.model.margin(&levels.failed);
         self.wait();
@@ -107,7 +107,7 @@ impl Rhythm {
     }
 
     /// Records the interval that ended a suspicion as just long enough to be suspicious, however
-    /// long it was. So a slower rhythm is learned, but a long outage does not distort the
+    /// long it was. So a slower period is learned, but a long outage does not distort the
     /// statistics.
     #[cold]
     fn sample_suspicion(&mut self) {
@@ -115,8 +115,8 @@ impl Rhythm {
     }
 
     #[inline]
-    fn fit(&mut self, levels: &Levels) {
-        let same = self.counts.are_of(&self.window);
+    fn fit(&mut self, levels: &LevelThresholds) {
+        let same = self.counts.matches(&self.window);
         let quiet = same && self.window.spread() <= self.counts.quiet;
         if !(quiet && self.quiet) {
             self.fit_shape(same, levels);
@@ -127,9 +127,9 @@ impl Rhythm {
     }
 
     #[inline(never)]
-    fn fit_shape(&mut self, same: bool, levels: &Levels) {
+    fn fit_shape(&mut self, same: bool, levels: &LevelThresholds) {
         if !same {
-            self.counts = Counts::new(&self.window);
+            self.counts = CachedCounts::new(&self.window);
         }
         self.quiet = self.window.spread() <= self.counts.quiet;
         self.model.shape(&self.window, &self.counts);
@@ -160,7 +160,7 @@ impl Rhythm {
     }
 
     /// The model derived from the intervals.
-    pub(crate) fn model(&self) -> &Model {
+    pub(crate) fn model(&self) -> &SilenceModel {
         &self.model
     }
 
@@ -213,23 +213,23 @@ mod tests {
                 scheduling_lag: Duration::ZERO,
             };
             let mut now = 0;
-            let mut rhythm = Rhythm::new(&heartbeat, now, &levels);
+            let mut stats = ArrivalStats::new(&heartbeat, now, &levels);
             let mut noise = noise.iter().cycle();
             for (jitter, count, score) in stretches {
                 levels = thresholds.in_force(Adaptation { score, reason: Reason::SyncAge });
-                rhythm.adapt(&levels);
+                stats.adapt(&levels);
                 for noise in noise.by_ref().take(count) {
                     heartbeat.sequence += 1;
                     now += PERIOD + crate::nanos::whole_nanos(noise * jitter as f64);
-                    rhythm.heartbeat(&heartbeat, now, &levels);
+                    stats.heartbeat(&heartbeat, now, &levels);
 
-                    let counts = Counts::new(&rhythm.window);
-                    let mut model = Model::default();
-                    model.center(&rhythm.window, &counts, rhythm.jitter, 0);
-                    model.shape(&rhythm.window, &counts);
+                    let counts = CachedCounts::new(&stats.window);
+                    let mut model = SilenceModel::default();
+                    model.center(&stats.window, &counts, stats.jitter, 0);
+                    model.shape(&stats.window, &counts);
                     let wait = |threshold| model.expected() + model.margin(threshold);
-                    prop_assert_eq!(rhythm.suspect_wait(), wait(&levels.suspect));
-                    prop_assert_eq!(rhythm.failed_wait(), wait(&levels.failed));
+                    prop_assert_eq!(stats.suspect_wait(), wait(&levels.suspect));
+                    prop_assert_eq!(stats.failed_wait(), wait(&levels.failed));
                 }
             }
         }

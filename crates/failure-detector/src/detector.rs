@@ -11,11 +11,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
-    health::{Adaptation, Levels, OwnHealth, Thresholds},
+    health::{Adaptation, LevelThresholds, OwnHealth, Thresholds},
     heartbeat::{Heard, Heartbeat, Ignored},
     level::Level,
     nanos::nanos,
-    peer::Peer,
+    peer::PeerState,
     reading::{Change, OwnReading, Reading},
     settings::{Settings, SettingsError},
 };
@@ -33,8 +33,8 @@ pub struct FailureDetector {
     tick: u64,
     local_pause: u64,
     thresholds: Thresholds,
-    levels: Levels,
-    peers: BTreeMap<u64, Peer>,
+    levels: LevelThresholds,
+    peers: BTreeMap<u64, PeerState>,
     own: OwnHealth,
     adaptation: Adaptation,
     latest: u64,
@@ -83,7 +83,7 @@ impl FailureDetector {
             return Err(WatchError { peer });
         }
         let join_by = now.saturating_add(nanos(self.settings.join_wait));
-        self.peers.insert(peer, Peer::new(now, join_by));
+        self.peers.insert(peer, PeerState::new(now, join_by));
         self.adapt();
         Ok(())
     }
@@ -246,7 +246,7 @@ impl FailureDetector {
 
     /// Updates the thresholds after a change of own health or of the number of silent peers.
     fn adapt(&mut self) {
-        self.silent = self.peers.values().filter(|peer| peer.told() >= Level::Suspect).count();
+        self.silent = self.peers.values().filter(|peer| peer.reported() >= Level::Suspect).count();
         let adaptation = Adaptation::of(&self.settings, self.own, self.silent, self.peers.len());
         let changed = adaptation.score != self.adaptation.score;
         self.adaptation = adaptation;

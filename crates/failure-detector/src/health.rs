@@ -81,11 +81,11 @@ impl Adaptation {
 
 /// The thresholds of both levels for every score.
 #[derive(Debug, Clone)]
-pub(crate) struct Thresholds([Levels; SCORE_MAX as usize + 1]);
+pub(crate) struct Thresholds([LevelThresholds; SCORE_MAX as usize + 1]);
 
 /// The effective thresholds for one score.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Levels {
+pub(crate) struct LevelThresholds {
     pub(crate) suspect: Threshold,
     pub(crate) failed: Threshold,
 }
@@ -96,7 +96,7 @@ impl Thresholds {
         settings.check()?;
         Ok(Self(std::array::from_fn(|score| {
             let factor = 1.0 + score as f64 / f64::from(SCORE_MAX);
-            Levels {
+            LevelThresholds {
                 suspect: Threshold::new(settings.suspect * factor),
                 failed: Threshold::new(settings.failed * factor),
             }
@@ -104,7 +104,7 @@ impl Thresholds {
     }
 
     /// The effective thresholds for an adaptation.
-    pub(crate) fn in_force(&self, adaptation: Adaptation) -> Levels {
+    pub(crate) fn in_force(&self, adaptation: Adaptation) -> LevelThresholds {
         self.0[usize::from(adaptation.score.min(SCORE_MAX))]
     }
 }

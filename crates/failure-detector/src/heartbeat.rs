@@ -58,11 +58,11 @@ impl Heartbeat {
 
     /// Compares this heartbeat with the previous one; refuses it if it does not follow.
     #[inline]
-    pub(crate) fn step_from(&self, last: &Self) -> Result<Step, Ignored> {
+    pub(crate) fn step_from(&self, last: &Self) -> Result<HeartbeatOrder, Ignored> {
         let sequence = self.sequence;
         if self.incarnation != last.incarnation {
             return if self.incarnation > last.incarnation {
-                Ok(Step::NewIncarnation)
+                Ok(HeartbeatOrder::NewIncarnation)
             } else {
                 let current = last.incarnation;
                 Err(Ignored::OldIncarnation { incarnation: self.incarnation, current })
@@ -72,14 +72,14 @@ impl Heartbeat {
             None => Err(Ignored::Reordered { sequence, newest: last.sequence }),
             Some(0) => Err(Ignored::Duplicate { sequence }),
             Some(gap) if gap > SEQUENCE_GAP_MAX => Err(Ignored::AbsurdSequence { sequence }),
-            Some(gap) => Ok(Step::Next { missed: gap - 1 }),
+            Some(gap) => Ok(HeartbeatOrder::Next { missed: gap - 1 }),
         }
     }
 }
 
 /// How a heartbeat follows the previous one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum HeartbeatOrder {
     /// It is the first heartbeat of the peer.
     First,
     /// It is the first heartbeat after a restart of the sender.

@@ -21,7 +21,7 @@ const INTERVAL_PERIODS_MAX: u64 = 20;
 
 /// The last [`WINDOW`] intervals for one period.
 #[derive(Debug, Clone)]
-pub(crate) struct Window {
+pub(crate) struct IntervalWindow {
     intervals: [u64; WINDOW],
     oldest: usize,
     len: usize,
@@ -34,7 +34,7 @@ pub(crate) struct Window {
     excess: u64,
 }
 
-impl Window {
+impl IntervalWindow {
     /// A window for a period in nanoseconds. It starts with synthetic intervals that are
     /// alternately a quarter of a period early and late, so that a new peer gets a longer timeout
     /// and is not judged by a single interval.
@@ -175,7 +175,7 @@ mod tests {
                 0..700,
             ),
         ) {
-            let mut window = Window::new(PERIOD);
+            let mut window = IntervalWindow::new(PERIOD);
             for (count, interval) in intervals.iter().enumerate() {
                 window.push(*interval);
                 let made_up = SYNTHETIC.saturating_sub(count + 1);
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn a_variance_that_running_float_sums_would_lose_is_exact() {
         let period = 60_000_000_000;
-        let mut window = Window::new(period);
+        let mut window = IntervalWindow::new(period);
         for count in 0..10_000_u64 {
             window.push(period + count % 2);
         }
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_new_window_has_a_deviation_of_a_quarter_of_the_period() {
-        let window = Window::new(PERIOD);
+        let window = IntervalWindow::new(PERIOD);
         assert_eq!(window.sum(), PERIOD * window.on_time());
         assert_eq!(window.spread(), u128::from(PERIOD / 4 * window.on_time()).pow(2));
         assert_eq!(window.measured(), 0);

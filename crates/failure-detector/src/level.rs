@@ -1,4 +1,4 @@
-//! The levels at which the detector places a peer.
+//! The levels of suspicion of a peer.
 
 /// The judgement of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

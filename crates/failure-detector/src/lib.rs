@@ -17,8 +17,8 @@
 //! member. The caller passes in `now`, the time since an origin of its choice. No input makes it
 //! panic, not even a clock that goes backwards.
 //!
-//! Start reading at [`FailureDetector`], then `model.rs`. `docs/failure-detector.md` describes the
-//! model for users and compares it with fixed timeouts.
+//! Start reading at [`FailureDetector`], then `peer.rs`, `arrival_stats.rs` and `model.rs`.
+//! `docs/failure-detector.md` describes the model for users and compares it with fixed timeouts.
 
 mod arrival_stats;
 mod detector;

@@ -24,7 +24,7 @@
 use std::f64::consts::LN_10;
 
 use crate::{
-    interval_window::Window,
+    interval_window::IntervalWindow,
     nanos::whole_nanos,
     normal_tail::{PHI_MAX, deviations_of_phi, phi_of_deviations},
 };
@@ -54,7 +54,7 @@ const SCALE_PRIOR: f64 = 20.0;
 
 /// The model of one peer's silences, in nanoseconds.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Model {
+pub(crate) struct SilenceModel {
     /// The mean of the on-time intervals, at least the period.
     pub(crate) mean: u64,
     /// The acceptable pause: how much longer than the mean a silence may be without increasing phi.
@@ -67,11 +67,17 @@ pub(crate) struct Model {
     pub(crate) share_ln: f64,
 }
 
-impl Model {
+impl SilenceModel {
     /// Updates the parameters that change with every heartbeat. `jitter` is the smoothed deviation
     /// from the period, and `lag` the scheduling lag that the sender reported, both in nanoseconds.
     #[inline]
-    pub(crate) fn center(&mut self, window: &Window, counts: &Counts, jitter: u64, lag: u64) {
+    pub(crate) fn center(
+        &mut self,
+        window: &IntervalWindow,
+        counts: &CachedCounts,
+        jitter: u64,
+        lag: u64,
+    ) {
         let period = window.period();
         let pause = jitter.saturating_mul(PAUSE_PER_JITTER).max(lag);
         self.pause = pause.clamp(period * PAUSE_MIN, period * PAUSE_MAX);
@@ -81,7 +87,7 @@ impl Model {
 
     /// Updates the parameters that change only when the network is not quiet or the number of late
     /// intervals changes.
-    pub(crate) fn shape(&mut self, window: &Window, counts: &Counts) {
+    pub(crate) fn shape(&mut self, window: &IntervalWindow, counts: &CachedCounts) {
         let period = float(window.period());
         let deviation = float_wide(window.spread()).sqrt() * counts.per_on_time;
         self.deviation = greater(deviation, DEVIATION_MIN * period);
@@ -118,7 +124,7 @@ impl Model {
 /// numbers seldom change in a full window, and computing a logarithm and two divisions would take
 /// half the time of a heartbeat.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Counts {
+pub(crate) struct CachedCounts {
     late: u64,
     on_time: u64,
     excess: u64,
@@ -135,9 +141,9 @@ pub(crate) struct Counts {
     pub(crate) quiet: u128,
 }
 
-impl Counts {
+impl CachedCounts {
     /// Computes the values for a window.
-    pub(crate) fn new(window: &Window) -> Self {
+    pub(crate) fn new(window: &IntervalWindow) -> Self {
         let (late, on_time) = (window.late(), window.on_time());
         Self {
             late,
@@ -153,7 +159,7 @@ impl Counts {
 
     /// Whether the values still match the window.
     #[inline]
-    pub(crate) fn are_of(&self, window: &Window) -> bool {
+    pub(crate) fn matches(&self, window: &IntervalWindow) -> bool {
         self.late == window.late()
             && self.on_time == window.on_time()
             && self.excess == window.excess()
@@ -208,24 +214,24 @@ mod tests {
 
     const PERIOD: u64 = 50_000_000;
 
-    fn model_of(intervals: &[u64], jitter: u64, lag: u64) -> Model {
-        let mut window = Window::new(PERIOD);
+    fn model_of(intervals: &[u64], jitter: u64, lag: u64) -> SilenceModel {
+        let mut window = IntervalWindow::new(PERIOD);
         for interval in intervals {
             window.push(*interval);
         }
-        let mut model = Model::default();
-        let counts = Counts::new(&window);
+        let mut model = SilenceModel::default();
+        let counts = CachedCounts::new(&window);
         model.center(&window, &counts, jitter, lag);
         model.shape(&window, &counts);
         model
     }
 
-    fn silence(model: &Model, phi: f64) -> u64 {
+    fn silence(model: &SilenceModel, phi: f64) -> u64 {
         model.expected() + model.margin(&Threshold::new(phi))
     }
 
     /// The silences at levels 8 and 16, in periods.
-    fn levels(model: &Model) -> (f64, f64) {
+    fn levels(model: &SilenceModel) -> (f64, f64) {
         let periods = |phi| silence(model, phi) as f64 / PERIOD as f64;
         (periods(8.0), periods(16.0))
     }

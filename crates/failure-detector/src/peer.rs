@@ -7,11 +7,11 @@
 use std::time::Duration;
 
 use crate::{
-    arrival_stats::Rhythm,
-    health::{Adaptation, Levels},
-    heartbeat::{Heard, Heartbeat, Ignored, IgnoredCounts, Step},
+    arrival_stats::ArrivalStats,
+    health::{Adaptation, LevelThresholds},
+    heartbeat::{Heard, Heartbeat, HeartbeatOrder, Ignored, IgnoredCounts},
     level::Level,
-    model::Model,
+    model::SilenceModel,
     nanos::whole_nanos,
     reading::{Change, Reading},
 };
@@ -22,11 +22,11 @@ const RESTARTS_MAX: u8 = 3;
 
 /// One watched peer. All times are nanoseconds.
 #[derive(Debug)]
-pub(crate) struct Peer {
+pub(crate) struct PeerState {
     /// The statistics; `None` until the first heartbeat.
-    rhythm: Option<Rhythm>,
+    stats: Option<ArrivalStats>,
     /// The level reported last.
-    told: Level,
+    reported: Level,
     /// When the present silence began.
     silent_since: u64,
     /// When phi reaches the thresholds. For a peer never heard, only `failed_at` is used.
@@ -40,12 +40,12 @@ pub(crate) struct Peer {
     ignored: IgnoredCounts,
 }
 
-impl Peer {
+impl PeerState {
     /// A peer whose first heartbeat must arrive by `join_by`.
     pub(crate) fn new(now: u64, join_by: u64) -> Self {
         Self {
-            rhythm: None,
-            told: Level::Unheard,
+            stats: None,
+            reported: Level::Unheard,
             silent_since: now,
             suspect_at: u64::MAX,
             failed_at: join_by,
@@ -63,11 +63,11 @@ impl Peer {
         &mut self,
         heartbeat: &Heartbeat,
         now: u64,
-        levels: &Levels,
+        levels: &LevelThresholds,
     ) -> Result<Heard, Ignored> {
-        let step = match &self.rhythm {
-            None => heartbeat.check().map(|()| Step::First),
-            Some(rhythm) => heartbeat.check().and_then(|()| heartbeat.step_from(rhythm.last())),
+        let step = match &self.stats {
+            None => heartbeat.check().map(|()| HeartbeatOrder::First),
+            Some(stats) => heartbeat.check().and_then(|()| heartbeat.step_from(stats.last())),
         };
         let step = match step {
             Ok(step) => step,
@@ -78,17 +78,17 @@ impl Peer {
         let heard = Heard {
             was: self.level(now),
             silence: Duration::from_nanos(now.saturating_sub(self.silent_since)),
-            missed: if let Step::Next { missed } = step { missed } else { 0 },
-            new_incarnation: step == Step::NewIncarnation,
+            missed: if let HeartbeatOrder::Next { missed } = step { missed } else { 0 },
+            new_incarnation: step == HeartbeatOrder::NewIncarnation,
         };
         self.heartbeats += 1;
         self.missed = self.missed.saturating_add(heard.missed);
-        match (&mut self.rhythm, step) {
-            (Some(rhythm), Step::Next { .. }) => {
+        match (&mut self.stats, step) {
+            (Some(stats), HeartbeatOrder::Next { .. }) => {
                 self.mistakes += u64::from(heard.was >= Level::Suspect);
-                rhythm.heartbeat(heartbeat, now, levels);
+                stats.heartbeat(heartbeat, now, levels);
             }
-            (rhythm, _first) => *rhythm = Some(Rhythm::new(heartbeat, now, levels)),
+            (stats, _first) => *stats = Some(ArrivalStats::new(heartbeat, now, levels)),
         }
         self.alive(now);
         Ok(heard)
@@ -98,7 +98,7 @@ impl Peer {
     /// before the first heartbeat, since there are no statistics yet.
     pub(crate) fn contact(&mut self, now: u64) -> Level {
         let was = self.level(now);
-        if self.rhythm.is_some() {
+        if self.stats.is_some() {
             self.mistakes += u64::from(was >= Level::Suspect);
             self.alive(now);
         }
@@ -107,7 +107,7 @@ impl Peer {
 
     #[inline]
     fn alive(&mut self, now: u64) {
-        self.told = Level::Alive;
+        self.reported = Level::Alive;
         self.restarts = 0;
         self.wait_from(now);
     }
@@ -117,21 +117,21 @@ impl Peer {
     pub(crate) fn restart(&mut self, now: u64) {
         if self.restarts < RESTARTS_MAX || now < self.silent_since {
             self.restarts = self.restarts.saturating_add(1);
-            if self.rhythm.is_none() {
+            if self.stats.is_none() {
                 let join_wait = self.failed_at.saturating_sub(self.silent_since);
                 self.failed_at = now.saturating_add(join_wait);
             }
             self.wait_from(now);
         }
-        if let Some(rhythm) = &mut self.rhythm {
-            rhythm.spoil();
+        if let Some(stats) = &mut self.stats {
+            stats.skip_interval();
         }
     }
 
     /// Applies new thresholds.
-    pub(crate) fn adapt(&mut self, levels: &Levels) {
-        if let Some(rhythm) = &mut self.rhythm {
-            rhythm.adapt(levels);
+    pub(crate) fn adapt(&mut self, levels: &LevelThresholds) {
+        if let Some(stats) = &mut self.stats {
+            stats.adapt(levels);
             self.wait_from(self.silent_since);
         }
     }
@@ -139,9 +139,9 @@ impl Peer {
     #[inline]
     fn wait_from(&mut self, silent_since: u64) {
         self.silent_since = silent_since;
-        if let Some(rhythm) = &self.rhythm {
-            self.suspect_at = silent_since.saturating_add(rhythm.suspect_wait());
-            self.failed_at = silent_since.saturating_add(rhythm.failed_wait());
+        if let Some(stats) = &self.stats {
+            self.suspect_at = silent_since.saturating_add(stats.suspect_wait());
+            self.failed_at = silent_since.saturating_add(stats.failed_wait());
         }
     }
 
@@ -151,13 +151,13 @@ impl Peer {
         peer: u64,
         now: u64,
         adaptation: Adaptation,
-        levels: &Levels,
+        levels: &LevelThresholds,
     ) -> Option<Change> {
-        let (from, to) = (self.told, self.level(now));
+        let (from, to) = (self.reported, self.level(now));
         if from == to {
             return None;
         }
-        self.told = to;
+        self.reported = to;
         let silence = now.saturating_sub(self.silent_since);
         let failed = to == Level::Failed;
         let threshold = if failed { levels.failed } else { levels.suspect };
@@ -167,8 +167,8 @@ impl Peer {
             to,
             at: Duration::from_nanos(if failed { self.failed_at } else { self.suspect_at }),
             silence: Duration::from_nanos(silence),
-            phi: self.rhythm.as_ref().map(|rhythm| rhythm.model().phi(silence)),
-            threshold: self.rhythm.as_ref().map(|_rhythm| threshold.phi),
+            phi: self.stats.as_ref().map(|stats| stats.model().phi(silence)),
+            threshold: self.stats.as_ref().map(|_stats| threshold.phi),
             adaptation,
         })
     }
@@ -183,17 +183,17 @@ impl Peer {
         } else {
             Level::Unheard
         };
-        passed.max(self.told)
+        passed.max(self.reported)
     }
 
     /// The level reported last.
-    pub(crate) fn told(&self) -> Level {
-        self.told
+    pub(crate) fn reported(&self) -> Level {
+        self.reported
     }
 
     /// When the next level that was not reported yet is reached.
     pub(crate) fn next_at(&self) -> u64 {
-        match self.told {
+        match self.reported {
             Level::Alive => self.suspect_at.min(self.failed_at),
             Level::Unheard | Level::Suspect => self.failed_at,
             Level::Failed => u64::MAX,
@@ -202,13 +202,13 @@ impl Peer {
 
     /// When the peer reaches the two levels; `None` before its first heartbeat.
     pub(crate) fn deadlines(&self) -> Option<(u64, u64)> {
-        self.rhythm.as_ref().map(|_rhythm| (self.suspect_at, self.failed_at))
+        self.stats.as_ref().map(|_stats| (self.suspect_at, self.failed_at))
     }
 
     /// Phi of the present silence; `None` before the first heartbeat.
     pub(crate) fn phi(&self, now: u64) -> Option<f64> {
-        let rhythm = self.rhythm.as_ref()?;
-        Some(rhythm.model().phi(now.saturating_sub(self.silent_since)))
+        let stats = self.stats.as_ref()?;
+        Some(stats.model().phi(now.saturating_sub(self.silent_since)))
     }
 
     /// All details of the peer.
@@ -217,12 +217,12 @@ impl Peer {
         peer: u64,
         now: u64,
         adaptation: Adaptation,
-        levels: &Levels,
+        levels: &LevelThresholds,
     ) -> Reading {
-        let rhythm = self.rhythm.as_ref();
-        let model = rhythm.map(Rhythm::model);
-        let time = |of: fn(&Model) -> u64| Duration::from_nanos(model.map_or(0, of));
-        let last = rhythm.map(Rhythm::last);
+        let stats = self.stats.as_ref();
+        let model = stats.map(ArrivalStats::model);
+        let time = |of: fn(&SilenceModel) -> u64| Duration::from_nanos(model.map_or(0, of));
+        let last = stats.map(ArrivalStats::last);
         Reading {
             peer,
             level: self.level(now),
@@ -235,10 +235,10 @@ impl Peer {
             acceptable_pause: time(|model| model.pause),
             tail_scale: time(|model| whole_nanos(model.scale)),
             tail_share: model.map_or(0.0, |model| libm::exp(model.share_ln)),
-            samples: rhythm.map_or(0, Rhythm::samples),
+            samples: stats.map_or(0, ArrivalStats::samples),
             period: last.map_or(Duration::ZERO, |last| last.period),
-            heartbeat_age: rhythm
-                .map(|rhythm| Duration::from_nanos(now.saturating_sub(rhythm.heartbeat_at()))),
+            heartbeat_age: stats
+                .map(|stats| Duration::from_nanos(now.saturating_sub(stats.heartbeat_at()))),
             silence: Duration::from_nanos(now.saturating_sub(self.silent_since)),
             incarnation: last.map_or(0, |last| last.incarnation),
             oldest_sync_age: last.map_or(Duration::ZERO, |last| last.oldest_sync_age),

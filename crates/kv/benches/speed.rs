@@ -33,7 +33,7 @@ const ROUND: u64 = 100;
 const HISTORY_MAX: u64 = 100_000;
 
 /// A store under load, with its counters.
-struct Load {
+struct LoadedStore {
     store: Store,
     keys: u64,
     session: u64,
@@ -41,7 +41,7 @@ struct Load {
     random: u64,
 }
 
-impl Load {
+impl LoadedStore {
     fn new(keys: u64) -> Self {
         let mut store = Store::new();
         let opened = store.apply(envelope(Origin::Unnumbered, Command::SessionOpen), TERM);
@@ -111,7 +111,7 @@ fn time(calls: u64, each: u64, mut round: impl FnMut() -> Duration) -> Duration 
 }
 
 /// Puts are applied in batches of `batch`, as a node does with the entries available.
-fn time_puts(load: &mut Load, puts: u64, batch: u64) -> Duration {
+fn time_puts(load: &mut LoadedStore, puts: u64, batch: u64) -> Duration {
     time(puts, ROUND, || {
         let envelopes: Vec<Envelope> = (0..ROUND).map(|_| load.numbered_put()).collect();
         #[expect(clippy::disallowed_methods, reason = "a benchmark measures time")]
@@ -143,7 +143,7 @@ fn puts(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("put");
     group.sample_size(20);
     for keys in KEY_COUNTS {
-        let mut load = Load::new(keys);
+        let mut load = LoadedStore::new(keys);
         for batch in [1, ROUND] {
             group.bench_function(BenchmarkId::new(keys.to_string(), batch), |bencher| {
                 bencher.iter_custom(|iterations| time_puts(&mut load, batch * iterations, batch));
@@ -157,7 +157,7 @@ fn reads(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("read");
     group.sample_size(20);
     for keys in KEY_COUNTS {
-        let mut load = Load::new(keys);
+        let mut load = LoadedStore::new(keys);
         group.bench_function(BenchmarkId::new("get", keys), |bencher| {
             bencher.iter_custom(|iterations| {
                 time_reads(iterations, ROUND, || {

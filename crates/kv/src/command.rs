@@ -46,7 +46,7 @@ pub enum Command {
     },
     /// Renews leases, each to its full time to live.
     LeaseKeepAlive {
-        /// The leases; each is answered separately.
+        /// The leases; each gets its response separately.
         ids: Vec<u64>,
     },
     /// Opens a session of numbered writes; its id is the sequence of this command.
@@ -88,7 +88,7 @@ pub struct Put {
     pub value: Option<Bytes>,
     /// The lease to attach, 0 for none; `None` keeps the present one, and the key must exist.
     pub lease: Option<u64>,
-    /// Whether the answer includes the previous pair.
+    /// Whether the response includes the previous pair.
     pub want_previous: bool,
 }
 
@@ -97,7 +97,7 @@ pub struct Put {
 pub struct Delete {
     /// The keys.
     pub range: KeyRange,
-    /// Whether the answer includes the deleted pairs.
+    /// Whether the response includes the deleted pairs.
     pub want_previous: bool,
 }
 

@@ -1,7 +1,7 @@
 //! The index: an ordered map from every key to its newest version.
 //!
 //! It is a trie that does not store keys. A key is read as a sequence of half bytes (nibbles). A
-//! branch names the first nibble in which the keys below it differ and has one child, a twig, for
+//! branch names the first nibble in which the keys below it differ and has one child for
 //! each value found there. Nibbles that all these keys share are skipped, so a lookup takes few
 //! steps, each of which reads one memory location. It ends at the only key that can match, and the
 //! caller compares it with the key that the version itself holds.
@@ -25,8 +25,8 @@ mod cursor;
 use std::{fmt, ops::Bound};
 
 use self::{
-    arena::{Branch, Twig, Twigs},
-    cursor::{Gap, Leaves},
+    arena::{Branch, Node, NodeArena},
+    cursor::{LeafIter, TrieCursor},
 };
 use crate::version_log::{
     VersionLog,
@@ -34,15 +34,15 @@ use crate::version_log::{
 };
 
 /// The most steps of a batched lookup; all but unusual keys need at most half of them.
-const STEPS_TOGETHER: usize = 32;
+const BATCH_DEPTH_MAX: usize = 32;
 
 /// How many lookups [`KeyTrie::replace_each`] advances together.
-const WAYS_TOGETHER: usize = 32;
+const BATCH_LOOKUPS: usize = 32;
 
 /// The newest version of every key, tombstones included.
 #[derive(Default)]
 pub(crate) struct KeyTrie {
-    twigs: Twigs,
+    nodes: NodeArena,
 }
 
 impl KeyTrie {
@@ -60,32 +60,32 @@ impl KeyTrie {
     /// The leaf where the lookup of a key ends: the key's own newest version if the key exists,
     /// otherwise that of a key with the longest common prefix.
     fn closest(&self, key: &[u8]) -> Option<VersionRef> {
-        let mut twig = *self.twigs.root().first()?;
-        while let Some(branch) = twig.branch() {
-            twig = self.twigs[towards(branch, key)];
+        let mut node = *self.nodes.root().first()?;
+        while let Some(branch) = node.branch() {
+            node = self.nodes[child_for(branch, key)];
         }
-        twig.newest()
+        node.newest()
     }
 
     /// [`Self::closest`] for many keys. The lookups advance together, one trie level at a time, so
-    /// that their cache misses overlap. A key that is not found within [`STEPS_TOGETHER`] steps is
+    /// that their cache misses overlap. A key that is not found within [`BATCH_DEPTH_MAX`] steps is
     /// left out: one deep key must not delay the others.
     pub(crate) fn closest_to_each(&self, keys: &[&[u8]]) -> Vec<VersionRef> {
-        let Some(root) = self.twigs.root().first() else { return Vec::new() };
-        let mut ways = vec![*root; keys.len()];
-        for _step in 0..STEPS_TOGETHER {
-            let mut arrived = 0;
-            for (twig, key) in ways.iter_mut().zip(keys) {
-                match twig.branch() {
-                    None => arrived += 1,
-                    Some(branch) => *twig = self.twigs[towards(branch, key)],
+        let Some(root) = self.nodes.root().first() else { return Vec::new() };
+        let mut paths = vec![*root; keys.len()];
+        for _step in 0..BATCH_DEPTH_MAX {
+            let mut finished = 0;
+            for (node, key) in paths.iter_mut().zip(keys) {
+                match node.branch() {
+                    None => finished += 1,
+                    Some(branch) => *node = self.nodes[child_for(branch, key)],
                 }
             }
-            if arrived == ways.len() {
+            if finished == paths.len() {
                 break;
             }
         }
-        ways.into_iter().filter_map(Twig::newest).collect()
+        paths.into_iter().filter_map(Node::newest).collect()
     }
 
     /// Sets the newest version of a key and returns the previous one. The new version may be
@@ -96,19 +96,19 @@ impl KeyTrie {
         newest: VersionRef,
         log: &'a VersionLog,
     ) -> Option<(VersionRef, &'a Version)> {
-        let leaf = Twig::leaf(newest);
-        if self.twigs.root().is_empty() {
-            self.twigs.plant(leaf);
+        let leaf = Node::leaf(newest);
+        if self.nodes.root().is_empty() {
+            self.nodes.insert_root(leaf);
             return None;
         }
-        let mut place = Twigs::ROOT;
-        while let Some(branch) = self.twigs[place].branch() {
-            place = towards(branch, key);
+        let mut slot = NodeArena::ROOT;
+        while let Some(branch) = self.nodes[slot].branch() {
+            slot = child_for(branch, key);
         }
-        let closest = self.twigs[place].newest().expect("a way ends at a leaf");
+        let closest = self.nodes[slot].newest().expect("a path ends at a leaf");
         let before = version_of(closest, log);
         if before.key.as_slice() == key {
-            self.twigs[place] = leaf;
+            self.nodes[slot] = leaf;
             return Some((closest, before));
         }
         self.add(key, leaf, before.key.as_slice());
@@ -122,61 +122,61 @@ impl KeyTrie {
         newest: impl IntoIterator<Item = (&'a [u8], VersionRef)>,
     ) {
         let mut newest = newest.into_iter();
-        let mut ways = Vec::with_capacity(WAYS_TOGETHER);
+        let mut paths = Vec::with_capacity(BATCH_LOOKUPS);
         loop {
-            let next = newest.by_ref().take(WAYS_TOGETHER);
-            ways.extend(next.map(|(key, newest)| (key, newest, Twigs::ROOT)));
-            if ways.is_empty() {
+            let next = newest.by_ref().take(BATCH_LOOKUPS);
+            paths.extend(next.map(|(key, newest)| (key, newest, NodeArena::ROOT)));
+            if paths.is_empty() {
                 return;
             }
-            let mut arrived = false;
-            while !arrived {
-                arrived = true;
-                for (key, _newest, place) in &mut ways {
-                    if let Some(branch) = self.twigs[*place].branch() {
-                        *place = towards(branch, key);
-                        arrived = false;
+            let mut finished = false;
+            while !finished {
+                finished = true;
+                for (key, _newest, slot) in &mut paths {
+                    if let Some(branch) = self.nodes[*slot].branch() {
+                        *slot = child_for(branch, key);
+                        finished = false;
                     }
                 }
             }
-            for (_key, newest, place) in ways.drain(..) {
-                self.twigs[place] = Twig::leaf(newest);
+            for (_key, newest, slot) in paths.drain(..) {
+                self.nodes[slot] = Node::leaf(newest);
             }
         }
     }
 
     /// Adds a new key; `closest` is the key where its lookup ended.
-    fn add(&mut self, key: &[u8], leaf: Twig, closest: &[u8]) {
+    fn add(&mut self, key: &[u8], leaf: Node, closest: &[u8]) {
         let at = first_difference(key, closest).expect("the key is not there");
-        let mut place = Twigs::ROOT;
-        while let Some(branch) = self.twigs[place].branch().filter(|branch| branch.at < at) {
-            place = towards(branch, key);
+        let mut slot = NodeArena::ROOT;
+        while let Some(branch) = self.nodes[slot].branch().filter(|branch| branch.at < at) {
+            slot = child_for(branch, key);
         }
-        let twig = self.twigs[place];
+        let node = self.nodes[slot];
         let symbol = symbol(key, at);
-        let branch = match twig.branch() {
-            Some(branch) if branch.at == at => self.twigs.grown(branch, symbol, leaf),
+        let branch = match node.branch() {
+            Some(branch) if branch.at == at => self.nodes.grown(branch, symbol, leaf),
             Some(_) | None => {
                 let others = self::symbol(closest, at);
-                let twigs = if symbol < others { [leaf, twig] } else { [twig, leaf] };
-                self.twigs.fork(at, symbol | others, twigs)
+                let nodes = if symbol < others { [leaf, node] } else { [node, leaf] };
+                self.nodes.fork(at, symbol | others, nodes)
             }
         };
-        self.twigs[place] = branch.into();
+        self.nodes[slot] = branch.into();
     }
 
     /// Removes an existing key.
     pub(crate) fn remove(&mut self, key: &[u8]) {
-        let mut place = Twigs::ROOT;
-        let Some(mut last) = self.twigs[place].branch() else {
+        let mut slot = NodeArena::ROOT;
+        let Some(mut last) = self.nodes[slot].branch() else {
             *self = Self::default();
             return;
         };
-        while let Some(branch) = self.twigs[towards(last, key)].branch() {
-            place = towards(last, key);
+        while let Some(branch) = self.nodes[child_for(last, key)].branch() {
+            slot = child_for(last, key);
             last = branch;
         }
-        self.twigs[place] = self.twigs.pruned(last, symbol(key, last.at));
+        self.nodes[slot] = self.nodes.pruned(last, symbol(key, last.at));
     }
 
     /// The newest versions of the keys between two bounds, in key order. The first bound must not
@@ -185,42 +185,42 @@ impl KeyTrie {
         &self,
         (start, end): (Bound<&[u8]>, Bound<&[u8]>),
         log: &VersionLog,
-    ) -> Leaves<'_> {
+    ) -> LeafIter<'_> {
         let front = match start {
-            Bound::Unbounded => Gap::at(self, 0).settled(),
-            Bound::Included(key) => self.gap(key, false, log),
-            Bound::Excluded(key) => self.gap(key, true, log),
+            Bound::Unbounded => TrieCursor::at(self, 0).settled(),
+            Bound::Included(key) => self.cursor(key, false, log),
+            Bound::Excluded(key) => self.cursor(key, true, log),
         };
         let back = match end {
-            Bound::Unbounded => Gap::at(self, self.twigs.root().len()),
-            Bound::Included(key) => self.gap(key, true, log),
-            Bound::Excluded(key) => self.gap(key, false, log),
+            Bound::Unbounded => TrieCursor::at(self, self.nodes.root().len()),
+            Bound::Included(key) => self.cursor(key, true, log),
+            Bound::Excluded(key) => self.cursor(key, false, log),
         };
-        Leaves { front, back }
+        LeafIter { front, back }
     }
 
     /// The cursor before the first key that is greater than `key`, or not less if `greater` is
     /// false.
-    fn gap(&self, key: &[u8], greater: bool, log: &VersionLog) -> Gap<'_> {
-        let mut gap = Gap::at(self, 0);
-        let Some(closest) = self.closest(key) else { return gap };
+    fn cursor(&self, key: &[u8], greater: bool, log: &VersionLog) -> TrieCursor<'_> {
+        let mut cursor = TrieCursor::at(self, 0);
+        let Some(closest) = self.closest(key) else { return cursor };
         let closest = version_of(closest, log).key.as_slice();
         let difference = first_difference(key, closest);
-        while let Some(branch) = gap.branch() {
+        while let Some(branch) = cursor.branch() {
             match difference {
                 Some(at) if branch.at > at => break,
-                // The branch has no twig for the key's nibble: the key would be inserted between
-                // two twigs.
+                // The branch has no node for the key's nibble: the key would be inserted between
+                // two nodes.
                 Some(at) if branch.at == at => {
-                    gap.follow(branch, branch.before(symbol(key, at)));
-                    return gap.settled();
+                    cursor.follow(branch, branch.before(symbol(key, at)));
+                    return cursor.settled();
                 }
-                Some(_) | None => gap.follow(branch, branch.nearest(symbol(key, branch.at))),
+                Some(_) | None => cursor.follow(branch, branch.nearest(symbol(key, branch.at))),
             }
         }
         // The keys below are all less than the key or all greater, or the only one is equal to it.
-        let is_behind = if difference.is_none() { greater } else { closest < key };
-        if is_behind { gap.next() } else { gap.settled() }
+        let is_after = if difference.is_none() { greater } else { closest < key };
+        if is_after { cursor.next() } else { cursor.settled() }
     }
 }
 
@@ -230,9 +230,9 @@ impl fmt::Debug for KeyTrie {
     }
 }
 
-/// The place of the twig to follow for a key; any twig if none matches.
-fn towards(branch: Branch, key: &[u8]) -> u32 {
-    branch.towards(symbol(key, branch.at))
+/// The slot of the node to follow for a key; any node if none matches.
+fn child_for(branch: Branch, key: &[u8]) -> u32 {
+    branch.child_for(symbol(key, branch.at))
 }
 
 /// The symbol of a key at a nibble, as a bit: the lowest if the key has ended, then one for each
@@ -266,7 +266,7 @@ mod tests {
 
     use self::arena::KEY_LEN_MAX;
     use super::*;
-    use crate::{key::Key, version_log::version::Links};
+    use crate::{key::Key, version_log::version::VersionLinks};
 
     /// A trie, an ordinary map with the same content, and the log that both refer to.
     #[derive(Default)]
@@ -279,7 +279,7 @@ mod tests {
     impl Twins {
         fn write(&mut self, key: &[u8]) {
             let position = (self.log.next_ordinal(), 0);
-            let version = Version::tombstone(Key::new(key), position, Links::NONE);
+            let version = Version::tombstone(Key::new(key), position, VersionLinks::NONE);
             let newest = VersionRef::new(self.log.push(version), true);
             let before = self.trie.insert(key, newest, &self.log).map(|(before, _)| before);
             assert_eq!(before, self.map.insert(key.to_vec(), newest));

@@ -162,7 +162,7 @@ impl LeaseTable {
     }
 
     /// The keys of a lease after `last`, or all of them, in order.
-    pub(crate) fn keys_behind(&self, id: u64, last: Option<&Key>) -> impl Iterator<Item = &Key> {
+    pub(crate) fn keys_after(&self, id: u64, last: Option<&Key>) -> impl Iterator<Item = &Key> {
         let start = last.map_or(Bound::Unbounded, Bound::Excluded);
         let keys = self.leases.get(&id).map(|lease| lease.keys.range((start, Bound::Unbounded)));
         keys.into_iter().flatten()

@@ -28,7 +28,17 @@
 //! This crate knows no network, disk, clock, thread or log line, and no Raft: terms are numbers to
 //! it. It stores [users and permissions](auth) and leaves the checks to its owner.
 //!
-//! Start reading at `store.rs`, then `keyspace.rs`.
+//! | module | what it holds |
+//! |---|---|
+//! | [`command`], [`outcome`], [`query`] | log entries and their validation, their results, and reads |
+//! | `store` | [`Store`]: applying entries, transactions, reads, snapshots, the scrub |
+//! | `mvcc` | the keys with their versions: ranges, events for watches, compaction |
+//! | `index`, `version_log` | what `mvcc` is made of: a trie of keys, and all versions in order |
+//! | `lease`, `session`, [`auth`] | the other tables; `session` also has the idempotency keys |
+//! | `settings`, `quota`, `site` | limits, used space, and the role as primary or standby |
+//! | `state_hash` | the hash by which replicas are compared |
+//!
+//! Start reading at `store/apply.rs`, then `mvcc.rs`.
 
 pub mod auth;
 pub mod command;
@@ -65,7 +75,7 @@ pub use outcome::{
 pub use query::{
     KeyValue, PartialCount, QueryError, RangeAnswer, RangeQuery, SortOrder, SortTarget,
 };
-pub use quota::Space;
+pub use quota::QuotaUsage;
 pub use session::idempotency::IDEMPOTENCY_KEY_LEN_MAX;
 pub use session::{SESSION_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX};
 pub use settings::{SETTINGS_FORMAT, Settings};
@@ -78,7 +88,7 @@ pub use store::txn::ANSWER_BYTES_MAX;
 pub use store::{
     Store,
     bulk_delete::Preparation,
-    deferred_drop::Remains,
+    deferred_drop::DeferredDrop,
     epoch::EPOCH_JUMP,
     history_walk::{HistoryLost, HistoryVersion, HistoryWalk},
     scrub::{Scrub, ScrubDamage, ScrubProgress},
@@ -89,4 +99,4 @@ pub use store::{
     },
 };
 pub use txn_depth::TXN_DEPTH_MAX;
-pub use version_log::Released;
+pub use version_log::ReleasedVersions;

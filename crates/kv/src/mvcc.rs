@@ -7,7 +7,7 @@
 //!
 //! A write appends a version to the log, links it to the key's previous version and makes it the
 //! key's newest. Writes of one transaction share a revision and differ in their sub-revision; see
-//! [`Writing`]. The store's revision rises when the transaction ends. So a read inside the
+//! [`WriteTxn`]. The store's revision rises when the transaction ends. So a read inside the
 //! transaction sees its earlier writes if it reads the present, and does not if it names a
 //! revision.
 //!
@@ -31,7 +31,7 @@ use crate::{
     version_log::{
         VersionLog,
         value::Value,
-        version::{Position, Version, VersionRef},
+        version::{Version, VersionPosition, VersionRef},
     },
 };
 
@@ -48,7 +48,7 @@ pub(crate) struct Keyspace {
     pub(crate) compact_revision: u64,
     /// The position where freeing compacted versions continues; `None` when nothing is left to
     /// free.
-    pub(crate) sweep: Option<Position>,
+    pub(crate) sweep: Option<VersionPosition>,
     /// Keys that exist now.
     pub(crate) live_count: u64,
     /// Logical bytes of all versions.
@@ -57,19 +57,19 @@ pub(crate) struct Keyspace {
 
 /// A running write transaction: the revision of its writes, and their number so far.
 #[derive(Debug)]
-pub(crate) struct Writing {
+pub(crate) struct WriteTxn {
     revision: u64,
     count: u32,
 }
 
 /// A deleted key, and the lease that it was attached to.
-pub(crate) struct Removed {
+pub(crate) struct DeletedKey {
     pub(crate) key: Key,
     pub(crate) lease: u64,
 }
 
 /// What a put changed.
-pub(crate) struct Replaced {
+pub(crate) struct PutEffect {
     /// The key, as the store holds it.
     pub(crate) key: Key,
     /// Whether the key did not exist.
@@ -80,15 +80,15 @@ pub(crate) struct Replaced {
     pub(crate) lease: u64,
 }
 
-impl Writing {
-    fn next(&mut self) -> Position {
+impl WriteTxn {
+    fn next(&mut self) -> VersionPosition {
         let position = (self.revision, self.count);
         self.count += 1;
         position
     }
 
     /// The position of the next write.
-    pub(crate) const fn position(&self) -> Position {
+    pub(crate) const fn position(&self) -> VersionPosition {
         (self.revision, self.count)
     }
 
@@ -113,16 +113,16 @@ impl Keyspace {
     }
 
     /// Begins a transaction; nothing changes until it writes.
-    pub(crate) const fn begin(&self) -> Writing {
-        Writing { revision: self.revision + 1, count: 0 }
+    pub(crate) const fn begin(&self) -> WriteTxn {
+        WriteTxn { revision: self.revision + 1, count: 0 }
     }
 
     /// Ends a transaction: the store's revision rises if it wrote.
     #[expect(clippy::needless_pass_by_value, reason = "an ended transaction must not write again")]
-    pub(crate) const fn end(&mut self, writing: Writing) {
-        assert!(writing.revision == self.revision + 1, "one transaction writes at a time");
-        if writing.count > 0 {
-            self.revision = writing.revision;
+    pub(crate) const fn end(&mut self, write_txn: WriteTxn) {
+        assert!(write_txn.revision == self.revision + 1, "one transaction writes at a time");
+        if write_txn.count > 0 {
+            self.revision = write_txn.revision;
         }
     }
 
@@ -130,12 +130,12 @@ impl Keyspace {
     /// lease.
     pub(crate) fn put(
         &mut self,
-        writing: &mut Writing,
+        write_txn: &mut WriteTxn,
         key: &Bytes,
         value: Option<Bytes>,
         lease: Option<u64>,
-    ) -> Replaced {
-        let (mod_revision, sub_revision) = writing.next();
+    ) -> PutEffect {
+        let (mod_revision, sub_revision) = write_txn.next();
         let reference = VersionRef::new(self.log.next_ordinal(), false);
         let previous = self.index.insert(key, reference, &self.log);
         let before = previous.map(|(_, before)| before);
@@ -158,7 +158,7 @@ impl Keyspace {
             skip: links.skip,
             chain_number: links.chain_number,
         };
-        let replaced = Replaced {
+        let replaced = PutEffect {
             key: version.key.clone(),
             created: present.is_none(),
             lease_before: present.map_or(0, |present| present.lease),
@@ -171,22 +171,22 @@ impl Keyspace {
     }
 
     /// Deletes every key of a range and returns the deleted keys, in order.
-    pub(crate) fn delete(&mut self, writing: &mut Writing, range: &KeyRange) -> Vec<Removed> {
-        let removed: Vec<Removed> = self
+    pub(crate) fn delete(&mut self, write_txn: &mut WriteTxn, range: &KeyRange) -> Vec<DeletedKey> {
+        let removed: Vec<DeletedKey> = self
             .present(range)
-            .map(|present| Removed { key: present.key.clone(), lease: present.lease })
+            .map(|present| DeletedKey { key: present.key.clone(), lease: present.lease })
             .collect();
-        removed.iter().for_each(|gone| self.delete_key(writing, &gone.key));
+        removed.iter().for_each(|gone| self.delete_key(write_txn, &gone.key));
         removed
     }
 
     /// Deletes one key that exists.
-    pub(crate) fn delete_key(&mut self, writing: &mut Writing, key: &Key) {
+    pub(crate) fn delete_key(&mut self, write_txn: &mut WriteTxn, key: &Key) {
         let reference = VersionRef::new(self.log.next_ordinal(), true);
         let previous = self.index.insert(key.as_slice(), reference, &self.log);
         assert!(previous.is_some(), "the caller knows that it exists");
         let links = self.log.links_after(previous);
-        let tombstone = Version::tombstone(key.clone(), writing.next(), links);
+        let tombstone = Version::tombstone(key.clone(), write_txn.next(), links);
         self.bytes += tombstone.logical_bytes();
         self.log.push(tombstone);
         self.live_count -= 1;

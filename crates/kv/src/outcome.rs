@@ -16,7 +16,7 @@ pub struct Applied {
     /// The store's revision after the envelope. For a repeated request: after its first
     /// application.
     pub revision: u64,
-    /// Whether this is the kept answer to a repeated request, which was not applied again.
+    /// Whether this is the kept response to a repeated request, which was not applied again.
     pub repeated: bool,
     /// The outcome, or why the command was refused.
     pub result: Result<Outcome, Refusal>,

@@ -1,4 +1,4 @@
-//! Range queries and their answers.
+//! Range queries and their results.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ pub struct RangeQuery {
     pub revision: u64,
     /// The most pairs to return; 0 is no limit.
     pub limit: u64,
-    /// The order of the answer.
+    /// The order of the response.
     pub order: SortOrder,
     /// What to sort by.
     pub target: SortTarget,
@@ -51,7 +51,7 @@ impl RangeQuery {
         }
     }
 
-    /// Whether the answer is the complete range in key order, so that it can be read in pages.
+    /// Whether the response is the complete range in key order, so that it can be read in pages.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.target == SortTarget::Key && self.order != SortOrder::Descend && !self.has_filters()
@@ -63,7 +63,7 @@ impl RangeQuery {
         self.admits_revisions(pair.mod_revision, pair.create_revision)
     }
 
-    /// Sorts pairs into the order of the answer, which is unique for distinct keys.
+    /// Sorts pairs into the order of the response, which is unique for distinct keys.
     pub fn sort(&self, pairs: &mut [KeyValue]) {
         pairs.sort_unstable_by(|left, right| {
             let by_target = match self.target {
@@ -97,10 +97,10 @@ impl RangeQuery {
     }
 }
 
-/// The order of an answer.
+/// The order of a response.
 ///
-/// As in etcd: with `None` and a target other than the key, the answer is sorted ascending, but the
-/// limit is applied before the sort. With the other two orders it is applied after the sort.
+/// As in etcd: with `None` and a target other than the key, the response is sorted ascending, but
+/// the limit is applied before the sort. With the other two orders it is applied after the sort.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SortOrder {
     /// As stored: ascending by key.
@@ -126,7 +126,7 @@ pub enum SortTarget {
     Value,
 }
 
-/// The answer to a range query.
+/// The response to a range query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangeAnswer {
     /// The pairs, at most as many as the limit.
@@ -163,7 +163,7 @@ pub struct KeyValue {
     pub lease: u64,
 }
 
-/// Why a query cannot be answered.
+/// Why a query cannot be served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum QueryError {
     /// The revision was compacted.

@@ -9,7 +9,7 @@ use crate::settings::Settings;
 
 /// Used space and the quota, in logical bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Space {
+pub struct QuotaUsage {
     /// The used bytes.
     pub bytes: u64,
     /// The quota.
@@ -20,7 +20,7 @@ pub struct Space {
     pub full: bool,
 }
 
-impl Space {
+impl QuotaUsage {
     pub(crate) const fn new(bytes: u64, settings: &Settings) -> Self {
         Self {
             bytes,

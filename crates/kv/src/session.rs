@@ -15,7 +15,7 @@ use std::{
     sync::Arc,
 };
 
-use self::cached_outcome::{KeptOutcome, OutcomeDigest};
+use self::cached_outcome::{CachedOutcome, OutcomeDigest};
 use crate::{
     outcome::{Applied, Refusal},
     state_hash::{RowHasher, RowKind, StateHash},
@@ -69,13 +69,13 @@ pub(crate) struct Session {
 #[derive(Debug, Clone)]
 struct NumberedOutcome {
     number: u64,
-    kept: KeptOutcome,
+    kept: CachedOutcome,
     bytes: u64,
     hash: StateHash,
 }
 
 /// How to handle a numbered write.
-pub(crate) enum Admission {
+pub(crate) enum SessionDecision {
     /// The write is new: run it and keep its outcome.
     Run,
     /// The write was run before; this is its outcome.
@@ -137,7 +137,7 @@ impl SessionTable {
         request: u128,
         clock_ms: u64,
         ttl_ms: u64,
-    ) -> Result<Admission, Refusal> {
+    ) -> Result<SessionDecision, Refusal> {
         let ended = Refusal::SessionEnded { session: id };
         let session = self.sessions.get_mut(&id).ok_or_else(|| ended.clone())?;
         if session.last_write_ms.saturating_add(ttl_ms) <= clock_ms {
@@ -161,14 +161,14 @@ impl SessionTable {
         self.hash += session.outcome_hash;
         self.bytes += session.outcome_bytes;
         if let Ok(at) = session.find(number) {
-            return session.outcomes[at].kept.repeat(request).map(Admission::Repeated);
+            return session.outcomes[at].kept.repeat(request).map(SessionDecision::Repeated);
         }
         let full = session.outcomes.len() as u64 >= SESSION_OUTCOMES_MAX
             || session.outcome_bytes >= SESSION_BYTES_MAX;
         if full {
             return Err(Refusal::SessionWindowExceeded { limit: SESSION_OUTCOMES_MAX });
         }
-        Ok(Admission::Run)
+        Ok(SessionDecision::Run)
     }
 
     /// Keeps the outcome of an admitted write; `None` if the session does not exist, or already has
@@ -177,7 +177,7 @@ impl SessionTable {
         &mut self,
         id: u64,
         number: u64,
-        kept: KeptOutcome,
+        kept: CachedOutcome,
         digest: OutcomeDigest,
     ) -> Option<()> {
         let session = Arc::make_mut(self.sessions.get_mut(&id)?);
@@ -283,12 +283,12 @@ impl Session {
     }
 
     /// The outcomes from an index on, with their numbers.
-    pub(crate) fn outcomes_from(&self, at: usize) -> impl Iterator<Item = (u64, &KeptOutcome)> {
+    pub(crate) fn outcomes_from(&self, at: usize) -> impl Iterator<Item = (u64, &CachedOutcome)> {
         self.outcomes.range(at.min(self.outcomes.len())..).map(|kept| (kept.number, &kept.kept))
     }
 
     /// Whether the outcomes still match their hash.
-    pub(crate) fn is_sound(&self, scratch: &mut Vec<u8>) -> bool {
+    pub(crate) fn is_intact(&self, scratch: &mut Vec<u8>) -> bool {
         let mut sum = StateHash::default();
         for outcome in &self.outcomes {
             sum += outcome_hash(self.id, outcome.number, outcome.kept.digest(scratch).digest);

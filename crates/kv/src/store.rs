@@ -21,17 +21,17 @@ pub(crate) mod txn;
 
 use std::{fmt, sync::Arc};
 
-use self::site::seeding::Fill;
+use self::site::seeding::IncomingBase;
 use crate::{
     auth::{Auth, AuthTable},
     lease::LeaseTable,
-    mvcc::{Keyspace, bulk_delete::Deletions},
-    quota::Space,
+    mvcc::{Keyspace, bulk_delete::BulkDeletes},
+    quota::QuotaUsage,
     session::{SessionTable, idempotency::IdempotencyTable},
     settings::Settings,
     site::Site,
     state_hash::{RowHasher, RowKind, StateHash},
-    store::{import::import_hash, snapshot::Pin},
+    store::{import::import_hash, snapshot::WalkPin},
     version_log::version::ROW_OVERHEAD_BYTES,
 };
 
@@ -64,15 +64,15 @@ pub struct Store {
     import_source: Option<u64>,
     site: Arc<Site>,
     /// The base that is arriving at a standby.
-    fill: Option<Box<Fill>>,
+    fill: Option<Box<IncomingBase>>,
     /// The state that a base replaced, until the owner takes it.
     replaced: Option<Box<Self>>,
     /// The running snapshot walk.
-    pin: Option<Pin>,
+    pin: Option<WalkPin>,
     /// The running history walks.
-    history_pins: Vec<Pin>,
+    history_pins: Vec<WalkPin>,
     /// Deletions prepared for the next entry, and clean-up deferred by earlier ones.
-    deletions: Deletions,
+    deletions: BulkDeletes,
     /// A reused encoding buffer without meaning between entries.
     scratch: Vec<u8>,
 }
@@ -100,7 +100,7 @@ impl Store {
             replaced: None,
             pin: None,
             history_pins: Vec::new(),
-            deletions: Deletions::default(),
+            deletions: BulkDeletes::default(),
             scratch: Vec::new(),
         };
         store.set_settings(Settings::default());
@@ -184,13 +184,13 @@ impl Store {
 
     /// Used space and quota.
     #[must_use]
-    pub fn space(&self) -> Space {
+    pub fn space(&self) -> QuotaUsage {
         let bytes = self.keyspace.bytes
             + self.sessions.bytes()
             + self.idempotency.bytes()
             + self.auth.bytes()
             + self.leases.count() * ROW_OVERHEAD_BYTES;
-        Space::new(bytes, &self.settings)
+        QuotaUsage::new(bytes, &self.settings)
     }
 
     /// The number of keys that exist now.
@@ -283,7 +283,7 @@ impl fmt::Debug for Store {
 #[cfg(test)]
 impl Store {
     /// Applies the next entry and asserts that it is not refused; for unit tests of this crate.
-    pub(crate) fn carry_out(&mut self, origin: crate::Origin, command: crate::Command) {
+    pub(crate) fn apply_ok(&mut self, origin: crate::Origin, command: crate::Command) {
         use crate::{Envelope, Proposal, Stamp};
 
         let envelope = Envelope {

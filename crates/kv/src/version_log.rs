@@ -15,8 +15,8 @@
 //! at that time. While such walks run, versions that compaction frees are retained for them; the
 //! hash and the count no longer include them.
 //!
-//! The versions of a key form a linked list from newest to oldest, see [`Links`]. Which version is
-//! a key's newest, and which versions may be freed, is decided by the callers.
+//! The versions of a key form a linked list from newest to oldest, see [`VersionLinks`]. Which
+//! version is a key's newest, and which versions may be freed, is decided by the callers.
 
 pub(crate) mod chunk;
 pub(crate) mod rank_bitmap;
@@ -28,8 +28,8 @@ use std::collections::BTreeMap;
 
 use self::{
     chunk::{CHUNK_SPAN, Chunk},
-    staged_versions::VersionRun,
-    version::{Links, Position, Version, VersionRef},
+    staged_versions::StagedVersions,
+    version::{Version, VersionLinks, VersionPosition, VersionRef},
 };
 use crate::state_hash::StateHash;
 
@@ -54,7 +54,7 @@ pub(crate) struct VersionLog {
     /// The number of the next walk.
     next_pin: u64,
     /// Freed versions that running walks still read, by ordinal.
-    retained: BTreeMap<u64, Retained>,
+    retained: BTreeMap<u64, RetainedVersion>,
     /// Logical bytes of the retained versions.
     retained_bytes: u64,
 }
@@ -69,7 +69,7 @@ pub(crate) struct LogPin {
 
 /// A version that was freed while a walk was running.
 #[derive(Debug)]
-struct Retained {
+struct RetainedVersion {
     version: Version,
     /// Walks with this number or a higher one began after the version was freed.
     freed_before: u64,
@@ -78,13 +78,13 @@ struct Retained {
 /// Versions that were retained for a walk that has ended. Dropping many of them takes long, so drop
 /// this value after releasing the store's lock.
 #[derive(Debug)]
-pub struct Released {
-    _versions: BTreeMap<u64, Retained>,
+pub struct ReleasedVersions {
+    _versions: BTreeMap<u64, RetainedVersion>,
 }
 
 impl LogPin {
     /// Whether a freed version belongs to this view.
-    const fn has(self, ordinal: u64, retained: &Retained) -> bool {
+    const fn has(self, ordinal: u64, retained: &RetainedVersion) -> bool {
         ordinal < self.end && self.number < retained.freed_before
     }
 }
@@ -98,8 +98,8 @@ impl VersionLog {
     }
 
     /// Appends versions that were prepared for this position of the log.
-    pub(crate) fn append(&mut self, run: VersionRun) {
-        let (first, head, chunks) = run.into_parts();
+    pub(crate) fn append(&mut self, staged: StagedVersions) {
+        let (first, head, chunks) = staged.into_parts();
         assert_eq!(first, self.next, "the caller knows that nothing was written since");
         for (version, hash) in head {
             self.push_hashed(version, hash);
@@ -115,8 +115,8 @@ impl VersionLog {
 
     /// An empty run of versions, to be filled and then passed to [`Self::append`] at the ordinal
     /// `first`.
-    pub(crate) fn begin_run(&self, first: u64) -> VersionRun {
-        VersionRun::new(first, self.open.start)
+    pub(crate) fn stage_at(&self, first: u64) -> StagedVersions {
+        StagedVersions::new(first, self.open.start)
     }
 
     fn push_hashed(&mut self, version: Version, hash: StateHash) -> u64 {
@@ -132,11 +132,12 @@ impl VersionLog {
     }
 
     /// The links of the next version of a key, given the key's newest version, if there is one.
-    pub(crate) fn links_after(&self, previous: Option<(VersionRef, &Version)>) -> Links {
-        let Some((previous, before)) = previous else { return Links::NONE };
+    pub(crate) fn links_after(&self, previous: Option<(VersionRef, &Version)>) -> VersionLinks {
+        let Some((previous, before)) = previous else { return VersionLinks::NONE };
         let chain_number = before.chain_number.wrapping_add(1);
-        let zeros = chain_number.trailing_zeros() / Links::DIGIT_BITS;
-        let digit_is_one = chain_number >> (zeros * Links::DIGIT_BITS) & Links::DIGIT_MAX == 1;
+        let zeros = chain_number.trailing_zeros() / VersionLinks::DIGIT_BITS;
+        let digit_is_one =
+            chain_number >> (zeros * VersionLinks::DIGIT_BITS) & VersionLinks::DIGIT_MAX == 1;
         // Each skip link followed from the previous version clears one more digit of its number.
         let skips = zeros + u32::from(!digit_is_one);
         let mut skip = if skips == 0 { previous } else { before.skip };
@@ -144,7 +145,7 @@ impl VersionLog {
             let Some(skipped) = self.get(skip.ordinal()) else { break };
             skip = skipped.skip;
         }
-        Links { previous, skip, chain_number }
+        VersionLinks { previous, skip, chain_number }
     }
 
     /// The newest version of a key below the ordinal `end`, given the key's newest version. It may
@@ -158,7 +159,7 @@ impl VersionLog {
     }
 
     /// Frees a version; returns what the caller needs to update its totals and links.
-    pub(crate) fn free(&mut self, ordinal: u64) -> Option<Freed> {
+    pub(crate) fn free(&mut self, ordinal: u64) -> Option<FreedVersion> {
         let in_open = ordinal >= self.open.start;
         let at = if in_open { None } else { Some(self.closed_at(ordinal)?) };
         let chunk = match at {
@@ -177,11 +178,11 @@ impl VersionLog {
         }
         self.hash -= hash;
         self.count -= 1;
-        let freed = Freed { bytes: version.logical_bytes(), previous: version.previous };
+        let freed = FreedVersion { bytes: version.logical_bytes(), previous: version.previous };
         // The newest walk has the highest end.
         if self.pins.last().is_some_and(|pin| ordinal < pin.end) {
             self.retained_bytes += freed.bytes;
-            self.retained.insert(ordinal, Retained { version, freed_before: self.next_pin });
+            self.retained.insert(ordinal, RetainedVersion { version, freed_before: self.next_pin });
         }
         Some(freed)
     }
@@ -195,12 +196,12 @@ impl VersionLog {
     }
 
     /// Ends a walk and returns the versions that no other walk needs, for the caller to drop.
-    pub(crate) fn unpin(&mut self, pin: LogPin) -> Released {
+    pub(crate) fn unpin(&mut self, pin: LogPin) -> ReleasedVersions {
         let Self { pins, retained, retained_bytes, .. } = self;
         pins.retain(|other| *other != pin);
         if pins.is_empty() {
             *retained_bytes = 0;
-            return Released { _versions: std::mem::take(retained) };
+            return ReleasedVersions { _versions: std::mem::take(retained) };
         }
         let unwanted = retained.extract_if(.., |ordinal, kept| {
             let wanted = pins.iter().any(|pin| pin.has(*ordinal, kept));
@@ -209,7 +210,7 @@ impl VersionLog {
             }
             !wanted
         });
-        Released { _versions: unwanted.collect() }
+        ReleasedVersions { _versions: unwanted.collect() }
     }
 
     /// Logical bytes of freed versions that are retained for walks.
@@ -254,7 +255,7 @@ impl VersionLog {
     }
 
     /// The first ordinal whose version is at or after a position.
-    pub(crate) fn first_at(&self, position: Position) -> u64 {
+    pub(crate) fn first_at(&self, position: VersionPosition) -> u64 {
         if self.open.live > 0 && position >= self.open.first_position {
             return self.open.first_at(position);
         }
@@ -263,7 +264,7 @@ impl VersionLog {
     }
 
     /// The position of the newest version that was not freed.
-    pub(crate) fn last_position(&self) -> Option<Position> {
+    pub(crate) fn last_position(&self) -> Option<VersionPosition> {
         let last_closed = || self.closed.iter().rev().find_map(Chunk::last);
         self.open.last().or_else(last_closed).map(Version::position)
     }
@@ -335,7 +336,7 @@ impl VersionLog {
 }
 
 /// What the caller has to know about a freed version.
-pub(crate) struct Freed {
+pub(crate) struct FreedVersion {
     /// Its logical bytes.
     pub(crate) bytes: u64,
     /// The previous version of its key.

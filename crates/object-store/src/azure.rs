@@ -6,7 +6,7 @@ use crate::{
     cloud_setup::{Bucket, SetupError, check_url, is_complete, is_on, no_retries},
     environment::Environment,
     location::CloudLocation,
-    transport::Transport,
+    transport::HttpTransport,
 };
 
 /// Makes no call.
@@ -36,7 +36,7 @@ pub(crate) fn connect(
         ));
     }
     check_addresses(&builder)?;
-    let transport = Transport::new(builder.get_config_value(&Key::Endpoint).as_deref());
+    let transport = HttpTransport::new(builder.get_config_value(&Key::Endpoint).as_deref());
     let builder = builder
         .with_container_name(&location.bucket)
         .with_client_options(transport.options(environment, "AZURE_")?)

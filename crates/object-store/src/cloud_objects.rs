@@ -14,15 +14,15 @@ use object_store::{
 
 use crate::{
     cloud_setup::{Bucket, Client},
-    error_mapping::{Call, ErrorResponse, already_exists, translate},
-    listing::Page,
+    error_mapping::{ErrorResponse, ObjectCall, already_exists, translate},
+    listing::ListingPage,
     location::CloudLocation,
 };
 
 /// The most responses that are read for one page of a listing; each has up to 1,000 names.
 const RESPONSES_MAX: usize = 250;
 
-fn failed(call: Call) -> impl Fn(object_store::Error) -> ObjectError {
+fn failed(call: ObjectCall) -> impl Fn(object_store::Error) -> ObjectError {
     move |error| translate(&error, call)
 }
 
@@ -76,7 +76,8 @@ impl CloudObjects {
 
 fn demands_checksum(error: &object_store::Error) -> bool {
     ErrorResponse::of(error).is_some_and(|response| {
-        response.status == 400 && translate(error, Call::Create).kind == ObjectErrorKind::Refused
+        response.status == 400
+            && translate(error, ObjectCall::Create).kind == ObjectErrorKind::Refused
     })
 }
 
@@ -90,7 +91,7 @@ fn is_unclear_conflict(error: &object_store::Error) -> bool {
 
 /// Runs a call of `object_store`, which panics if it cannot build a request. The settings were
 /// checked before; what a token service or a changed token file supplies cannot be.
-fn unwinding<'a, T>(
+fn catch_panic<'a, T>(
     call: impl Future<Output = Result<T, ObjectError>> + Send + 'a,
 ) -> BoxFuture<'a, Result<T, ObjectError>> {
     Box::pin(async move {
@@ -108,13 +109,13 @@ impl ObjectStore for CloudObjects {
     }
 
     fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), ObjectError>> {
-        unwinding(async move {
+        catch_panic(async move {
             let path = self.path(name)?;
             let Err(error) = self.put(&path, bytes).await else { return Ok(()) };
             if is_unclear_conflict(&error) && self.bucket.client.head(&path).await.is_ok() {
                 return Err(already_exists());
             }
-            Err(translate(&error, Call::Create))
+            Err(translate(&error, ObjectCall::Create))
         })
     }
 
@@ -123,15 +124,15 @@ impl ObjectStore for CloudObjects {
         name: &'a str,
         bytes_max: usize,
     ) -> BoxFuture<'a, Result<Bytes, ObjectError>> {
-        unwinding(async move {
+        catch_panic(async move {
             let path = self.path(name)?;
             let found = self.bucket.client.get_opts(&path, GetOptions::default()).await;
-            let found = found.map_err(failed(Call::Read))?;
+            let found = found.map_err(failed(ObjectCall::Read))?;
             if found.meta.size > bytes_max as u64 {
                 let why = format!("{name} has {} bytes, more than {bytes_max}", found.meta.size);
                 return Err(ObjectError::new(ObjectErrorKind::Refused, why));
             }
-            found.bytes().await.map_err(failed(Call::Read))
+            found.bytes().await.map_err(failed(ObjectCall::Read))
         })
     }
 
@@ -140,7 +141,7 @@ impl ObjectStore for CloudObjects {
         prefix: &'a str,
         after: &'a str,
     ) -> BoxFuture<'a, Result<Vec<ObjectEntry>, ObjectError>> {
-        unwinding(async move {
+        catch_panic(async move {
             let Bucket { client, is_unordered, .. } = &self.bucket;
             let below = self.path(prefix)?;
             let below = (!below.as_ref().is_empty()).then(|| format!("{below}/"));
@@ -149,10 +150,10 @@ impl ObjectStore for CloudObjects {
                 offset: has_offset.then(|| format!("{}{after}", self.folder)),
                 ..PaginatedListOptions::default()
             };
-            let mut page = Page::new(prefix, after, *is_unordered);
+            let mut page = ListingPage::new(prefix, after, *is_unordered);
             for _response in 0..RESPONSES_MAX {
                 let listed = client.list_paginated(below.as_deref(), options.clone()).await;
-                let listed = listed.map_err(failed(Call::List))?;
+                let listed = listed.map_err(failed(ObjectCall::List))?;
                 let objects = listed.result.objects.iter().filter_map(|object| {
                     Some((object.location.as_ref().strip_prefix(&self.folder)?, object.size))
                 });
@@ -172,9 +173,9 @@ impl ObjectStore for CloudObjects {
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ObjectError>> {
-        unwinding(async move {
+        catch_panic(async move {
             let path = self.path(name)?;
-            match self.bucket.client.delete(&path).await.map_err(failed(Call::Delete)) {
+            match self.bucket.client.delete(&path).await.map_err(failed(ObjectCall::Delete)) {
                 Err(error) if error.kind == ObjectErrorKind::NotFound => Ok(()),
                 outcome => outcome,
             }

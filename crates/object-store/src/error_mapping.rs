@@ -40,14 +40,14 @@ const TEMPORARY_CODES: [&str; 8] = [
 
 /// The kinds of calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Call {
+pub(crate) enum ObjectCall {
     Create,
     Read,
     List,
     Delete,
 }
 
-impl Call {
+impl ObjectCall {
     const fn verb(self) -> &'static str {
         match self {
             Self::Create => "create",
@@ -58,7 +58,7 @@ impl Call {
     }
 
     /// The kind of error if it is unknown whether the service executed the call.
-    const fn unanswered(self) -> ObjectErrorKind {
+    const fn without_response(self) -> ObjectErrorKind {
         match self {
             Self::Create => ObjectErrorKind::OutcomeUnknown,
             Self::Read | Self::List | Self::Delete => ObjectErrorKind::Temporary,
@@ -107,7 +107,7 @@ impl fmt::Display for ErrorResponse {
 impl StdError for ErrorResponse {}
 
 /// Translates the error of a call. The sentence continues "the archive cannot be used: ...".
-pub(crate) fn translate(error: &Error, call: Call) -> ObjectError {
+pub(crate) fn translate(error: &Error, call: ObjectCall) -> ObjectError {
     let refused = |why: String| ObjectError::new(ObjectErrorKind::Refused, why);
     if let Some(response) = ErrorResponse::of(error) {
         return of_response(error, &response, call);
@@ -142,7 +142,7 @@ fn not_found() -> ObjectError {
     ObjectError::new(ObjectErrorKind::NotFound, "there is no such object")
 }
 
-fn of_response(error: &Error, response: &ErrorResponse, call: Call) -> ObjectError {
+fn of_response(error: &Error, response: &ErrorResponse, call: ObjectCall) -> ObjectError {
     let of_kind = |kind, what: &str| ObjectError::new(kind, format!("it {what} ({response})"));
     let refused = |what: &str| of_kind(ObjectErrorKind::Refused, what);
     let verb = call.verb();
@@ -155,8 +155,12 @@ fn of_response(error: &Error, response: &ErrorResponse, call: Call) -> ObjectErr
         (_, code) if CREDENTIAL_CODES.contains(&code) => {
             refused("refuses the credentials: renew them where this node takes them from")
         }
-        (404, _) if is_missing && matches!(call, Call::Read | Call::Delete) => not_found(),
-        (304 | 412, _) | (409, "BlobAlreadyExists") if is_conflict && call == Call::Create => {
+        (404, _) if is_missing && matches!(call, ObjectCall::Read | ObjectCall::Delete) => {
+            not_found()
+        }
+        (304 | 412, _) | (409, "BlobAlreadyExists")
+            if is_conflict && call == ObjectCall::Create =>
+        {
             already_exists()
         }
         (409, code) if code.starts_with("BlobImmutable") => {
@@ -185,7 +189,7 @@ fn of_response(error: &Error, response: &ErrorResponse, call: Call) -> ObjectErr
                 "refuses the call to {verb} objects: check bucket, region and endpoint"
             ))
         }
-        _ => of_kind(call.unanswered(), "cannot serve the call"),
+        _ => of_kind(call.without_response(), "cannot serve the call"),
     }
 }
 
@@ -215,7 +219,7 @@ fn tls_refusal(error: &rustls::Error) -> Option<String> {
 }
 
 /// A call without a usable response.
-fn interrupted(error: &Error, call: Call) -> ObjectError {
+fn interrupted(error: &Error, call: ObjectCall) -> ObjectError {
     let what = match cause::<HttpError>(error).map(HttpError::kind) {
         Some(HttpErrorKind::Connect) => {
             let why = cause::<io::Error>(error).map(|why| format!(" ({why})")).unwrap_or_default();
@@ -223,11 +227,11 @@ fn interrupted(error: &Error, call: Call) -> ObjectError {
             let why = format!("it cannot be reached{why}");
             return ObjectError::new(ObjectErrorKind::Temporary, why);
         }
-        Some(HttpErrorKind::Timeout) => "did not answer in time",
+        Some(HttpErrorKind::Timeout) => "did not respond in time",
         Some(_broken) => "broke the connection off",
         None => "cannot serve the call",
     };
-    ObjectError::new(call.unanswered(), format!("it {what}"))
+    ObjectError::new(call.without_response(), format!("it {what}"))
 }
 
 /// The first cause of `error` that has the type `T`.

@@ -8,7 +8,7 @@ use crate::{
     cloud_setup::{Bucket, SetupError, check_url, is_on, no_retries, read_text},
     environment::Environment,
     location::CloudLocation,
-    transport::Transport,
+    transport::HttpTransport,
 };
 
 /// The types of credentials that `object_store` cannot use.
@@ -42,7 +42,7 @@ pub(crate) fn connect(
             ));
         }
     }
-    let transport = Transport::new(endpoint.as_deref());
+    let transport = HttpTransport::new(endpoint.as_deref());
     let builder = builder
         .with_bucket_name(&location.bucket)
         .with_client_options(transport.options(environment, "GOOGLE_")?)

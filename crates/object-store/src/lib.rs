@@ -9,7 +9,8 @@
 //! the latter only if the URL asks for it, so that a missing key is an error and not a request to a
 //! metadata address. No error, log line or `Debug` output contains credentials.
 //!
-//! Start reading at [`open`].
+//! Start reading at [`open`]. `s3`, `google` and `azure` each set up a client, `cloud_objects`
+//! makes the calls, and `error_mapping` says what a failed one means.
 
 mod azure;
 mod cloud_objects;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use mainstay_world::{OBJECT_PAGE_MAX, ObjectEntry};
 
 /// A page that is being collected; holds at most [`OBJECT_PAGE_MAX`] names between responses.
-pub(crate) struct Page<'a> {
+pub(crate) struct ListingPage<'a> {
     prefix: &'a str,
     after: &'a str,
     first: BTreeMap<String, u64>,
@@ -18,7 +18,7 @@ pub(crate) struct Page<'a> {
     is_unordered: bool,
 }
 
-impl<'a> Page<'a> {
+impl<'a> ListingPage<'a> {
     pub(crate) const fn new(prefix: &'a str, after: &'a str, is_unordered: bool) -> Self {
         Self { prefix, after, first: BTreeMap::new(), previous: String::new(), is_unordered }
     }

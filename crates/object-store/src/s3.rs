@@ -9,7 +9,7 @@ use crate::{
     credentials_file::CredentialsFile,
     environment::Environment,
     location::CloudLocation,
-    transport::Transport,
+    transport::HttpTransport,
 };
 
 /// The endings that S3 reserves for the names of directory buckets and their access points.
@@ -25,7 +25,7 @@ pub(crate) fn connect(
         builder = builder.with_config(key, value);
     }
     let builder = with_address(builder, location)?;
-    let transport = Transport::new(builder.get_config_value(&Key::S3Endpoint).as_deref());
+    let transport = HttpTransport::new(builder.get_config_value(&Key::S3Endpoint).as_deref());
     let builder = with_credentials(builder, location, environment)?
         .with_client_options(transport.options(environment, "AWS_")?)
         .with_http_connector(transport)

@@ -18,8 +18,8 @@ use crate::{cloud_setup::read_text, environment::Environment, error_mapping::Err
 /// The longest a connection may take to be established.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 
-/// The longest an answer may take. Callers have deadlines of their own, which are shorter.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(60);
+/// The longest a response may take. Callers have deadlines of their own, which are shorter.
+const RESPONSE_DEADLINE: Duration = Duration::from_secs(60);
 
 /// The bytes of a redirect's body after which no more are read.
 const REDIRECT_BYTES_MAX: usize = 4096;
@@ -35,12 +35,12 @@ const VARIABLES: [(&str, ClientConfigKey); 4] = [
 
 /// Makes the HTTP clients for one bucket and for the service that issues its credentials.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Transport {
+pub(crate) struct HttpTransport {
     /// Whether the bucket is reached without TLS.
     is_plain: bool,
 }
 
-impl Transport {
+impl HttpTransport {
     /// `endpoint` is `None` for the service's own.
     pub(crate) fn new(endpoint: Option<&str>) -> Self {
         Self { is_plain: endpoint.is_some_and(|endpoint| endpoint.starts_with("http://")) }
@@ -54,7 +54,7 @@ impl Transport {
     ) -> Result<ClientOptions, String> {
         let mut options = ClientOptions::new()
             .with_connect_timeout(CONNECT_DEADLINE)
-            .with_timeout(ANSWER_DEADLINE);
+            .with_timeout(RESPONSE_DEADLINE);
         for (name, key) in VARIABLES {
             let Some(value) = environment.get(&format!("{prefix}{name}")) else { continue };
             if key == ClientConfigKey::ProxyUrl && reqwest::Proxy::all(value).is_err() {
@@ -77,7 +77,7 @@ impl Transport {
     }
 }
 
-impl HttpConnector for Transport {
+impl HttpConnector for HttpTransport {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let connector = ReqwestConnector::default();
         let client = connector.connect(options).or_else(|_failed| {

@@ -48,7 +48,7 @@ impl Dependency {
         if away.contains(&self.started.elapsed()) { Err("away") } else { Ok("an answer") }
     }
 
-    /// The same call, protected. If there is no answer, says why.
+    /// The same call, protected. If there is no response, says why.
     fn protected_call(&mut self) -> Result<&'static str, String> {
         self.retries.deposit();
         let mut backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(10));
@@ -56,14 +56,14 @@ impl Dependency {
         loop {
             attempt += 1;
             let permit = self.breaker.enter(self.started.elapsed()).map_err(|it| it.to_string())?;
-            self.tell(permit.transition());
+            self.print_transition(permit.transition());
             let result = self.call();
             let now = self.started.elapsed();
             let transition = match result {
                 Ok(_answer) => self.breaker.succeeded(permit, now),
                 Err(_failure) => self.breaker.failed(permit, now),
             };
-            self.tell(transition);
+            self.print_transition(transition);
             match result {
                 Ok(answer) => return Ok(answer),
                 Err(failure) if attempt == ATTEMPTS_MAX || !self.retries.withdraw(now) => {
@@ -74,7 +74,7 @@ impl Dependency {
         }
     }
 
-    fn tell(&self, transition: Option<Transition>) {
+    fn print_transition(&self, transition: Option<Transition>) {
         if let Some(Transition { from, to }) = transition {
             println!("{:4} ms: {from:?} -> {to:?}", self.started.elapsed().as_millis());
         }

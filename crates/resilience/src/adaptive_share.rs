@@ -1,12 +1,12 @@
 //! An adaptive share: throttles busy clients while they slow down light ones.
 //!
-//! A [`FairQueue`](crate::FairQueue) bounds the wait for a place, but a saturated server is slow
+//! A [`FairQueue`](crate::FairQueue) bounds the wait for a permit, but a saturated server is slow
 //! behind the queue, too. [`Neighbours`] compares the latency of light clients with their usual
-//! one, and [`AdaptiveShare`] turns its verdict into the places that one client may hold.
+//! one, and [`AdaptiveShare`] turns its verdict into the permits that one client may hold.
 //!
 //! The cause may lie elsewhere, and a busy client may need the throughput that it asks for. So the
 //! share always suffices for about 500 requests a second, and for working off the queue in half a
-//! second: a client that sends as fast as it is answered slows down, and one with a fixed rate
+//! second: a client that sends as fast as it gets responses slows down, and one with a fixed rate
 //! keeps it.
 
 use std::{ops::RangeInclusive, time::Duration};
@@ -16,13 +16,13 @@ use std::{ops::RangeInclusive, time::Duration};
 const SAMPLES: RangeInclusive<usize> = 5..=32;
 const SAMPLES_WITHIN: Duration = Duration::from_millis(500);
 /// The number of consecutive bad verdicts after which the lowest share is considered ineffective.
-const IN_VAIN_MAX: u32 = 20;
+const INEFFECTIVE_MAX: u32 = 20;
 /// The good verdicts in a row after which a lowered share rises again.
 const HOLD: u32 = 5;
 
 /// Requests a second, of all clients together, below which nobody is held back.
 const BUSY_RATE: u64 = 1_000;
-/// The concurrent demand of one client, in places, below which no client is held back.
+/// The concurrent demand of one client, in permits, below which no client is held back.
 const BUSY_DEMAND: u64 = 16;
 /// Requests a second that a client gets in any case.
 const ASSURED_RATE: u64 = 500;
@@ -50,7 +50,7 @@ pub struct Neighbours {
     since: Duration,
     was_busy: bool,
     /// The bad verdicts at the lowest share since the last good one.
-    in_vain: u32,
+    ineffective: u32,
     are_present: bool,
     /// A moving average of the medians.
     usual: Option<Duration>,
@@ -81,7 +81,7 @@ impl Neighbours {
         let verdict = median.map_or(Verdict::Absent, |median| self.compare(median, pressure));
         self.samples.clear();
         (self.since, self.was_busy) = (now, false);
-        // Clients that wait for each answer send less while they are slowed.
+        // Clients that wait for each response send less while they are slowed.
         self.are_present = has_enough || (self.are_present && verdict > Verdict::Well);
         if self.are_present { verdict } else { Verdict::Absent }
     }
@@ -91,13 +91,13 @@ impl Neighbours {
         let usual = self.usual.get_or_insert(median);
         let is_slowed = median > *usual * 5 / 4;
         let times = u32::try_from(median.as_nanos() / usual.as_nanos().max(1)).unwrap_or(u32::MAX);
-        let is_in_vain = is_slowed && pressure == Pressure::Exhausted;
-        self.in_vain = if is_slowed { self.in_vain + u32::from(is_in_vain) } else { 0 };
+        let is_ineffective = is_slowed && pressure == Pressure::Exhausted;
+        self.ineffective = if is_slowed { self.ineffective + u32::from(is_ineffective) } else { 0 };
         if !self.was_busy || median < *usual {
             *usual = (*usual * 7 + median) / 8;
-        } else if self.in_vain > IN_VAIN_MAX {
+        } else if self.ineffective > INEFFECTIVE_MAX {
             // Holding back does not help, so the server itself has become slower.
-            (*usual, self.in_vain) = (median, 0);
+            (*usual, self.ineffective) = (median, 0);
         }
         if is_slowed { Verdict::Slowed(times) } else { Verdict::Well }
     }
@@ -119,9 +119,9 @@ pub enum Pressure {
 pub struct Traffic {
     /// The requests that ended, per second.
     pub rate: u64,
-    /// The most places that one client has wanted at a time.
+    /// The most permits that one client has wanted at a time.
     pub demand: u64,
-    /// The places in use now.
+    /// The permits in use now.
     pub used: u64,
     /// The requests that wait now.
     pub waiting: u64,
@@ -132,7 +132,7 @@ impl Traffic {
         self.demand < BUSY_DEMAND || (self.rate < BUSY_RATE && self.waiting == 0)
     }
 
-    /// The places for the assured rate, rounded. By Little's law, they are proportional to the
+    /// The permits for the assured rate, rounded. By Little's law, they are proportional to the
     /// rate.
     fn share_min(self) -> u32 {
         let assured = ASSURED_RATE.max(self.waiting.saturating_mul(DRAINS_PER_SECOND));
@@ -142,7 +142,7 @@ impl Traffic {
     }
 }
 
-/// The places that one client may hold: at least halved while neighbours are slowed, raised by an
+/// The permits that one client may hold: at least halved while neighbours are slowed, raised by an
 /// eighth while their latency is normal.
 #[derive(Debug, Clone)]
 pub struct AdaptiveShare {

@@ -31,7 +31,7 @@ use crate::clock::millis;
 /// A circuit breaker for one dependency, shared by all its callers without a lock.
 #[derive(Debug)]
 pub struct Breaker {
-    /// A packed [`Phase`]. It is the only shared data, so relaxed ordering is sufficient.
+    /// A packed [`PackedState`]. It is the only shared data, so relaxed ordering is sufficient.
     phase: AtomicU64,
     settings: BreakerSettings,
 }
@@ -108,7 +108,7 @@ impl Breaker {
     /// A closed breaker.
     #[must_use]
     pub const fn new(settings: BreakerSettings) -> Self {
-        let phase = Phase { state: State::Closed, generation: 0, value: 0 };
+        let phase = PackedState { state: State::Closed, generation: 0, value: 0 };
         Self { phase: AtomicU64::new(phase.pack()), settings }
     }
 
@@ -116,14 +116,14 @@ impl Breaker {
     #[inline]
     #[must_use]
     pub fn state(&self) -> State {
-        Phase::state(self.phase.load(Relaxed))
+        PackedState::state(self.phase.load(Relaxed))
     }
 
     /// Whether [`Self::enter`] would let a call through now, for a caller that chooses between
     /// dependencies. It changes nothing.
     #[must_use]
     pub fn would_admit(&self, now: Duration) -> bool {
-        let phase = Phase::unpack(self.phase.load(Relaxed));
+        let phase = PackedState::unpack(self.phase.load(Relaxed));
         match phase.state {
             State::Closed | State::ForcedClosed => true,
             State::ForcedOpen => false,
@@ -137,7 +137,7 @@ impl Breaker {
     /// [`Rejected`] if the breaker is open, or half-open with its probe in flight.
     #[inline]
     pub fn enter(&self, now: Duration) -> Result<Permit, Rejected> {
-        let phase = Phase::unpack(self.phase.load(Relaxed));
+        let phase = PackedState::unpack(self.phase.load(Relaxed));
         match phase.state {
             State::Closed | State::ForcedClosed => {
                 Ok(Permit { generation: phase.generation, started: now, transition: None })
@@ -148,7 +148,7 @@ impl Breaker {
     }
 
     /// Lets a probe through if one is due.
-    fn probe(&self, phase: Phase, now: Duration) -> Result<Permit, Rejected> {
+    fn probe(&self, phase: PackedState, now: Duration) -> Result<Permit, Rejected> {
         let wait = phase.value.saturating_sub(millis(now));
         if wait > 0 {
             let is_open = phase.state == State::Open;
@@ -179,16 +179,16 @@ impl Breaker {
 
     #[inline]
     fn finish(&self, generation: u64, good: bool, now: Duration) -> Option<Transition> {
-        let mut phase = Phase::unpack(self.phase.load(Relaxed));
+        let mut phase = PackedState::unpack(self.phase.load(Relaxed));
         loop {
             if phase.generation != generation {
                 return None;
             }
             let next = match phase.state {
                 State::Closed if good && phase.value == 0 => return None,
-                State::Closed if good => Phase { value: 0, ..phase },
+                State::Closed if good => PackedState { value: 0, ..phase },
                 State::Closed if phase.value + 1 < u64::from(self.settings.failures) => {
-                    Phase { value: phase.value + 1, ..phase }
+                    PackedState { value: phase.value + 1, ..phase }
                 }
                 State::HalfOpen if good => phase.next(State::Closed, 0),
                 State::Closed | State::HalfOpen => phase.next(State::Open, self.due(now)),
@@ -217,7 +217,7 @@ impl Breaker {
     }
 
     fn switch(&self, to: State) -> Option<Transition> {
-        let mut phase = Phase::unpack(self.phase.load(Relaxed));
+        let mut phase = PackedState::unpack(self.phase.load(Relaxed));
         while let Err(changed) = self.replace(phase, phase.next(to, 0)) {
             phase = changed;
         }
@@ -230,9 +230,9 @@ impl Breaker {
     }
 
     /// Replaces the phase; the error is the phase that another caller has set meanwhile.
-    fn replace(&self, phase: Phase, next: Phase) -> Result<(), Phase> {
+    fn replace(&self, phase: PackedState, next: PackedState) -> Result<(), PackedState> {
         let replaced = self.phase.compare_exchange(phase.pack(), next.pack(), Relaxed, Relaxed);
-        replaced.map(|_previous| ()).map_err(Phase::unpack)
+        replaced.map(|_previous| ()).map_err(PackedState::unpack)
     }
 }
 
@@ -242,7 +242,7 @@ impl Breaker {
 /// The generation wraps after a million changes of state. The value holds 69 years of
 /// milliseconds; a later time is capped, at which point every call of an open breaker is a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Phase {
+struct PackedState {
     state: State,
     generation: u64,
     /// Closed: the failures in a row. Open and half-open: when the next probe is due, in
@@ -255,7 +255,7 @@ const GENERATION_BITS: u32 = 20;
 const GENERATION_MAX: u64 = (1 << GENERATION_BITS) - 1;
 const VALUE_MAX: u64 = u64::MAX >> (STATE_BITS + GENERATION_BITS);
 
-impl Phase {
+impl PackedState {
     const fn pack(self) -> u64 {
         let value = if self.value < VALUE_MAX { self.value } else { VALUE_MAX };
         (value << (STATE_BITS + GENERATION_BITS))

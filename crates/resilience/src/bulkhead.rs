@@ -1,45 +1,45 @@
 //! A bulkhead: bounds how many calls of one kind run at once.
 //!
-//! As in a ship, a breach floods one compartment only: calls that hang fill their own places, and
+//! Calls that hang fill their own permits, and
 //! the connections, tasks and memory behind all other calls stay available. A call that finds no
-//! place is refused at once. Nothing waits here, because a queue in front of a stuck dependency
+//! permit is refused at once. Nothing waits here, because a queue in front of a stuck dependency
 //! only delays the refusal and holds memory meanwhile.
 //!
-//! The number of places can change while calls run, for instance to follow an
+//! The number of permits can change while calls run, for instance to follow an
 //! [`AdaptiveLimit`](crate::AdaptiveLimit).
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use crate::priority::Priority;
 
-/// A bounded number of places, shared by all callers without a lock.
+/// A bounded number of permits, shared by all callers without a lock.
 #[derive(Debug)]
 pub struct Bulkhead {
     places: AtomicU32,
-    /// The places in use. It guards no other data, so relaxed ordering is sufficient.
+    /// The permits in use. It guards no other data, so relaxed ordering is sufficient.
     used: AtomicU32,
 }
 
-/// A place in a bulkhead, which is free again when this value is dropped.
+/// A permit in a bulkhead, which is free again when this value is dropped.
 #[derive(Debug)]
 #[must_use = "the place is free again as soon as this value is dropped"]
 pub struct Place<'a> {
     used: &'a AtomicU32,
 }
 
-/// All places that the call may use are taken.
+/// All permits that the call may use are taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("all places are taken, the call was not made")]
 pub struct Full;
 
 impl Bulkhead {
-    /// A bulkhead with this many places.
+    /// A bulkhead with this many permits.
     #[must_use]
     pub const fn new(places: u32) -> Self {
         Self { places: AtomicU32::new(places), used: AtomicU32::new(0) }
     }
 
-    /// Takes a place.
+    /// Takes a permit.
     ///
     /// # Errors
     /// [`Full`] if there is none.
@@ -48,7 +48,7 @@ impl Bulkhead {
         self.enter_as(Priority::Critical)
     }
 
-    /// Takes a place, and leaves those reserved for higher priorities.
+    /// Takes a permit, and leaves those reserved for higher priorities.
     ///
     /// # Errors
     /// [`Full`] if there is none.
@@ -62,13 +62,13 @@ impl Bulkhead {
         }
     }
 
-    /// The number of places in use.
+    /// The number of permits in use.
     #[must_use]
     pub fn used(&self) -> u32 {
         self.used.load(Relaxed)
     }
 
-    /// Changes the number of places. Running calls keep theirs, even if there are now fewer.
+    /// Changes the number of permits. Running calls keep theirs, even if there are now fewer.
     pub fn resize(&self, places: u32) {
         self.places.store(places, Relaxed);
     }

@@ -1,6 +1,6 @@
 //! The history of health checks: the last ones in detail, and the uptime of 30 days.
 //!
-//! The last 100 checks answer what is wrong now; hourly counts answer how available a dependency
+//! The last 100 checks show what is wrong now; hourly counts show how available a dependency
 //! has been, in 720 pairs of numbers. Uptime is the share of successful checks, so it is as fine as
 //! the interval of the checks, and hours without checks, while this process was down, count
 //! neither way.
@@ -11,7 +11,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::series::{Counts, Series};
+use crate::series::{CountSeries, Counts};
 
 /// The number of checks that are kept in detail.
 const RECENT: usize = 100;
@@ -24,7 +24,7 @@ const HOUR: u64 = 3_600;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckHistory {
     recent: VecDeque<Check>,
-    hours: Series<HOUR, { 30 * 24 }>,
+    hours: CountSeries<HOUR, { 30 * 24 }>,
 }
 
 /// The result of a health check.
@@ -48,7 +48,7 @@ impl CheckHistory {
     /// A history without checks.
     #[must_use]
     pub fn new() -> Self {
-        Self { recent: VecDeque::with_capacity(RECENT), hours: Series::new() }
+        Self { recent: VecDeque::with_capacity(RECENT), hours: CountSeries::new() }
     }
 
     /// Adds a check.

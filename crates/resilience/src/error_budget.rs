@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::series::{Counts, Series};
+use crate::series::{CountSeries, Counts};
 
 /// The number of failures below which there is no alert: with few requests, a single failure is a
 /// high rate.
@@ -34,8 +34,8 @@ const OBJECTIVE_MIN: f64 = 0.95;
 /// `now` is the time since 1970, because the counts outlive the process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErrorBudget {
-    minutes: Series<60, { 3 * 24 * 60 }>,
-    hours: Series<3_600, { 30 * 24 }>,
+    minutes: CountSeries<60, { 3 * 24 * 60 }>,
+    hours: CountSeries<3_600, { 30 * 24 }>,
 }
 
 /// The share of events that should be good.
@@ -120,7 +120,7 @@ impl ErrorBudget {
     /// A budget without events.
     #[must_use]
     pub fn new() -> Self {
-        Self { minutes: Series::new(), hours: Series::new() }
+        Self { minutes: CountSeries::new(), hours: CountSeries::new() }
     }
 
     /// Adds events that happened now.

@@ -1,11 +1,11 @@
-//! A fair queue: a bulkhead whose places are shared out between clients.
+//! A fair queue: a bulkhead whose permits are shared out between clients.
 //!
 //! In a single queue, a client that sends a thousand requests makes everybody wait behind a
-//! thousand. Here each client has a queue of its own, and free places go to the clients in turn
+//! thousand. Here each client has a queue of its own, and free permits go to the clients in turn
 //! (round robin), so a request waits behind at most one request of each other client. No client
-//! holds more than a *share* of the places.
+//! holds more than a *share* of the permits.
 //!
-//! A request takes as many places as it costs. It starts as long as one place is free, so an
+//! A request takes as many permits as it costs. It starts as long as one permit is free, so an
 //! expensive request never starves, and a limit is exceeded by less than one request.
 //!
 //! The queue only decides. Its owner wakes the requests that [`FairQueue::start_next`] returns,
@@ -25,17 +25,17 @@ pub struct FairQueue<T> {
     waiting: usize,
     tickets: u64,
     demand: u64,
-    clients: BTreeMap<u64, Client<T>>,
+    clients: BTreeMap<u64, ClientQueue<T>>,
     /// The clients that wait and were below their share when they were added.
-    turns: VecDeque<u64>,
+    round_robin: VecDeque<u64>,
 }
 
 #[derive(Debug)]
-struct Client<T> {
+struct ClientQueue<T> {
     used: u64,
     /// Cost and waker by ticket, which is the order of arrival.
     waiting: BTreeMap<u64, (u32, T)>,
-    has_turn: bool,
+    is_scheduled: bool,
     /// Whether it has had several requests at a time since it was last idle.
     has_overlapped: bool,
 }
@@ -50,11 +50,11 @@ pub struct Ticket {
 }
 
 impl<T> FairQueue<T> {
-    /// An empty queue with `places`, of which one client may hold `share`.
+    /// An empty queue with `permits`, of which one client may hold `share`.
     #[must_use]
     pub fn new(places: u32, share: u32) -> Self {
-        let (clients, turns) = (BTreeMap::new(), VecDeque::new());
-        Self { places, share, used: 0, waiting: 0, tickets: 0, demand: 0, clients, turns }
+        let (clients, round_robin) = (BTreeMap::new(), VecDeque::new());
+        Self { places, share, used: 0, waiting: 0, tickets: 0, demand: 0, clients, round_robin }
     }
 
     /// Starts a request if it need not wait.
@@ -63,7 +63,7 @@ impl<T> FairQueue<T> {
         if self.is_full() {
             return None;
         }
-        let own = self.clients.entry(client).or_insert_with(Client::new);
+        let own = self.clients.entry(client).or_insert_with(ClientQueue::new);
         own.has_overlapped |= own.used > 0;
         if !own.is_below(self.share) || !own.waiting.is_empty() {
             return None;
@@ -77,12 +77,12 @@ impl<T> FairQueue<T> {
     /// Queues a request that [`Self::enter`] did not start.
     pub fn wait(&mut self, client: u64, cost: u32, waker: T) -> Ticket {
         let ticket = self.ticket(client, cost);
-        let own = self.clients.entry(client).or_insert_with(Client::new);
+        let own = self.clients.entry(client).or_insert_with(ClientQueue::new);
         own.has_overlapped |= own.used > 0 || !own.waiting.is_empty();
         own.waiting.insert(ticket.number, (cost, waker));
         self.waiting += 1;
         self.demand = self.demand.max(own.demand());
-        self.turns.extend(own.takes_turn(self.share).then_some(client));
+        self.round_robin.extend(own.schedule(self.share).then_some(client));
         ticket
     }
 
@@ -97,7 +97,7 @@ impl<T> FairQueue<T> {
             own.used -= u64::from(ticket.cost);
             self.used -= u64::from(ticket.cost);
         }
-        self.turns.extend(Self::settle(client, self.share));
+        self.round_robin.extend(Self::settle(client, self.share));
     }
 
     /// Starts the request whose turn it is, if there is room. Call it until it returns `None` after
@@ -105,10 +105,10 @@ impl<T> FairQueue<T> {
     #[inline]
     pub fn start_next(&mut self) -> Option<T> {
         while !self.is_full() {
-            let client = self.turns.pop_front()?;
+            let client = self.round_robin.pop_front()?;
             let Entry::Occupied(mut client) = self.clients.entry(client) else { continue };
             let own = client.get_mut();
-            own.has_turn = false;
+            own.is_scheduled = false;
             let next = if own.is_below(self.share) { own.waiting.pop_first() } else { None };
             let waker = next.map(|(_number, (cost, waker))| {
                 own.used += u64::from(cost);
@@ -116,7 +116,7 @@ impl<T> FairQueue<T> {
                 self.waiting -= 1;
                 waker
             });
-            self.turns.extend(Self::settle(client, self.share));
+            self.round_robin.extend(Self::settle(client, self.share));
             if waker.is_some() {
                 return waker;
             }
@@ -124,17 +124,17 @@ impl<T> FairQueue<T> {
         None
     }
 
-    /// Changes the limits. Running requests keep their places.
+    /// Changes the limits. Running requests keep their permits.
     pub fn resize(&mut self, places: u32, share: u32) {
         self.places = places;
         if std::mem::replace(&mut self.share, share) < share {
             for (client, own) in &mut self.clients {
-                self.turns.extend(own.takes_turn(share).then_some(*client));
+                self.round_robin.extend(own.schedule(share).then_some(*client));
             }
         }
     }
 
-    /// Whether all places are taken.
+    /// Whether all permits are taken.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.used >= u64::from(self.places)
@@ -146,10 +146,10 @@ impl<T> FairQueue<T> {
         self.clients.get(&client).is_some_and(|own| !own.waiting.is_empty())
     }
 
-    /// The most places that one client has wanted at a time since the last call. A waiting request
+    /// The most permits that one client has wanted at a time since the last call. A waiting request
     /// counts as one.
     pub fn take_demand(&mut self) -> u64 {
-        let present = self.clients.values().map(Client::demand).max();
+        let present = self.clients.values().map(ClientQueue::demand).max();
         std::mem::replace(&mut self.demand, present.unwrap_or(0))
     }
 
@@ -160,13 +160,13 @@ impl<T> FairQueue<T> {
         self.clients.get(&client).is_some_and(|own| !own.has_overlapped)
     }
 
-    /// The number of places.
+    /// The number of permits.
     #[must_use]
     pub const fn places(&self) -> u32 {
         self.places
     }
 
-    /// The number of places in use.
+    /// The number of permits in use.
     #[must_use]
     pub const fn used(&self) -> u64 {
         self.used
@@ -190,19 +190,19 @@ impl<T> FairQueue<T> {
     }
 
     /// Returns a client if it needs a turn, and forgets it if it is idle.
-    fn settle(mut client: OccupiedEntry<'_, u64, Client<T>>, share: u32) -> Option<u64> {
+    fn settle(mut client: OccupiedEntry<'_, u64, ClientQueue<T>>, share: u32) -> Option<u64> {
         let own = client.get_mut();
-        if own.used == 0 && own.waiting.is_empty() && !own.has_turn {
+        if own.used == 0 && own.waiting.is_empty() && !own.is_scheduled {
             client.remove();
             return None;
         }
-        own.takes_turn(share).then(|| *client.key())
+        own.schedule(share).then(|| *client.key())
     }
 }
 
-impl<T> Client<T> {
+impl<T> ClientQueue<T> {
     const fn new() -> Self {
-        Self { used: 0, waiting: BTreeMap::new(), has_turn: false, has_overlapped: false }
+        Self { used: 0, waiting: BTreeMap::new(), is_scheduled: false, has_overlapped: false }
     }
 
     fn demand(&self) -> u64 {
@@ -214,9 +214,9 @@ impl<T> Client<T> {
     }
 
     /// Whether the client has to be added to the turns now.
-    fn takes_turn(&mut self, share: u32) -> bool {
-        let takes = !self.has_turn && !self.waiting.is_empty() && self.is_below(share);
-        self.has_turn |= takes;
+    fn schedule(&mut self, share: u32) -> bool {
+        let takes = !self.is_scheduled && !self.waiting.is_empty() && self.is_below(share);
+        self.is_scheduled |= takes;
         takes
     }
 }

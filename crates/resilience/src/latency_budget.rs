@@ -59,7 +59,7 @@ impl<const STAGES: usize> LatencyBudget<STAGES> {
         Some(stage.name)
     }
 
-    /// The time within which this share of the requests was answered, for instance 0.99.
+    /// The time within which this share of the requests was served, for instance 0.99.
     #[must_use]
     pub fn percentile(&self, share: f64) -> Duration {
         percentile(&self.total, share)

@@ -20,7 +20,7 @@
 //! for _call in 0..5 {
 //!     let permit = breaker.enter(started.elapsed()).expect("closed until the fifth failure");
 //!     match "not a number".parse::<u32>() {
-//!         Ok(_answer) => breaker.succeeded(permit, started.elapsed()),
+//!         Ok(_number) => breaker.succeeded(permit, started.elapsed()),
 //!         Err(_failure) => breaker.failed(permit, started.elapsed()),
 //!     };
 //! }

@@ -1,6 +1,6 @@
 //! A retry budget: limits retries to a small share of all calls.
 //!
-//! Clients that retry multiply the load of a server in trouble, and can keep it there after the
+//! Clients that retry multiply the load of an overloaded server, and can keep it there after the
 //! cause has gone. With a budget, every call pays for a fifth of a retry, and ten retries a second
 //! are free, so that a client with few calls can retry, too (the figures of Finagle's retry
 //! budget). Up to 50 retries can be saved up.

@@ -5,7 +5,7 @@
 //! for all. Each listener can have a step of its own, for instance an internal port that goes
 //! first.
 //!
-//! A caller is inside or outside the percentage by its key, so it gets the same answer for every
+//! A caller is inside or outside the percentage by its key, so it gets the same decision for every
 //! request, and a higher percentage only adds callers. Those outside are observed, which shows what
 //! the next step would refuse.
 //!

@@ -40,14 +40,14 @@ impl Counts {
 
 /// The counts of the last `LEN` intervals of `SECONDS` each.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Series<const SECONDS: u64, const LEN: usize> {
+pub(crate) struct CountSeries<const SECONDS: u64, const LEN: usize> {
     /// The number of the newest interval since the origin of time.
     newest: u64,
     /// The oldest one first.
     intervals: VecDeque<Counts>,
 }
 
-impl<const SECONDS: u64, const LEN: usize> Series<SECONDS, LEN> {
+impl<const SECONDS: u64, const LEN: usize> CountSeries<SECONDS, LEN> {
     /// An empty series, with room for all intervals.
     pub(crate) fn new() -> Self {
         Self { newest: 0, intervals: VecDeque::with_capacity(LEN) }
@@ -95,7 +95,7 @@ mod tests {
 
     use super::*;
 
-    type Minutes = Series<60, 30>;
+    type Minutes = CountSeries<60, 30>;
 
     const MINUTE: Duration = Duration::from_mins(1);
 

@@ -27,7 +27,7 @@ pub struct TokenBucket {
     /// The time in which one token is refilled, in nanoseconds.
     interval: u64,
     /// The time in which the part of the burst that a priority may use is refilled.
-    rooms: [u64; Priority::ALL.len()],
+    burst_by_priority: [u64; Priority::ALL.len()],
 }
 
 /// The rate limit refused a request.
@@ -47,8 +47,9 @@ impl TokenBucket {
     #[must_use]
     pub fn new(rate: NonZeroU32, burst: NonZeroU32) -> Self {
         let interval = 1_000_000_000_u64.div_ceil(u64::from(rate.get()));
-        let rooms = Priority::ALL.map(|priority| u64::from(priority.room(burst.get())) * interval);
-        Self { full_at: AtomicU64::new(0), interval, rooms }
+        let burst_by_priority =
+            Priority::ALL.map(|priority| u64::from(priority.room(burst.get())) * interval);
+        Self { full_at: AtomicU64::new(0), interval, burst_by_priority }
     }
 
     /// Takes `tokens`, all or none.
@@ -69,7 +70,7 @@ impl TokenBucket {
         self.reserve(priority, tokens, now, Duration::ZERO).map(|_no_wait| ())
     }
 
-    /// As [`Self::take_as`], but also takes tokens that are refilled within `patience`. Returns how
+    /// As [`Self::take_as`], but also takes tokens that are refilled within `wait_max`. Returns how
     /// long the caller has to wait before it uses them.
     ///
     /// # Errors
@@ -80,10 +81,10 @@ impl TokenBucket {
         priority: Priority,
         tokens: u32,
         now: Duration,
-        patience: Duration,
+        wait_max: Duration,
     ) -> Result<Duration, Exceeded> {
         let now = nanos(now);
-        let room = self.rooms[priority as usize];
+        let room = self.burst_by_priority[priority as usize];
         let cost = u64::from(tokens) * self.interval;
         if cost > room {
             return Err(Exceeded { retry_after: None });
@@ -92,7 +93,7 @@ impl TokenBucket {
         let mut full_at = self.full_at.load(Relaxed);
         loop {
             let next = full_at.max(now).saturating_add(cost);
-            if next > latest.saturating_add(nanos(patience)) {
+            if next > latest.saturating_add(nanos(wait_max)) {
                 let retry_after = Some(Duration::from_nanos(next - latest));
                 return Err(Exceeded { retry_after });
             }

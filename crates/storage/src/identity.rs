@@ -19,7 +19,7 @@ pub struct Identity {
 }
 
 /// The remedy for a file whose header cannot be used.
-pub(crate) const fn advice_on_header(error: &FileHeaderError) -> &'static str {
+pub(crate) const fn remedy_for_header(error: &FileHeaderError) -> &'static str {
     match error {
         FileHeaderError::NewerFormat { .. } | FileHeaderError::Cipher(_) => {
             "start the program that wrote it, or a newer one"
@@ -35,9 +35,9 @@ pub(crate) const fn advice_on_header(error: &FileHeaderError) -> &'static str {
 
 impl ForeignFile {
     /// The remedy.
-    pub(crate) const fn advice(&self) -> &'static str {
+    pub(crate) const fn remedy(&self) -> &'static str {
         match self {
-            Self::Header(error) => advice_on_header(error),
+            Self::Header(error) => remedy_for_header(error),
             Self::Node { .. } | Self::Cluster { .. } | Self::Epoch { .. } => {
                 "start the node with its own data folder"
             }

@@ -1,10 +1,10 @@
 //! The write-ahead log, the vote and the snapshots of a node, on a [`mainstay_world::Disk`].
 //!
 //! A writer task takes all pending records, writes them as one frame into a preallocated segment,
-//! syncs once, and then calls all callbacks (group commit). A second task, the supply, keeps the
-//! next segment ready. Snapshots are separate files, written through a second lane (I/O queue) of
-//! the disk. At start, everything is read and verified, and the end of the log is made durable
-//! again before its content is reported.
+//! syncs once, and then calls all callbacks (group commit). A second task, the preallocator, keeps
+//! the next segment ready. Snapshots are separate files, written through a second I/O queue of the
+//! disk. At start, everything is read and verified, and the end of the log is made durable again
+//! before its content is reported.
 //!
 //! Invariants:
 //!
@@ -18,7 +18,15 @@
 //! This crate knows index, term and bytes; it knows no Raft library, commands or network.
 //! `docs/storage-format.md` specifies all file formats.
 //!
-//! Start reading at [`Storage`], then `writer`, then `recovery`.
+//! | module | what it holds |
+//! |---|---|
+//! | `storage` | [`Storage`], the handle, and opening it |
+//! | `wal` | the log: its formats, its writer and readers, and recovery after a crash |
+//! | `vote`, `snapshot` | the other two kinds of Raft's state, each in its own files |
+//! | `data_dir` | whose directory it is, which files it has, and reading it without a node |
+//! | `disk`, `identity`, `error` | what all files share: retries, headers, kinds of failure |
+//!
+//! Start reading at [`Storage`], then `wal/writer.rs`, then `wal/recovery.rs`.
 
 mod data_dir;
 mod disk;
@@ -36,7 +44,7 @@ pub use data_dir::node_record::{FOLDER_NAME_BYTES_MAX, Folder, FolderReadError};
 pub use data_dir::offline_reader::{FolderReading, FolderReadingError};
 pub use data_dir::peer_secret::PeerSecret;
 pub use entry::{LogEntry, LogPosition};
-pub use error::corruption::Damage;
+pub use error::corruption::Corruption;
 pub use error::failure::{SpaceState, StorageFailure};
 pub use error::open::OpenError;
 pub use identity::{ForeignFile, Identity};

@@ -62,7 +62,7 @@ impl Default for StorageOptions {
 impl StorageOptions {
     /// # Panics
     /// If a size or the interval is 0, or a segment cannot hold a header and a frame.
-    pub(crate) fn assert_sound(&self) {
+    pub(crate) fn assert_valid(&self) {
         let smallest = 4 * SECTOR_LEN as u64;
         assert!(
             self.segment_bytes >= smallest && self.first_segment_bytes >= smallest,

@@ -1,7 +1,7 @@
 //! The planted bugs of this crate.
 //!
 //! A simulation plants one of them to show that its checkers detect it; `chaos/src/plants.rs` lists
-//! them. The place that a bug breaks calls a function here, which changes or skips something only
+//! them. The code that a bug breaks calls a function here, which changes or skips something only
 //! if that bug is planted. In production none is.
 
 use std::{io, sync::Arc};
@@ -27,7 +27,7 @@ pub(crate) async fn sync_directory(buggify: &Buggify, disk: &Arc<dyn Disk>) -> i
     if buggify.is_planted("skip-dir-sync") { Ok(()) } else { disk.sync_directory().await }
 }
 
-/// `trust-recovered-tail`: a start continues in the newest segment as if everything that can be
+/// `trust-recovered-cache`: a start continues in the newest segment as if everything that can be
 /// read there were durable. Returns that segment only if the bug is planted.
 pub(crate) fn trusted_segment<T>(buggify: &Buggify, newest: Option<T>) -> Option<T> {
     newest.filter(|_newest| buggify.is_planted("trust-recovered-tail"))

@@ -21,13 +21,13 @@ use mainstay_codec::{FILE_HEADER_LEN, FileKind, checksum};
 use mainstay_world::Disk;
 
 use self::format::{
-    RecordHead, SNAPSHOT_END_LEN, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotEnd, SnapshotHead,
-    SnapshotRecordKind, read_end,
+    RecordHeader, SNAPSHOT_END_LEN, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotEnd,
+    SnapshotHead, SnapshotRecordKind, read_end,
 };
 use crate::{
     entry::LogPosition,
     error::{
-        corruption::{DamageKind, SnapshotFault},
+        corruption::{CorruptionKind, SnapshotFormatError},
         open::OpenError,
     },
     identity::Identity,
@@ -118,9 +118,9 @@ pub(crate) async fn read_snapshot(
         move |source| OpenError::File { action, file, source }
     };
     let damaged = |offset: u64| {
-        move |fault: SnapshotFault| match fault {
-            SnapshotFault::Foreign(source) => OpenError::foreign(name, source),
-            fault => OpenError::damaged(name, offset, DamageKind::Snapshot(fault)),
+        move |fault: SnapshotFormatError| match fault {
+            SnapshotFormatError::Foreign(source) => OpenError::foreign(name, source),
+            fault => OpenError::damaged(name, offset, CorruptionKind::Snapshot(fault)),
         }
     };
     let file = disk.open(name).await.map_err(failed("open"))?;
@@ -129,10 +129,10 @@ pub(crate) async fn read_snapshot(
     let front = disk.read_at(file, 0, front_len).await.map_err(failed("read"))?;
     identity
         .check(&front, FileKind::Snapshot, SNAPSHOT_FORMAT)
-        .map_err(SnapshotFault::from)
+        .map_err(SnapshotFormatError::from)
         .map_err(damaged(0))?;
     let (header, record) = front.split_at(FILE_HEADER_LEN);
-    let record = RecordHead::read(record).map_err(damaged(header.len() as u64))?;
+    let record = RecordHeader::read(record).map_err(damaged(header.len() as u64))?;
     let body = disk.read_at(file, front_len as u64, record.body_len).await;
     let body = body.map_err(failed("read"))?;
     let head =
@@ -145,12 +145,16 @@ pub(crate) async fn read_snapshot(
     Ok((SnapshotFile::new(info, number, Arc::clone(disk)), end))
 }
 
-fn read_head(record: RecordHead, seed: u32, body: &[u8]) -> Result<SnapshotHead, SnapshotFault> {
+fn read_head(
+    record: RecordHeader,
+    seed: u32,
+    body: &[u8],
+) -> Result<SnapshotHead, SnapshotFormatError> {
     if record.kind != SnapshotRecordKind::Head || body.len() != record.body_len {
-        return Err(SnapshotFault::Head);
+        return Err(SnapshotFormatError::Head);
     }
     record.check(seed, body)?;
-    mainstay_codec::decode(body, body.len()).map_err(|_malformed| SnapshotFault::Head)
+    mainstay_codec::decode(body, body.len()).map_err(|_malformed| SnapshotFormatError::Head)
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use crate::{
     },
     vote::Vote,
     wal::{
-        Phase, Shared, State,
+        WalShared, WalState, WriterPhase,
         reader::{self, ReadError},
         sync_stats::SyncStats,
         write_queue::{SyncCallback, WriteItem},
@@ -33,12 +33,12 @@ pub const ENTRY_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// [`Storage::shutdown`] waits for that.
 #[derive(Clone)]
 pub struct Storage {
-    handle: Arc<Handle>,
+    handle: Arc<CloseOnDrop>,
 }
 
 /// Closes the storage when the last handle is dropped.
-struct Handle {
-    shared: Arc<Shared>,
+struct CloseOnDrop {
+    shared: Arc<WalShared>,
 }
 
 /// The progress of the disk.
@@ -51,8 +51,8 @@ pub struct Progress {
 }
 
 impl Storage {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { handle: Arc::new(Handle { shared }) }
+    pub(crate) fn new(shared: Arc<WalShared>) -> Self {
+        Self { handle: Arc::new(CloseOnDrop { shared }) }
     }
 
     /// Appends entries to the log. They are readable at once. `on_synced` is called when they are
@@ -62,7 +62,7 @@ impl Storage {
     /// If the entries do not continue the log, or one is larger than [`ENTRY_BYTES_MAX`].
     pub fn append(&self, entries: Vec<LogEntry>, on_synced: SyncCallback) {
         let mut state = self.shared().state();
-        if let Some(reason) = refusal(&state) {
+        if let Some(reason) = stop_reason(&state) {
             drop(state);
             return on_synced(Err(reason));
         }
@@ -71,12 +71,12 @@ impl Storage {
             if let Err(gap) = state.log.append(entry.position()) {
                 panic!("entries are appended without gaps: {gap}");
             }
-            state.tail.push(entry.clone());
+            state.cache.push(entry.clone());
             state.queue.push(WriteItem::Entry(entry));
         }
         state.queue.push(WriteItem::Synced(on_synced));
         drop(state);
-        self.shared().work.notify_one();
+        self.shared().wake_writer.notify_one();
     }
 
     /// The entries of `range` up to `bytes_max` of payload, but at least one if the first exists.
@@ -137,7 +137,7 @@ impl Storage {
     /// If its term is below that of the durable vote.
     pub async fn save_vote(&self, vote: Vote) -> Result<(), StorageFailure> {
         assert!(self.vote().is_none_or(|saved| saved.term <= vote.term), "the term only grows");
-        self.ask(|_state, done| vec![WriteItem::Vote(vote, done)]).await
+        self.submit_and_wait(|_state, done| vec![WriteItem::Vote(vote, done)]).await
     }
 
     /// The durable vote.
@@ -152,14 +152,14 @@ impl Storage {
     /// # Errors
     /// [`StorageFailure`]; the entries may or may not reappear after a restart.
     pub async fn truncate_after(&self, index: Option<u64>) -> Result<(), StorageFailure> {
-        self.ask(|state, done| {
+        self.submit_and_wait(|state, done| {
             let before = state.log.last();
             state.log.truncate_after(index);
             let last = state.log.last();
             if last == before {
                 return vec![WriteItem::Synced(done)];
             }
-            state.tail.truncate_after(last.map(|last| last.index));
+            state.cache.truncate_after(last.map(|last| last.index));
             let end = last.map(|last| last.index);
             if state.synced.map(|synced| synced.index) > end {
                 state.synced = last;
@@ -175,12 +175,12 @@ impl Storage {
     pub fn purge(&self, upto: LogPosition) {
         {
             let mut state = self.shared().state();
-            if refusal(&state).is_some() || !purge(&mut state, upto) {
+            if stop_reason(&state).is_some() || !purge(&mut state, upto) {
                 return;
             }
             state.queue.push(WriteItem::Purge(upto));
         }
-        self.shared().supply_work.notify_one();
+        self.shared().wake_preallocator.notify_one();
     }
 
     /// Call after a snapshot was installed: purges the log up to the snapshot's last entry, or
@@ -189,7 +189,7 @@ impl Storage {
     /// # Errors
     /// [`StorageFailure`]. The next start repeats the purge, so nothing needs to be undone.
     pub async fn install_mark(&self, last: LogPosition) -> Result<(), StorageFailure> {
-        let outcome = self.ask(|state, done| {
+        let outcome = self.submit_and_wait(|state, done| {
             if purge(state, last) {
                 vec![WriteItem::Purge(last), WriteItem::Synced(done)]
             } else {
@@ -197,7 +197,7 @@ impl Storage {
             }
         });
         let outcome = outcome.await;
-        self.shared().supply_work.notify_one();
+        self.shared().wake_preallocator.notify_one();
         outcome
     }
 
@@ -217,7 +217,7 @@ impl Storage {
     #[must_use]
     pub fn progress(&self) -> Progress {
         let state = self.shared().state();
-        let oldest_unfinished = state.unfinished_since.map(mainstay_world::Instant::elapsed);
+        let oldest_unfinished = state.io_started.map(mainstay_world::Instant::elapsed);
         Progress { synced: state.synced, oldest_unfinished }
     }
 
@@ -270,7 +270,7 @@ impl Storage {
     pub async fn snapshot_reader(&self) -> Result<Option<SnapshotReader>, SnapshotReadError> {
         let snapshot = self.shared().snapshots.state().current.clone();
         let Some(snapshot) = snapshot else { return Ok(None) };
-        let disk = Arc::clone(&self.shared().side_disk);
+        let disk = Arc::clone(&self.shared().background_disk);
         SnapshotReader::open(disk, &self.shared().identity, snapshot).await.map(Some)
     }
 
@@ -285,55 +285,55 @@ impl Storage {
     }
 
     /// Queues the items that `items` returns and waits until they are durable.
-    async fn ask(
+    async fn submit_and_wait(
         &self,
-        items: impl FnOnce(&mut State, SyncCallback) -> Vec<WriteItem>,
+        items: impl FnOnce(&mut WalState, SyncCallback) -> Vec<WriteItem>,
     ) -> Result<(), StorageFailure> {
-        let (answer, outcome) = oneshot::channel();
+        let (sender, outcome) = oneshot::channel();
         {
             let mut state = self.shared().state();
-            if let Some(reason) = refusal(&state) {
+            if let Some(reason) = stop_reason(&state) {
                 return Err(reason);
             }
             // The caller may have stopped waiting; the items are written anyway.
-            let done: SyncCallback = Box::new(move |outcome| drop(answer.send(outcome)));
+            let done: SyncCallback = Box::new(move |outcome| drop(sender.send(outcome)));
             for item in items(&mut state, done) {
                 state.queue.push(item);
             }
         }
-        self.shared().work.notify_one();
+        self.shared().wake_writer.notify_one();
         outcome.await.unwrap_or(Err(StorageFailure::Stopped))
     }
 
-    fn shared(&self) -> &Arc<Shared> {
+    fn shared(&self) -> &Arc<WalShared> {
         &self.handle.shared
     }
 }
 
 /// Why new items are refused, if they are.
-fn refusal(state: &State) -> Option<StorageFailure> {
+fn stop_reason(state: &WalState) -> Option<StorageFailure> {
     match &state.phase {
-        Phase::Running => None,
-        Phase::Closing => Some(StorageFailure::Stopped),
-        Phase::Ended(reason) => Some(reason.clone()),
+        WriterPhase::Running => None,
+        WriterPhase::Closing => Some(StorageFailure::Stopped),
+        WriterPhase::Ended(reason) => Some(reason.clone()),
     }
 }
 
 /// Purges the log as readers see it; returns whether anything changed.
-fn purge(state: &mut State, upto: LogPosition) -> bool {
+fn purge(state: &mut WalState, upto: LogPosition) -> bool {
     if state.log.purged().is_some_and(|purged| purged.index >= upto.index) {
         return false;
     }
     if state.log.purge(upto) {
-        state.tail.purge(upto.index);
+        state.cache.purge(upto.index);
     } else {
-        state.tail.truncate_after(None);
+        state.cache.truncate_after(None);
     }
     state.frames.purge(upto.index);
     true
 }
 
-impl Drop for Handle {
+impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         self.shared.close();
     }

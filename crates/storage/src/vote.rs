@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     disk::record_file::TEMPORARY,
-    error::{corruption::VoteFault, failure::StorageFailure},
+    error::{corruption::VoteFileError, failure::StorageFailure},
     identity::Identity,
     wal::frame::SECTOR_LEN,
 };
@@ -92,22 +92,25 @@ pub(crate) fn vote_file_bytes(identity: &Identity, record: &VoteRecord) -> (Byte
 }
 
 /// Decodes and verifies a vote file.
-pub(crate) fn read_vote_file(file: &Bytes, identity: &Identity) -> Result<VoteRecord, VoteFault> {
+pub(crate) fn read_vote_file(
+    file: &Bytes,
+    identity: &Identity,
+) -> Result<VoteRecord, VoteFileError> {
     identity.check(file, FileKind::Vote, VOTE_FORMAT)?;
     let (Some(header), Some(sum)) =
         (file.get(..CHECKSUM_AT), file.get(CHECKSUM_AT..).and_then(|sum| sum.first_chunk()))
     else {
-        return Err(VoteFault::Header);
+        return Err(VoteFileError::Header);
     };
     let seed = u32::from_le_bytes(*sum);
     if checksum(0, header) != seed {
-        return Err(VoteFault::Header);
+        return Err(VoteFileError::Header);
     }
     let slot = |at: usize| file.get(at..at + SECTOR_LEN).and_then(|slot| read_slot(slot, seed));
     match (slot(4096), slot(8192)) {
         (Some(first), Some(second)) if second.number > first.number => Ok(second),
         (Some(record), _) | (None, Some(record)) => Ok(record),
-        (None, None) => Err(VoteFault::Slots),
+        (None, None) => Err(VoteFileError::Slots),
     }
 }
 
@@ -278,6 +281,6 @@ mod tests {
         let mut damaged = file.to_vec();
         damaged[4100] ^= 1;
         damaged[8200] ^= 1;
-        assert!(matches!(read_vote_file(&damaged.into(), &OURS), Err(VoteFault::Slots)));
+        assert!(matches!(read_vote_file(&damaged.into(), &OURS), Err(VoteFileError::Slots)));
     }
 }

@@ -1,7 +1,12 @@
-//! The state shared by the handles, the writer and the supply.
+//! The write-ahead log, and the state that the handles, the writer and the preallocator share.
+//!
+//! - on disk: a `segment` is a file of `frame`s, and a frame is a batch of `record`s
+//! - in memory: `term_index`, `frame_index` and `entry_cache`
+//! - tasks: the `writer` drains the `write_queue`, the `preallocator` prepares segments
+//! - reading: `reader` while the node runs, `recovery` at start
 //!
 //! One mutex protects plain values; it is held briefly and never across an await. There are two
-//! views of the log: the one that readers see, which changes at once (`log`, `tail`), and the one
+//! views of the log: the one that readers see, which changes at once (`log`, `cache`), and the one
 //! on disk, which follows (`frames`, `synced`).
 
 pub(crate) mod entry_cache;
@@ -26,11 +31,11 @@ use mainstay_world::{Buggify, Disk, Instant};
 use tokio::sync::{Notify, watch};
 
 use self::{
-    entry_cache::Tail,
+    entry_cache::EntryCache,
     frame_index::FrameIndex,
-    segment::{SegmentRecord, Spare},
+    segment::{SegmentInfo, SpareSegment},
     sync_stats::SyncRecorder,
-    term_index::Outline,
+    term_index::TermIndex,
     write_queue::WriteQueue,
 };
 use crate::{
@@ -44,21 +49,21 @@ use crate::{
 };
 
 /// The shared part of a [`crate::Storage`].
-pub(crate) struct Shared {
-    pub(crate) state: Mutex<State>,
-    /// The lane for log and vote. It is used for writes only, so that nothing delays them.
+pub(crate) struct WalShared {
+    pub(crate) state: Mutex<WalState>,
+    /// The I/O queue for log and vote. It is used for writes only, so that nothing delays them.
     pub(crate) log_disk: Arc<dyn Disk>,
-    /// The lane for everything else: snapshots, reads of old segments, creating and removing
+    /// The I/O queue for everything else: snapshots, reads of old segments, creating and removing
     /// segments.
-    pub(crate) side_disk: Arc<dyn Disk>,
+    pub(crate) background_disk: Arc<dyn Disk>,
     pub(crate) snapshots: Arc<SnapshotStore>,
     pub(crate) identity: Identity,
     pub(crate) options: StorageOptions,
     pub(crate) buggify: Buggify,
     /// Wakes the writer.
-    pub(crate) work: Notify,
-    /// Wakes the supply.
-    pub(crate) supply_work: Arc<Notify>,
+    pub(crate) wake_writer: Notify,
+    /// Wakes the preallocator.
+    pub(crate) wake_preallocator: Arc<Notify>,
     pub(crate) failure: watch::Sender<Option<StorageFailure>>,
     pub(crate) space: watch::Sender<SpaceState>,
     /// Whether the writer has ended.
@@ -66,13 +71,13 @@ pub(crate) struct Shared {
 }
 
 /// The mutable state.
-pub(crate) struct State {
+pub(crate) struct WalState {
     pub(crate) queue: WriteQueue,
-    pub(crate) phase: Phase,
+    pub(crate) phase: WriterPhase,
 
     /// The log as readers see it: without gaps, and its purge point only grows.
-    pub(crate) log: Outline,
-    pub(crate) tail: Tail,
+    pub(crate) log: TermIndex,
+    pub(crate) cache: EntryCache,
     /// The log as it is on disk.
     pub(crate) frames: FrameIndex,
     /// The last durable entry. It advances only after a sync, and goes back only with a truncation.
@@ -84,24 +89,24 @@ pub(crate) struct State {
     /// The durable vote; its term only grows.
     pub(crate) vote: Option<Vote>,
     /// The segments on disk, oldest first; the last one is the active segment.
-    pub(crate) segments: VecDeque<SegmentRecord>,
-    pub(crate) spare: Option<Spare>,
+    pub(crate) segments: VecDeque<SegmentInfo>,
+    pub(crate) spare: Option<SpareSegment>,
     /// Whether the last write to the log failed for lack of space, even though the file was
     /// preallocated.
-    pub(crate) has_no_room: bool,
+    pub(crate) is_disk_full: bool,
     /// The minimum size of the next spare segment, in bytes.
     pub(crate) spare_bytes: u64,
     /// The used bytes of the active segment; `u64::MAX` while the writer waits for the spare one.
     pub(crate) active_bytes: u64,
 
     /// When the pending write or sync of the writer began.
-    pub(crate) unfinished_since: Option<Instant>,
+    pub(crate) io_started: Option<Instant>,
     pub(crate) syncs: SyncRecorder,
 }
 
 /// The life cycle of the writer.
 #[derive(Debug, Clone)]
-pub(crate) enum Phase {
+pub(crate) enum WriterPhase {
     Running,
     /// Queued items are still written; new ones are refused.
     Closing,
@@ -109,13 +114,13 @@ pub(crate) enum Phase {
     Ended(StorageFailure),
 }
 
-impl Shared {
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+impl WalShared {
+    pub(crate) fn state(&self) -> MutexGuard<'_, WalState> {
         // A panic while the lock is held leaves these plain values usable.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Publishes a failure, if it is the first, and stops the writer and the supply.
+    /// Publishes a failure, if it is the first, and stops the writer and the preallocator.
     pub(crate) fn fail(&self, failure: StorageFailure) {
         self.failure.send_if_modified(|published| {
             let is_first = published.is_none();
@@ -125,8 +130,8 @@ impl Shared {
             }
             is_first
         });
-        self.work.notify_one();
-        self.supply_work.notify_one();
+        self.wake_writer.notify_one();
+        self.wake_preallocator.notify_one();
     }
 
     /// The published failure, if there is one.
@@ -137,12 +142,12 @@ impl Shared {
     /// Makes the writer write the queued items and end.
     pub(crate) fn close(&self) {
         let mut state = self.state();
-        if matches!(state.phase, Phase::Running) {
-            state.phase = Phase::Closing;
+        if matches!(state.phase, WriterPhase::Running) {
+            state.phase = WriterPhase::Closing;
         }
         drop(state);
-        self.work.notify_one();
-        self.supply_work.notify_one();
+        self.wake_writer.notify_one();
+        self.wake_preallocator.notify_one();
     }
 
     /// Syncs the folder.
@@ -151,13 +156,13 @@ impl Shared {
     }
 }
 
-impl State {
+impl WalState {
     pub(crate) const fn is_running(&self) -> bool {
-        matches!(self.phase, Phase::Running)
+        matches!(self.phase, WriterPhase::Running)
     }
 
     /// Sets the durable end of the log, unless the log was truncated before it meanwhile.
-    pub(crate) fn note_synced(&mut self, position: Option<LogPosition>) {
+    pub(crate) fn set_synced(&mut self, position: Option<LogPosition>) {
         match position {
             // The position was truncated meanwhile, and the truncation is not yet on disk.
             Some(position) if !self.log.holds(position) => {}

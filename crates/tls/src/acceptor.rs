@@ -8,33 +8,33 @@ use std::{io, net::SocketAddr, sync::Arc};
 
 use mainstay_world::{Listener, NetFuture, Stream};
 
-use self::{state::Accepting, stream::AcceptedStream};
+use self::{state::AcceptorState, stream::AcceptedStream};
 use crate::{
     certificate::Certificate, connector::Protocol, error::TlsError, server_options::ServerOptions,
 };
 
 /// Serves TLS with certificates that are reloaded when their files change. Cheap to clone.
 #[derive(Clone)]
-pub struct Acceptor(pub(crate) Arc<Accepting>);
+pub struct Acceptor(pub(crate) Arc<AcceptorState>);
 
 impl Acceptor {
     /// Reads the files of `options`. Clients that speak plain text where TLS is required get
-    /// `answer_to_plain_text`.
+    /// `plain_text_response`.
     ///
     /// # Errors
     /// [`TlsError`] names the file that cannot be used.
     pub fn open(
         options: ServerOptions,
         protocols: &'static [Protocol],
-        answer_to_plain_text: &'static [u8],
+        plain_text_response: &'static [u8],
     ) -> Result<Self, TlsError> {
-        Ok(Self(Arc::new(Accepting::open(options, protocols, answer_to_plain_text)?)))
+        Ok(Self(Arc::new(AcceptorState::open(options, protocols, plain_text_response)?)))
     }
 
     /// A listener whose connections speak TLS.
     #[must_use]
     pub fn wrap(&self, listener: Box<dyn Listener>) -> Box<dyn Listener> {
-        Box::new(TlsListener { listener, accepting: Arc::clone(&self.0) })
+        Box::new(TlsListener { listener, state: Arc::clone(&self.0) })
     }
 
     /// The certificate that is presented to new connections, then the first of its chain and of the
@@ -52,14 +52,14 @@ impl Acceptor {
 
 struct TlsListener {
     listener: Box<dyn Listener>,
-    accepting: Arc<Accepting>,
+    state: Arc<AcceptorState>,
 }
 
 impl Listener for TlsListener {
     fn accept(&mut self) -> NetFuture<'_, (Stream, SocketAddr)> {
         Box::pin(async move {
             let (stream, from) = self.listener.accept().await?;
-            let stream = AcceptedStream::new(stream, from, Arc::clone(&self.accepting));
+            let stream = AcceptedStream::new(stream, from, Arc::clone(&self.state));
             Ok((Box::new(stream) as Stream, from))
         })
     }

@@ -15,11 +15,11 @@ pub(crate) const NEW_KEY: &str =
 /// The reason for a refusal, in words.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Cause(String);
+pub(crate) struct RefusalReason(String);
 
 /// The error of rustls that carries `cause`.
 pub(crate) fn refusal(cause: impl Into<String>) -> Error {
-    CertificateError::Other(OtherError(Arc::new(Cause(cause.into())))).into()
+    CertificateError::Other(OtherError(Arc::new(RefusalReason(cause.into())))).into()
 }
 
 /// The error for a `chain`, leaf first, whose possible `issuers` are trusted.
@@ -80,12 +80,12 @@ pub(crate) fn of_error(error: &webpki::Error) -> Error {
         CertRevoked => CertificateError::Revoked,
         UnknownIssuer => CertificateError::UnknownIssuer,
         EmptyEkuExtension | RequiredEkuNotFoundContext(_) => CertificateError::InvalidPurpose,
-        _ => return refusal(in_words(error)),
+        _ => return refusal(describe(error)),
     })
 }
 
 /// The cause behind an error of webpki that rustls has no name for.
-pub(crate) const fn in_words(error: &webpki::Error) -> &'static str {
+pub(crate) const fn describe(error: &webpki::Error) -> &'static str {
     use webpki::Error as Of;
 
     match error {

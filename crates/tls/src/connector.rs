@@ -17,12 +17,12 @@ use crate::{
     certificate::Certificate,
     cryptography,
     error::TlsError,
-    error_messages::{explained, explained_handshake, is_of_plain_text},
-    pem_files::{Contents, Files},
-    reloader::Reloaded,
-    revocation::{OpenConnections, Registration},
+    error_messages::{explained, explained_handshake, is_plain_text_peer},
+    pem_files::{Files, PemContents},
+    reloader::Reloader,
+    revocation::{OpenConnections, RevocationGuard},
     server_options::{AllowedNames, Mode},
-    verification::Verifier,
+    verification::CertificateVerifier,
 };
 
 /// The longest handshake. Callers have shorter timeouts for all of connecting.
@@ -94,12 +94,12 @@ impl Net for TlsNet {
 /// A network on which every dialled connection speaks TLS.
 struct SecuredNet {
     plain: Arc<dyn Net>,
-    side: Arc<Reloaded<Side>>,
+    tls: Arc<Reloader<ClientTls>>,
     open: Arc<OpenConnections>,
 }
 
 /// The TLS configuration that is built from the files.
-struct Side {
+struct ClientTls {
     connector: TlsConnector,
     expiring: Vec<Certificate>,
 }
@@ -113,10 +113,10 @@ impl SecuredNet {
     ) -> Result<Self, TlsError> {
         let open = Arc::new(OpenConnections::default());
         let connections = Arc::clone(&open);
-        let make = move |files: &Files, contents: &Contents| {
-            side(files, contents, protocol, &allowed, &connections)
+        let make = move |files: &Files, contents: &PemContents| {
+            client_tls(files, contents, protocol, &allowed, &connections)
         };
-        Ok(Self { plain, side: Reloaded::open(files, make)?, open })
+        Ok(Self { plain, tls: Reloader::open(files, make)?, open })
     }
 
     /// The connection, or the original error of the handshake.
@@ -126,9 +126,9 @@ impl SecuredNet {
             let why = format!("{:?} is no host name, as a certificate has it", host(address));
             io::Error::new(io::ErrorKind::InvalidInput, why)
         })?;
-        let handshake = self.side.get().connector.connect(name, stream);
+        let handshake = self.tls.get().connector.connect(name, stream);
         let stream = timeout(HANDSHAKE_MAX, handshake).await.map_err(|_elapsed| {
-            io::Error::new(io::ErrorKind::TimedOut, "it does not answer the TLS handshake")
+            io::Error::new(io::ErrorKind::TimedOut, "it does not respond to the TLS handshake")
         })??;
         let registration = self.open.register(stream.get_ref().1.peer_certificates());
         Ok(Box::new(DialledStream(stream, registration)))
@@ -172,7 +172,7 @@ impl PeerNet {
     /// As [`Acceptor::expiring`](crate::Acceptor::expiring).
     #[must_use]
     pub fn expiring(&self) -> Vec<Certificate> {
-        self.secured.side.get().expiring.clone()
+        self.secured.tls.get().expiring.clone()
     }
 }
 
@@ -183,7 +183,9 @@ impl Net for PeerNet {
         }
         Box::pin(async move {
             match self.secured.dial(address).await {
-                Err(error) if is_of_plain_text(&error) => self.secured.plain.connect(address).await,
+                Err(error) if is_plain_text_peer(&error) => {
+                    self.secured.plain.connect(address).await
+                }
                 dialled => dialled.map_err(explained),
             }
         })
@@ -204,20 +206,21 @@ fn host(address: &str) -> &str {
     host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
 }
 
-fn side(
+fn client_tls(
     files: &Files,
-    contents: &Contents,
+    contents: &PemContents,
     protocol: Protocol,
     allowed: &AllowedNames,
     open: &OpenConnections,
-) -> Result<Side, TlsError> {
+) -> Result<ClientTls, TlsError> {
     let (trusted, if_none) = if files.authorities.is_some() {
         (files.authorities(contents)?, files.refusal_of_authorities())
     } else {
         (rustls_native_certs::load_native_certs().certs, TlsError::NoAuthorities)
     };
     let lists = files.revoked(contents)?;
-    let verifier = Verifier::new(trusted, lists.clone().unwrap_or_default(), allowed.clone());
+    let verifier =
+        CertificateVerifier::new(trusted, lists.clone().unwrap_or_default(), allowed.clone());
     let builder = ClientConfig::builder_with_provider(cryptography())
         .with_safe_default_protocol_versions()
         .map_err(|error| files.refusal(&error))?
@@ -235,12 +238,12 @@ fn side(
     if let Some(lists) = lists {
         open.enforce(lists);
     }
-    Ok(Side { connector: TlsConnector::from(Arc::new(config)), expiring: contents.expiring() })
+    Ok(ClientTls { connector: TlsConnector::from(Arc::new(config)), expiring: contents.expiring() })
 }
 
 /// A dialled connection. With TLS 1.3 the server checks the client's certificate after the client
 /// has finished its handshake, so a refusal surfaces on the first read.
-struct DialledStream(TlsStream<Stream>, Registration);
+struct DialledStream(TlsStream<Stream>, RevocationGuard);
 
 impl AsyncRead for DialledStream {
     fn poll_read(

@@ -13,7 +13,7 @@ use rustls::{
 
 use crate::{
     certificate::date,
-    certificate_errors::{Cause, NEW_KEY, in_words},
+    certificate_errors::{NEW_KEY, RefusalReason, describe},
 };
 
 /// The alerts that are only sent during a handshake, because of the certificate of this end.
@@ -56,7 +56,7 @@ pub(crate) fn explained_handshake(error: io::Error) -> io::Error {
 }
 
 /// Whether the other end does not speak TLS, as far as one can tell during a handshake.
-pub(crate) fn is_of_plain_text(error: &io::Error) -> bool {
+pub(crate) fn is_plain_text_peer(error: &io::Error) -> bool {
     match tls_error(error) {
         Some(tls) => matches!(tls, Error::InvalidMessage(_)),
         None => matches!(
@@ -130,8 +130,8 @@ pub(crate) fn of_certificate(error: &CertificateError) -> String {
         }
         CertificateError::BadEncoding => "its certificate cannot be read".to_owned(),
         CertificateError::Other(other) => {
-            let cause = other.0.downcast_ref::<Cause>().map(ToString::to_string);
-            let cause = cause.or_else(|| Some(in_words(other.0.downcast_ref()?).to_owned()));
+            let cause = other.0.downcast_ref::<RefusalReason>().map(ToString::to_string);
+            let cause = cause.or_else(|| Some(describe(other.0.downcast_ref()?).to_owned()));
             format!("its certificate {}", cause.as_deref().unwrap_or("is not valid"))
         }
         CertificateError::BadSignature => {

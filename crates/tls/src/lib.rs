@@ -11,7 +11,9 @@
 //! [`authority`] makes certificates for development and small clusters, and [`SigningKey`] signs
 //! tokens with the same cryptography. The crate does not know HTTP, users or members.
 //!
-//! Start reading at [`Acceptor`].
+//! Start reading at [`Acceptor`] for servers and at `connector` for clients. Both load `pem_files`
+//! through a `reloader` and check the other end in `verification`; `certificate_errors` and
+//! `error_messages` explain a refusal.
 
 mod acceptor;
 pub mod authority;

@@ -35,7 +35,7 @@ pub struct Files {
 
 /// The content of [`Files`].
 #[derive(Hash)]
-pub(crate) struct Contents {
+pub(crate) struct PemContents {
     certificate: Option<Vec<u8>>,
     key: Option<Vec<u8>>,
     authorities: Option<Vec<u8>>,
@@ -46,7 +46,7 @@ pub(crate) struct Contents {
 pub(crate) type Identity = Arc<SingleCertAndKey>;
 
 impl Files {
-    pub(crate) fn read(&self) -> Result<Contents, TlsError> {
+    pub(crate) fn read(&self) -> Result<PemContents, TlsError> {
         let read = |file: &Option<PathBuf>| {
             let content = file.as_ref().map(|file| {
                 std::fs::read(file)
@@ -54,7 +54,7 @@ impl Files {
             });
             content.transpose()
         };
-        Ok(Contents {
+        Ok(PemContents {
             certificate: read(&self.certificate)?,
             key: read(&self.key)?,
             authorities: read(&self.authorities)?,
@@ -63,7 +63,7 @@ impl Files {
     }
 
     /// The certificate and key of this end, if it has them.
-    pub(crate) fn identity(&self, contents: &Contents) -> Result<Option<Identity>, TlsError> {
+    pub(crate) fn identity(&self, contents: &PemContents) -> Result<Option<Identity>, TlsError> {
         let certificate = self.certificate.as_deref().zip(contents.certificate.as_deref());
         let key = self.key.as_deref().zip(contents.key.as_deref());
         let (certificate, (file, key)) = match (certificate, key) {
@@ -91,7 +91,7 @@ impl Files {
     /// The trusted authorities, if a file names them.
     pub(crate) fn authorities(
         &self,
-        contents: &Contents,
+        contents: &PemContents,
     ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         let authorities = self.authorities.as_deref().zip(contents.authorities.as_deref());
         authorities.map_or(Ok(Vec::new()), |authorities| all(authorities, "certificate"))
@@ -100,7 +100,7 @@ impl Files {
     /// The revocation lists, if a file names them.
     pub(crate) fn revoked(
         &self,
-        contents: &Contents,
+        contents: &PemContents,
     ) -> Result<Option<Arc<RevocationLists>>, TlsError> {
         let Some(text) = &contents.revoked else { return Ok(None) };
         let lists = RevocationLists::read(text).map_err(|why| unusable(&self.revoked, why))?;
@@ -145,7 +145,7 @@ fn unusable(file: &Option<PathBuf>, why: impl Into<String>) -> TlsError {
     TlsError::Unusable { file: file.clone().unwrap_or_default(), why: why.into() }
 }
 
-impl Contents {
+impl PemContents {
     /// The certificate of this end, and the first of its chain and of the trusted authorities to
     /// expire, if that is earlier. An authority that was renewed under its name does not count.
     pub(crate) fn expiring(&self) -> Vec<Certificate> {

@@ -15,7 +15,7 @@ use tracing::{info, warn};
 
 use crate::{
     error::TlsError,
-    pem_files::{Contents, Files},
+    pem_files::{Files, PemContents},
 };
 
 /// The interval at which the files are read.
@@ -32,35 +32,35 @@ pub fn reload_now() {
     RELOAD_REQUESTED.notify_all();
 }
 
-type Make<T> = Box<dyn Fn(&Files, &Contents) -> Result<T, TlsError> + Send + Sync>;
+type Build<T> = Box<dyn Fn(&Files, &PemContents) -> Result<T, TlsError> + Send + Sync>;
 
-/// See the module comment.
-pub(crate) struct Reloaded<T> {
+/// A value that a thread rebuilds whenever the content of its files changes.
+pub(crate) struct Reloader<T> {
     files: Files,
-    make: Make<T>,
+    make: Build<T>,
     value: RwLock<Arc<T>>,
-    seen: Mutex<Seen>,
+    seen: Mutex<ReloadState>,
 }
 
 /// The results of the last polls of the files.
 #[derive(Default)]
-struct Seen {
+struct ReloadState {
     /// The fingerprint of the files in force.
     in_force: Option<u64>,
     /// The last error, and whether it was logged.
     error: Option<(String, bool)>,
 }
 
-impl<T: Send + Sync + 'static> Reloaded<T> {
+impl<T: Send + Sync + 'static> Reloader<T> {
     /// Reads the files, and starts to watch them.
     pub(crate) fn open(
         files: Files,
-        make: impl Fn(&Files, &Contents) -> Result<T, TlsError> + Send + Sync + 'static,
+        make: impl Fn(&Files, &PemContents) -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Arc<Self>, TlsError> {
         let mut reloads = *RELOADS.lock().unwrap_or_else(PoisonError::into_inner);
         let contents = files.read()?;
         let value = RwLock::new(Arc::new(make(&files, &contents)?));
-        let seen = Seen { in_force: Some(contents.fingerprint()), error: None };
+        let seen = ReloadState { in_force: Some(contents.fingerprint()), error: None };
         let this = Self { files, make: Box::new(make), value, seen: Mutex::new(seen) };
         let this = Arc::new(this);
         let watched = Arc::downgrade(&this);
@@ -88,23 +88,23 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
             Ok(None) => seen.error = None,
             Ok(Some((value, fingerprint))) => {
                 *self.value.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(value);
-                *seen = Seen { in_force: Some(fingerprint), error: None };
+                *seen = ReloadState { in_force: Some(fingerprint), error: None };
                 info!(file = %self.name().display(), "changed certificates are in use");
             }
             Err(error) => {
                 let why = with_causes(&error);
                 // Certificate and key are replaced one after the other, so only an error that lasts
                 // is worth a message.
-                let told = match seen.error.take() {
-                    Some((before, told)) if before == why => {
-                        if !told {
+                let was_logged = match seen.error.take() {
+                    Some((before, was_logged)) if before == why => {
+                        if !was_logged {
                             warn!(%why, "changed certificates cannot be used; the old ones stay");
                         }
                         true
                     }
                     _ => false,
                 };
-                seen.error = Some((why, told));
+                seen.error = Some((why, was_logged));
             }
         }
     }
@@ -116,16 +116,16 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
 }
 
 /// `handled` is the number of calls of [`reload_now`] that the files in force have followed.
-fn watch<T: Send + Sync + 'static>(watched: &Weak<Reloaded<T>>, handled: &mut u64) {
+fn watch<T: Send + Sync + 'static>(watched: &Weak<Reloader<T>>, handled: &mut u64) {
     loop {
         let reloads = RELOADS.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = RELOAD_REQUESTED.wait_timeout_while(reloads, INTERVAL, |now| now == handled);
         let reloads = *waited.unwrap_or_else(PoisonError::into_inner).0;
-        let Some(reloaded) = watched.upgrade() else { return };
-        reloaded.refresh();
+        let Some(reloader) = watched.upgrade() else { return };
+        reloader.refresh();
         if std::mem::replace(handled, reloads) != reloads {
-            // An error is logged when it is seen twice, and whoever asked waits for the result.
-            reloaded.refresh();
+            // An error is logged when it is seen twice, and the caller waits for the result.
+            reloader.refresh();
         }
     }
 }

@@ -72,7 +72,7 @@ impl RevocationLists {
     }
 
     /// Whether a list names a certificate of `chain`.
-    pub(crate) fn name_any(&self, chain: &[CertificateId]) -> bool {
+    pub(crate) fn lists_any(&self, chain: &[CertificateId]) -> bool {
         chain.iter().any(|id| {
             let mut lists = self.0.iter().filter(|list| list.issuer() == id.issuer);
             lists.any(|list| !matches!(list.find_serial(&id.serial), Ok(None)))
@@ -135,7 +135,7 @@ struct Connection {
 
 /// Keeps a connection registered until it is dropped.
 #[derive(Default)]
-pub(crate) struct Registration(Option<(Arc<OpenConnections>, u64, Arc<Connection>)>);
+pub(crate) struct RevocationGuard(Option<(Arc<OpenConnections>, u64, Arc<Connection>)>);
 
 impl OpenConnections {
     /// Ends the connections with a certificate in `lists`, including those whose handshake is
@@ -147,7 +147,7 @@ impl OpenConnections {
             registry.open.values().cloned().collect()
         };
         let mut connections = 0;
-        for connection in open.iter().filter(|connection| lists.name_any(&connection.chain)) {
+        for connection in open.iter().filter(|connection| lists.lists_any(&connection.chain)) {
             connection.is_revoked.store(true, Ordering::Release);
             connection.reader.wake();
             connections += 1;
@@ -157,18 +157,21 @@ impl OpenConnections {
         }
     }
 
-    pub(crate) fn register(self: &Arc<Self>, chain: Option<&[CertificateDer<'_>]>) -> Registration {
+    pub(crate) fn register(
+        self: &Arc<Self>,
+        chain: Option<&[CertificateDer<'_>]>,
+    ) -> RevocationGuard {
         let mut registry = self.lock();
         let (Some(lists), Some(chain)) = (&registry.lists, chain) else {
-            return Registration(None);
+            return RevocationGuard(None);
         };
         let chain = CertificateId::of_chain(chain);
-        let is_revoked = AtomicBool::new(lists.name_any(&chain));
+        let is_revoked = AtomicBool::new(lists.lists_any(&chain));
         let connection = Arc::new(Connection { chain, is_revoked, reader: AtomicWaker::new() });
         let id = registry.next_id;
         registry.next_id += 1;
         registry.open.insert(id, Arc::clone(&connection));
-        Registration(Some((Arc::clone(self), id, connection)))
+        RevocationGuard(Some((Arc::clone(self), id, connection)))
     }
 
     fn lock(&self) -> MutexGuard<'_, Registry> {
@@ -176,7 +179,7 @@ impl OpenConnections {
     }
 }
 
-impl Registration {
+impl RevocationGuard {
     /// Fails once the certificate is revoked.
     pub(crate) fn check(&self) -> io::Result<()> {
         match &self.0 {
@@ -197,7 +200,7 @@ impl Registration {
     }
 }
 
-impl Drop for Registration {
+impl Drop for RevocationGuard {
     fn drop(&mut self) {
         if let Some((all, id, _connection)) = &self.0 {
             all.lock().open.remove(id);

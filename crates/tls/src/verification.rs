@@ -32,8 +32,8 @@ use crate::{
 
 /// Verifies servers and clients.
 #[derive(Debug)]
-pub(crate) struct Verifier {
-    trusted: Vec<Trusted>,
+pub(crate) struct CertificateVerifier {
+    trusted: Vec<TrustedAuthority>,
     subjects: Vec<DistinguishedName>,
     lists: Arc<RevocationLists>,
     allowed: AllowedNames,
@@ -44,19 +44,19 @@ pub(crate) struct Verifier {
 
 /// A trusted authority.
 #[derive(Debug)]
-struct Trusted {
+struct TrustedAuthority {
     der: CertificateDer<'static>,
     anchor: TrustAnchor<'static>,
     certificate: Option<Certificate>,
 }
 
-impl Trusted {
+impl TrustedAuthority {
     fn has_expired(&self, now: UnixTime) -> bool {
         self.certificate.as_ref().is_some_and(|own| now.as_secs() > own.not_after.as_secs())
     }
 }
 
-impl Verifier {
+impl CertificateVerifier {
     /// `None` if none of the `authorities` can be read.
     pub(crate) fn new(
         authorities: Vec<CertificateDer<'static>>,
@@ -65,10 +65,10 @@ impl Verifier {
     ) -> Option<Self> {
         let read = |der: CertificateDer<'static>| {
             let anchor = anchor_from_trusted_cert(&der).ok()?.to_owned();
-            Some(Trusted { anchor, certificate: Certificate::read(&der), der })
+            Some(TrustedAuthority { anchor, certificate: Certificate::read(&der), der })
         };
         let trusted: Vec<_> = authorities.into_iter().filter_map(read).collect();
-        let subject = |one: &Trusted| DistinguishedName::in_sequence(&one.anchor.subject);
+        let subject = |one: &TrustedAuthority| DistinguishedName::in_sequence(&one.anchor.subject);
         let subjects = trusted.iter().map(subject).collect();
         let algorithms = cryptography().signature_verification_algorithms;
         let demands_certificate = true;
@@ -94,7 +94,7 @@ impl Verifier {
         if let Err(error) = verified {
             self.reconsider(&error, leaf, intermediates, now)?;
         }
-        if self.lists.name_any(&CertificateId::of_chain(iter::once(leaf).chain(intermediates))) {
+        if self.lists.lists_any(&CertificateId::of_chain(iter::once(leaf).chain(intermediates))) {
             return Err(CertificateError::Revoked.into());
         }
         self.check_name(leaf, &parsed)
@@ -208,7 +208,7 @@ macro_rules! handshake_signatures {
     };
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for CertificateVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -225,7 +225,7 @@ impl ServerCertVerifier for Verifier {
     handshake_signatures!();
 }
 
-impl ClientCertVerifier for Verifier {
+impl ClientCertVerifier for CertificateVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.demands_certificate
     }

@@ -15,16 +15,16 @@ use tokio::{
     sync::mpsc,
 };
 
-/// The answer to plain text in these tests.
+/// The response to plain text in these tests.
 const SPEAK_TLS: &[u8] = b"speak TLS";
 
 /// An authority, and the files that it signed.
-struct Office {
+struct TestAuthority {
     folder: TempDir,
     authority: Authority,
 }
 
-impl Office {
+impl TestAuthority {
     fn open() -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let authority = Authority::open(folder.path()).expect("an authority");
@@ -51,7 +51,8 @@ impl Office {
     }
 }
 
-/// A server that answers a line with the name of its client, and reports how each connection began.
+/// A server that responses a line with the name of its client, and reports how each connection
+/// began.
 struct Server {
     address: String,
     acceptor: Acceptor,
@@ -65,17 +66,17 @@ impl Server {
         let acceptor = acceptor.expect("usable files");
         let mut listener = acceptor.wrap(RealNet.bind("127.0.0.1:0").await.expect("binds"));
         let address = listener.local_addr().expect("is bound").to_string();
-        let (told, outcomes) = mpsc::unbounded_channel();
+        let (reported, outcomes) = mpsc::unbounded_channel();
         spawn(async move {
             while let Ok((stream, _from)) = listener.accept().await {
-                spawn(answer(stream, told.clone()));
+                spawn(serve(stream, reported.clone()));
             }
         });
         Self { address, acceptor, outcomes }
     }
 
     /// What the server says about the next connection.
-    async fn says(&mut self) -> String {
+    async fn next_outcome(&mut self) -> String {
         match self.outcomes.recv().await.expect("the server runs") {
             Ok(name) => format!("served {}", name.unwrap_or_default()),
             Err(why) => why,
@@ -83,16 +84,16 @@ impl Server {
     }
 }
 
-async fn answer(
+async fn serve(
     mut stream: Stream,
-    told: mpsc::UnboundedSender<Result<Option<String>, String>>,
+    reported: mpsc::UnboundedSender<Result<Option<String>, String>>,
 ) -> io::Result<()> {
     let client = certified_client(&stream).expect("the listener serves TLS");
     let mut line = [0; 5];
     let read = stream.read_exact(&mut line).await;
     let name = client.name().map(ToString::to_string);
     let _test_is_over =
-        told.send(read.as_ref().map(|_len| name.clone()).map_err(ToString::to_string));
+        reported.send(read.as_ref().map(|_len| name.clone()).map_err(ToString::to_string));
     while read.is_ok() {
         stream.write_all(name.as_deref().unwrap_or("nobody").as_bytes()).await?;
         stream.write_all(b"\n").await?;
@@ -102,22 +103,22 @@ async fn answer(
     Ok(())
 }
 
-async fn ask(stream: &mut Stream) -> io::Result<String> {
+async fn request(stream: &mut Stream) -> io::Result<String> {
     stream.write_all(b"hello").await?;
     stream.flush().await?;
-    let mut answer = Vec::new();
-    while answer.last() != Some(&b'\n') {
-        if stream.read_buf(&mut answer).await? == 0 {
+    let mut serve = Vec::new();
+    while serve.last() != Some(&b'\n') {
+        if stream.read_buf(&mut serve).await? == 0 {
             break;
         }
     }
-    Ok(String::from_utf8_lossy(&answer).trim_end().to_owned())
+    Ok(String::from_utf8_lossy(&serve).trim_end().to_owned())
 }
 
-/// Connects and asks once; the answer, or the error in words.
-async fn ask_over(net: &dyn Net, address: &str) -> String {
-    let asked = async { ask(&mut net.connect(address).await?).await };
-    asked.await.unwrap_or_else(|error| error.to_string())
+/// Connects and asks once; the response, or the error in words.
+async fn request_over(net: &dyn Net, address: &str) -> String {
+    let requested = async { request(&mut net.connect(address).await?).await };
+    requested.await.unwrap_or_else(|error| error.to_string())
 }
 
 fn secured(files: Files) -> Arc<dyn Net> {
@@ -136,33 +137,33 @@ fn run(test: impl Future<Output = ()> + Send + 'static) {
 #[test]
 fn a_client_with_a_certificate_is_known_by_its_name() {
     run(async {
-        let office = Office::open();
-        let node = office.node();
-        let files = office.files(Some(&node));
+        let authority = TestAuthority::open();
+        let node = authority.node();
+        let files = authority.files(Some(&node));
         let mut server = Server::start(Mode::Require, files, Certificates::Optional).await;
-        assert_eq!(ask_over(&*secured(office.files(None)), &server.address).await, "nobody");
-        assert_eq!(server.says().await, "served ");
-        let alice = office.issue("alice", "localhost", Days::default());
-        let net = secured(office.files(Some(&alice)));
-        assert_eq!(ask_over(&*net, &server.address).await, "alice");
-        assert_eq!(server.says().await, "served alice");
+        assert_eq!(request_over(&*secured(authority.files(None)), &server.address).await, "nobody");
+        assert_eq!(server.next_outcome().await, "served ");
+        let alice = authority.issue("alice", "localhost", Days::default());
+        let net = secured(authority.files(Some(&alice)));
+        assert_eq!(request_over(&*net, &server.address).await, "alice");
+        assert_eq!(server.next_outcome().await, "served alice");
     });
 }
 
 #[test]
 fn the_reason_for_an_invalid_certificate_is_reported_on_both_ends() {
     run(async {
-        let (office, foreign) = (Office::open(), Office::open());
+        let (authority, foreign) = (TestAuthority::open(), TestAuthority::open());
         let expired = Days { from: -30, to: -1 };
         let future = Days { from: 10, to: 30 };
         for (certificate, to_client, to_server) in [
             (
-                office.issue("old", "127.0.0.1", expired),
+                authority.issue("old", "127.0.0.1", expired),
                 "its certificate expired on ",
                 "has expired or is not valid yet",
             ),
             (
-                office.issue("new", "127.0.0.1", future),
+                authority.issue("new", "127.0.0.1", future),
                 "its certificate is not valid before ",
                 "has expired or is not valid yet",
             ),
@@ -172,37 +173,37 @@ fn the_reason_for_an_invalid_certificate_is_reported_on_both_ends() {
                 "signed by an authority that it does not trust",
             ),
             (
-                office.issue("other", "n2.example", Days::default()),
+                authority.issue("other", "n2.example", Days::default()),
                 "is for n2.example, and not for 127.0.0.1",
                 "not valid for the name that was dialled",
             ),
             (self_signed(&foreign), "self-signed and not trusted here", "self-signed"),
         ] {
-            let files = office.files(Some(&certificate));
+            let files = authority.files(Some(&certificate));
             let mut server = Server::start(Mode::Require, files, Certificates::NotAsked).await;
-            let told = ask_over(&*secured(office.files(None)), &server.address).await;
-            assert!(told.contains(to_client), "{told}");
-            let told = server.says().await;
-            assert!(told.contains(to_server), "{told}");
+            let reported = request_over(&*secured(authority.files(None)), &server.address).await;
+            assert!(reported.contains(to_client), "{reported}");
+            let reported = server.next_outcome().await;
+            assert!(reported.contains(to_server), "{reported}");
         }
     });
 }
 
 /// The certificate of an authority, used by a server.
-fn self_signed(office: &Office) -> Issued {
-    let path = |end| office.folder.path().join(format!("ca.{end}"));
+fn self_signed(authority: &TestAuthority) -> Issued {
+    let path = |end| authority.folder.path().join(format!("ca.{end}"));
     Issued { certificate: path("crt"), key: path("key") }
 }
 
 #[test]
 fn a_client_certificate_is_verified_as_strictly_as_a_server_certificate() {
     run(async {
-        let (office, foreign) = (Office::open(), Office::open());
-        let revoked = office.issue("mallory", "localhost", Days::default());
-        let list = office.authority.revoke(&[&revoked.certificate]).expect("a list");
-        let files = Files { revoked: Some(list), ..office.files(Some(&office.node())) };
+        let (authority, foreign) = (TestAuthority::open(), TestAuthority::open());
+        let revoked = authority.issue("mallory", "localhost", Days::default());
+        let list = authority.authority.revoke(&[&revoked.certificate]).expect("a list");
+        let files = Files { revoked: Some(list), ..authority.files(Some(&authority.node())) };
         let mut server = Server::start(Mode::Require, files, Certificates::Required).await;
-        let expired = office.issue("old", "localhost", Days { from: -30, to: -1 });
+        let expired = authority.issue("old", "localhost", Days { from: -30, to: -1 });
         let stranger = foreign.issue("stranger", "localhost", Days::default());
         for (certificate, to_client, to_server) in [
             (None, "it demands a certificate", "it presented no certificate"),
@@ -210,14 +211,17 @@ fn a_client_certificate_is_verified_as_strictly_as_a_server_certificate() {
             (Some(stranger), "it does not trust", "an authority that is not trusted here"),
             (Some(revoked), "was revoked", "its certificate was revoked"),
         ] {
-            let net = secured(office.files(certificate.as_ref()));
-            let told = ask_over(&*net, &server.address).await;
-            assert!(told.contains(to_client), "{told}");
-            let told = server.says().await;
-            assert!(told.contains(to_server), "{told}");
+            let net = secured(authority.files(certificate.as_ref()));
+            let reported = request_over(&*net, &server.address).await;
+            assert!(reported.contains(to_client), "{reported}");
+            let reported = server.next_outcome().await;
+            assert!(reported.contains(to_server), "{reported}");
         }
-        let alice = office.issue("alice", "localhost", Days::default());
-        assert_eq!(ask_over(&*secured(office.files(Some(&alice))), &server.address).await, "alice");
+        let alice = authority.issue("alice", "localhost", Days::default());
+        assert_eq!(
+            request_over(&*secured(authority.files(Some(&alice))), &server.address).await,
+            "alice"
+        );
     });
 }
 
@@ -236,25 +240,28 @@ fn a_self_signed_certificate_is_accepted_where_it_is_trusted_itself() {
         let trusting = Files { authorities: Some(certificate.clone()), ..Files::default() };
         let files = Files { certificate: Some(certificate), key: Some(key), ..Files::default() };
         let mut server = Server::start(Mode::Require, files, Certificates::NotAsked).await;
-        assert_eq!(ask_over(&*secured(trusting), &server.address).await, "nobody");
-        assert_eq!(server.says().await, "served ");
+        assert_eq!(request_over(&*secured(trusting), &server.address).await, "nobody");
+        assert_eq!(server.next_outcome().await, "served ");
     });
 }
 
 #[test]
 fn plain_text_and_tls_are_told_apart() {
     run(async {
-        let office = Office::open();
-        let files = office.files(Some(&office.node()));
-        let net = secured(office.files(None));
+        let authority = TestAuthority::open();
+        let files = authority.files(Some(&authority.node()));
+        let net = secured(authority.files(None));
         let mut both = Server::start(Mode::Allow, files.clone(), Certificates::NotAsked).await;
-        assert_eq!(ask_over(&RealNet, &both.address).await, "nobody");
-        assert_eq!(ask_over(&*net, &both.address).await, "nobody");
-        assert_eq!((both.says().await, both.says().await), ("served ".into(), "served ".into()));
+        assert_eq!(request_over(&RealNet, &both.address).await, "nobody");
+        assert_eq!(request_over(&*net, &both.address).await, "nobody");
+        assert_eq!(
+            (both.next_outcome().await, both.next_outcome().await),
+            ("served ".into(), "served ".into())
+        );
 
         let mut strict = Server::start(Mode::Require, files, Certificates::NotAsked).await;
-        assert_eq!(ask_over(&RealNet, &strict.address).await, "speak TLS");
-        assert_eq!(strict.says().await, "it speaks plain text, not TLS");
+        assert_eq!(request_over(&RealNet, &strict.address).await, "speak TLS");
+        assert_eq!(strict.next_outcome().await, "it speaks plain text, not TLS");
 
         let mut plain = RealNet.bind("127.0.0.1:0").await.expect("binds");
         let address = plain.local_addr().expect("is bound").to_string();
@@ -264,15 +271,15 @@ fn plain_text_and_tls_are_told_apart() {
             let mut rest = Vec::new();
             let _closed = stream.read_to_end(&mut rest).await;
         });
-        assert_eq!(ask_over(&*net, &address).await, "it does not speak TLS");
+        assert_eq!(request_over(&*net, &address).await, "it does not speak TLS");
     });
 }
 
 #[test]
 fn while_peers_migrate_one_without_tls_is_dialled_in_plain_text() {
     run(async {
-        let office = Office::open();
-        let files = office.files(Some(&office.node()));
+        let authority = TestAuthority::open();
+        let files = authority.files(Some(&authority.node()));
         let net =
             PeerNet::new(Arc::new(RealNet), files.clone(), Mode::Allow, AllowedNames::default())
                 .expect("usable files");
@@ -290,36 +297,36 @@ fn while_peers_migrate_one_without_tls_is_dialled_in_plain_text() {
         });
         let mut stream = net.connect(&address).await.expect("connects");
         stream.write_all(&[5, 0, 0, 0]).await.expect("writes");
-        let mut answer = [0; 8];
-        stream.read_exact(&mut answer).await.expect("an answer");
-        assert_eq!(&answer, b"a frame\n");
+        let mut serve = [0; 8];
+        stream.read_exact(&mut serve).await.expect("an answer");
+        assert_eq!(&serve, b"a frame\n");
         let server = Server::start(Mode::Require, files, Certificates::Required).await;
-        assert_eq!(ask_over(&net, &server.address).await, "node");
+        assert_eq!(request_over(&net, &server.address).await, "node");
     });
 }
 
 #[test]
 fn changed_files_apply_to_new_connections_and_bad_ones_not_at_all() {
     run(async {
-        let office = Office::open();
-        let node = office.node();
-        let files = office.files(Some(&node));
+        let authority = TestAuthority::open();
+        let node = authority.node();
+        let files = authority.files(Some(&node));
         let server = Server::start(Mode::Require, files, Certificates::NotAsked).await;
-        let net = secured(office.files(None));
+        let net = secured(authority.files(None));
         let mut old = net.connect(&server.address).await.expect("connects");
-        assert_eq!(ask(&mut old).await.expect("answers"), "nobody");
+        assert_eq!(request(&mut old).await.expect("answers"), "nobody");
         let before = server.acceptor.expiring()[0].not_after;
 
-        office.issue("node", "127.0.0.1", Days { from: -1, to: 5 });
+        authority.issue("node", "127.0.0.1", Days { from: -1, to: 5 });
         server.acceptor.refresh();
         let after = server.acceptor.expiring()[0].not_after;
         assert!(after < before, "the new certificate is shorter");
-        assert_eq!(ask(&mut old).await.expect("the old connection stays"), "nobody");
+        assert_eq!(request(&mut old).await.expect("the old connection stays"), "nobody");
 
         for (file, text) in [(&node.certificate, "garbage"), (&node.key, "")] {
             fs::write(file, text).expect("written");
             server.acceptor.refresh();
-            assert_eq!(ask_over(&*net, &server.address).await, "nobody");
+            assert_eq!(request_over(&*net, &server.address).await, "nobody");
         }
         assert_eq!(server.acceptor.expiring()[0].not_after, after);
     });
@@ -328,23 +335,25 @@ fn changed_files_apply_to_new_connections_and_bad_ones_not_at_all() {
 #[test]
 fn every_revocation_list_of_an_authority_counts_in_pem_and_in_der() {
     run(async {
-        let office = Office::open();
+        let authority = TestAuthority::open();
         let [ann, bob, eve] =
-            ["ann", "bob", "eve"].map(|name| office.issue(name, "localhost", Days::default()));
+            ["ann", "bob", "eve"].map(|name| authority.issue(name, "localhost", Days::default()));
         let pem = [&ann, &bob].map(|one| {
-            fs::read(office.authority.revoke(&[&one.certificate]).expect("a list")).expect("reads")
+            fs::read(authority.authority.revoke(&[&one.certificate]).expect("a list"))
+                .expect("reads")
         });
         let der = pem
             .each_ref()
             .map(|pem| CertificateRevocationListDer::from_pem_slice(pem).expect("is PEM").to_vec());
         for lists in [pem, der] {
-            let file = office.folder.path().join("lists");
+            let file = authority.folder.path().join("lists");
             fs::write(&file, lists.concat()).expect("written");
-            let files = Files { revoked: Some(file), ..office.files(Some(&office.node())) };
+            let files = Files { revoked: Some(file), ..authority.files(Some(&authority.node())) };
             let server = Server::start(Mode::Require, files, Certificates::Required).await;
             for (client, wanted) in [(&ann, "was revoked"), (&bob, "was revoked"), (&eve, "eve")] {
-                let told = ask_over(&*secured(office.files(Some(client))), &server.address).await;
-                assert!(told.ends_with(wanted), "{told}");
+                let reported =
+                    request_over(&*secured(authority.files(Some(client))), &server.address).await;
+                assert!(reported.ends_with(wanted), "{reported}");
             }
         }
     });
@@ -353,27 +362,27 @@ fn every_revocation_list_of_an_authority_counts_in_pem_and_in_der() {
 #[test]
 fn a_revocation_ends_the_idle_connections_of_that_certificate_on_request_and_no_others() {
     run(async {
-        let office = Office::open();
-        let node = office.node();
+        let authority = TestAuthority::open();
+        let node = authority.node();
         let [ann, bob] =
-            ["ann", "bob"].map(|name| office.issue(name, "localhost", Days::default()));
-        let revoked = Some(office.authority.revoke(&[] as &[&str]).expect("an empty list"));
-        let files = |own| Files { revoked: revoked.clone(), ..office.files(Some(own)) };
+            ["ann", "bob"].map(|name| authority.issue(name, "localhost", Days::default()));
+        let revoked = Some(authority.authority.revoke(&[] as &[&str]).expect("an empty list"));
+        let files = |own| Files { revoked: revoked.clone(), ..authority.files(Some(own)) };
         let server = Server::start(Mode::Require, files(&node), Certificates::Required).await;
-        let nets = [secured(office.files(Some(&ann))), secured(files(&bob))];
+        let nets = [secured(authority.files(Some(&ann))), secured(files(&bob))];
         let mut of_ann = nets[0].connect(&server.address).await.expect("connects");
         let mut of_bob = nets[1].connect(&server.address).await.expect("connects");
-        assert_eq!(ask(&mut of_ann).await.expect("answers"), "ann");
+        assert_eq!(request(&mut of_ann).await.expect("answers"), "ann");
 
-        office.authority.revoke(&[&ann.certificate]).expect("a list");
+        authority.authority.revoke(&[&ann.certificate]).expect("a list");
         reload_now();
         let before_the_next_poll = Duration::from_secs(2);
         let closed = mainstay_world::timeout(before_the_next_poll, of_ann.read_u8()).await;
         closed.expect("the files are read at once").expect_err("is closed");
-        assert_eq!(ask(&mut of_bob).await.expect("stays"), "bob");
+        assert_eq!(request(&mut of_bob).await.expect("stays"), "bob");
 
         // The end that dialled does the same.
-        office.authority.revoke(&[&node.certificate]).expect("a list");
+        authority.authority.revoke(&[&node.certificate]).expect("a list");
         reload_now();
         let error = of_bob.read_u8().await.expect_err("is closed");
         assert_eq!(error.to_string(), "its certificate was revoked");
@@ -383,27 +392,27 @@ fn a_revocation_ends_the_idle_connections_of_that_certificate_on_request_and_no_
 #[test]
 fn a_private_key_works_under_the_label_of_another_format() {
     run(async {
-        let office = Office::open();
-        let node = office.node();
+        let authority = TestAuthority::open();
+        let node = authority.node();
         let key = fs::read_to_string(&node.key).expect("reads");
         fs::write(&node.key, key.replace("PRIVATE KEY", "EC PRIVATE KEY")).expect("written");
-        let files = office.files(Some(&node));
+        let files = authority.files(Some(&node));
         let server = Server::start(Mode::Require, files, Certificates::NotAsked).await;
-        assert_eq!(ask_over(&*secured(office.files(None)), &server.address).await, "nobody");
+        assert_eq!(request_over(&*secured(authority.files(None)), &server.address).await, "nobody");
     });
 }
 
 #[test]
 fn files_that_cannot_be_used_are_named() {
-    let (office, foreign) = (Office::open(), Office::open());
-    let (node, other) = (office.node(), foreign.node());
-    let empty = office.folder.path().join("empty");
+    let (authority, foreign) = (TestAuthority::open(), TestAuthority::open());
+    let (node, other) = (authority.node(), foreign.node());
+    let empty = authority.folder.path().join("empty");
     fs::write(&empty, "").expect("written");
-    let encrypted = office.folder.path().join("encrypted");
+    let encrypted = authority.folder.path().join("encrypted");
     let text = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
     fs::write(&encrypted, text).expect("written");
-    let missing = office.folder.path().join("missing");
-    let good = office.files(Some(&node));
+    let missing = authority.folder.path().join("missing");
+    let good = authority.files(Some(&node));
     for (files, wanted) in [
         (Files { certificate: Some(missing), ..good.clone() }, "missing cannot be read"),
         (Files { certificate: Some(empty.clone()), ..good.clone() }, "empty has no certificate"),
@@ -440,10 +449,10 @@ impl Listener for OneStream {
 
 #[tokio::test(start_paused = true)]
 async fn a_stalled_handshake_times_out_after_ten_seconds() {
-    let office = Office::open();
+    let authority = TestAuthority::open();
     let options = ServerOptions {
         mode: Mode::Require,
-        files: office.files(Some(&office.node())),
+        files: authority.files(Some(&authority.node())),
         certificates: Certificates::NotAsked,
         allowed: AllowedNames::default(),
     };
@@ -460,11 +469,11 @@ async fn a_stalled_handshake_times_out_after_ten_seconds() {
 
 #[test]
 fn reopening_keeps_an_authority_and_a_foreign_one_is_refused() {
-    let office = Office::open();
-    let before = fs::read(office.authority.certificate()).expect("reads");
-    Authority::open(office.folder.path()).expect("opens again");
-    assert_eq!(fs::read(office.authority.certificate()).expect("reads"), before);
-    let (other, foreign) = (office.node(), tempfile::tempdir().expect("a folder"));
+    let authority = TestAuthority::open();
+    let before = fs::read(authority.authority.certificate()).expect("reads");
+    Authority::open(authority.folder.path()).expect("opens again");
+    assert_eq!(fs::read(authority.authority.certificate()).expect("reads"), before);
+    let (other, foreign) = (authority.node(), tempfile::tempdir().expect("a folder"));
     for (from, to) in [(&other.certificate, "ca.crt"), (&other.key, "ca.key")] {
         fs::copy(from, foreign.path().join(to)).expect("copies");
     }

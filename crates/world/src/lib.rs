@@ -14,7 +14,9 @@
 //! The interfaces are used as trait objects, not as type parameters: see
 //! `docs/adr/0005-seams-are-objects.md`.
 //!
-//! Start reading at [`World`].
+//! Each interface has a module, with its implementations below it: `disk`, `net`, `object_store`.
+//! `scope` has what a task inherits, `task` supervision and work on other threads. Start reading at
+//! [`World`].
 
 mod buggify;
 mod clock;
@@ -62,7 +64,7 @@ pub use task::supervision::{
     spawn_restarted_thread,
 };
 pub use task::when_woken::WhenWoken;
-pub use task::worker_thread::{Worker, WorkerBusy};
+pub use task::worker_thread::{Worker, WorkerThreadBusy};
 pub use task_supervisor::{TaskFailure, TaskReport, TaskSupervisor};
 
 /// All interfaces to the outside that a node needs.
@@ -70,7 +72,7 @@ pub use task_supervisor::{TaskFailure, TaskReport, TaskSupervisor};
 pub struct World {
     /// The data folder, for log and vote. Its calls are executed in order.
     pub log_disk: Arc<dyn Disk>,
-    /// The same folder through a second lane (a queue with its own thread), so that a log write
+    /// The same folder through a second I/O queue with its own thread, so that a log write
     /// never waits for a snapshot.
     pub snapshot_disk: Arc<dyn Disk>,
     /// The network.

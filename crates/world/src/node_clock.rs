@@ -14,14 +14,14 @@ use std::{
 /// The clock of one node.
 #[derive(Debug)]
 pub struct NodeClock {
-    skew: Option<Skew>,
+    simulated: Option<SimulatedClock>,
 }
 
 impl NodeClock {
     /// The machine's clock.
     #[must_use]
     pub const fn real() -> Self {
-        Self { skew: None }
+        Self { simulated: None }
     }
 
     /// A clock that starts now with the wall time `wall_ms` and runs at `rate` (1.0 is true time).
@@ -33,14 +33,14 @@ impl NodeClock {
         assert!(rate.is_finite() && rate > 0.0, "a clock's rate is a positive number, not {rate}");
         let now = tokio::time::Instant::now();
         Self {
-            skew: Some(Skew {
-                line: Mutex::new(Line { true_at: now, local_at: now, rate }),
+            simulated: Some(SimulatedClock {
+                line: Mutex::new(LinearTime { true_at: now, local_at: now, rate }),
                 wall_at_origin_ms: wall_ms,
                 origin: now,
                 wall_offset_ms: AtomicI64::new(0),
-                gate: Gate {
-                    shut: AtomicBool::new(false),
-                    held: Mutex::default(),
+                gate: PauseGate {
+                    is_paused: AtomicBool::new(false),
+                    waiting: Mutex::default(),
                     polls_left: AtomicU64::new(u64::MAX),
                     panic: Mutex::default(),
                 },
@@ -50,7 +50,7 @@ impl NodeClock {
 
     /// Whether this is the machine's clock.
     pub(crate) const fn is_real(&self) -> bool {
-        self.skew.is_none()
+        self.simulated.is_none()
     }
 
     /// Changes the rate of a simulated clock from now on; no effect on the machine's clock.
@@ -59,34 +59,34 @@ impl NodeClock {
     /// If `rate` is not a positive number.
     pub fn set_rate(&self, rate: f64) {
         assert!(rate.is_finite() && rate > 0.0, "a clock's rate is a positive number, not {rate}");
-        if let Some(skew) = &self.skew {
+        if let Some(simulated) = &self.simulated {
             let now = tokio::time::Instant::now();
-            let mut line = skew.line();
-            *line = Line { true_at: now, local_at: line.local(now), rate };
+            let mut line = simulated.line();
+            *line = LinearTime { true_at: now, local_at: line.local(now), rate };
         }
     }
 
     /// Moves the wall clock of a simulated node; no effect on the machine's clock.
     pub fn jump_wall_ms(&self, by_ms: i64) {
-        if let Some(skew) = &self.skew {
-            skew.wall_offset_ms.fetch_add(by_ms, Ordering::Relaxed);
+        if let Some(simulated) = &self.simulated {
+            simulated.wall_offset_ms.fetch_add(by_ms, Ordering::Relaxed);
         }
     }
 
     /// Stops the tasks of a simulated node until [`Self::resume`]. Its time continues, as for a
     /// stopped process. No effect with the machine's clock.
     pub fn pause(&self) {
-        if let Some(skew) = &self.skew {
-            skew.gate.shut.store(true, Ordering::Relaxed);
+        if let Some(simulated) = &self.simulated {
+            simulated.gate.is_paused.store(true, Ordering::Relaxed);
         }
     }
 
     /// Resumes the tasks of a paused node.
     pub fn resume(&self) {
-        if let Some(skew) = &self.skew {
-            skew.gate.shut.store(false, Ordering::Relaxed);
-            let held = std::mem::take(&mut *skew.gate.held());
-            held.into_iter().for_each(Waker::wake);
+        if let Some(simulated) = &self.simulated {
+            simulated.gate.is_paused.store(false, Ordering::Relaxed);
+            let waiting = std::mem::take(&mut *simulated.gate.waiting());
+            waiting.into_iter().for_each(Waker::wake);
         }
     }
 
@@ -94,8 +94,8 @@ impl NodeClock {
     /// after that panics. Simulated time does not advance while tasks keep waking each other, so a
     /// node that spins is detected by this limit, not by a timeout.
     pub fn allow_polls(&self, polls: u64) {
-        if let Some(skew) = &self.skew {
-            skew.gate.polls_left.store(polls, Ordering::Relaxed);
+        if let Some(simulated) = &self.simulated {
+            simulated.gate.polls_left.store(polls, Ordering::Relaxed);
         }
     }
 
@@ -103,17 +103,17 @@ impl NodeClock {
     /// again.
     #[must_use]
     pub fn panicked(&self) -> Option<String> {
-        self.skew.as_ref().and_then(|skew| skew.gate.panic().clone())
+        self.simulated.as_ref().and_then(|simulated| simulated.gate.panic().clone())
     }
 
-    pub(crate) fn note_panic(&self, panic: &(dyn Any + Send)) {
-        let Some(skew) = &self.skew else { return };
+    pub(crate) fn record_panic(&self, panic: &(dyn Any + Send)) {
+        let Some(simulated) = &self.simulated else { return };
         let text = panic
             .downcast_ref::<String>()
             .map(String::as_str)
             .or_else(|| panic.downcast_ref::<&str>().copied())
             .unwrap_or("a task panicked");
-        skew.gate.panic().get_or_insert_with(|| text.to_owned());
+        simulated.gate.panic().get_or_insert_with(|| text.to_owned());
     }
 
     /// Whether the calling task must not run now; it is woken when it may.
@@ -121,47 +121,48 @@ impl NodeClock {
     /// # Panics
     /// If the node's tasks were polled more often than [`Self::allow_polls`] permits.
     pub(crate) fn holds(&self, context: &Context<'_>) -> bool {
-        let Some(skew) = &self.skew else { return false };
-        let left = skew.gate.polls_left.load(Ordering::Relaxed);
+        let Some(simulated) = &self.simulated else { return false };
+        let left = simulated.gate.polls_left.load(Ordering::Relaxed);
         assert!(left > 0, "the node spins: its tasks wake each other and no time passes");
-        skew.gate.polls_left.store(left - 1, Ordering::Relaxed);
-        let shut = skew.gate.shut.load(Ordering::Relaxed);
-        if shut {
-            skew.gate.held().push(context.waker().clone());
+        simulated.gate.polls_left.store(left - 1, Ordering::Relaxed);
+        let is_paused = simulated.gate.is_paused.load(Ordering::Relaxed);
+        if is_paused {
+            simulated.gate.waiting().push(context.waker().clone());
         }
-        shut
+        is_paused
     }
 
     pub(crate) fn local(&self, now: tokio::time::Instant) -> tokio::time::Instant {
-        self.skew.as_ref().map_or(now, |skew| skew.line().local(now))
+        self.simulated.as_ref().map_or(now, |simulated| simulated.line().local(now))
     }
 
     pub(crate) fn true_duration(&self, local: Duration) -> Duration {
-        self.skew.as_ref().map_or(local, |skew| local.div_f64(skew.line().rate))
+        self.simulated.as_ref().map_or(local, |simulated| local.div_f64(simulated.line().rate))
     }
 
     pub(crate) fn wall_ms(&self) -> u64 {
-        let Some(skew) = &self.skew else { return machine_wall_ms() };
+        let Some(simulated) = &self.simulated else { return machine_wall_ms() };
         let local = self.local(tokio::time::Instant::now());
-        let since_origin = local.saturating_duration_since(skew.origin).as_millis();
-        skew.wall_at_origin_ms
+        let since_origin = local.saturating_duration_since(simulated.origin).as_millis();
+        simulated
+            .wall_at_origin_ms
             .saturating_add(u64::try_from(since_origin).unwrap_or(u64::MAX))
-            .saturating_add_signed(skew.wall_offset_ms.load(Ordering::Relaxed))
+            .saturating_add_signed(simulated.wall_offset_ms.load(Ordering::Relaxed))
     }
 }
 
 /// How the clocks of a simulated node differ from simulated time.
 #[derive(Debug)]
-struct Skew {
-    line: Mutex<Line>,
+struct SimulatedClock {
+    line: Mutex<LinearTime>,
     wall_at_origin_ms: u64,
     origin: tokio::time::Instant,
     wall_offset_ms: AtomicI64,
-    gate: Gate,
+    gate: PauseGate,
 }
 
-impl Skew {
-    fn line(&self) -> MutexGuard<'_, Line> {
+impl SimulatedClock {
+    fn line(&self) -> MutexGuard<'_, LinearTime> {
         self.line.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -169,16 +170,16 @@ impl Skew {
 /// Stops the tasks of a simulated process while its clocks continue (`SIGSTOP`), and makes the
 /// tasks of a process panic that spins without letting time advance.
 #[derive(Debug)]
-struct Gate {
-    shut: AtomicBool,
-    held: Mutex<Vec<Waker>>,
+struct PauseGate {
+    is_paused: AtomicBool,
+    waiting: Mutex<Vec<Waker>>,
     polls_left: AtomicU64,
     panic: Mutex<Option<String>>,
 }
 
-impl Gate {
-    fn held(&self) -> MutexGuard<'_, Vec<Waker>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+impl PauseGate {
+    fn waiting(&self) -> MutexGuard<'_, Vec<Waker>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn panic(&self) -> MutexGuard<'_, Option<String>> {
@@ -188,13 +189,13 @@ impl Gate {
 
 /// Local time as a linear function of true time, from a point where both are known.
 #[derive(Debug, Clone, Copy)]
-struct Line {
+struct LinearTime {
     true_at: tokio::time::Instant,
     local_at: tokio::time::Instant,
     rate: f64,
 }
 
-impl Line {
+impl LinearTime {
     fn local(&self, now: tokio::time::Instant) -> tokio::time::Instant {
         self.local_at + now.saturating_duration_since(self.true_at).mul_f64(self.rate)
     }

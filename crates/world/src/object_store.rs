@@ -1,4 +1,4 @@
-//! The interface to an object store: named, immutable objects in one place, such as a bucket or a
+//! The interface to an object store: named, immutable objects in a bucket or a
 //! folder.
 //!
 //! Only what the archive needs: an object is created once and never overwritten, read as a whole,
@@ -12,10 +12,10 @@ use bytes::Bytes;
 
 use crate::BoxFuture;
 
-/// The most names in one answer of [`ObjectStore::list`].
+/// The most names in one response of [`ObjectStore::list`].
 pub const OBJECT_PAGE_MAX: usize = 1000;
 
-/// A place for named, immutable objects.
+/// A store of named, immutable objects.
 ///
 /// Names are relative paths of ASCII letters, digits, `-`, `_`, `.` and `/`.
 pub trait ObjectStore: Send + Sync + 'static {
@@ -95,8 +95,8 @@ pub enum ObjectErrorKind {
     Damaged,
     /// The store cannot serve the call now; nothing was changed. A repetition may succeed.
     Temporary,
-    /// There was no answer to a call that changes something: it may have taken effect, or may still
-    /// do so.
+    /// There was no response to a call that changes something: it may have taken effect, or may
+    /// still do so.
     OutcomeUnknown,
 }
 

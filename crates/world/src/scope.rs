@@ -123,7 +123,7 @@ async fn gated<F: Future>(clock: Arc<NodeClock>, future: F) -> F::Output {
             if clock.holds(context) { Poll::Pending } else { future.as_mut().poll(context) }
         };
         catch_unwind(AssertUnwindSafe(poll)).unwrap_or_else(|panic| {
-            clock.note_panic(panic.as_ref());
+            clock.record_panic(panic.as_ref());
             Poll::Pending
         })
     })

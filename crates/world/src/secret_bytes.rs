@@ -1,6 +1,9 @@
 //! Random bytes for secrets, which must not be predictable from other random numbers of a node.
 
-use crate::scope::{random_bytes, with_clock};
+use crate::{
+    clock::is_simulated,
+    scope::{random_bytes, with_clock},
+};
 
 /// Fills `bytes` from the random source of the operating system. In a simulation they come from the
 /// seed of the node, so that a run can be repeated.
@@ -8,7 +11,7 @@ use crate::scope::{random_bytes, with_clock};
 /// # Panics
 /// If the operating system has no random source: without secrets the caller cannot continue.
 pub fn secret_bytes(bytes: &mut [u8]) {
-    if with_clock(|clock| !clock.is_real()) == Some(true) {
+    if is_simulated() {
         random_bytes(bytes);
     } else {
         getrandom::fill(bytes).expect("the operating system has a random source");

@@ -17,18 +17,18 @@ const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 
 /// The failures of the tasks of one node; clones share them.
 #[derive(Debug, Clone, Default)]
-pub struct TaskSupervisor(Arc<watch::Sender<State>>);
+pub struct TaskSupervisor(Arc<watch::Sender<SupervisorState>>);
 
 #[derive(Debug, Default)]
-struct State {
-    tasks: BTreeMap<&'static str, Failures>,
+struct SupervisorState {
+    tasks: BTreeMap<&'static str, FailureHistory>,
     /// The first failure of a critical task; later ones are usually its consequences.
     critical: Option<TaskFailure>,
     expects_ends: bool,
 }
 
 #[derive(Debug, Default)]
-struct Failures {
+struct FailureHistory {
     total: u64,
     in_a_row: u32,
     last: Option<(TaskFailure, Instant)>,
@@ -61,7 +61,7 @@ impl TaskSupervisor {
     #[must_use]
     pub fn reports(&self) -> Vec<TaskReport> {
         let state = self.0.borrow();
-        let report = |(name, failures): (&&'static str, &Failures)| TaskReport {
+        let report = |(name, failures): (&&'static str, &FailureHistory)| TaskReport {
             name,
             failures: failures.total,
             failing: failures.recent(),
@@ -94,7 +94,7 @@ impl TaskSupervisor {
         self.wait_for(|state| state.expects_ends.then_some(())).await;
     }
 
-    async fn wait_for<T>(&self, find: impl Fn(&State) -> Option<T>) -> T {
+    async fn wait_for<T>(&self, find: impl Fn(&SupervisorState) -> Option<T>) -> T {
         let mut changes = self.0.subscribe();
         loop {
             if let Some(found) = find(&changes.borrow_and_update()) {
@@ -128,7 +128,7 @@ impl TaskSupervisor {
     }
 }
 
-impl Failures {
+impl FailureHistory {
     fn recent(&self) -> Option<TaskFailure> {
         let (failure, at) = self.last?;
         (failure.is_critical || at.elapsed() < RECOVERED_AFTER).then_some(failure)
@@ -160,7 +160,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_pause_is_short_again_after_a_recovery() {
         let failure = TaskFailure { task: "flaky", panicked: true, is_critical: false };
-        let mut failures = Failures::default();
+        let mut failures = FailureHistory::default();
         assert_eq!([(); 2].map(|()| failures.add(failure)), [PAUSE_MIN, 2 * PAUSE_MIN]);
         tokio::time::advance(RECOVERED_AFTER).await;
         assert_eq!(failures.add(failure), PAUSE_MIN);

@@ -6,7 +6,7 @@
 
 use crate::reader::{
     FileReader, ReadError, Source,
-    tree_page::{Element, ReadPage, word},
+    tree_page::{Element, TreePage, read_u64},
 };
 
 /// The maximum height of a tree; even with only two children per branch, no file reaches it.
@@ -20,7 +20,7 @@ const BUCKET_HEADER_LEN: usize = 16;
 pub struct Entries<'r, S> {
     reader: &'r mut FileReader<S>,
     /// The present page of each level, from the root on.
-    levels: Vec<Level>,
+    levels: Vec<CursorLevel>,
     /// The pages read so far.
     read: u64,
     /// The key of the last entry.
@@ -28,9 +28,9 @@ pub struct Entries<'r, S> {
 }
 
 #[derive(Debug)]
-struct Level {
+struct CursorLevel {
     id: u64,
-    page: ReadPage,
+    page: TreePage,
     /// The next element.
     next: usize,
 }
@@ -64,12 +64,12 @@ impl<S: Source> FileReader<S> {
             }
         };
         let damaged = |what| ReadError::Damaged { page: root, what };
-        let page = word(&found, 0).ok_or(damaged("a bucket has no root"))?;
+        let page = read_u64(&found, 0).ok_or(damaged("a bucket has no root"))?;
         if page != 0 {
             return Entries::below(self, page).map(Some);
         }
         let inline = found.get(BUCKET_HEADER_LEN..).unwrap_or_default().to_vec();
-        let inline = ReadPage::new(inline).map_err(damaged)?;
+        let inline = TreePage::new(inline).map_err(damaged)?;
         Ok(Some(Entries::of(self, root, inline)))
     }
 }
@@ -85,8 +85,8 @@ impl<'r, S: Source> Entries<'r, S> {
     }
 
     /// The entries below a page that was read already; `id` is the page that holds it.
-    pub(crate) fn of(reader: &'r mut FileReader<S>, id: u64, page: ReadPage) -> Self {
-        Self { reader, levels: vec![Level { id, page, next: 0 }], read: 1, last: None }
+    pub(crate) fn of(reader: &'r mut FileReader<S>, id: u64, page: TreePage) -> Self {
+        Self { reader, levels: vec![CursorLevel { id, page, next: 0 }], read: 1, last: None }
     }
 
     /// The next entry; `None` after the last.
@@ -109,7 +109,7 @@ impl<'r, S: Source> Entries<'r, S> {
             let child = child.ok_or_else(|| damaged(level.id, "an element is cut short"))?;
             self.descend(child)?;
         }
-        let Some(Level { id, page, next }) = self.levels.last() else { return Ok(None) };
+        let Some(CursorLevel { id, page, next }) = self.levels.last() else { return Ok(None) };
         let element = page.element(next - 1);
         let element = element.ok_or_else(|| damaged(*id, "an element is cut short"))?;
         let Element { key, value, is_bucket } = element;
@@ -132,7 +132,7 @@ impl<'r, S: Source> Entries<'r, S> {
             return Err(damaged(id, "more than one page refers to it"));
         }
         let page = self.reader.page(id)?;
-        self.levels.push(Level { id, page, next: 0 });
+        self.levels.push(CursorLevel { id, page, next: 0 });
         Ok(())
     }
 }

@@ -18,12 +18,12 @@ pub(crate) const BUCKET_FLAG: u32 = 0x01;
 
 /// A value, or only its length while a file is planned.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Content<'a> {
+pub(crate) enum EntryValue<'a> {
     Bytes(&'a [u8]),
     Length(usize),
 }
 
-impl Content<'_> {
+impl EntryValue<'_> {
     pub(crate) const fn len(self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.len(),
@@ -50,7 +50,7 @@ impl Element {
 
 /// The elements of a page.
 #[derive(Debug, Default)]
-pub(crate) struct Node {
+pub(crate) struct PageBuilder {
     elements: Vec<Element>,
     /// Keys and values, concatenated; without the values while a file is planned.
     data: Vec<u8>,
@@ -60,10 +60,10 @@ pub(crate) struct Node {
     first_key: Vec<u8>,
 }
 
-impl Node {
-    pub(crate) fn push_entry(&mut self, flags: u32, key: &[u8], value: Content<'_>) {
+impl PageBuilder {
+    pub(crate) fn push_entry(&mut self, flags: u32, key: &[u8], value: EntryValue<'_>) {
         self.push(Element::Entry { flags, key_len: key.len(), value_len: value.len() }, key);
-        if let Content::Bytes(value) = value {
+        if let EntryValue::Bytes(value) = value {
             self.data.extend(value);
         }
     }
@@ -110,7 +110,7 @@ impl Node {
     }
 
     /// By how much an additional entry increases the page.
-    pub(crate) const fn entry_len(key: &[u8], value: Content<'_>) -> usize {
+    pub(crate) const fn entry_len(key: &[u8], value: EntryValue<'_>) -> usize {
         ELEMENT_LEN + key.len() + value.len()
     }
 

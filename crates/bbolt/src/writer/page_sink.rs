@@ -2,19 +2,19 @@
 
 use crate::{
     page::{FIRST_PAGE, PAGE_BYTES, PageKind, fill_page, push_header},
-    writer::node::Node,
+    writer::node::PageBuilder,
 };
 
 /// The output for complete pages; while a file is planned, they are only counted.
 #[derive(Debug)]
-pub(crate) struct Pages {
+pub(crate) struct PageSink {
     /// The id of the next page.
     next: u64,
     /// The bytes that were not yet taken.
     bytes: Option<Vec<u8>>,
 }
 
-impl Pages {
+impl PageSink {
     /// An output that only counts pages.
     pub(crate) const fn counted() -> Self {
         Self { next: FIRST_PAGE, bytes: None }
@@ -26,7 +26,7 @@ impl Pages {
     }
 
     /// Adds a page, or several consecutive ones for a large element; returns the id of the first.
-    pub(crate) fn push(&mut self, kind: PageKind, node: &Node, elements: usize) -> u64 {
+    pub(crate) fn push(&mut self, kind: PageKind, node: &PageBuilder, elements: usize) -> u64 {
         let id = self.next;
         let covered = (node.page_len(elements).div_ceil(PAGE_BYTES)) as u64;
         self.next += covered;

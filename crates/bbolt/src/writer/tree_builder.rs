@@ -11,8 +11,8 @@
 use crate::{
     page::{PAGE_BYTES, PAGE_HEADER_LEN, PageKind, push_header},
     writer::{
-        node::{Content, Node},
-        page_sink::Pages,
+        node::{EntryValue, PageBuilder},
+        page_sink::PageSink,
     },
 };
 
@@ -24,9 +24,9 @@ const INLINE_LEN_MAX: usize = PAGE_BYTES / 4;
 
 /// The tree of one bucket.
 #[derive(Debug, Default)]
-pub(crate) struct Tree {
+pub(crate) struct TreeBuilder {
     /// The current leaf.
-    leaf: Node,
+    leaf: PageBuilder,
     /// The current branch of each level, starting above the leaves.
     branches: Vec<Branch>,
 }
@@ -34,7 +34,7 @@ pub(crate) struct Tree {
 /// A branch under construction.
 #[derive(Debug, Default)]
 struct Branch {
-    node: Node,
+    node: PageBuilder,
     /// How many of the children fit into a page.
     fitting: usize,
 }
@@ -49,9 +49,15 @@ pub(crate) enum Root {
     Inline(Vec<u8>, usize),
 }
 
-impl Tree {
-    pub(crate) fn push(&mut self, flags: u32, key: &[u8], value: Content<'_>, pages: &mut Pages) {
-        let len = self.leaf.whole_page_len() + Node::entry_len(key, value);
+impl TreeBuilder {
+    pub(crate) fn push(
+        &mut self,
+        flags: u32,
+        key: &[u8],
+        value: EntryValue<'_>,
+        pages: &mut PageSink,
+    ) {
+        let len = self.leaf.whole_page_len() + PageBuilder::entry_len(key, value);
         if self.leaf.len() > 0 && len > PAGE_BYTES {
             self.finish_leaf(pages);
         }
@@ -59,7 +65,7 @@ impl Tree {
     }
 
     /// Completes all pages. A small bucket is returned inline if `may_be_inline`.
-    pub(crate) fn finish(mut self, may_be_inline: bool, pages: &mut Pages) -> Root {
+    pub(crate) fn finish(mut self, may_be_inline: bool, pages: &mut PageSink) -> Root {
         if self.branches.is_empty() {
             let len = self.leaf.whole_page_len();
             if may_be_inline && len <= INLINE_LEN_MAX {
@@ -85,14 +91,14 @@ impl Tree {
         }
     }
 
-    fn finish_leaf(&mut self, pages: &mut Pages) {
+    fn finish_leaf(&mut self, pages: &mut PageSink) {
         let page = pages.push(PageKind::Leaf, &self.leaf, self.leaf.len());
         let key = self.leaf.first_key().to_vec();
         self.leaf.clear();
         self.push_child(0, &key, page, pages);
     }
 
-    fn push_child(&mut self, level: usize, key: &[u8], page: u64, pages: &mut Pages) {
+    fn push_child(&mut self, level: usize, key: &[u8], page: u64, pages: &mut PageSink) {
         if level == self.branches.len() {
             self.branches.push(Branch::default());
         }
@@ -109,7 +115,7 @@ impl Tree {
     }
 
     /// Completes a branch with the first `children` of its level.
-    fn finish_branch(&mut self, level: usize, children: usize, pages: &mut Pages) {
+    fn finish_branch(&mut self, level: usize, children: usize, pages: &mut PageSink) {
         let branch = &mut self.branches[level];
         let page = pages.push(PageKind::Branch, &branch.node, children);
         let key = branch.node.first_key().to_vec();

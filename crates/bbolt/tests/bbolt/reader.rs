@@ -26,7 +26,7 @@ struct Walk<'a> {
 }
 
 /// An element of a leaf.
-struct Found<'a> {
+struct LeafElement<'a> {
     flags: u32,
     key: &'a [u8],
     value: &'a [u8],
@@ -138,12 +138,12 @@ fn meta(file: &[u8], id: u64) -> (u64, u64, u64, u64) {
     (u64_at(page, 32), u64_at(page, 48), u64_at(page, 56), u64_at(page, 64))
 }
 
-fn leaf(page: &[u8]) -> impl Iterator<Item = Found<'_>> {
+fn leaf(page: &[u8]) -> impl Iterator<Item = LeafElement<'_>> {
     (0..usize::from(half(page, 10))).map(|at| {
         let element = 16 + at * 16;
         let key_at = element + u32_at(page, element + 4) as usize;
         let (key_len, value_len) = (u32_at(page, element + 8), u32_at(page, element + 12));
-        Found {
+        LeafElement {
             flags: u32_at(page, element),
             key: bytes(page, key_at, key_len),
             value: bytes(page, key_at + key_len as usize, value_len),

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use crate::{
-    contender::{Contender, Fixed, Gaussian, Ours},
+    contender::{Candidate, FixedTimeout, GaussianPhi, HybridPhi},
     quality::{Quality, measure},
     trace::Network,
 };
@@ -61,12 +61,12 @@ impl Comparison {
         let mut rows: Vec<Row> = Vec::new();
         for (number, network) in Network::ALL.into_iter().enumerate() {
             let trace = network.trace(heartbeats, seed.wrapping_add(number as u64));
-            let found = contenders().into_iter().flat_map(|mut one| measure(&mut *one, &trace));
-            for (place, (name, quality)) in found.enumerate() {
+            let found = candidates().into_iter().flat_map(|mut one| measure(&mut *one, &trace));
+            for (index, (name, quality)) in found.enumerate() {
                 if number == 0 {
                     rows.push(Row { name, qualities: Vec::new() });
                 }
-                rows[place].qualities.push(quality);
+                rows[index].qualities.push(quality);
             }
         }
         Self { rows }
@@ -158,15 +158,15 @@ impl Comparison {
     }
 }
 
-fn contenders() -> Vec<Box<dyn Contender>> {
-    let mut all: Vec<Box<dyn Contender>> = vec![
-        Box::new(Ours::new(8.0, 16.0)),
-        Box::new(Gaussian::new(0)),
-        Box::new(Gaussian::new(2)),
-        Box::new(Fixed { timeouts_ms: (100..=800).step_by(5).collect() }),
+fn candidates() -> Vec<Box<dyn Candidate>> {
+    let mut all: Vec<Box<dyn Candidate>> = vec![
+        Box::new(HybridPhi::new(8.0, 16.0)),
+        Box::new(GaussianPhi::new(0)),
+        Box::new(GaussianPhi::new(2)),
+        Box::new(FixedTimeout { timeouts_ms: (100..=800).step_by(5).collect() }),
     ];
     for (suspect, failed) in OTHER_LEVELS {
-        all.push(Box::new(Ours::new(suspect, failed)));
+        all.push(Box::new(HybridPhi::new(suspect, failed)));
     }
     all
 }

@@ -7,26 +7,26 @@ use std::{collections::VecDeque, time::Duration};
 
 use mainstay_failure_detector::{FailureDetector, Heartbeat, Settings, WINDOW};
 
-use crate::trace::Sent;
+use crate::trace::TracedHeartbeat;
 
 /// A detector in the comparison.
-pub(crate) trait Contender {
+pub(crate) trait Candidate {
     /// The names of its thresholds.
     fn names(&self) -> Vec<String>;
 
     /// Processes a heartbeat that arrived at `now` and stores the new deadline of each threshold.
     /// Times are in nanoseconds.
-    fn heartbeat(&mut self, sequence: u64, sent: &Sent, now: u64, deadlines: &mut [u64]);
+    fn heartbeat(&mut self, sequence: u64, sent: &TracedHeartbeat, now: u64, deadlines: &mut [u64]);
 }
 
 /// Our detector, polled as it requires.
-pub(crate) struct Ours {
+pub(crate) struct HybridPhi {
     detector: FailureDetector,
     levels: [f64; 2],
     ask_again_at: Duration,
 }
 
-impl Ours {
+impl HybridPhi {
     const PEER: u64 = 1;
 
     pub(crate) fn new(suspect: f64, failed: f64) -> Self {
@@ -38,12 +38,18 @@ impl Ours {
     }
 }
 
-impl Contender for Ours {
+impl Candidate for HybridPhi {
     fn names(&self) -> Vec<String> {
         self.levels.iter().map(|level| format!("phi {level}, hybrid")).collect()
     }
 
-    fn heartbeat(&mut self, sequence: u64, sent: &Sent, now: u64, deadlines: &mut [u64]) {
+    fn heartbeat(
+        &mut self,
+        sequence: u64,
+        sent: &TracedHeartbeat,
+        now: u64,
+        deadlines: &mut [u64],
+    ) {
         let now = Duration::from_nanos(now);
         while self.ask_again_at <= now {
             self.ask_again_at = self.detector.poll(self.ask_again_at).ask_again_at;
@@ -64,16 +70,22 @@ impl Contender for Ours {
 }
 
 /// Fixed timeouts, in milliseconds.
-pub(crate) struct Fixed {
+pub(crate) struct FixedTimeout {
     pub(crate) timeouts_ms: Vec<u64>,
 }
 
-impl Contender for Fixed {
+impl Candidate for FixedTimeout {
     fn names(&self) -> Vec<String> {
         self.timeouts_ms.iter().map(|timeout| format!("fixed {timeout} ms")).collect()
     }
 
-    fn heartbeat(&mut self, _sequence: u64, _sent: &Sent, now: u64, deadlines: &mut [u64]) {
+    fn heartbeat(
+        &mut self,
+        _sequence: u64,
+        _sent: &TracedHeartbeat,
+        now: u64,
+        deadlines: &mut [u64],
+    ) {
         for (deadline, timeout) in deadlines.iter_mut().zip(&self.timeouts_ms) {
             *deadline = now + timeout * 1_000_000;
         }
@@ -82,13 +94,13 @@ impl Contender for Fixed {
 
 /// Phi as in the paper: a normal distribution over all intervals of the window, with a deviation of
 /// at least a tenth of the mean, and optionally an acceptable pause.
-pub(crate) struct Gaussian {
+pub(crate) struct GaussianPhi {
     pause_periods: u64,
     window: VecDeque<f64>,
     last: Option<u64>,
 }
 
-impl Gaussian {
+impl GaussianPhi {
     /// Values of phi, and the standard deviations at which a normal distribution reaches them.
     const THRESHOLDS: [(f64, f64); 5] =
         [(1.0, 1.2816), (3.0, 3.0902), (8.0, 5.6120), (12.0, 7.0344), (16.0, 8.2221)];
@@ -98,7 +110,7 @@ impl Gaussian {
     }
 }
 
-impl Contender for Gaussian {
+impl Candidate for GaussianPhi {
     fn names(&self) -> Vec<String> {
         let pause = match self.pause_periods {
             0 => String::new(),
@@ -108,7 +120,13 @@ impl Contender for Gaussian {
         Self::THRESHOLDS.iter().map(name).collect()
     }
 
-    fn heartbeat(&mut self, _sequence: u64, sent: &Sent, now: u64, deadlines: &mut [u64]) {
+    fn heartbeat(
+        &mut self,
+        _sequence: u64,
+        sent: &TracedHeartbeat,
+        now: u64,
+        deadlines: &mut [u64],
+    ) {
         if let Some(last) = self.last.replace(now) {
             if self.window.len() == WINDOW {
                 self.window.pop_front();

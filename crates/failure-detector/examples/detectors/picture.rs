@@ -157,14 +157,14 @@ fn draw_series(svg: &mut String, series: &Series, comparison: &Comparison) {
     rows.sort_by(|(_, a), (_, b)| a.detection_mean_ms().total_cmp(&b.detection_mean_ms()));
     let mut points = String::new();
     for (_threshold, row) in &rows {
-        let (x, y) = place(row);
+        let (x, y) = index(row);
         let _infallible = write!(points, "{x:.1},{y:.1} ");
     }
     polyline(svg, points.trim_end(), series);
     let colour = series.colour;
     for (threshold, row) in rows {
         if let Some((_, (right, down))) = series.labelled.iter().find(|(of, _)| *of == threshold) {
-            let (x, y) = place(row);
+            let (x, y) = index(row);
             let _infallible =
                 writeln!(svg, "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"4\" fill=\"{colour}\"/>");
             let (x, y) = (x + right, y + down);
@@ -176,7 +176,7 @@ fn draw_series(svg: &mut String, series: &Series, comparison: &Comparison) {
     }
 }
 
-fn place(row: &Row) -> (f64, f64) {
+fn index(row: &Row) -> (f64, f64) {
     (x_of(row.detection_mean_ms()), y_of(row.mistakes_per_million_worst()))
 }
 

@@ -6,9 +6,9 @@
 //! alive. Query accuracy: the share of the time in which a live sender was not suspected.
 
 use crate::{
-    contender::Contender,
+    contender::Candidate,
     random::Random,
-    trace::{MS, Sent},
+    trace::{MS, TracedHeartbeat},
 };
 
 /// A day in nanoseconds.
@@ -38,10 +38,13 @@ pub(crate) struct Quality {
 }
 
 /// Runs a contender on a trace and measures each of its thresholds.
-pub(crate) fn measure(contender: &mut dyn Contender, trace: &[Sent]) -> Vec<(String, Quality)> {
+pub(crate) fn measure(
+    contender: &mut dyn Candidate,
+    trace: &[TracedHeartbeat],
+) -> Vec<(String, Quality)> {
     let names = contender.names();
     let mut deadlines = vec![u64::MAX; names.len()];
-    let mut tallies = vec![Tally::default(); names.len()];
+    let mut tallies = vec![QualityCounts::default(); names.len()];
     // The crashes are independent of the contender, so all contenders have the same ones.
     let mut deaths = Random::new(0x6d61_696e);
     let mut heard = false;
@@ -68,7 +71,7 @@ pub(crate) fn measure(contender: &mut dyn Contender, trace: &[Sent]) -> Vec<(Str
 }
 
 #[derive(Debug, Clone)]
-struct Tally {
+struct QualityCounts {
     heartbeats: [u64; 2],
     mistakes: [u64; 2],
     mistaken: u64,
@@ -77,7 +80,7 @@ struct Tally {
     bins: Vec<u64>,
 }
 
-impl Default for Tally {
+impl Default for QualityCounts {
     fn default() -> Self {
         Self {
             heartbeats: [0; 2],
@@ -90,7 +93,7 @@ impl Default for Tally {
     }
 }
 
-impl Tally {
+impl QualityCounts {
     fn heartbeat(&mut self, regime: usize, after_deadline: u64) {
         self.heartbeats[regime] += 1;
         self.mistakes[regime] += u64::from(after_deadline > 0);

@@ -40,7 +40,7 @@ fn detection_is_no_slower_than_the_best_fixed_timeout_with_as_many_mistakes() {
 
 #[test]
 fn thirty_percent_jitter_raises_no_suspicion_at_all() {
-    let quality = &comparison().row(SUSPECT).qualities[place(Network::Jitter)];
+    let quality = &comparison().row(SUSPECT).qualities[index(Network::Jitter)];
     assert_eq!(quality.mistakes_per_day, 0.0);
     assert_eq!(quality.accuracy, 1.0);
 }
@@ -48,7 +48,7 @@ fn thirty_percent_jitter_raises_no_suspicion_at_all() {
 #[test]
 fn a_lan_detects_within_four_and_a_half_periods() {
     for network in [Network::CleanLan, Network::SchedulingDelays] {
-        let quality = &comparison().row(SUSPECT).qualities[place(network)];
+        let quality = &comparison().row(SUSPECT).qualities[index(network)];
         assert!(quality.detection_mean_ms <= 4.5 * 50.0, "{}: {quality:?}", network.name());
     }
 }
@@ -64,7 +64,7 @@ fn the_failed_level_is_wrong_less_than_once_a_day_on_a_lan_and_once_an_hour_on_a
         (Network::BurstyWan, 24.0),
         (Network::LanAndWan, 24.0),
     ] {
-        let mistakes = failed.qualities[place(network)].mistakes_per_day;
+        let mistakes = failed.qualities[index(network)].mistakes_per_day;
         assert!(mistakes < per_day, "{}: {mistakes} a day", network.name());
     }
 }
@@ -95,6 +95,6 @@ fn the_table_fits_a_terminal_and_the_picture_is_complete() {
     assert!(!svg.contains("NaN") && !svg.contains("inf"));
 }
 
-fn place(network: Network) -> usize {
+fn index(network: Network) -> usize {
     Network::ALL.iter().position(|other| *other == network).expect("all networks are in ALL")
 }

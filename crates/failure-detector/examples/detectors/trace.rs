@@ -18,7 +18,7 @@ const REGIME: f64 = 300_000.0;
 
 /// A heartbeat; times in nanoseconds.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Sent {
+pub(crate) struct TracedHeartbeat {
     /// When it was sent.
     pub(crate) at: u64,
     /// When the next one was sent.
@@ -76,7 +76,7 @@ impl Network {
     }
 
     /// A trace of `heartbeats` heartbeats on this network.
-    pub(crate) fn trace(self, heartbeats: usize, seed: u64) -> Vec<Sent> {
+    pub(crate) fn trace(self, heartbeats: usize, seed: u64) -> Vec<TracedHeartbeat> {
         let mut random = Random::new(seed);
         let mut trace = Vec::with_capacity(heartbeats);
         let (mut at, mut newest) = (0.0, 0.0_f64);
@@ -96,7 +96,7 @@ impl Network {
             }
             let jitter = if self == Self::Jitter { 0.6 * random.uniform() - 0.3 } else { 0.0 };
             let next_at = at + period * (1.0 + jitter);
-            trace.push(Sent {
+            trace.push(TracedHeartbeat {
                 at: nanos(at),
                 next_at: nanos(next_at),
                 arrived_at: delay.map(|_delay| nanos(newest)),

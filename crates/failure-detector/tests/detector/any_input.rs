@@ -88,7 +88,7 @@ proptest! {
     ) {
         let mut detector = FailureDetector::new(Settings::default(), Duration::ZERO).unwrap();
         let mut now = Duration::ZERO;
-        let mut told = BTreeMap::new();
+        let mut reported = BTreeMap::new();
         for (input, time, backwards) in inputs {
             let odd = time > Duration::from_secs(1);
             now = match (odd, backwards) {
@@ -102,12 +102,12 @@ proptest! {
                 Input::Watch(peer) => detector.watch(peer, now).unwrap(),
                 Input::Forget(peer) => {
                     detector.forget(peer);
-                    told.remove(&peer);
+                    reported.remove(&peer);
                 }
                 Input::Heartbeat(peer, heartbeat) => {
                     if detector.heartbeat(peer, &heartbeat, now).is_ok() {
                         prop_assert_eq!(detector.level(peer, now), Some(Level::Alive));
-                        told.remove(&peer);
+                        reported.remove(&peer);
                     }
                 }
                 Input::Contact(peer) => {
@@ -116,21 +116,21 @@ proptest! {
                     if heard {
                         prop_assert!(was.is_some());
                         prop_assert_eq!(detector.level(peer, now), Some(Level::Alive));
-                        told.remove(&peer);
+                        reported.remove(&peer);
                     }
                 }
                 Input::OwnHealth(own) => detector.own_health(own, now),
                 Input::Poll => {
                     drain(&mut detector, now)?;
                     for peer in 0..PEERS {
-                        told.extend(detector.level(peer, now).map(|level| (peer, level)));
+                        reported.extend(detector.level(peer, now).map(|level| (peer, level)));
                     }
                 }
             }
             for reading in detector.readings(now) {
                 prop_assert!(sound(&reading), "{:?}", reading);
-                let told = told.get(&reading.peer).copied();
-                prop_assert!(Some(reading.level) >= told, "{told:?} was told: {:?}", reading);
+                let reported = reported.get(&reading.peer).copied();
+                prop_assert!(Some(reading.level) >= reported, "{reported:?} was told: {:?}", reading);
                 if let (true, Some(deadlines)) = (observed, detector.deadlines(reading.peer)) {
                     prop_assert!(deadlines.suspect_at <= deadlines.failed_at);
                     // The detector's clock is capped at half of the range of `u64`.

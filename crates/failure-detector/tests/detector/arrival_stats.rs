@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use mainstay_failure_detector::Level;
 
-use crate::harness::{PEER, PERIOD, Pair, ms};
+use crate::harness::{Harness, PEER, PERIOD, ms};
 
 #[test]
 fn a_new_peer_starts_with_a_longer_timeout_that_shrinks() {
-    let mut pair = Pair::new();
+    let mut pair = Harness::new();
     pair.beat().unwrap();
     let first = pair.wait();
     let mut waits = Vec::new();
@@ -24,7 +24,7 @@ fn a_new_peer_starts_with_a_longer_timeout_that_shrinks() {
 
 #[test]
 fn an_announced_period_takes_effect_at_once() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     pair.pass(PERIOD);
     pair.sent.period = PERIOD * 5;
     pair.beat().unwrap();
@@ -38,7 +38,7 @@ fn an_announced_period_takes_effect_at_once() {
 
 #[test]
 fn a_rhythm_that_becomes_slower_unannounced_is_learned() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let slow = PERIOD * 6;
     for _beat in 0..250 {
         pair.pass(slow);
@@ -56,7 +56,7 @@ fn a_rhythm_that_becomes_slower_unannounced_is_learned() {
 #[test]
 fn the_length_of_an_outage_does_not_affect_the_statistics() {
     let after = |outage: Duration| {
-        let mut pair = Pair::running();
+        let mut pair = Harness::running();
         pair.pass(outage);
         pair.beat().unwrap();
         assert_eq!(pair.reading().mistakes, 1);
@@ -69,7 +69,7 @@ fn the_length_of_an_outage_does_not_affect_the_statistics() {
 
 #[test]
 fn lag_that_the_sender_announces_extends_the_timeout() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let wait = pair.wait();
     pair.sent.scheduling_lag = PERIOD * 3 / 2;
     pair.beats(1);
@@ -81,7 +81,7 @@ fn lag_that_the_sender_announces_extends_the_timeout() {
 
 #[test]
 fn jitter_is_compensated_within_a_few_heartbeats_and_forgotten_after() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let calm = pair.wait();
     for _pair in 0..4 {
         for jitter in [ms(20), ms(80)] {
@@ -97,7 +97,7 @@ fn jitter_is_compensated_within_a_few_heartbeats_and_forgotten_after() {
 
 #[test]
 fn a_burst_of_queued_heartbeats_does_not_shorten_the_next_timeout() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let calm = pair.wait();
     for _beat in 0..100 {
         pair.beat().unwrap();

@@ -1,7 +1,7 @@
 //! One sender and one detector that watches it, in simulated time.
 //!
-//! [`Pair::pass`] advances the time and polls the detector as its contract requires, collecting the
-//! reported changes.
+//! [`Harness::pass`] advances the time and polls the detector as its contract requires, collecting
+//! the reported changes.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub(crate) fn heartbeat(incarnation: u64, sequence: u64) -> Heartbeat {
     }
 }
 
-pub(crate) struct Pair {
+pub(crate) struct Harness {
     pub(crate) detector: FailureDetector,
     pub(crate) now: Duration,
     /// The last heartbeat that was sent.
@@ -37,7 +37,7 @@ pub(crate) struct Pair {
     ask_again_at: Duration,
 }
 
-impl Pair {
+impl Harness {
     /// A peer that is watched but has not sent a heartbeat yet.
     pub(crate) fn new() -> Self {
         Self::with(Settings::default())

@@ -6,10 +6,10 @@ use mainstay_failure_detector::{
     Heartbeat, Ignored, IgnoredCounts, Level, PERIOD_MAX, PERIOD_MIN, SEQUENCE_GAP_MAX,
 };
 
-use crate::harness::{PEER, PERIOD, Pair, heartbeat, ms};
+use crate::harness::{Harness, PEER, PERIOD, heartbeat, ms};
 
 /// Sends a heartbeat that must be ignored, and checks that it has no other effect.
-fn refused(pair: &mut Pair, heartbeat: Heartbeat) -> Ignored {
+fn refused(pair: &mut Harness, heartbeat: Heartbeat) -> Ignored {
     let (before, deadlines) = (pair.reading(), pair.deadlines());
     let ignored = pair
         .detector
@@ -26,7 +26,7 @@ fn refused(pair: &mut Pair, heartbeat: Heartbeat) -> Ignored {
 
 #[test]
 fn invalid_heartbeats_are_counted_and_change_nothing() {
-    let mut pair = Pair::new();
+    let mut pair = Harness::new();
     pair.sent.incarnation = 5;
     pair.beats(250);
     pair.pass(ms(20));
@@ -59,7 +59,7 @@ fn invalid_heartbeats_are_counted_and_change_nothing() {
 
 #[test]
 fn a_first_heartbeat_with_a_huge_sequence_does_not_block_later_ones() {
-    let mut pair = Pair::new();
+    let mut pair = Harness::new();
     let last = Heartbeat { sequence: u64::MAX, ..pair.sent };
     let ignored = pair.detector.heartbeat(PEER, &last, pair.now).unwrap_err();
     assert_eq!(ignored, Ignored::AbsurdSequence { sequence: u64::MAX });
@@ -70,7 +70,7 @@ fn a_first_heartbeat_with_a_huge_sequence_does_not_block_later_ones() {
 
 #[test]
 fn an_ignored_heartbeat_is_no_proof_of_life() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let replayed = pair.sent;
     for _period in 0..10 {
         pair.pass(PERIOD);
@@ -81,7 +81,7 @@ fn an_ignored_heartbeat_is_no_proof_of_life() {
 
 #[test]
 fn a_heartbeat_of_an_unwatched_peer_is_counted_in_the_nodes_own_reading() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let ignored = pair.detector.heartbeat(99, &heartbeat(1, 1), pair.now).unwrap_err();
     assert_eq!(ignored, Ignored::UnknownPeer { peer: 99 });
     assert_eq!(ignored.to_string(), "peer 99 is not watched: its heartbeat was ignored");
@@ -91,7 +91,7 @@ fn a_heartbeat_of_an_unwatched_peer_is_counted_in_the_nodes_own_reading() {
 
 #[test]
 fn a_new_incarnation_starts_anew_and_may_count_from_one() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     pair.pass(PERIOD * 40);
     pair.sent = heartbeat(2, 0);
     let heard = pair.beat().unwrap();
@@ -104,7 +104,7 @@ fn a_new_incarnation_starts_anew_and_may_count_from_one() {
 
 #[test]
 fn gaps_in_the_sequence_are_counted_as_missed() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     pair.sent.sequence += 3;
     pair.pass(PERIOD);
     assert_eq!(pair.beat().unwrap().missed, 3);

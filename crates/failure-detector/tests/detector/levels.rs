@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use mainstay_failure_detector::{FailureDetector, Level, PEERS_MAX, Settings, WatchError};
 
-use crate::harness::{PEER, PERIOD, Pair, heartbeat, ms};
+use crate::harness::{Harness, PEER, PERIOD, heartbeat, ms};
 
 #[test]
 fn a_silent_peer_is_suspected_and_fails_at_the_predicted_deadlines() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let deadlines = pair.deadlines();
     let changes = pair.pass(PERIOD * 30);
 
-    let told: Vec<_> = changes.iter().map(|change| (change.from, change.to, change.at)).collect();
+    let reported: Vec<_> =
+        changes.iter().map(|change| (change.from, change.to, change.at)).collect();
     assert_eq!(
-        told,
+        reported,
         [
             (Level::Alive, Level::Suspect, deadlines.suspect_at),
             (Level::Suspect, Level::Failed, deadlines.failed_at),
@@ -30,7 +31,7 @@ fn a_silent_peer_is_suspected_and_fails_at_the_predicted_deadlines() {
 
 #[test]
 fn a_clean_network_needs_four_periods_to_suspect_and_seven_to_fail() {
-    let pair = Pair::running();
+    let pair = Harness::running();
     let deadlines = pair.deadlines();
     assert!((PERIOD * 3..PERIOD * 4).contains(&(deadlines.suspect_at - pair.now)));
     assert!((PERIOD * 6..PERIOD * 7).contains(&(deadlines.failed_at - pair.now)));
@@ -38,7 +39,7 @@ fn a_clean_network_needs_four_periods_to_suspect_and_seven_to_fail() {
 
 #[test]
 fn a_queried_level_is_exact_to_the_nanosecond() {
-    let pair = Pair::running();
+    let pair = Harness::running();
     let deadlines = pair.deadlines();
     let level = |at| pair.detector.level(PEER, at);
     let before = Duration::from_nanos(1);
@@ -51,7 +52,7 @@ fn a_queried_level_is_exact_to_the_nanosecond() {
 
 #[test]
 fn a_heartbeat_ends_a_suspicion_which_counts_as_a_mistake() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     pair.pass(PERIOD * 5);
     assert_eq!(pair.level(), Level::Suspect);
     assert_eq!(pair.reading().mistakes, 0);
@@ -65,7 +66,7 @@ fn a_heartbeat_ends_a_suspicion_which_counts_as_a_mistake() {
 
 #[test]
 fn other_traffic_proves_life_and_is_not_sampled() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let wait = pair.wait();
     let samples = pair.reading();
     for _millisecond in 0..2_000 {
@@ -80,7 +81,7 @@ fn other_traffic_proves_life_and_is_not_sampled() {
 
 #[test]
 fn other_traffic_ends_a_suspicion_which_counts_as_a_mistake_once() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     pair.pass(PERIOD * 5);
     assert_eq!(pair.detector.own_reading().silent, 1);
     assert_eq!(pair.detector.contact(PEER, pair.now), Some(Level::Suspect));
@@ -93,7 +94,7 @@ fn other_traffic_ends_a_suspicion_which_counts_as_a_mistake_once() {
 
 #[test]
 fn a_peer_that_was_never_heard_is_judged_by_its_time_to_join() {
-    let mut pair = Pair::new();
+    let mut pair = Harness::new();
     assert_eq!(pair.level(), Level::Unheard);
     assert_eq!(pair.reading().phi, None);
     assert_eq!(pair.detector.deadlines(PEER), None);
@@ -114,7 +115,7 @@ fn a_peer_that_was_never_heard_is_judged_by_its_time_to_join() {
 fn a_peer_goes_from_alive_to_failed_in_one_step_after_a_long_gap_between_polls() {
     // The pause is longer than both timeouts but is not late, since the detector asked for it.
     let settings = Settings { tick: Duration::from_secs(60), ..Settings::default() };
-    let mut pair = Pair::with(settings);
+    let mut pair = Harness::with(settings);
     pair.beat().unwrap();
     let failed_at = pair.deadlines().failed_at;
     let poll = pair.detector.poll(failed_at);
@@ -125,7 +126,7 @@ fn a_peer_goes_from_alive_to_failed_in_one_step_after_a_long_gap_between_polls()
 
 #[test]
 fn phi_is_reported_from_the_first_heartbeat_on() {
-    let mut pair = Pair::new();
+    let mut pair = Harness::new();
     pair.beat().unwrap();
     let mut phis = Vec::new();
     for _step in 0..20 {
@@ -138,7 +139,7 @@ fn phi_is_reported_from_the_first_heartbeat_on() {
 
 #[test]
 fn a_reading_explains_the_judgement() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     pair.sent.oldest_sync_age = ms(80);
     pair.sent.scheduling_lag = ms(3);
     pair.sent.sequence += 2;
@@ -175,7 +176,7 @@ fn the_number_of_watched_peers_is_limited() {
 
 #[test]
 fn watching_a_peer_again_keeps_its_state_and_forgetting_it_discards_the_state() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     pair.detector.watch(PEER, pair.now).unwrap();
     assert_eq!(pair.reading().samples, 200);
     pair.detector.forget(PEER);
@@ -187,14 +188,14 @@ fn watching_a_peer_again_keeps_its_state_and_forgetting_it_discards_the_state() 
 
 #[test]
 fn changes_of_several_peers_are_reported_one_at_a_time() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     pair.detector.watch(PEER + 1, pair.now).unwrap();
     pair.detector.heartbeat(PEER + 1, &heartbeat(1, 1), pair.now).unwrap();
-    let told: Vec<_> =
+    let reported: Vec<_> =
         pair.pass(PERIOD * 40).iter().map(|change| (change.peer, change.to)).collect();
-    assert_eq!(told.len(), 4);
+    assert_eq!(reported.len(), 4);
     for peer in [PEER, PEER + 1] {
-        let of_peer: Vec<_> = told.iter().filter(|(id, _)| *id == peer).collect();
+        let of_peer: Vec<_> = reported.iter().filter(|(id, _)| *id == peer).collect();
         assert_eq!(of_peer, [&(peer, Level::Suspect), &(peer, Level::Failed)]);
     }
 }

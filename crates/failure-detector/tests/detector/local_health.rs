@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mainstay_failure_detector::{Level, OwnHealth, Reason, SCORE_MAX};
 
-use crate::harness::{PEER, PERIOD, Pair, heartbeat, ms};
+use crate::harness::{Harness, PEER, PERIOD, heartbeat, ms};
 
 fn lag(ms: u64) -> OwnHealth {
     OwnHealth { scheduling_lag: Duration::from_millis(ms), ..OwnHealth::default() }
@@ -12,7 +12,7 @@ fn lag(ms: u64) -> OwnHealth {
 
 #[test]
 fn an_unhealthy_node_raises_its_thresholds_reports_why_and_recovers() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let well = pair.deadlines();
     pair.detector.own_health(lag(40), pair.now);
     let reading = pair.reading();
@@ -33,7 +33,7 @@ fn an_unhealthy_node_raises_its_thresholds_reports_why_and_recovers() {
 
 #[test]
 fn a_change_reports_the_threshold_that_was_in_force_and_why() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     pair.detector.own_health(lag(20), pair.now);
     let changes = pair.pass(PERIOD * 30);
     assert_eq!(changes[0].threshold, Some(10.0));
@@ -43,7 +43,7 @@ fn a_change_reports_the_threshold_that_was_in_force_and_why() {
 
 #[test]
 fn raised_thresholds_do_not_withdraw_a_reported_suspicion() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     pair.pass(PERIOD * 4);
     assert_eq!(pair.level(), Level::Suspect);
     pair.detector.own_health(lag(1_000), pair.now);
@@ -54,7 +54,7 @@ fn raised_thresholds_do_not_withdraw_a_reported_suspicion() {
 
 #[test]
 fn own_health_updated_before_a_poll_applies_to_levels_not_yet_reported() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let suspect_at = pair.deadlines().suspect_at;
     pair.pass(suspect_at - pair.now - ms(1));
     pair.freeze(ms(1));
@@ -66,7 +66,7 @@ fn own_health_updated_before_a_poll_applies_to_levels_not_yet_reported() {
 
 #[test]
 fn a_node_raises_its_thresholds_when_more_than_half_of_its_peers_are_silent() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     for peer in [20, 21, 22] {
         pair.detector.watch(peer, pair.now).unwrap();
         pair.detector.heartbeat(peer, &heartbeat(1, 1), pair.now).unwrap();
@@ -90,7 +90,7 @@ fn a_node_raises_its_thresholds_when_more_than_half_of_its_peers_are_silent() {
 
 #[test]
 fn a_pause_of_this_node_is_not_held_against_its_peers() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let (wait, samples) = (pair.wait(), pair.reading());
     pair.freeze(Duration::from_secs(30));
     assert_eq!(pair.pass(Duration::ZERO), [], "nobody is suspected for what nobody heard");
@@ -107,7 +107,7 @@ fn a_pause_of_this_node_is_not_held_against_its_peers() {
 
 #[test]
 fn a_pause_is_detected_by_whichever_call_comes_first_after_it() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     pair.freeze(Duration::from_secs(2));
     let heard = pair.beat().unwrap();
     assert_eq!((heard.was, heard.silence), (Level::Alive, Duration::ZERO));
@@ -116,26 +116,26 @@ fn a_pause_is_detected_by_whichever_call_comes_first_after_it() {
 
 #[test]
 fn a_dead_peer_is_still_found_after_a_pause() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     pair.freeze(Duration::from_secs(30));
-    let told: Vec<_> = pair.pass(PERIOD * 10).iter().map(|change| change.to).collect();
-    assert_eq!(told, [Level::Suspect, Level::Failed]);
+    let reported: Vec<_> = pair.pass(PERIOD * 10).iter().map(|change| change.to).collect();
+    assert_eq!(reported, [Level::Suspect, Level::Failed]);
 }
 
 #[test]
 fn a_node_that_pauses_constantly_still_detects_a_dead_peer() {
-    let mut pair = Pair::running();
-    let mut told = Vec::new();
+    let mut pair = Harness::running();
+    let mut reported = Vec::new();
     for _pause in 0..40 {
         pair.freeze(ms(150));
-        told.extend(pair.pass(Duration::ZERO).iter().map(|change| change.to));
+        reported.extend(pair.pass(Duration::ZERO).iter().map(|change| change.to));
     }
-    assert_eq!(told.last(), Some(&Level::Failed));
+    assert_eq!(reported.last(), Some(&Level::Failed));
 }
 
 #[test]
 fn a_backlog_after_a_pause_does_not_displace_the_statistics() {
-    let mut pair = Pair::new();
+    let mut pair = Harness::new();
     for beat in 0..250_u32 {
         pair.sent.sequence += u64::from(beat % 10 == 0);
         pair.pass(if beat % 10 == 0 { PERIOD * 2 } else { PERIOD });
@@ -156,25 +156,25 @@ fn a_backlog_after_a_pause_does_not_displace_the_statistics() {
 #[test]
 fn a_clock_that_goes_back_again_and_again_puts_no_deadline_out_of_reach() {
     for heard in [false, true] {
-        let mut pair = if heard { Pair::running() } else { Pair::new() };
+        let mut pair = if heard { Harness::running() } else { Harness::new() };
         for hours in (0..40).rev() {
             pair.now = Duration::from_secs(hours * 3_600);
             let _poll = pair.detector.poll(pair.now);
         }
         pair.freeze(ms(25));
-        let told: Vec<_> = (0..80)
+        let reported: Vec<_> = (0..80)
             .flat_map(|_tick| {
                 pair.freeze(ms(25));
                 pair.detector.poll(pair.now).change
             })
             .collect();
-        assert_eq!(told.last().map(|change| change.to), Some(Level::Failed), "{told:?}");
+        assert_eq!(reported.last().map(|change| change.to), Some(Level::Failed), "{reported:?}");
     }
 }
 
 #[test]
 fn a_new_peer_gets_its_time_to_join_again_after_a_pause() {
-    let mut pair = Pair::new();
+    let mut pair = Harness::new();
     pair.freeze(Duration::from_secs(30));
     assert_eq!(pair.pass(ms(900)), []);
     assert_eq!(pair.level(), Level::Unheard);
@@ -183,7 +183,7 @@ fn a_new_peer_gets_its_time_to_join_again_after_a_pause() {
 
 #[test]
 fn a_clock_that_goes_backwards_restarts_the_wait_and_measures_nothing() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let (wait, mean) = (pair.wait(), pair.reading().mean);
     pair.now = Duration::from_secs(3);
     pair.beat().unwrap();

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mainstay_failure_detector::{Level, PHI_MAX, Settings};
 
-use crate::harness::{PERIOD, Pair};
+use crate::harness::{Harness, PERIOD};
 
 /// Approximately normally distributed intervals around the period: sums of twelve uniform values.
 struct Normal(u64);
@@ -27,7 +27,7 @@ impl Normal {
 
 #[test]
 fn accruement_the_phi_of_a_dead_peer_grows_without_end_up_to_the_cap() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let mut last = -1.0;
     loop {
         let phi = pair.reading().phi.unwrap();
@@ -43,7 +43,7 @@ fn accruement_the_phi_of_a_dead_peer_grows_without_end_up_to_the_cap() {
 
 #[test]
 fn upper_bound_the_phi_of_a_peer_that_lives_stays_bounded() {
-    let mut pair = Pair::running();
+    let mut pair = Harness::running();
     let mut random = Normal(1);
     let mut highest: f64 = 0.0;
     for _beat in 0..20_000 {
@@ -59,7 +59,7 @@ fn upper_bound_the_phi_of_a_peer_that_lives_stays_bounded() {
 fn a_level_bounds_the_rate_of_mistakes_while_the_model_holds() {
     for level in [1.0, 2.0, 3.0] {
         let settings = Settings { suspect: level, ..Settings::default() };
-        let mut pair = Pair::with(settings);
+        let mut pair = Harness::with(settings);
         let mut random = Normal(2);
         let heartbeats = 50_000;
         for _beat in 0..heartbeats {
@@ -75,7 +75,7 @@ fn a_level_bounds_the_rate_of_mistakes_while_the_model_holds() {
 #[test]
 fn a_higher_level_makes_fewer_mistakes_and_takes_longer() {
     let run = |suspect| {
-        let mut pair = Pair::with(Settings { suspect, ..Settings::default() });
+        let mut pair = Harness::with(Settings { suspect, ..Settings::default() });
         let mut random = Normal(3);
         let mut waited = Duration::ZERO;
         for beat in 0..20_000_u64 {
@@ -97,7 +97,7 @@ fn a_higher_level_makes_fewer_mistakes_and_takes_longer() {
 
 #[test]
 fn one_detector_serves_two_levels_of_caution() {
-    let mut pair = Pair::running();
-    let told: Vec<_> = pair.pass(PERIOD * 20).iter().map(|change| change.to).collect();
-    assert_eq!(told, [Level::Suspect, Level::Failed]);
+    let mut pair = Harness::running();
+    let reported: Vec<_> = pair.pass(PERIOD * 20).iter().map(|change| change.to).collect();
+    assert_eq!(reported, [Level::Suspect, Level::Failed]);
 }

@@ -16,16 +16,16 @@ const FIRST_KEY: &[u8] = b"\0";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Grants {
     is_root: bool,
-    read: Ranges,
-    write: Ranges,
+    read: MergedRanges,
+    write: MergedRanges,
 }
 
 /// Disjoint, non-adjacent ranges in ascending order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Ranges(Vec<Span>);
+struct MergedRanges(Vec<KeyInterval>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Span {
+struct KeyInterval {
     start: Bytes,
     /// Exclusive; `None` for no upper bound.
     end: Option<Bytes>,
@@ -40,7 +40,9 @@ impl Grants {
     /// The union of permissions.
     pub(crate) fn of<'a>(permissions: impl Iterator<Item = &'a Permission> + Clone) -> Self {
         let ranges = |permissions: &mut dyn Iterator<Item = &'a Permission>| {
-            Ranges::merged(permissions.map(|permission| Span::of(&permission.range)).collect())
+            MergedRanges::merged(
+                permissions.map(|permission| KeyInterval::of(&permission.range)).collect(),
+            )
         };
         let read = ranges(&mut permissions.clone().filter(|one| one.access.reads()));
         let write = ranges(&mut permissions.clone().filter(|one| one.access.writes()));
@@ -78,14 +80,14 @@ impl Grants {
     }
 }
 
-impl Ranges {
-    fn merged(mut spans: Vec<Span>) -> Self {
+impl MergedRanges {
+    fn merged(mut spans: Vec<KeyInterval>) -> Self {
         spans.sort_unstable_by(|one, other| one.start.cmp(&other.start));
-        let mut merged: Vec<Span> = Vec::new();
+        let mut merged: Vec<KeyInterval> = Vec::new();
         for span in spans {
             let last = merged.last_mut().filter(|last| last.reaches(&span.start));
             match (last, span) {
-                (Some(last), Span { end, .. }) => {
+                (Some(last), KeyInterval { end, .. }) => {
                     if last.end.is_some() && (end.is_none() || end > last.end) {
                         last.end = end;
                     }
@@ -112,7 +114,7 @@ impl Ranges {
     }
 }
 
-impl Span {
+impl KeyInterval {
     fn of(range: &KeyRange) -> Self {
         let end = match &range.end {
             // The smallest key after a key is that key followed by a zero byte.

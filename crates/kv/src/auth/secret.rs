@@ -1,4 +1,4 @@
-//! Bytes that must not appear in logs, errors or answers.
+//! Bytes that must not appear in logs, errors or responses.
 
 use std::fmt;
 

@@ -145,12 +145,12 @@ impl Auth {
                 if self.users.contains_key(&name) {
                     return Err(AuthRefusal::UserExists);
                 }
-                has_room("users", self.users.len(), NAMES_MAX)?;
+                check_count("users", self.users.len(), NAMES_MAX)?;
                 let login_revision = self.revision + 1;
                 self.users.insert(name, User { password, login_revision, roles: BTreeSet::new() });
             }
             AuthCommand::DeleteUser { name } => {
-                self.spare_root(name == ROOT)?;
+                self.protect_root(name == ROOT)?;
                 self.users.remove(&name).ok_or(AuthRefusal::UserNotFound)?;
             }
             AuthCommand::ChangePassword { name, password } => {
@@ -164,13 +164,13 @@ impl Auth {
                 if role != ROOT && !self.roles.contains_key(&role) {
                     return Err(AuthRefusal::RoleNotFound);
                 }
-                has_room("roles of the user", user.roles.len(), GRANTS_MAX)?;
+                check_count("roles of the user", user.roles.len(), GRANTS_MAX)?;
                 if !user.roles.insert(role) {
                     return Ok(false);
                 }
             }
             AuthCommand::RevokeRole { user, role } => {
-                self.spare_root(user == ROOT && role == ROOT)?;
+                self.protect_root(user == ROOT && role == ROOT)?;
                 let user = self.users.get_mut(&user).ok_or(AuthRefusal::UserNotFound)?;
                 if !user.roles.remove(&role) {
                     return Err(AuthRefusal::RoleNotGranted);
@@ -180,11 +180,11 @@ impl Auth {
                 if self.roles.contains_key(&name) {
                     return Err(AuthRefusal::RoleExists);
                 }
-                has_room("roles", self.roles.len(), NAMES_MAX)?;
+                check_count("roles", self.roles.len(), NAMES_MAX)?;
                 self.roles.insert(name, Vec::new());
             }
             AuthCommand::DeleteRole { name } => {
-                self.spare_root(name == ROOT)?;
+                self.protect_root(name == ROOT)?;
                 self.roles.remove(&name).ok_or(AuthRefusal::RoleNotFound)?;
                 for user in self.users.values_mut() {
                     user.roles.remove(&name);
@@ -195,7 +195,7 @@ impl Auth {
                 match permissions.iter_mut().find(|one| one.range == permission.range) {
                     Some(present) => *present = permission,
                     None => {
-                        has_room("permissions of the role", permissions.len(), GRANTS_MAX)?;
+                        check_count("permissions of the role", permissions.len(), GRANTS_MAX)?;
                         let after = |one: &Permission| one.range.start <= permission.range.start;
                         let at = permissions.partition_point(after);
                         permissions.insert(at, permission);
@@ -216,8 +216,8 @@ impl Auth {
     }
 
     /// Refuses to remove user `root` or its role while authentication is enabled.
-    const fn spare_root(&self, is_roots: bool) -> Result<(), AuthRefusal> {
-        if self.enabled && is_roots { Err(AuthRefusal::RootNeeded) } else { Ok(()) }
+    const fn protect_root(&self, is_root: bool) -> Result<(), AuthRefusal> {
+        if self.enabled && is_root { Err(AuthRefusal::RootNeeded) } else { Ok(()) }
     }
 
     /// Everything as rows.
@@ -241,7 +241,7 @@ impl Auth {
     }
 }
 
-fn has_room(what: &str, count: usize, limit: usize) -> Result<(), AuthRefusal> {
+fn check_count(what: &str, count: usize, limit: usize) -> Result<(), AuthRefusal> {
     if count < limit {
         return Ok(());
     }

@@ -14,18 +14,18 @@ use crate::{
 pub(crate) fn changed_twice(operations: &[Operation]) -> Option<&[u8]> {
     match operations {
         [Operation::Put(_) | Operation::Delete(_) | Operation::Range(_)] => None,
-        _ => Changes::of(operations).err(),
+        _ => WriteSet::of(operations).err(),
     }
 }
 
 /// The keys that the paths through a list of operations change.
 #[derive(Default)]
-struct Changes<'a> {
+struct WriteSet<'a> {
     puts: BTreeSet<&'a [u8]>,
     deletes: Vec<&'a KeyRange>,
 }
 
-impl<'a> Changes<'a> {
+impl<'a> WriteSet<'a> {
     /// The changes of a list, or a key that some path changes twice.
     fn of(operations: &'a [Operation]) -> Result<Self, &'a [u8]> {
         let (mut all, mut deleted) = (Self::default(), RangeUnion::default());
@@ -67,12 +67,12 @@ impl<'a> Changes<'a> {
 struct RangeUnion<'a> {
     keys: BTreeSet<&'a [u8]>,
     /// Disjoint intervals by their start.
-    intervals: BTreeMap<&'a [u8], End<'a>>,
+    intervals: BTreeMap<&'a [u8], IntervalEnd<'a>>,
 }
 
 /// The end of an interval; the derived order is that of the keys.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum End<'a> {
+enum IntervalEnd<'a> {
     Before(&'a [u8]),
     Unbounded,
 }
@@ -86,12 +86,12 @@ impl<'a> RangeUnion<'a> {
                 return;
             }
             RangeEnd::Before(end) if *end <= range.start => return,
-            RangeEnd::Before(end) => End::Before(end),
-            RangeEnd::Unbounded => End::Unbounded,
+            RangeEnd::Before(end) => IntervalEnd::Before(end),
+            RangeEnd::Unbounded => IntervalEnd::Unbounded,
         };
         let start = self.interval_with(start).unwrap_or(start);
         while let Some((&next, &next_end)) = self.intervals.range(start..).next()
-            && End::Before(next) < end
+            && IntervalEnd::Before(next) < end
         {
             end = end.max(next_end);
             self.intervals.remove(next);
@@ -106,7 +106,7 @@ impl<'a> RangeUnion<'a> {
     /// The start of the interval that contains `key`.
     fn interval_with(&self, key: &'a [u8]) -> Option<&'a [u8]> {
         let (start, end) = self.intervals.range(..=key).next_back()?;
-        (End::Before(key) < *end).then_some(*start)
+        (IntervalEnd::Before(key) < *end).then_some(*start)
     }
 }
 

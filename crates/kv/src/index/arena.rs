@@ -1,15 +1,15 @@
-//! The memory of the index: eight bytes for a twig, the twigs of a branch side by side.
+//! The memory of the index: eight bytes for a node, the children of a branch side by side.
 //!
-//! The time of a lookup is mostly cache misses, and a smaller trie has fewer. So a twig is a single
+//! The time of a lookup is mostly cache misses, and a smaller trie has fewer. So a node is a single
 //! `u64`, and branches are stored in large slabs and addressed by index; separate allocations would
 //! each cost a pointer, a length and the allocator's overhead.
 //!
 //! ```text
 //! leaf     0                                newest version, 63 bits
-//! branch   1   nibble, 17 bits      symbols, 17 bits   place of the first twig, 29 bits
+//! branch   1   nibble, 17 bits      symbols, 17 bits   slot of the first node, 29 bits
 //! ```
 //!
-//! A branch that grows or shrinks is copied to another place, and the next branch of the old length
+//! A branch that grows or shrinks is copied to another slot, and the next branch of the old length
 //! reuses the one that it left. Slabs are freed only when the last key is removed. Lookups and keys
 //! are the trie's concern.
 
@@ -18,46 +18,46 @@ use std::ops::{Index, IndexMut};
 use crate::version_log::version::VersionRef;
 
 /// The longest key, in bytes, whose nibbles can all be addressed.
-pub(crate) const KEY_LEN_MAX: usize = 1 << (AT_BITS - 1);
+pub(crate) const KEY_LEN_MAX: usize = 1 << (NIBBLE_BITS - 1);
 
 /// The index of a nibble, from 0.
-const AT_BITS: u32 = 17;
+const NIBBLE_BITS: u32 = 17;
 /// One bit for the end of a key and one for each value of a nibble.
 const SYMBOLS_BITS: u32 = 17;
-const PLACE_BITS: u32 = 29;
+const SLOT_BITS: u32 = 29;
 
-const SYMBOLS_SHIFT: u32 = 1 + AT_BITS;
-const PLACE_SHIFT: u32 = SYMBOLS_SHIFT + SYMBOLS_BITS;
+const SYMBOLS_SHIFT: u32 = 1 + NIBBLE_BITS;
+const SLOT_SHIFT: u32 = SYMBOLS_SHIFT + SYMBOLS_BITS;
 
-/// The number of twigs in a slab of 64 KiB.
+/// The number of nodes in a slab of 64 KiB.
 const SLAB_LEN: usize = 1 << 13;
 
 /// A node of the trie: a leaf with a key's newest version, or a branch.
 #[derive(Clone, Copy)]
-pub(crate) struct Twig(u64);
+pub(crate) struct Node(u64);
 
 /// A node where keys differ.
 #[derive(Clone, Copy)]
 pub(crate) struct Branch {
     /// The index of the nibble in which the keys differ, from 0.
     pub(crate) at: u32,
-    /// The symbols that have a twig, one bit each; at least two.
+    /// The symbols that have a node, one bit each; at least two.
     pub(crate) symbols: u32,
-    /// The place of the first twig; the others follow in the order of the bits.
+    /// The slot of the first node; the others follow in the order of the bits.
     first: u32,
 }
 
-/// All twigs of a trie. The first one is the root.
+/// All nodes of a trie. The first one is the root.
 #[derive(Default)]
-pub(crate) struct Twigs {
+pub(crate) struct NodeArena {
     /// Only the last slab grows, until the next branch does not fit.
-    slabs: Vec<Vec<Twig>>,
-    /// Free lists by number of twigs: the first free place of that length, which holds the next
-    /// one. A list ends with the root's place, which is never free.
-    left: [u32; SYMBOLS_BITS as usize + 1],
+    slabs: Vec<Vec<Node>>,
+    /// Free lists by number of nodes: the first free slot of that length, which holds the next
+    /// one. A list ends with the root's slot, which is never free.
+    free_lists: [u32; SYMBOLS_BITS as usize + 1],
 }
 
-impl Twig {
+impl Node {
     pub(crate) const fn leaf(newest: VersionRef) -> Self {
         Self(newest.bits() << 1)
     }
@@ -72,9 +72,9 @@ impl Twig {
             return None;
         }
         Some(Branch {
-            at: self.part(1, AT_BITS),
+            at: self.part(1, NIBBLE_BITS),
             symbols: self.part(SYMBOLS_SHIFT, SYMBOLS_BITS),
-            first: self.part(PLACE_SHIFT, PLACE_BITS),
+            first: self.part(SLOT_SHIFT, SLOT_BITS),
         })
     }
 
@@ -84,34 +84,37 @@ impl Twig {
     }
 }
 
-impl From<Branch> for Twig {
+impl From<Branch> for Node {
     fn from(branch: Branch) -> Self {
         let Branch { at, symbols, first } = branch;
-        debug_assert!(at >> AT_BITS == 0 && symbols >> SYMBOLS_BITS == 0, "settings bound keys");
+        debug_assert!(
+            at >> NIBBLE_BITS == 0 && symbols >> SYMBOLS_BITS == 0,
+            "settings bound keys"
+        );
         Self(
             1 | u64::from(at) << 1
                 | u64::from(symbols) << SYMBOLS_SHIFT
-                | u64::from(first) << PLACE_SHIFT,
+                | u64::from(first) << SLOT_SHIFT,
         )
     }
 }
 
 impl Branch {
-    /// The number of twigs before a symbol.
+    /// The number of nodes before a symbol.
     pub(crate) const fn before(self, symbol: u32) -> usize {
         (self.symbols & (symbol - 1)).count_ones() as usize
     }
 
-    /// The index of a symbol's twig; of any twig if the symbol has none.
+    /// The index of a symbol's node; of any node if the symbol has none.
     pub(crate) const fn nearest(self, symbol: u32) -> usize {
         let before = self.symbols & (symbol - 1);
-        // All symbols of the branch are lower: take the last twig.
+        // All symbols of the branch are lower: take the last node.
         before.count_ones() as usize - (before == self.symbols) as usize
     }
 
-    /// The place of that twig.
-    #[expect(clippy::cast_possible_truncation, reason = "a branch has 17 twigs at most")]
-    pub(crate) const fn towards(self, symbol: u32) -> u32 {
+    /// The slot of that node.
+    #[expect(clippy::cast_possible_truncation, reason = "a branch has 17 children at most")]
+    pub(crate) const fn child_for(self, symbol: u32) -> u32 {
         self.first + self.nearest(symbol) as u32
     }
 
@@ -120,94 +123,94 @@ impl Branch {
     }
 }
 
-impl Index<u32> for Twigs {
-    type Output = Twig;
+impl Index<u32> for NodeArena {
+    type Output = Node;
 
-    fn index(&self, place: u32) -> &Twig {
-        let (slab, at) = in_slab(place);
+    fn index(&self, slot: u32) -> &Node {
+        let (slab, at) = in_slab(slot);
         &self.slabs[slab][at]
     }
 }
 
-impl IndexMut<u32> for Twigs {
-    fn index_mut(&mut self, place: u32) -> &mut Twig {
-        let (slab, at) = in_slab(place);
+impl IndexMut<u32> for NodeArena {
+    fn index_mut(&mut self, slot: u32) -> &mut Node {
+        let (slab, at) = in_slab(slot);
         &mut self.slabs[slab][at]
     }
 }
 
-/// The slab of a place, and the index in it.
-const fn in_slab(place: u32) -> (usize, usize) {
-    (place as usize / SLAB_LEN, place as usize % SLAB_LEN)
+/// The slab of a slot, and the index in it.
+const fn in_slab(slot: u32) -> (usize, usize) {
+    (slot as usize / SLAB_LEN, slot as usize % SLAB_LEN)
 }
 
-impl Twigs {
-    /// The place of the root.
+impl NodeArena {
+    /// The slot of the root.
     pub(crate) const ROOT: u32 = 0;
 
-    /// The root as a slice of one twig; empty while there is no key.
-    pub(crate) fn root(&self) -> &[Twig] {
+    /// The root as a slice of one node; empty while there is no key.
+    pub(crate) fn root(&self) -> &[Node] {
         self.slabs.first().map_or(&[], |slab| &slab[..1])
     }
 
     /// Adds the first key, which becomes the root.
-    pub(crate) fn plant(&mut self, leaf: Twig) {
+    pub(crate) fn insert_root(&mut self, leaf: Node) {
         assert!(self.slabs.is_empty(), "there is one root");
         self.add(&[leaf]);
     }
 
-    /// The twigs of a branch.
-    pub(crate) fn of(&self, branch: Branch) -> &[Twig] {
+    /// The children of a branch.
+    pub(crate) fn of(&self, branch: Branch) -> &[Node] {
         let (slab, at) = in_slab(branch.first);
         &self.slabs[slab][at..][..branch.len()]
     }
 
-    /// Makes a branch of two twigs, the one with the lower symbol first.
-    pub(crate) fn fork(&mut self, at: u32, symbols: u32, twigs: [Twig; 2]) -> Branch {
-        Branch { at, symbols, first: self.add(&twigs) }
+    /// Makes a branch of two nodes, the one with the lower symbol first.
+    pub(crate) fn fork(&mut self, at: u32, symbols: u32, nodes: [Node; 2]) -> Branch {
+        Branch { at, symbols, first: self.add(&nodes) }
     }
 
-    /// The branch with one more twig.
-    pub(crate) fn grown(&mut self, branch: Branch, symbol: u32, twig: Twig) -> Branch {
+    /// The branch with one more node.
+    pub(crate) fn grown(&mut self, branch: Branch, symbol: u32, node: Node) -> Branch {
         let (before, after) = self.of(branch).split_at(branch.before(symbol));
-        let twigs = [before, &[twig], after].concat();
-        self.leave(branch);
-        Branch { symbols: branch.symbols | symbol, first: self.add(&twigs), ..branch }
+        let nodes = [before, &[node], after].concat();
+        self.release(branch);
+        Branch { symbols: branch.symbols | symbol, first: self.add(&nodes), ..branch }
     }
 
-    /// The branch without one of its twigs; if only one is left, that twig.
-    pub(crate) fn pruned(&mut self, branch: Branch, symbol: u32) -> Twig {
+    /// The branch without one of its nodes; if only one is left, that node.
+    pub(crate) fn pruned(&mut self, branch: Branch, symbol: u32) -> Node {
         let (before, after) = self.of(branch).split_at(branch.before(symbol));
-        let twigs = [before, &after[1..]].concat();
-        self.leave(branch);
-        if let [last] = twigs[..] {
+        let nodes = [before, &after[1..]].concat();
+        self.release(branch);
+        if let [last] = nodes[..] {
             return last;
         }
-        Branch { symbols: branch.symbols & !symbol, first: self.add(&twigs), ..branch }.into()
+        Branch { symbols: branch.symbols & !symbol, first: self.add(&nodes), ..branch }.into()
     }
 
-    fn leave(&mut self, branch: Branch) {
-        let next = std::mem::replace(&mut self.left[branch.len()], branch.first);
-        self[branch.first] = Twig(u64::from(next));
+    fn release(&mut self, branch: Branch) {
+        let next = std::mem::replace(&mut self.free_lists[branch.len()], branch.first);
+        self[branch.first] = Node(u64::from(next));
     }
 
-    /// Stores twigs side by side and returns the place of the first.
-    fn add(&mut self, twigs: &[Twig]) -> u32 {
-        let first = self.left[twigs.len()];
+    /// Stores nodes side by side and returns the slot of the first.
+    fn add(&mut self, nodes: &[Node]) -> u32 {
+        let first = self.free_lists[nodes.len()];
         if first != Self::ROOT {
-            self.left[twigs.len()] = self[first].part(0, PLACE_BITS);
+            self.free_lists[nodes.len()] = self[first].part(0, SLOT_BITS);
             let (slab, at) = in_slab(first);
-            self.slabs[slab][at..][..twigs.len()].copy_from_slice(twigs);
+            self.slabs[slab][at..][..nodes.len()].copy_from_slice(nodes);
             return first;
         }
-        if self.slabs.last().is_none_or(|slab| slab.len() + twigs.len() > SLAB_LEN) {
+        if self.slabs.last().is_none_or(|slab| slab.len() + nodes.len() > SLAB_LEN) {
             self.slabs.push(Vec::new());
         }
         let slabs_before = self.slabs.len() - 1;
         let slab = &mut self.slabs[slabs_before];
         let first = u32::try_from(slabs_before * SLAB_LEN + slab.len());
-        slab.extend(twigs);
-        let fits = |first: &u32| first >> PLACE_BITS == 0;
+        slab.extend(nodes);
+        let fits = |first: &u32| first >> SLOT_BITS == 0;
         first.ok().filter(fits).expect("versions of that many keys do not fit into memory")
     }
 }

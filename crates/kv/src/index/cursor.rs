@@ -3,21 +3,21 @@
 use crate::{
     index::{
         KeyTrie,
-        arena::{Branch, Twig},
+        arena::{Branch, Node},
     },
     version_log::version::VersionRef,
 };
 
 /// The initial capacity of a cursor's path; most paths are shorter.
-const WAY_LEN: usize = 16;
+const PATH_LEN: usize = 16;
 
 /// A double-ended iterator over the newest versions of a range of keys.
-pub(crate) struct Leaves<'a> {
-    pub(super) front: Gap<'a>,
-    pub(super) back: Gap<'a>,
+pub(crate) struct LeafIter<'a> {
+    pub(super) front: TrieCursor<'a>,
+    pub(super) back: TrieCursor<'a>,
 }
 
-impl Iterator for Leaves<'_> {
+impl Iterator for LeafIter<'_> {
     type Item = VersionRef;
 
     fn next(&mut self) -> Option<VersionRef> {
@@ -25,68 +25,68 @@ impl Iterator for Leaves<'_> {
             return None;
         }
         let newest = self.front.leaf();
-        self.front.go_on();
+        self.front.advance();
         newest
     }
 }
 
-impl DoubleEndedIterator for Leaves<'_> {
+impl DoubleEndedIterator for LeafIter<'_> {
     fn next_back(&mut self) -> Option<VersionRef> {
         if self.front.is(&self.back) {
             return None;
         }
-        self.back.go_back();
+        self.back.retreat();
         self.back.leaf()
     }
 }
 
 /// A cursor between two leaves, before the first or after the last. It holds the path from the root
-/// to the leaf after it: for each level the twigs and the index among them. The path always
+/// to the leaf after it: for each level the nodes and the index among them. The path always
 /// contains the root.
-pub(super) struct Gap<'a> {
+pub(super) struct TrieCursor<'a> {
     trie: &'a KeyTrie,
-    way: Vec<(&'a [Twig], usize)>,
+    path: Vec<(&'a [Node], usize)>,
 }
 
-impl<'a> Gap<'a> {
+impl<'a> TrieCursor<'a> {
     /// The cursor before the root (0) or after it (1).
-    pub(super) fn at(trie: &'a KeyTrie, place: usize) -> Self {
-        let mut way = Vec::with_capacity(WAY_LEN);
-        way.push((trie.twigs.root(), place));
-        Self { trie, way }
+    pub(super) fn at(trie: &'a KeyTrie, slot: usize) -> Self {
+        let mut path = Vec::with_capacity(PATH_LEN);
+        path.push((trie.nodes.root(), slot));
+        Self { trie, path }
     }
 
     fn is(&self, other: &Self) -> bool {
-        let (Some((twigs, at)), Some((other_twigs, other_at))) =
-            (self.way.last(), other.way.last())
+        let (Some((nodes, at)), Some((other_nodes, other_at))) =
+            (self.path.last(), other.path.last())
         else {
             return false;
         };
-        std::ptr::eq(*twigs, *other_twigs) && at == other_at
+        std::ptr::eq(*nodes, *other_nodes) && at == other_at
     }
 
-    /// The twig that the path ends at; `None` past the last twig of a branch.
-    fn twig(&self) -> Option<Twig> {
-        self.way.last().and_then(|(twigs, at)| twigs.get(*at)).copied()
+    /// The node that the path ends at; `None` past the last node of a branch.
+    fn node(&self) -> Option<Node> {
+        self.path.last().and_then(|(nodes, at)| nodes.get(*at)).copied()
     }
 
     pub(super) fn branch(&self) -> Option<Branch> {
-        self.twig().and_then(Twig::branch)
+        self.node().and_then(Node::branch)
     }
 
     /// The leaf after the cursor.
     fn leaf(&self) -> Option<VersionRef> {
-        self.twig().and_then(Twig::newest)
+        self.node().and_then(Node::newest)
     }
 
     /// Extends the path below the branch that it ends at.
-    pub(super) fn follow(&mut self, branch: Branch, place: usize) {
-        self.way.push((self.trie.twigs.of(branch), place));
+    pub(super) fn follow(&mut self, branch: Branch, slot: usize) {
+        self.path.push((self.trie.nodes.of(branch), slot));
     }
 
     /// Moves past everything below the end of the path.
     pub(super) fn next(mut self) -> Self {
-        self.go_on();
+        self.advance();
         self
     }
 
@@ -96,17 +96,17 @@ impl<'a> Gap<'a> {
         self
     }
 
-    fn go_on(&mut self) {
-        if let Some((_twigs, at)) = self.way.last_mut() {
+    fn advance(&mut self) {
+        if let Some((_nodes, at)) = self.path.last_mut() {
             *at += 1;
         }
         self.settle();
     }
 
     fn settle(&mut self) {
-        while self.way.len() > 1 && self.twig().is_none() {
-            self.way.pop();
-            if let Some((_twigs, at)) = self.way.last_mut() {
+        while self.path.len() > 1 && self.node().is_none() {
+            self.path.pop();
+            if let Some((_nodes, at)) = self.path.last_mut() {
                 *at += 1;
             }
         }
@@ -116,11 +116,11 @@ impl<'a> Gap<'a> {
     }
 
     /// Moves back over the previous leaf, which must exist.
-    fn go_back(&mut self) {
-        while self.way.len() > 1 && self.way.last().is_some_and(|(_twigs, at)| *at == 0) {
-            self.way.pop();
+    fn retreat(&mut self) {
+        while self.path.len() > 1 && self.path.last().is_some_and(|(_nodes, at)| *at == 0) {
+            self.path.pop();
         }
-        if let Some((_twigs, at)) = self.way.last_mut() {
+        if let Some((_nodes, at)) = self.path.last_mut() {
             *at -= 1;
         }
         while let Some(branch) = self.branch() {

@@ -21,57 +21,57 @@ use crate::{
     key::Key,
     key_range::KeyRange,
     lease::LeaseTable,
-    mvcc::{Keyspace, Writing},
+    mvcc::{Keyspace, WriteTxn},
     version_log::{
-        staged_versions::VersionRun,
-        version::{Position, VersionRef},
+        staged_versions::StagedVersions,
+        version::{VersionPosition, VersionRef},
     },
 };
 
 /// The keys that a deletion covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Extent {
+pub(crate) enum DeleteTarget {
     Range(KeyRange),
     Lease(u64),
 }
 
 /// A deletion with its prepared tombstones.
 #[derive(Debug)]
-pub(crate) struct LargeDeletion {
-    pub(crate) extent: Extent,
+pub(crate) struct BulkDelete {
+    pub(crate) target: DeleteTarget,
     /// The position of the first tombstone.
-    pub(crate) position: Position,
-    pub(crate) tombstones: VersionRun,
+    pub(crate) position: VersionPosition,
+    pub(crate) tombstones: StagedVersions,
     /// Deleted keys with their leases, which have to be detached.
     pub(crate) leased: Vec<(Key, u64)>,
 }
 
 /// Prepared deletions and deferred clean-up; not part of the replicated state.
 #[derive(Debug, Default)]
-pub(crate) struct Deletions {
-    pub(crate) prepared: VecDeque<LargeDeletion>,
+pub(crate) struct BulkDeletes {
+    pub(crate) prepared: VecDeque<BulkDelete>,
     /// Deleted keys that are still attached to their leases.
     leased: Vec<(Key, u64)>,
     /// Key sets of ended leases; freeing them takes long and is deferred.
     ended: Vec<BTreeSet<Key>>,
 }
 
-impl Deletions {
+impl BulkDeletes {
     /// The prepared deletion of these keys, if it was made for this position.
     pub(crate) fn take(
         &mut self,
-        is_meant: impl FnOnce(&Extent) -> bool,
-        writing: &Writing,
+        matches: impl FnOnce(&DeleteTarget) -> bool,
+        write_txn: &WriteTxn,
         keyspace: &Keyspace,
-    ) -> Option<LargeDeletion> {
+    ) -> Option<BulkDelete> {
         let first = self.prepared.front()?;
-        let is_here = first.position == writing.position()
+        let is_here = first.position == write_txn.position()
             && first.tombstones.first() == keyspace.log.next_ordinal();
-        if is_here && is_meant(&first.extent) { self.prepared.pop_front() } else { None }
+        if is_here && matches(&first.target) { self.prepared.pop_front() } else { None }
     }
 
     /// Defers detaching deleted keys from their leases.
-    pub(crate) fn forget_later(&mut self, leased: Vec<(Key, u64)>) {
+    pub(crate) fn detach_later(&mut self, leased: Vec<(Key, u64)>) {
         if self.leased.is_empty() {
             self.leased = leased;
         } else {
@@ -85,7 +85,7 @@ impl Deletions {
     }
 
     /// Whether deleted keys are still attached to leases.
-    pub(crate) const fn leases_have_more(&self) -> bool {
+    pub(crate) const fn has_keys_to_detach(&self) -> bool {
         !self.leased.is_empty()
     }
 
@@ -117,12 +117,12 @@ impl Deletions {
 
 impl Keyspace {
     /// Deletes the keys whose tombstones were prepared for this position.
-    pub(crate) fn delete_prepared(&mut self, writing: &mut Writing, tombstones: VersionRun) {
+    pub(crate) fn delete_prepared(&mut self, write_txn: &mut WriteTxn, tombstones: StagedVersions) {
         let references = (tombstones.first()..).map(|ordinal| VersionRef::new(ordinal, true));
         let keys = tombstones.versions().map(|tombstone| tombstone.key.as_slice());
         self.index.replace_each(keys.zip(references));
         self.bytes += tombstones.bytes();
-        writing.skip(tombstones.len());
+        write_txn.skip(tombstones.len());
         self.live_count -= tombstones.len();
         self.log.append(tombstones);
     }

@@ -13,7 +13,7 @@ use crate::{
     key_range::{KeyRange, RangeEnd},
     mvcc::Keyspace,
     query::{KeyValue, QueryError},
-    version_log::version::{Position, ROW_OVERHEAD_BYTES, Version},
+    version_log::version::{ROW_OVERHEAD_BYTES, Version, VersionPosition},
 };
 
 /// Events of consecutive revisions.
@@ -68,7 +68,7 @@ impl Event {
 #[derive(Debug, Default)]
 pub struct UnfinishedRevision {
     /// The next version to read.
-    next: Position,
+    next: VersionPosition,
     events: Vec<Event>,
 }
 
@@ -117,13 +117,13 @@ impl Keyspace {
         bytes_max: usize,
     ) -> Result<Changes, QueryError> {
         self.check_changes_from(from_revision)?;
-        let mut found = Found::new(bytes_max);
+        let mut found = ChangeCollector::new(bytes_max);
         let next_revision = if from_revision > self.revision {
             from_revision
         } else if range.end == RangeEnd::Single {
             self.changes_of_key(&range.start, from_revision, &mut found)
         } else {
-            self.changes_of_range(range, (from_revision, 0), &mut found, Steps::WholeRevisions).0
+            self.changes_of_range(range, (from_revision, 0), &mut found, StopAt::RevisionEnd).0
         };
         Ok(Changes { revisions: found.revisions, next_revision })
     }
@@ -142,13 +142,13 @@ impl Keyspace {
             return self.changes_of(range, from_revision, bytes_max);
         }
         self.check_changes_from(from_revision)?;
-        let mut found = Found::new(bytes_max);
-        let goes_on = next.0 == from_revision;
-        if goes_on && !events.is_empty() {
+        let mut found = ChangeCollector::new(bytes_max);
+        let continues = next.0 == from_revision;
+        if continues && !events.is_empty() {
             found.revisions.push(RevisionChanges { revision: from_revision, events });
         }
-        let from = if goes_on { next } else { (from_revision, 0) };
-        let next = self.changes_of_range(range, from, &mut found, Steps::AnyPlace);
+        let from = if continues { next } else { (from_revision, 0) };
+        let next = self.changes_of_range(range, from, &mut found, StopAt::AnyVersion);
         if next.1 > 0 {
             let begun = found.revisions.pop_if(|last| last.revision == next.0);
             *unfinished =
@@ -161,16 +161,16 @@ impl Keyspace {
     fn changes_of_range(
         &self,
         range: &KeyRange,
-        from: Position,
-        found: &mut Found,
-        may_end: Steps,
-    ) -> Position {
+        from: VersionPosition,
+        found: &mut ChangeCollector,
+        stop_at: StopAt,
+    ) -> VersionPosition {
         let mut current = from.0;
         let versions = self.log.from(self.log.first_at(from));
         for (steps, (_, version)) in versions.enumerate() {
             let position = version.position();
             let is_next = position.0 != current;
-            if steps >= STEPS_MAX && (is_next || may_end == Steps::AnyPlace) {
+            if steps >= STEPS_MAX && (is_next || stop_at == StopAt::AnyVersion) {
                 return position;
             }
             if is_next && found.is_full() {
@@ -187,7 +187,7 @@ impl Keyspace {
     /// Follows the links between the key's versions. They lead from new to old, so this goes
     /// forward window by window and backwards inside each window. Returns the revision to continue
     /// from.
-    fn changes_of_key(&self, key: &[u8], from_revision: u64, found: &mut Found) -> u64 {
+    fn changes_of_key(&self, key: &[u8], from_revision: u64, found: &mut ChangeCollector) -> u64 {
         let Some(newest) = self.newest(key) else { return self.revision + 1 };
         let mut revision = from_revision;
         let mut ordinals = Vec::new();
@@ -236,19 +236,19 @@ impl Keyspace {
 
 /// Where a scan of the log may stop after [`STEPS_MAX`] versions.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Steps {
-    WholeRevisions,
-    AnyPlace,
+enum StopAt {
+    RevisionEnd,
+    AnyVersion,
 }
 
 /// The changes found so far.
-struct Found {
+struct ChangeCollector {
     revisions: Vec<RevisionChanges>,
     bytes: u64,
     bytes_max: u64,
 }
 
-impl Found {
+impl ChangeCollector {
     const fn new(bytes_max: usize) -> Self {
         Self { revisions: Vec::new(), bytes: 0, bytes_max: bytes_max as u64 }
     }

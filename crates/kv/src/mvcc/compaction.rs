@@ -17,7 +17,7 @@ use crate::{
     command::Command,
     mvcc::Keyspace,
     query::QueryError,
-    version_log::version::{Position, VersionRef},
+    version_log::version::{VersionPosition, VersionRef},
 };
 
 /// The work done for compaction with an ordinary entry, in [`cost`] units.
@@ -46,7 +46,7 @@ impl Keyspace {
     pub(crate) fn compact(&mut self, revision: u64) -> Result<(), QueryError> {
         self.check_compact(revision)?;
         // Tombstones at the previous compaction revision are freed by this compaction.
-        let from: Position = (self.compact_revision, 0);
+        let from: VersionPosition = (self.compact_revision, 0);
         self.sweep = Some(self.sweep.map_or(from, |pending| pending.min(from)));
         self.compact_revision = revision;
         Ok(())
@@ -69,7 +69,8 @@ impl Keyspace {
         let mut ordinal = self.log.first_at(from);
         loop {
             let next = self.log.from(ordinal).next();
-            let Some((at, version)) = next.filter(|(_, version)| self.in_reach(version.position()))
+            let Some((at, version)) =
+                next.filter(|(_, version)| self.is_compacted(version.position()))
             else {
                 self.sweep = None;
                 return;
@@ -78,8 +79,9 @@ impl Keyspace {
                 self.sweep = Some(version.position());
                 return;
             }
-            let goes = version.is_tombstone() && version.mod_revision < self.compact_revision;
-            let tombstone = goes.then(|| version.key.clone());
+            let is_obsolete =
+                version.is_tombstone() && version.mod_revision < self.compact_revision;
+            let tombstone = is_obsolete.then(|| version.key.clone());
             let mut freed_bytes = 0;
             let mut older = version.previous;
             while let Some(freed) = self.log.free(older.ordinal()) {
@@ -100,7 +102,7 @@ impl Keyspace {
         }
     }
 
-    const fn in_reach(&self, position: Position) -> bool {
+    const fn is_compacted(&self, position: VersionPosition) -> bool {
         position.0 <= self.compact_revision
     }
 }

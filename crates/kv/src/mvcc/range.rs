@@ -17,16 +17,16 @@ use crate::{
     version_log::version::{Version, VersionRef},
 };
 
-/// The versions that answer a query.
-pub(crate) struct Selection<'a> {
+/// The versions that match a query.
+pub(crate) struct RangeSelection<'a> {
     pub(crate) versions: Vec<&'a Version>,
     more: bool,
     count: u64,
 }
 
-/// What an answer's `count` means.
+/// What a response's `count` means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Counting {
+pub(crate) enum CountMode {
     /// The number of keys in the range.
     All,
     /// The number of returned pairs.
@@ -34,31 +34,31 @@ pub(crate) enum Counting {
 }
 
 impl Keyspace {
-    /// Answers a query.
+    /// Serves a query.
     ///
     /// # Errors
     /// [`QueryError`] if its revision cannot be read.
     pub(crate) fn range(&self, query: &RangeQuery) -> Result<RangeAnswer, QueryError> {
-        Ok(answer(query, &self.select(query, Counting::All)?))
+        Ok(to_result(query, &self.select(query, CountMode::All)?))
     }
 
-    /// As [`Self::range`], but the answer's `count` is the number of returned pairs.
+    /// As [`Self::range`], but the response's `count` is the number of returned pairs.
     ///
     /// # Errors
     /// As [`Self::range`].
     pub(crate) fn page(&self, query: &RangeQuery) -> Result<RangeAnswer, QueryError> {
-        Ok(answer(query, &self.select(query, Counting::Returned)?))
+        Ok(to_result(query, &self.select(query, CountMode::Returned)?))
     }
 
-    /// Chooses the versions that answer a query.
+    /// Chooses the versions that match a query.
     ///
     /// # Errors
     /// As [`Self::range`].
     pub(crate) fn select(
         &self,
         query: &RangeQuery,
-        counting: Counting,
-    ) -> Result<Selection<'_>, QueryError> {
+        counting: CountMode,
+    ) -> Result<RangeSelection<'_>, QueryError> {
         let end = self.end_of(query.revision)?;
         let references = || self.references(&query.range, end);
         let versions = || references().filter_map(|ordinal| self.log.get(ordinal));
@@ -68,15 +68,15 @@ impl Keyspace {
         };
         // If fewer than the maximum were taken, the range has no more keys to count.
         let count = |taken: usize, most: usize| {
-            if taken < most || counting == Counting::Returned { taken as u64 } else { count_all() }
+            if taken < most || counting == CountMode::Returned { taken as u64 } else { count_all() }
         };
         if query.count_only {
-            return Ok(Selection { versions: Vec::new(), more: false, count: count_all() });
+            return Ok(RangeSelection { versions: Vec::new(), more: false, count: count_all() });
         }
         if query.range.end == RangeEnd::Single {
             let found = self.get_before(&query.range.start, end);
             let versions = found.into_iter().filter(|version| passes(query, version)).collect();
-            return Ok(Selection { versions, more: false, count: u64::from(found.is_some()) });
+            return Ok(RangeSelection { versions, more: false, count: u64::from(found.is_some()) });
         }
         let limit = match usize::try_from(query.limit) {
             Ok(0) | Err(_) => usize::MAX,
@@ -105,8 +105,8 @@ impl Keyspace {
         }
         let more = chosen.len() > limit;
         chosen.truncate(limit);
-        let count = if counting == Counting::All { total } else { chosen.len() as u64 };
-        Ok(Selection { versions: chosen, more, count })
+        let count = if counting == CountMode::All { total } else { chosen.len() as u64 };
+        Ok(RangeSelection { versions: chosen, more, count })
     }
 
     /// Counts the existing keys of a range at `revision` (0 for the present) in at most `steps_max`
@@ -190,7 +190,7 @@ impl Keyspace {
     }
 }
 
-fn answer(query: &RangeQuery, selection: &Selection<'_>) -> RangeAnswer {
+fn to_result(query: &RangeQuery, selection: &RangeSelection<'_>) -> RangeAnswer {
     let pair = |version: &&Version| -> KeyValue {
         if query.keys_only { version.pair_without_value() } else { version.pair() }
     };

@@ -90,7 +90,7 @@ pub enum Refusal {
         session: u64,
     },
     /// A numbered write whose outcome was dropped because the client stopped waiting for it.
-    #[error("write {number} of the session was already answered and forgotten")]
+    #[error("write {number} of the session was already acknowledged and forgotten")]
     SessionNumberForgotten {
         /// The number.
         number: u64,
@@ -141,8 +141,8 @@ pub enum Refusal {
         /// Leases allowed.
         limit: u64,
     },
-    /// A command whose answer would be too large to send and keep. It changed nothing.
-    #[error("the answer would hold more than {limit} bytes; ask for less at once")]
+    /// A command whose response would be too large to send and keep. It changed nothing.
+    #[error("the response would hold more than {limit} bytes; ask for less at once")]
     AnswerTooLarge {
         /// Bytes allowed.
         limit: u64,
@@ -180,7 +180,7 @@ pub enum Refusal {
 impl Refusal {
     /// Whether a repeated request gets this refusal again without being run. Refusals that may be
     /// temporary, or that concern the idempotency key or session itself, are not kept.
-    pub(crate) const fn is_kept(&self) -> bool {
+    pub(crate) const fn is_cached(&self) -> bool {
         match self {
             Self::KeyEmpty
             | Self::KeyTooLarge { .. }

@@ -1,4 +1,4 @@
-//! The outcome of a request, kept to answer a repetition of it.
+//! The outcome of a request, cached so that a retry gets the same response.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
@@ -11,7 +11,7 @@ use crate::{
 
 /// An outcome, and the digest that identifies its request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct KeptOutcome {
+pub(crate) struct CachedOutcome {
     /// Digest of the request.
     pub(crate) request: u128,
     /// The outcome.
@@ -26,8 +26,8 @@ pub(crate) struct OutcomeDigest {
     pub(crate) bytes: u64,
 }
 
-impl KeptOutcome {
-    /// The answer to a repeated request.
+impl CachedOutcome {
+    /// The response to a repeated request.
     ///
     /// # Errors
     /// [`Refusal::KeyReused`] if the request differs from the first one.

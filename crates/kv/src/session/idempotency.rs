@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     key::Key,
-    session::cached_outcome::{KeptOutcome, OutcomeDigest},
+    session::cached_outcome::{CachedOutcome, OutcomeDigest},
     state_hash::{RowHasher, RowKind, StateHash},
 };
 
@@ -26,7 +26,7 @@ const REMOVED_ROWS_MAX: usize = 1_000;
 #[derive(Debug, Default)]
 pub(crate) struct IdempotencyTable {
     /// By the sequence of the first application.
-    rows: BTreeMap<u64, KeyRow>,
+    rows: BTreeMap<u64, IdempotencyEntry>,
     /// The sequence of each key's row; see [`scoped_key`].
     by_key: BTreeMap<Key, u64>,
     bytes: u64,
@@ -34,17 +34,17 @@ pub(crate) struct IdempotencyTable {
     /// The running walk reads rows below this sequence.
     pinned_end: u64,
     /// Removed rows that the walk still reads.
-    retained: BTreeMap<u64, KeyRow>,
+    retained: BTreeMap<u64, IdempotencyEntry>,
 }
 
 /// A key with its outcome, stored under the outcome's sequence.
 #[derive(Debug)]
-pub(crate) struct KeyRow {
+pub(crate) struct IdempotencyEntry {
     /// The user and the key, see [`scoped_key`].
     pub(crate) key: Key,
     /// The replicated clock at the first application.
     pub(crate) applied_ms: u64,
-    pub(crate) kept: KeptOutcome,
+    pub(crate) kept: CachedOutcome,
     bytes: u64,
     hash: StateHash,
 }
@@ -60,7 +60,7 @@ pub(crate) fn scoped_key(principal: &str, key: &[u8]) -> Key {
 
 impl IdempotencyTable {
     /// The outcome of a key, unless it is older than `ttl_ms`.
-    pub(crate) fn get(&self, key: &Key, clock_ms: u64, ttl_ms: u64) -> Option<&KeptOutcome> {
+    pub(crate) fn get(&self, key: &Key, clock_ms: u64, ttl_ms: u64) -> Option<&CachedOutcome> {
         let row = self.rows.get(self.by_key.get(key)?)?;
         (row.applied_ms.saturating_add(ttl_ms) > clock_ms).then_some(&row.kept)
     }
@@ -76,7 +76,7 @@ impl IdempotencyTable {
         &mut self,
         key: Key,
         applied_ms: u64,
-        kept: KeptOutcome,
+        kept: CachedOutcome,
         digest: OutcomeDigest,
     ) -> Option<()> {
         let sequence = kept.applied.sequence;
@@ -90,7 +90,7 @@ impl IdempotencyTable {
         let hash = row_hash(&key, applied_ms, digest.digest);
         self.bytes += bytes;
         self.hash += hash;
-        self.rows.insert(sequence, KeyRow { key, applied_ms, kept, bytes, hash });
+        self.rows.insert(sequence, IdempotencyEntry { key, applied_ms, kept, bytes, hash });
         Some(())
     }
 
@@ -125,13 +125,16 @@ impl IdempotencyTable {
     }
 
     /// Ends the walk and returns the retained rows, for the caller to drop.
-    pub(crate) fn unpin(&mut self) -> BTreeMap<u64, KeyRow> {
+    pub(crate) fn unpin(&mut self) -> BTreeMap<u64, IdempotencyEntry> {
         self.pinned_end = 0;
         std::mem::take(&mut self.retained)
     }
 
     /// The rows from a sequence on, as they were at [`Self::pin`].
-    pub(crate) fn pinned_from(&self, sequence: u64) -> impl Iterator<Item = (u64, &KeyRow)> {
+    pub(crate) fn pinned_from(
+        &self,
+        sequence: u64,
+    ) -> impl Iterator<Item = (u64, &IdempotencyEntry)> {
         let end = self.pinned_end.max(sequence);
         let mut live = self.rows.range(sequence..end).peekable();
         let mut retained = self.retained.range(sequence..end).peekable();
@@ -148,7 +151,10 @@ impl IdempotencyTable {
     }
 
     /// The rows at and after a sequence.
-    pub(crate) fn rows_from(&self, sequence: u64) -> impl Iterator<Item = (u64, &KeyRow)> {
+    pub(crate) fn rows_from(
+        &self,
+        sequence: u64,
+    ) -> impl Iterator<Item = (u64, &IdempotencyEntry)> {
         self.rows.range(sequence..).map(|(at, row)| (*at, row))
     }
 
@@ -189,9 +195,9 @@ impl IdempotencyTable {
     }
 }
 
-impl KeyRow {
+impl IdempotencyEntry {
     /// Whether the row still matches its hash.
-    pub(crate) fn is_sound(&self, scratch: &mut Vec<u8>) -> bool {
+    pub(crate) fn is_intact(&self, scratch: &mut Vec<u8>) -> bool {
         row_hash(&self.key, self.applied_ms, self.kept.digest(scratch).digest) == self.hash
     }
 }

@@ -1,4 +1,4 @@
-//! The numbers above which a new epoch begins, after a recovery, a restore or a failover.
+//! High-water marks that a new epoch must exceed, after a recovery, a restore or a failover.
 
 use serde::{Deserialize, Serialize};
 

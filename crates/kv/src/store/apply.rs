@@ -14,14 +14,14 @@ use crate::{
     mvcc::compaction::sweep_budget,
     outcome::{Applied, KeepAlive, Outcome, Refusal},
     session::{
-        Admission,
-        cached_outcome::{KeptOutcome, request_digest},
+        SessionDecision,
+        cached_outcome::{CachedOutcome, request_digest},
         idempotency::{IDEMPOTENCY_KEY_LEN_MAX, scoped_key},
     },
     settings::Settings,
     store::{
         ENDED_LEASES_MAX, Store,
-        txn::{Check, Run},
+        txn::{TxnChecker, TxnExecutor},
     },
 };
 
@@ -50,7 +50,7 @@ impl Store {
         self.wall_ms = envelope.wall_ms;
         self.clock_ms = self.clock_after(&envelope, entry_term);
         let Proposal { principal, auth_revision, origin, command, .. } = envelope.proposal;
-        self.keep_house(&command);
+        self.expire_and_sweep(&command);
         let applied = match (self.auth.admit(&principal, auth_revision), origin) {
             (Err(refusal), _) => self.applied(Err(refusal.into())),
             (Ok(()), Origin::Unnumbered) => self.run(&principal, command),
@@ -95,12 +95,12 @@ impl Store {
     }
 
     /// The work that precedes the command of every entry: expiry, and freeing compacted versions.
-    fn keep_house(&mut self, command: &Command) {
+    fn expire_and_sweep(&mut self, command: &Command) {
         self.release_abandoned_walk();
         self.release_abandoned_histories();
         for _ in 0..ENDED_LEASES_MAX {
             let Some(id) = self.leases.first_due(self.clock_ms) else { break };
-            self.run_parts().end_lease(id);
+            self.executor().end_lease(id);
         }
         self.sessions.remove_ended(self.clock_ms, self.settings.session_ttl_ms);
         self.idempotency.remove_old(self.clock_ms, self.settings.idempotency_ttl_ms);
@@ -121,11 +121,11 @@ impl Store {
         }
         match self.sessions.admit(origin, request, self.clock_ms, ttl_ms) {
             Err(refusal) => self.applied(Err(refusal)),
-            Ok(Admission::Repeated(applied)) => applied,
-            Ok(Admission::Run) => {
+            Ok(SessionDecision::Repeated(applied)) => applied,
+            Ok(SessionDecision::Run) => {
                 let applied = self.run(principal, command);
-                if is_kept(&applied) {
-                    let kept = KeptOutcome { request, applied: applied.clone() };
+                if is_cached(&applied) {
+                    let kept = CachedOutcome { request, applied: applied.clone() };
                     let digest = kept.digest(&mut self.scratch);
                     let (session, number, _) = origin;
                     self.sessions
@@ -154,8 +154,8 @@ impl Store {
             return self.applied(Err(Refusal::IdempotencyTableFull { retry_after_ms }));
         }
         let applied = self.run(principal, command);
-        if is_kept(&applied) {
-            let kept = KeptOutcome { request, applied: applied.clone() };
+        if is_cached(&applied) {
+            let kept = CachedOutcome { request, applied: applied.clone() };
             let digest = kept.digest(&mut self.scratch);
             self.idempotency
                 .keep(key, self.clock_ms, kept, digest)
@@ -186,23 +186,23 @@ impl Store {
             Command::Tick => Ok(Outcome::Ticked),
             Command::Put(put) => {
                 self.check().put(&put)?;
-                let mut writing = self.keyspace.begin();
-                let outcome = self.run_parts().put(&mut writing, put);
-                self.keyspace.end(writing);
+                let mut write_txn = self.keyspace.begin();
+                let outcome = self.executor().put(&mut write_txn, put);
+                self.keyspace.end(write_txn);
                 Ok(Outcome::Put(outcome))
             }
             Command::Delete(delete) => {
                 self.check().delete(&delete)?;
-                let mut writing = self.keyspace.begin();
-                let outcome = self.run_parts().delete(&mut writing, &delete);
-                self.keyspace.end(writing);
+                let mut write_txn = self.keyspace.begin();
+                let outcome = self.executor().delete(&mut write_txn, &delete);
+                self.keyspace.end(write_txn);
                 Ok(Outcome::Deleted(outcome))
             }
             Command::Txn(txn) => {
                 let choices = self.check().txn(&txn)?;
-                let mut writing = self.keyspace.begin();
-                let outcome = self.run_parts().txn(&mut writing, txn, &mut choices.into_iter());
-                self.keyspace.end(writing);
+                let mut write_txn = self.keyspace.begin();
+                let outcome = self.executor().txn(&mut write_txn, txn, &mut choices.into_iter());
+                self.keyspace.end(write_txn);
                 Ok(Outcome::Txn(outcome))
             }
             Command::Compact { revision } => {
@@ -215,7 +215,7 @@ impl Store {
                 Ok(Outcome::LeaseGranted { id, ttl_ms })
             }
             Command::LeaseRevoke { id } => {
-                let deleted = self.run_parts().end_lease(id);
+                let deleted = self.executor().end_lease(id);
                 let deleted = deleted.ok_or(Refusal::LeaseNotFound { id })?;
                 Ok(Outcome::LeaseRevoked { deleted })
             }
@@ -257,8 +257,8 @@ impl Store {
         Applied { sequence: self.sequence, revision: self.revision(), repeated: false, result }
     }
 
-    pub(crate) fn check(&self) -> Check<'_> {
-        Check {
+    pub(crate) fn check(&self) -> TxnChecker<'_> {
+        TxnChecker {
             keyspace: &self.keyspace,
             leases: &self.leases,
             settings: &self.settings,
@@ -267,12 +267,12 @@ impl Store {
         }
     }
 
-    const fn run_parts(&mut self) -> Run<'_> {
+    const fn executor(&mut self) -> TxnExecutor<'_> {
         let Self { keyspace, leases, deletions, .. } = self;
-        Run { keyspace, leases, deletions }
+        TxnExecutor { keyspace, leases, deletions }
     }
 }
 
-fn is_kept(applied: &Applied) -> bool {
-    applied.result.as_ref().err().is_none_or(Refusal::is_kept)
+fn is_cached(applied: &Applied) -> bool {
+    applied.result.as_ref().err().is_none_or(Refusal::is_cached)
 }

@@ -6,10 +6,10 @@ use crate::{
     command::{Command, Delete, Operation, Txn, envelope::Envelope},
     key::Key,
     key_range::{KeyRange, RangeEnd},
-    mvcc::bulk_delete::{Extent, LargeDeletion},
+    mvcc::bulk_delete::{BulkDelete, DeleteTarget},
     outcome::Applied,
     store::{ENDED_LEASES_MAX, Store, txn::collect_path},
-    version_log::version::{Position, Version, VersionRef},
+    version_log::version::{Version, VersionPosition, VersionRef},
 };
 
 /// The prepared large deletions of the next entry; made by [`Store::prepare`].
@@ -20,51 +20,56 @@ pub struct Preparation {
     /// Leases that expire with the entry, before its command runs.
     ending: BTreeSet<u64>,
     /// Writes of the entry not yet processed, in order.
-    steps: VecDeque<Step>,
+    steps: VecDeque<WriteStep>,
     /// The position of the next write.
-    position: Position,
+    position: VersionPosition,
     ordinal: u64,
     /// The deletion whose tombstones are being prepared.
-    unfinished: Option<Unfinished>,
-    finished: VecDeque<LargeDeletion>,
+    unfinished: Option<PartialDelete>,
+    finished: VecDeque<BulkDelete>,
 }
 
 /// Part of what an entry writes.
 #[derive(Debug)]
-enum Step {
+enum WriteStep {
     /// A number of writes that need no preparation.
-    Few(u32),
-    Large(Extent),
+    Small(u32),
+    Large(DeleteTarget),
     /// The next write gets a new revision.
     NextRevision,
 }
 
 #[derive(Debug)]
-struct Unfinished {
-    deletion: LargeDeletion,
+struct PartialDelete {
+    deletion: BulkDelete,
     /// The last key processed.
     last_key: Option<Key>,
 }
 
 impl Store {
-    /// Checks whether the next entry, written in `entry_term`, deletes more than `few` keys at
-    /// once. If so, call [`Self::prepare_next`] until it is done, then [`Self::apply_prepared`].
+    /// Checks whether the next entry, written in `entry_term`, deletes more than `small_max` keys
+    /// at once. If so, call [`Self::prepare_next`] until it is done, then [`Self::apply_prepared`].
     /// Nothing is prepared while the store [is untidy](Self::is_untidy): leases may still have
     /// deleted keys.
     #[must_use]
-    pub fn prepare(&self, envelope: &Envelope, entry_term: u64, few: usize) -> Option<Preparation> {
+    pub fn prepare(
+        &self,
+        envelope: &Envelope,
+        entry_term: u64,
+        small_max: usize,
+    ) -> Option<Preparation> {
         if self.site.is_primary() {
-            return self.prepare_in_sequence(envelope, entry_term, few);
+            return self.prepare_in_sequence(envelope, entry_term, small_max);
         }
         let (envelope, entry_term) = self.next_replicated(&envelope.proposal.command)?;
-        self.prepare_in_sequence(&envelope, entry_term, few)
+        self.prepare_in_sequence(&envelope, entry_term, small_max)
     }
 
     fn prepare_in_sequence(
         &self,
         envelope: &Envelope,
         entry_term: u64,
-        few: usize,
+        small_max: usize,
     ) -> Option<Preparation> {
         if self.is_untidy() {
             return None;
@@ -74,32 +79,32 @@ impl Store {
         let mut writes = 0;
         for id in self.leases.due(self.clock_after(envelope, entry_term)).take(ENDED_LEASES_MAX) {
             let keys = self.leases.key_count(id);
-            let is_large = keys > few;
+            let is_large = keys > small_max;
             steps.push_back(if is_large {
-                Step::Large(Extent::Lease(id))
+                WriteStep::Large(DeleteTarget::Lease(id))
             } else {
-                few_writes(keys)
+                small_writes(keys)
             });
-            steps.push_back(Step::NextRevision);
+            steps.push_back(WriteStep::NextRevision);
             ending.insert(id);
             writes += keys;
         }
         match &envelope.proposal.command {
-            Command::Delete(Delete { range, .. }) if self.is_large(range, few) => {
-                steps.push_back(Step::Large(Extent::Range(range.clone())));
+            Command::Delete(Delete { range, .. }) if self.is_large(range, small_max) => {
+                steps.push_back(WriteStep::Large(DeleteTarget::Range(range.clone())));
             }
             Command::LeaseRevoke { id }
-                if !ending.contains(id) && self.leases.key_count(*id) > few =>
+                if !ending.contains(id) && self.leases.key_count(*id) > small_max =>
             {
-                steps.push_back(Step::Large(Extent::Lease(*id)));
+                steps.push_back(WriteStep::Large(DeleteTarget::Lease(*id)));
             }
             // Expiring leases may change which branch the transaction takes.
-            Command::Txn(txn) if writes == 0 && self.deletes_many(txn, few) => {
-                steps.extend(self.txn_steps(txn, few)?);
+            Command::Txn(txn) if writes == 0 && self.deletes_many(txn, small_max) => {
+                steps.extend(self.txn_steps(txn, small_max)?);
             }
             _ => {}
         }
-        steps.iter().any(|step| matches!(step, Step::Large(_))).then(|| Preparation {
+        steps.iter().any(|step| matches!(step, WriteStep::Large(_))).then(|| Preparation {
             sequence: self.sequence,
             ending,
             steps,
@@ -116,7 +121,7 @@ impl Store {
         let Preparation { ending, steps, position, ordinal, unfinished, finished, .. } =
             preparation;
         if let Some(mut part) = unfinished.take() {
-            if self.lay_out(&mut part, ending, keys_max.max(1)) {
+            if self.stage_tombstones(&mut part, ending, keys_max.max(1)) {
                 *unfinished = Some(part);
                 return true;
             }
@@ -127,20 +132,20 @@ impl Store {
         }
         while let Some(step) = steps.pop_front() {
             match step {
-                Step::Few(writes) => {
+                WriteStep::Small(writes) => {
                     position.1 += writes;
                     *ordinal += u64::from(writes);
                 }
-                Step::NextRevision if position.1 > 0 => *position = (position.0 + 1, 0),
-                Step::NextRevision => {}
-                Step::Large(extent) => {
-                    let deletion = LargeDeletion {
-                        extent,
+                WriteStep::NextRevision if position.1 > 0 => *position = (position.0 + 1, 0),
+                WriteStep::NextRevision => {}
+                WriteStep::Large(target) => {
+                    let deletion = BulkDelete {
+                        target,
                         position: *position,
-                        tombstones: self.keyspace.log.begin_run(*ordinal),
+                        tombstones: self.keyspace.log.stage_at(*ordinal),
                         leased: Vec::new(),
                     };
-                    *unfinished = Some(Unfinished { deletion, last_key: None });
+                    *unfinished = Some(PartialDelete { deletion, last_key: None });
                     return true;
                 }
             }
@@ -175,33 +180,34 @@ impl Store {
         self.deletions.tidy(&mut self.leases, keys_max)
     }
 
-    fn is_large(&self, range: &KeyRange, few: usize) -> bool {
-        range.end != RangeEnd::Single && self.keyspace.references(range, None).nth(few).is_some()
+    fn is_large(&self, range: &KeyRange, small_max: usize) -> bool {
+        range.end != RangeEnd::Single
+            && self.keyspace.references(range, None).nth(small_max).is_some()
     }
 
     /// Whether either branch of a transaction may delete many keys at once.
-    fn deletes_many(&self, txn: &Txn, few: usize) -> bool {
+    fn deletes_many(&self, txn: &Txn, small_max: usize) -> bool {
         txn.success.iter().chain(&txn.failure).any(|operation| match operation {
-            Operation::Delete(delete) => self.is_large(&delete.range, few),
-            Operation::Txn(nested) => self.deletes_many(nested, few),
+            Operation::Delete(delete) => self.is_large(&delete.range, small_max),
+            Operation::Txn(nested) => self.deletes_many(nested, small_max),
             Operation::Range(_) | Operation::Put(_) => false,
         })
     }
 
     /// The writes of a transaction; `None` if it will be refused or cannot be prepared.
-    fn txn_steps(&self, txn: &Txn, few: usize) -> Option<Vec<Step>> {
+    fn txn_steps(&self, txn: &Txn, small_max: usize) -> Option<Vec<WriteStep>> {
         let choices = self.check().txn(txn).ok()?;
         let mut path = Vec::new();
         collect_path(txn, &mut choices.into_iter(), &mut path);
         let mut ranges: Vec<&KeyRange> = Vec::new();
         let steps = path.into_iter().filter_map(|operation| match operation {
-            Operation::Put(_) => Some(Step::Few(1)),
+            Operation::Put(_) => Some(WriteStep::Small(1)),
             Operation::Delete(Delete { range, .. }) => {
                 ranges.push(range);
-                Some(if self.is_large(range, few) {
-                    Step::Large(Extent::Range(range.clone()))
+                Some(if self.is_large(range, small_max) {
+                    WriteStep::Large(DeleteTarget::Range(range.clone()))
                 } else {
-                    few_writes(self.keyspace.references(range, None).count())
+                    small_writes(self.keyspace.references(range, None).count())
                 })
             }
             Operation::Range(_) | Operation::Txn(_) => None,
@@ -212,20 +218,25 @@ impl Store {
     }
 
     /// Prepares the tombstones of the next keys; returns whether there may be more.
-    fn lay_out(&self, part: &mut Unfinished, ending: &BTreeSet<u64>, keys_max: usize) -> bool {
-        let Unfinished { deletion, last_key } = part;
-        let LargeDeletion { extent, position, tombstones, leased } = deletion;
+    fn stage_tombstones(
+        &self,
+        part: &mut PartialDelete,
+        ending: &BTreeSet<u64>,
+        keys_max: usize,
+    ) -> bool {
+        let PartialDelete { deletion, last_key } = part;
+        let BulkDelete { target, position, tombstones, leased } = deletion;
         let mut found: Vec<VersionRef> = Vec::new();
-        match extent {
-            Extent::Range(range) => {
+        match target {
+            DeleteTarget::Range(range) => {
                 let mut rest = range.clone();
                 if let Some(last) = last_key {
                     rest.start_after(last.as_slice());
                 }
                 found.extend(self.keyspace.present_references(&rest).take(keys_max));
             }
-            Extent::Lease(id) => {
-                let keys = self.leases.keys_behind(*id, last_key.as_ref()).take(keys_max);
+            DeleteTarget::Lease(id) => {
+                let keys = self.leases.keys_after(*id, last_key.as_ref()).take(keys_max);
                 found = self.keyspace.newest_of_each(&keys.map(Key::as_slice).collect::<Vec<_>>());
             }
         }
@@ -233,15 +244,15 @@ impl Store {
         for reference in &found {
             let Some(version) = self.keyspace.log.get(reference.ordinal()) else { continue };
             // The key is deleted with its lease, before this deletion.
-            if matches!(extent, Extent::Range(_)) && ending.contains(&version.lease) {
+            if matches!(target, DeleteTarget::Range(_)) && ending.contains(&version.lease) {
                 continue;
             }
             let sub_revision =
                 u32::try_from(tombstones.len()).expect("a transaction writes fewer versions");
             let links = self.keyspace.log.links_after(Some((*reference, version)));
-            let place = (position.0, position.1 + sub_revision);
-            tombstones.push(Version::tombstone(version.key.clone(), place, links));
-            if version.lease != 0 && matches!(extent, Extent::Range(_)) {
+            let tombstone_position = (position.0, position.1 + sub_revision);
+            tombstones.push(Version::tombstone(version.key.clone(), tombstone_position, links));
+            if version.lease != 0 && matches!(target, DeleteTarget::Range(_)) {
                 leased.push((version.key.clone(), version.lease));
             }
         }
@@ -251,8 +262,8 @@ impl Store {
     }
 }
 
-fn few_writes(count: usize) -> Step {
-    Step::Few(u32::try_from(count).expect("they are few"))
+fn small_writes(count: usize) -> WriteStep {
+    WriteStep::Small(u32::try_from(count).expect("they are few"))
 }
 
 /// Whether no two of the ranges overlap.

@@ -5,17 +5,17 @@ use crate::store::Store;
 
 /// A discarded store that is being freed; made by [`Store::dismantle`].
 #[derive(Debug)]
-pub struct Remains(Store);
+pub struct DeferredDrop(Store);
 
 impl Store {
     /// Discards the store, to be freed in steps.
-    #[must_use = "dropped, it is freed in one go"]
-    pub const fn dismantle(self) -> Remains {
-        Remains(self)
+    #[must_use = "dropping it frees the whole store at once"]
+    pub const fn dismantle(self) -> DeferredDrop {
+        DeferredDrop(self)
     }
 }
 
-impl Remains {
+impl DeferredDrop {
     /// Frees about `rows_max` versions, leases, sessions and idempotency keys; returns whether
     /// there are more.
     pub fn free_next(&mut self, rows_max: usize) -> bool {

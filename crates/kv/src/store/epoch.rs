@@ -1,4 +1,4 @@
-//! Turning a store into the initial state of a new epoch, for a new cluster made from the remains
+//! Turning a store into the initial state of a new epoch, for a new cluster made from what survived
 //! of another.
 //!
 //! The surviving state may lack writes that the old cluster acknowledged, and nobody can tell
@@ -7,7 +7,7 @@
 //! jump read as compacted, so watchers of the old cluster get an error and read again instead of
 //! missing changes. Leases get their full time to live, since their owners could not renew them
 //! meanwhile. Keys with their revisions, sessions, kept outcomes, settings and the clock are
-//! unchanged, so a write that is retried because its answer was lost still takes effect only once
+//! unchanged, so a write that is retried because its response was lost still takes effect only once
 //! if the surviving state contains it.
 //!
 //! A store restored from an archive may be far behind the cluster that wrote it. The jump then
@@ -53,13 +53,14 @@ impl Store {
     }
 
     /// Makes this the initial state of a new epoch, above everything that the old cluster is known
-    /// to have `reached`; see the comment of this module.
+    /// to have `reached`: revision and sequence jump, older revisions read as compacted, and leases
+    /// are renewed.
     ///
     /// # Panics
     /// If a snapshot of the store is being taken.
     pub fn begin_epoch(&mut self, reached: Reached) {
         self.release_abandoned_walk();
-        assert!(self.pin.is_none(), "a new epoch begins with a store that stands still");
+        assert!(self.pin.is_none(), "a new epoch begins with an idle store");
         // The new cluster has no role in a pair of sites, but remembers which one it comes from.
         let chain = Chain { home: self.site.chain.home, ..Chain::default() };
         (self.site, self.fill) = (Arc::new(Site { chain, ..Site::default() }), None);

@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use crate::{
     auth::Auth,
-    store::{Store, snapshot::Pin},
-    version_log::{LogPin, Released, version::Version},
+    store::{Store, snapshot::WalkPin},
+    version_log::{LogPin, ReleasedVersions, version::Version},
 };
 
 /// An iteration over the history; made by [`Store::history_begin`].
@@ -123,7 +123,7 @@ impl Store {
     pub fn history_begin(&mut self) -> HistoryWalk {
         self.release_abandoned_histories();
         let log = self.keyspace.log.pin();
-        let (pin, token) = Pin::new(log);
+        let (pin, token) = WalkPin::new(log);
         self.history_pins.push(pin);
         HistoryWalk {
             token,
@@ -139,7 +139,7 @@ impl Store {
         }
     }
 
-    /// Passes the next versions to `show`: about `bytes_budget` logical bytes, and at least one
+    /// Passes the next versions to `visit`: about `bytes_budget` logical bytes, and at least one
     /// version. Returns whether there was any.
     ///
     /// # Errors
@@ -148,15 +148,15 @@ impl Store {
         &self,
         walk: &mut HistoryWalk,
         bytes_budget: u64,
-        mut show: impl FnMut(HistoryVersion<'_>),
+        mut visit: impl FnMut(HistoryVersion<'_>),
     ) -> Result<bool, HistoryLost> {
-        if !self.history_pins.iter().any(|pin| pin.is_of(&walk.token)) {
+        if !self.history_pins.iter().any(|pin| pin.belongs_to(&walk.token)) {
             return Err(HistoryLost);
         }
         let first = walk.next;
         let mut bytes = 0;
         for (ordinal, version) in self.keyspace.log.pinned_from(walk.log, first) {
-            show(shown(version));
+            visit(to_history_version(version));
             walk.next = ordinal + 1;
             bytes += version.logical_bytes();
             if bytes >= bytes_budget {
@@ -169,8 +169,8 @@ impl Store {
     /// Ends a walk, finished or not, and returns the versions retained for it, for the caller to
     /// drop.
     #[expect(clippy::needless_pass_by_value, reason = "an ended walk must not go on")]
-    pub fn history_end(&mut self, walk: HistoryWalk) -> Option<Released> {
-        let at = self.history_pins.iter().position(|pin| pin.is_of(&walk.token))?;
+    pub fn history_end(&mut self, walk: HistoryWalk) -> Option<ReleasedVersions> {
+        let at = self.history_pins.iter().position(|pin| pin.belongs_to(&walk.token))?;
         let pin = self.history_pins.swap_remove(at);
         Some(self.keyspace.log.unpin(pin.log()))
     }
@@ -182,14 +182,14 @@ impl Store {
     }
 
     pub(crate) fn release_abandoned_histories(&mut self) {
-        while let Some(at) = self.history_pins.iter().position(Pin::is_abandoned) {
+        while let Some(at) = self.history_pins.iter().position(WalkPin::is_abandoned) {
             let pin = self.history_pins.swap_remove(at);
             self.keyspace.log.unpin(pin.log());
         }
     }
 }
 
-fn shown(version: &Version) -> HistoryVersion<'_> {
+fn to_history_version(version: &Version) -> HistoryVersion<'_> {
     HistoryVersion {
         key: version.key.as_slice(),
         value: version.value.as_slice(),

@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Store {
-    /// Answers a range query.
+    /// Serves a range query.
     ///
     /// # Errors
     /// [`QueryError`] if the revision is compacted or does not exist yet.
@@ -73,7 +73,7 @@ impl Store {
     #[must_use]
     pub fn lease(&self, id: u64) -> Option<LeaseView> {
         let mut view = self.leases.view(id, self.clock_ms)?;
-        if self.deletions.leases_have_more() {
+        if self.deletions.has_keys_to_detach() {
             let has = |key: &Bytes| self.keyspace.get(key).is_some_and(|pair| pair.lease == id);
             view.keys.retain(has);
         }
@@ -82,7 +82,7 @@ impl Store {
 
     /// The keys of a lease, in order; none if it does not exist.
     pub fn lease_keys(&self, id: u64) -> impl Iterator<Item = &[u8]> {
-        self.leases.keys_behind(id, None).map(Key::as_slice)
+        self.leases.keys_after(id, None).map(Key::as_slice)
     }
 
     /// The ids of all leases, ascending.

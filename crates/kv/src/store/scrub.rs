@@ -18,7 +18,7 @@ use crate::{
 /// A scrub in progress; it can be dropped at any time.
 #[derive(Debug)]
 pub struct Scrub {
-    stage: Stage,
+    stage: ScrubStage,
     bytes: u64,
     scratch: Vec<u8>,
 }
@@ -69,7 +69,7 @@ pub enum ScrubDamage {
 
 /// The next part to verify.
 #[derive(Debug, Clone, Copy)]
-enum Stage {
+enum ScrubStage {
     /// The chunk at or after an ordinal.
     Versions(u64),
     /// The session at or after an id.
@@ -83,7 +83,7 @@ impl Scrub {
     /// Begins a scrub. It verifies whatever store is passed to [`Self::step`].
     #[must_use]
     pub const fn begin(_store: &Store) -> Self {
-        Self { stage: Stage::Versions(0), bytes: 0, scratch: Vec::new() }
+        Self { stage: ScrubStage::Versions(0), bytes: 0, scratch: Vec::new() }
     }
 
     /// Verifies about `bytes_budget` logical bytes of rows, and at least one part.
@@ -91,10 +91,10 @@ impl Scrub {
         let end = self.bytes.saturating_add(bytes_budget.max(1));
         while self.bytes < end {
             let slice = match self.stage {
-                Stage::Versions(ordinal) => self.versions(store, ordinal),
-                Stage::Sessions(id) => self.session(store, id),
-                Stage::IdempotencyKeys(sequence) => self.idempotency_key(store, sequence),
-                Stage::Sums => {
+                ScrubStage::Versions(ordinal) => self.versions(store, ordinal),
+                ScrubStage::Sessions(id) => self.session(store, id),
+                ScrubStage::IdempotencyKeys(sequence) => self.idempotency_key(store, sequence),
+                ScrubStage::Sums => {
                     let bytes = self.bytes;
                     return if sums_agree(store) {
                         ScrubProgress::Sound { bytes }
@@ -113,7 +113,7 @@ impl Scrub {
     fn versions(&mut self, store: &Store, ordinal: u64) -> Result<(), ScrubDamage> {
         let keyspace = &store.keyspace;
         let Some(chunk) = keyspace.log.chunk_from(ordinal) else {
-            self.stage = Stage::Sessions(0);
+            self.stage = ScrubStage::Sessions(0);
             return Ok(());
         };
         let mut sum = StateHash::default();
@@ -135,36 +135,36 @@ impl Scrub {
         if sum != chunk.hash() {
             return Err(ScrubDamage::Versions { from_revision: from_revision.unwrap_or(0) });
         }
-        self.stage = Stage::Versions(next);
+        self.stage = ScrubStage::Versions(next);
         Ok(())
     }
 
     fn session(&mut self, store: &Store, id: u64) -> Result<(), ScrubDamage> {
         let Some(session) = store.sessions.session_from(id) else {
-            self.stage = Stage::IdempotencyKeys(0);
+            self.stage = ScrubStage::IdempotencyKeys(0);
             return Ok(());
         };
         let (id, ..) = session.row();
-        if !session.is_sound(&mut self.scratch) {
+        if !session.is_intact(&mut self.scratch) {
             return Err(ScrubDamage::Session { id });
         }
         self.bytes += session.logical_bytes();
-        self.stage = Stage::Sessions(id.saturating_add(1));
+        self.stage = ScrubStage::Sessions(id.saturating_add(1));
         Ok(())
     }
 
     fn idempotency_key(&mut self, store: &Store, sequence: u64) -> Result<(), ScrubDamage> {
         let Some((sequence, row)) = store.idempotency.rows_from(sequence).next() else {
-            self.stage = Stage::Sums;
+            self.stage = ScrubStage::Sums;
             return Ok(());
         };
-        if !row.is_sound(&mut self.scratch)
+        if !row.is_intact(&mut self.scratch)
             || store.idempotency.sequence_of(&row.key) != Some(sequence)
         {
             return Err(ScrubDamage::IdempotencyKey { sequence });
         }
         self.bytes += self.scratch.len() as u64 + ROW_OVERHEAD_BYTES;
-        self.stage = Stage::IdempotencyKeys(sequence + 1);
+        self.stage = ScrubStage::IdempotencyKeys(sequence + 1);
         Ok(())
     }
 }
@@ -198,12 +198,12 @@ mod tests {
     /// A store with rows of every kind.
     fn store() -> Store {
         let mut store = Store::new();
-        store.carry_out(Origin::Unnumbered, Command::SessionOpen);
-        store.carry_out(Origin::Unnumbered, Command::LeaseGrant { id: 5, ttl_ms: 9_000 });
+        store.apply_ok(Origin::Unnumbered, Command::SessionOpen);
+        store.apply_ok(Origin::Unnumbered, Command::LeaseGrant { id: 5, ttl_ms: 9_000 });
         for number in 1..20 {
             let origin = Origin::Session { session: 1, number, lowest_awaited: 1 };
-            store.carry_out(origin, put(number));
-            store.carry_out(Origin::Key(Bytes::from(number.to_string())), put(number));
+            store.apply_ok(origin, put(number));
+            store.apply_ok(Origin::Key(Bytes::from(number.to_string())), put(number));
         }
         store
     }
@@ -232,7 +232,7 @@ mod tests {
     fn a_slice_verifies_about_its_budget_of_bytes() {
         let mut store = store();
         for number in 0..5_000 {
-            store.carry_out(Origin::Unnumbered, put(number));
+            store.apply_ok(Origin::Unnumbered, put(number));
         }
         let mut scrub = Scrub::begin(&store);
         let ScrubProgress::Running { bytes } = scrub.step(&store, 1_000) else {

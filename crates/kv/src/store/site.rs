@@ -76,7 +76,7 @@ impl Store {
             SiteCommand::Change(change) if change.changes == self.site.changes => {
                 self.change_site(change);
             }
-            SiteCommand::Note(event) => self.note_event(event),
+            SiteCommand::Note(event) => self.record_event(event),
             SiteCommand::Barrier { epoch } if self.is(SiteRole::Primary, epoch) => {
                 return Ok(Outcome::Barrier);
             }
@@ -127,11 +127,11 @@ impl Store {
         (site.role, site.chain, site.takeover) = (role, chain, takeover);
         site.changes += 1;
         if let Some(event) = event {
-            self.note_event(event);
+            self.record_event(event);
         }
     }
 
-    fn note_event(&mut self, event: SiteEvent) {
+    fn record_event(&mut self, event: SiteEvent) {
         push_bounded(&mut Arc::make_mut(&mut self.site).history, event, HISTORY_MAX);
     }
 }

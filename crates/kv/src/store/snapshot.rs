@@ -15,16 +15,16 @@ use bytes::Bytes;
 
 use crate::{
     auth::{Auth, AuthTable},
-    session::{Session, idempotency::KeyRow},
+    session::{Session, idempotency::IdempotencyEntry},
     site::Site,
     store::{
         Store,
         snapshot::format::{
-            ChunkKind, ChunkWriter, Header, IdempotencyRow, ImportRow, LeaseRow, SNAPSHOT_FORMAT,
-            SessionOutcomeRow, SessionOwnerRow, SessionRow,
+            ChunkKind, ChunkWriter, IdempotencyRow, ImportRow, LeaseRow, SNAPSHOT_FORMAT,
+            SessionOutcomeRow, SessionOwnerRow, SessionRow, SnapshotHeader,
         },
     },
-    version_log::{LogPin, Released},
+    version_log::{LogPin, ReleasedVersions},
 };
 
 /// The format of a snapshot that uses nothing introduced later.
@@ -36,13 +36,13 @@ const IMPORT_FORMAT: u16 = 2;
 /// A snapshot being taken; made by [`Store::snapshot_begin`].
 #[derive(Debug)]
 pub struct SnapshotWalk {
-    /// Shared with the store's [`Pin`], which identifies its walk by it and detects that the walk
-    /// was dropped.
+    /// Shared with the store's [`WalkPin`], which identifies its walk by it and detects that the
+    /// walk was dropped.
     token: Arc<()>,
     log: LogPin,
-    header: Header,
+    header: SnapshotHeader,
     bytes_estimate: u64,
-    stage: Stage,
+    stage: SnapshotStage,
     chunk_number: u32,
     import_source: Option<u64>,
     site: Option<Arc<Site>>,
@@ -55,12 +55,12 @@ pub struct SnapshotWalk {
 
 /// The store's record of a running walk.
 #[derive(Debug)]
-pub(crate) struct Pin {
+pub(crate) struct WalkPin {
     token: Arc<()>,
     log: LogPin,
 }
 
-impl Pin {
+impl WalkPin {
     /// A pin of the log, and the token that its walk holds.
     pub(crate) fn new(log: LogPin) -> (Self, Arc<()>) {
         let token = Arc::new(());
@@ -72,7 +72,7 @@ impl Pin {
     }
 
     /// Whether this is the pin of the walk that holds `token`.
-    pub(crate) fn is_of(&self, token: &Arc<()>) -> bool {
+    pub(crate) fn belongs_to(&self, token: &Arc<()>) -> bool {
         Arc::ptr_eq(&self.token, token)
     }
 
@@ -84,7 +84,7 @@ impl Pin {
 
 /// The kind of the next chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum SnapshotStage {
     Header,
     Import,
     Site,
@@ -127,7 +127,7 @@ impl SnapshotWalk {
     /// Whether all chunks were returned.
     #[must_use]
     pub const fn is_finished(&self) -> bool {
-        matches!(self.stage, Stage::Finished)
+        matches!(self.stage, SnapshotStage::Finished)
     }
 }
 
@@ -141,14 +141,14 @@ impl Store {
         self.release_abandoned_walk();
         assert!(self.pin.is_none(), "a store has one snapshot walk at a time");
         let log = self.keyspace.log.pin();
-        let (pin, token) = Pin::new(log);
+        let (pin, token) = WalkPin::new(log);
         self.pin = Some(pin);
         self.idempotency.pin(self.sequence);
         let lease = |(id, ttl_ms, deadline_ms)| LeaseRow { id, ttl_ms, deadline_ms };
         SnapshotWalk {
             token,
             log,
-            header: Header {
+            header: SnapshotHeader {
                 format: self.snapshot_format(),
                 sequence: self.sequence,
                 revision: self.revision(),
@@ -160,7 +160,7 @@ impl Store {
                 hash: self.hash(),
             },
             bytes_estimate: self.space().bytes,
-            stage: Stage::Header,
+            stage: SnapshotStage::Header,
             chunk_number: 0,
             import_source: self.import_source,
             site: self.has_site().then(|| Arc::clone(&self.site)),
@@ -180,18 +180,18 @@ impl Store {
         loop {
             let chunk = self.chunk(walk, bytes_budget.max(1));
             let next = match (walk.stage, &chunk) {
-                (Stage::Finished, _) => return None,
-                (Stage::Header, _) => Stage::Import,
-                (Stage::Import, _) => Stage::Site,
-                (Stage::Site, _) => Stage::Auth,
-                (Stage::Auth, None) => Stage::Leases,
-                (Stage::Leases, None) => Stage::Sessions,
-                (Stage::Sessions, None) => Stage::SessionOwners,
-                (Stage::SessionOwners, None) => Stage::SessionOutcomes,
-                (Stage::SessionOutcomes, None) => Stage::IdempotencyKeys,
-                (Stage::IdempotencyKeys, None) => Stage::Versions,
-                (Stage::Versions, None) => Stage::End,
-                (Stage::End, _) => Stage::Finished,
+                (SnapshotStage::Finished, _) => return None,
+                (SnapshotStage::Header, _) => SnapshotStage::Import,
+                (SnapshotStage::Import, _) => SnapshotStage::Site,
+                (SnapshotStage::Site, _) => SnapshotStage::Auth,
+                (SnapshotStage::Auth, None) => SnapshotStage::Leases,
+                (SnapshotStage::Leases, None) => SnapshotStage::Sessions,
+                (SnapshotStage::Sessions, None) => SnapshotStage::SessionOwners,
+                (SnapshotStage::SessionOwners, None) => SnapshotStage::SessionOutcomes,
+                (SnapshotStage::SessionOutcomes, None) => SnapshotStage::IdempotencyKeys,
+                (SnapshotStage::IdempotencyKeys, None) => SnapshotStage::Versions,
+                (SnapshotStage::Versions, None) => SnapshotStage::End,
+                (SnapshotStage::End, _) => SnapshotStage::Finished,
                 (stage, Some(_)) => stage,
             };
             if next != walk.stage {
@@ -228,18 +228,18 @@ impl Store {
     }
 
     pub(crate) fn release_abandoned_walk(&mut self) {
-        if self.pin.as_ref().is_some_and(Pin::is_abandoned) {
+        if self.pin.as_ref().is_some_and(WalkPin::is_abandoned) {
             self.release_walk();
         }
     }
 
-    fn release_walk(&mut self) -> Option<(Released, BTreeMap<u64, KeyRow>)> {
+    fn release_walk(&mut self) -> Option<(ReleasedVersions, BTreeMap<u64, IdempotencyEntry>)> {
         let pin = self.pin.take()?;
         Some((self.keyspace.log.unpin(pin.log), self.idempotency.unpin()))
     }
 
     fn is_walked_by(&self, walk: &SnapshotWalk) -> bool {
-        self.pin.as_ref().is_some_and(|pin| pin.is_of(&walk.token))
+        self.pin.as_ref().is_some_and(|pin| pin.belongs_to(&walk.token))
     }
 
     /// The next chunk of the present stage; `None` if it has no more rows.
@@ -248,28 +248,28 @@ impl Store {
         let chunk = |kind| ChunkWriter::new(number, kind, budget);
         let (ordinal, index) = walk.position;
         match walk.stage {
-            Stage::Header => {
+            SnapshotStage::Header => {
                 let mut chunk = chunk(ChunkKind::Header);
                 chunk.push(&walk.header);
                 Some(chunk.finish())
             }
-            Stage::Import => {
+            SnapshotStage::Import => {
                 let row = walk.import_source.map(|source| ((), ImportRow { source }));
                 chunk(ChunkKind::Import).rows(row.into_iter(), |()| ())
             }
-            Stage::Site => {
+            SnapshotStage::Site => {
                 let row = walk.site.as_deref().map(|site| ((), site));
                 chunk(ChunkKind::Site).rows(row.into_iter(), |()| ())
             }
-            Stage::Auth => {
+            SnapshotStage::Auth => {
                 let rows = AuthTable::rows(&walk.auth).enumerate().skip(index);
                 chunk(ChunkKind::Auth).rows(rows, |at| walk.position.1 = at + 1)
             }
-            Stage::Leases => {
+            SnapshotStage::Leases => {
                 let rows = walk.leases[index..].iter().enumerate();
                 chunk(ChunkKind::Leases).rows(rows, |at| walk.position.1 = index + at + 1)
             }
-            Stage::Sessions => {
+            SnapshotStage::Sessions => {
                 let rows = walk.sessions[index..].iter().map(|session| {
                     let (id, last_write_ms, lowest_awaited) = session.row();
                     SessionRow { id, last_write_ms, lowest_awaited }
@@ -277,7 +277,7 @@ impl Store {
                 let rows = rows.enumerate();
                 chunk(ChunkKind::Sessions).rows(rows, |at| walk.position.1 = index + at + 1)
             }
-            Stage::SessionOwners => {
+            SnapshotStage::SessionOwners => {
                 let rows =
                     walk.sessions.iter().enumerate().skip(index).filter_map(|(at, session)| {
                         let (owner, (id, ..)) = (session.owner(), session.row());
@@ -285,7 +285,7 @@ impl Store {
                     });
                 chunk(ChunkKind::SessionOwners).rows(rows, |at| walk.position.1 = at + 1)
             }
-            Stage::SessionOutcomes => {
+            SnapshotStage::SessionOutcomes => {
                 // The position is the index of a session and the number of its outcomes already
                 // written.
                 let first = usize::try_from(ordinal).expect("an index into a vector");
@@ -294,15 +294,15 @@ impl Store {
                     let written = if at == 0 { index } else { 0 };
                     let (id, ..) = session.row();
                     let outcomes = session.outcomes_from(written).enumerate();
-                    outcomes.map(move |(place, (number, kept))| {
+                    outcomes.map(move |(offset, (number, kept))| {
                         let row = SessionOutcomeRow { session: id, number, kept };
-                        ((first + at, written + place + 1), row)
+                        ((first + at, written + offset + 1), row)
                     })
                 });
                 chunk(ChunkKind::SessionOutcomes)
-                    .rows(rows, |(at, place)| walk.position = (at as u64, place))
+                    .rows(rows, |(at, offset)| walk.position = (at as u64, offset))
             }
-            Stage::IdempotencyKeys => {
+            SnapshotStage::IdempotencyKeys => {
                 let rows = self.idempotency.pinned_from(ordinal).map(|(sequence, row)| {
                     let (key, applied_ms) = (row.key.clone(), row.applied_ms);
                     (sequence, IdempotencyRow { key, applied_ms, kept: &row.kept })
@@ -310,12 +310,12 @@ impl Store {
                 chunk(ChunkKind::IdempotencyKeys)
                     .rows(rows, |sequence| walk.position.0 = sequence + 1)
             }
-            Stage::Versions => {
+            SnapshotStage::Versions => {
                 let rows = self.keyspace.log.pinned_from(walk.log, ordinal);
                 chunk(ChunkKind::Versions).rows(rows, |ordinal| walk.position.0 = ordinal + 1)
             }
-            Stage::End => Some(chunk(ChunkKind::End).finish()),
-            Stage::Finished => None,
+            SnapshotStage::End => Some(chunk(ChunkKind::End).finish()),
+            SnapshotStage::Finished => None,
         }
     }
 }

@@ -13,13 +13,13 @@ use crate::{
     key_range::RangeEnd,
     lease::LeaseTable,
     mvcc::{
-        Keyspace, Writing,
-        bulk_delete::{Deletions, Extent},
-        range::Counting,
+        Keyspace, WriteTxn,
+        bulk_delete::{BulkDeletes, DeleteTarget},
+        range::CountMode,
     },
     outcome::{DeleteOutcome, OperationOutcome, PutOutcome, Refusal, TxnOutcome},
     query::{RangeAnswer, RangeQuery},
-    quota::Space,
+    quota::QuotaUsage,
     settings::Settings,
     version_log::version::{ROW_OVERHEAD_BYTES, Version},
 };
@@ -32,29 +32,29 @@ use crate::{
 pub const ANSWER_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// The state that checks read.
-pub(crate) struct Check<'a> {
+pub(crate) struct TxnChecker<'a> {
     pub(crate) keyspace: &'a Keyspace,
     pub(crate) leases: &'a LeaseTable,
     pub(crate) settings: &'a Settings,
     pub(crate) clock_ms: u64,
-    pub(crate) space: Space,
+    pub(crate) space: QuotaUsage,
 }
 
 /// The state that commands change.
-pub(crate) struct Run<'a> {
+pub(crate) struct TxnExecutor<'a> {
     pub(crate) keyspace: &'a mut Keyspace,
     pub(crate) leases: &'a mut LeaseTable,
-    pub(crate) deletions: &'a mut Deletions,
+    pub(crate) deletions: &'a mut BulkDeletes,
 }
 
 /// The branches that a transaction takes: its own first, then those of the nested transactions on
 /// its path, in order.
-pub(crate) type Choices = Vec<bool>;
+pub(crate) type BranchChoices = Vec<bool>;
 
-impl Check<'_> {
+impl TxnChecker<'_> {
     pub(crate) fn put(&self, put: &Put) -> Result<(), Refusal> {
         self.put_on_path(put)?;
-        self.room_to_grow()
+        self.check_quota()
     }
 
     pub(crate) fn delete(&self, delete: &Delete) -> Result<(), Refusal> {
@@ -66,7 +66,7 @@ impl Check<'_> {
     }
 
     /// Chooses the path of a transaction and checks the operations on it.
-    pub(crate) fn txn(&self, txn: &Txn) -> Result<Choices, Refusal> {
+    pub(crate) fn txn(&self, txn: &Txn) -> Result<BranchChoices, Refusal> {
         let mut choices = Vec::with_capacity(1);
         self.choose(txn, &mut choices);
         let mut path = Vec::new();
@@ -84,9 +84,9 @@ impl Check<'_> {
                 Operation::Delete(_) | Operation::Txn(_) => {}
             }
         }
-        self.answer_size(&path)?;
+        self.check_response_size(&path)?;
         if grows {
-            self.room_to_grow()?;
+            self.check_quota()?;
         }
         Ok(choices)
     }
@@ -104,15 +104,15 @@ impl Check<'_> {
         }
     }
 
-    const fn room_to_grow(&self) -> Result<(), Refusal> {
+    const fn check_quota(&self) -> Result<(), Refusal> {
         if self.space.full {
-            let Space { bytes, quota_bytes, .. } = self.space;
+            let QuotaUsage { bytes, quota_bytes, .. } = self.space;
             return Err(Refusal::SpaceExceeded { bytes, quota_bytes });
         }
         Ok(())
     }
 
-    fn choose(&self, txn: &Txn, choices: &mut Choices) {
+    fn choose(&self, txn: &Txn, choices: &mut BranchChoices) {
         let holds = txn.compares.iter().all(|compare| self.holds(compare));
         choices.push(holds);
         for operation in if holds { &txn.success } else { &txn.failure } {
@@ -131,7 +131,7 @@ impl Check<'_> {
     }
 
     /// Checks that the result of the path stays within [`ANSWER_BYTES_MAX`].
-    fn answer_size(&self, path: &[&Operation]) -> Result<(), Refusal> {
+    fn check_response_size(&self, path: &[&Operation]) -> Result<(), Refusal> {
         let pair_max = self.settings.key_bytes_max + self.settings.value_bytes_max;
         let most = |count: u64| count.saturating_mul(pair_max + ROW_OVERHEAD_BYTES);
         let worst = |operation: &&Operation| match operation {
@@ -152,7 +152,7 @@ impl Check<'_> {
         for operation in path {
             match operation {
                 Operation::Range(query) => {
-                    let selection = self.keyspace.select(query, Counting::Returned)?;
+                    let selection = self.keyspace.select(query, CountMode::Returned)?;
                     let len = |version: &&Version| match query.keys_only {
                         true => version.key.len() as u64 + ROW_OVERHEAD_BYTES,
                         false => version.logical_bytes(),
@@ -173,29 +173,29 @@ impl Check<'_> {
     }
 }
 
-impl Run<'_> {
-    pub(crate) fn put(&mut self, writing: &mut Writing, put: Put) -> PutOutcome {
+impl TxnExecutor<'_> {
+    pub(crate) fn put(&mut self, write_txn: &mut WriteTxn, put: Put) -> PutOutcome {
         let present = if put.want_previous { self.keyspace.get(&put.key) } else { None };
         let previous = present.map(|present| Box::new(present.pair()));
-        let replaced = self.keyspace.put(writing, &put.key, put.value, put.lease);
+        let replaced = self.keyspace.put(write_txn, &put.key, put.value, put.lease);
         self.leases.move_key(replaced.key, replaced.lease_before, replaced.lease);
         PutOutcome { created: replaced.created, previous }
     }
 
-    pub(crate) fn delete(&mut self, writing: &mut Writing, delete: &Delete) -> DeleteOutcome {
+    pub(crate) fn delete(&mut self, write_txn: &mut WriteTxn, delete: &Delete) -> DeleteOutcome {
         let previous = if delete.want_previous {
             self.keyspace.present(&delete.range).map(Version::pair).collect()
         } else {
             Vec::new()
         };
-        let is_meant = |extent: &Extent| *extent == Extent::Range(delete.range.clone());
-        if let Some(prepared) = self.deletions.take(is_meant, writing, self.keyspace) {
+        let matches = |target: &DeleteTarget| *target == DeleteTarget::Range(delete.range.clone());
+        if let Some(prepared) = self.deletions.take(matches, write_txn, self.keyspace) {
             let deleted = prepared.tombstones.len();
-            self.keyspace.delete_prepared(writing, prepared.tombstones);
-            self.deletions.forget_later(prepared.leased);
+            self.keyspace.delete_prepared(write_txn, prepared.tombstones);
+            self.deletions.detach_later(prepared.leased);
             return DeleteOutcome { deleted, previous };
         }
-        let removed = self.keyspace.delete(writing, &delete.range);
+        let removed = self.keyspace.delete(write_txn, &delete.range);
         for gone in removed.iter().filter(|gone| gone.lease != 0) {
             self.leases.detach(&gone.key, gone.lease);
         }
@@ -207,24 +207,24 @@ impl Run<'_> {
     pub(crate) fn end_lease(&mut self, id: u64) -> Option<u64> {
         let keys = self.leases.remove(id)?;
         let deleted = keys.len() as u64;
-        let mut writing = self.keyspace.begin();
-        let is_meant = |extent: &Extent| *extent == Extent::Lease(id);
-        if let Some(prepared) = self.deletions.take(is_meant, &writing, self.keyspace) {
-            self.keyspace.delete_prepared(&mut writing, prepared.tombstones);
+        let mut write_txn = self.keyspace.begin();
+        let matches = |target: &DeleteTarget| *target == DeleteTarget::Lease(id);
+        if let Some(prepared) = self.deletions.take(matches, &write_txn, self.keyspace) {
+            self.keyspace.delete_prepared(&mut write_txn, prepared.tombstones);
             self.deletions.free_later(keys);
         } else {
             for key in &keys {
-                self.keyspace.delete_key(&mut writing, key);
+                self.keyspace.delete_key(&mut write_txn, key);
             }
         }
-        self.keyspace.end(writing);
+        self.keyspace.end(write_txn);
         Some(deleted)
     }
 
     /// Runs a transaction along its checked path.
     pub(crate) fn txn(
         &mut self,
-        writing: &mut Writing,
+        write_txn: &mut WriteTxn,
         txn: Txn,
         choices: &mut impl Iterator<Item = bool>,
     ) -> TxnOutcome {
@@ -234,11 +234,13 @@ impl Run<'_> {
             .into_iter()
             .map(|operation| match operation {
                 Operation::Range(query) => OperationOutcome::Range(read(self.keyspace, &query)),
-                Operation::Put(put) => OperationOutcome::Put(self.put(writing, put)),
+                Operation::Put(put) => OperationOutcome::Put(self.put(write_txn, put)),
                 Operation::Delete(delete) => {
-                    OperationOutcome::Deleted(self.delete(writing, &delete))
+                    OperationOutcome::Deleted(self.delete(write_txn, &delete))
                 }
-                Operation::Txn(nested) => OperationOutcome::Txn(self.txn(writing, nested, choices)),
+                Operation::Txn(nested) => {
+                    OperationOutcome::Txn(self.txn(write_txn, nested, choices))
+                }
             })
             .collect();
         TxnOutcome { succeeded, operations }

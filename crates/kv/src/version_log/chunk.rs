@@ -6,13 +6,13 @@
 use crate::{
     state_hash::StateHash,
     version_log::{
-        rank_bitmap::Places,
-        version::{Position, Version},
+        rank_bitmap::RankBitmap,
+        version::{Version, VersionPosition},
     },
 };
 
 /// The number of ordinals that a chunk covers.
-pub(crate) const CHUNK_SPAN: u64 = Places::SPAN as u64;
+pub(crate) const CHUNK_SPAN: u64 = RankBitmap::SPAN as u64;
 
 /// A chunk is closed early at this many logical bytes, which bounds the time to verify one.
 const CHUNK_BYTES_MAX: u64 = 1024 * 1024;
@@ -24,7 +24,7 @@ pub(crate) struct Chunk {
     pub(crate) start: u64,
     /// The distances from `start` of the ordinals that have slots; `None` until the chunk is first
     /// compacted, while slot and distance are the same.
-    places: Option<Places>,
+    ranks: Option<RankBitmap>,
     /// The versions; `None` where one was freed.
     pub(crate) slots: Vec<Option<Version>>,
     /// Slots that are not `None`.
@@ -34,7 +34,7 @@ pub(crate) struct Chunk {
     /// The sum of the hashes of the versions that were not freed.
     pub(crate) hash: StateHash,
     /// A lower bound of the positions in this chunk, above all positions of the chunk before.
-    pub(crate) first_position: Position,
+    pub(crate) first_position: VersionPosition,
 }
 
 impl Chunk {
@@ -47,12 +47,12 @@ impl Chunk {
         if self.live == 0 {
             // The chunk is new, or everything in it was freed: it starts again at this version.
             let bytes = self.bytes;
-            let slots = Vec::with_capacity(Places::SPAN);
+            let slots = Vec::with_capacity(RankBitmap::SPAN);
             *self = Self { start: ordinal, bytes, slots, ..Self::default() };
             self.first_position = version.position();
         }
-        match &mut self.places {
-            Some(places) => places.push(distance(self.start, ordinal)),
+        match &mut self.ranks {
+            Some(ranks) => ranks.push(distance(self.start, ordinal)),
             None => debug_assert_eq!(self.slots.len() as u64, ordinal - self.start),
         }
         self.bytes += version.logical_bytes();
@@ -75,13 +75,14 @@ impl Chunk {
 
     /// The versions at and above an ordinal.
     pub(crate) fn from(&self, ordinal: u64) -> impl Iterator<Item = (u64, &Version)> {
-        let wanted = usize::try_from(ordinal.saturating_sub(self.start)).unwrap_or(Places::SPAN);
-        let wanted = wanted.min(Places::SPAN);
-        let places = self.places.as_ref();
-        let first = places.map_or(wanted.min(self.slots.len()), |places| places.before(wanted));
+        let wanted =
+            usize::try_from(ordinal.saturating_sub(self.start)).unwrap_or(RankBitmap::SPAN);
+        let wanted = wanted.min(RankBitmap::SPAN);
+        let ranks = self.ranks.as_ref();
+        let first = ranks.map_or(wanted.min(self.slots.len()), |ranks| ranks.before(wanted));
         let slots = self.slots[first..].iter();
-        let packed = places.map(|places| places.from(wanted));
-        let in_place = if places.is_some() { 0..0 } else { wanted..Places::SPAN };
+        let packed = ranks.map(|ranks| ranks.from(wanted));
+        let in_place = if ranks.is_some() { 0..0 } else { wanted..RankBitmap::SPAN };
         let distances = packed.into_iter().flatten().chain(in_place);
         slots
             .zip(distances)
@@ -90,7 +91,7 @@ impl Chunk {
 
     /// The ordinal of the first version at or after a position, or one past the last version before
     /// it.
-    pub(crate) fn first_at(&self, position: Position) -> u64 {
+    pub(crate) fn first_at(&self, position: VersionPosition) -> u64 {
         let (mut low, mut high) = (0, self.slots.len());
         while low < high {
             let middle = low.midpoint(high);
@@ -113,7 +114,7 @@ impl Chunk {
 
     /// One past the last ordinal; only for a chunk that was never compacted.
     pub(crate) fn end(&self) -> u64 {
-        debug_assert!(self.places.is_none(), "a packed chunk does not say where it ends");
+        debug_assert!(self.ranks.is_none(), "a packed chunk does not say where it ends");
         self.start + self.slots.len() as u64
     }
 
@@ -123,26 +124,26 @@ impl Chunk {
     }
 
     fn ordinal(&self, slot: usize) -> u64 {
-        let distance = self.places.as_ref().map_or(slot, |places| places.place(slot));
+        let distance = self.ranks.as_ref().map_or(slot, |ranks| ranks.select(slot));
         self.start + distance as u64
     }
 
     /// The slot of an ordinal.
     pub(crate) fn slot(&self, ordinal: u64) -> Option<usize> {
         let distance = usize::try_from(ordinal.checked_sub(self.start)?).ok()?;
-        match &self.places {
+        match &self.ranks {
             None => Some(distance).filter(|slot| *slot < self.slots.len()),
-            Some(places) => places.slot(distance),
+            Some(ranks) => ranks.rank(distance),
         }
     }
 
     /// Removes the gaps and returns unused memory.
     pub(crate) fn pack(&mut self) {
         if self.live < self.slots.len() {
-            let mut places = Places::default();
+            let mut ranks = RankBitmap::default();
             let start = self.start;
-            self.from(start).for_each(|(ordinal, _)| places.push(distance(start, ordinal)));
-            self.places = Some(places);
+            self.from(start).for_each(|(ordinal, _)| ranks.push(distance(start, ordinal)));
+            self.ranks = Some(ranks);
             self.slots.retain(Option::is_some);
         }
         self.slots.shrink_to_fit();

@@ -8,16 +8,16 @@
 /// The number of words.
 const WORDS: usize = 8;
 
-/// A set of numbers below [`Places::SPAN`].
+/// A set of numbers below [`RankBitmap::SPAN`].
 #[derive(Debug, Default)]
-pub(crate) struct Places {
+pub(crate) struct RankBitmap {
     bits: [u64; WORDS],
     /// For each word, the number of bits set in the words before it.
     before: [u16; WORDS],
     len: u16,
 }
 
-impl Places {
+impl RankBitmap {
     /// The exclusive upper bound of the numbers.
     pub(crate) const SPAN: usize = WORDS * 64;
 
@@ -31,7 +31,7 @@ impl Places {
     }
 
     /// The rank of a number; `None` if it is not in the set.
-    pub(crate) fn slot(&self, number: usize) -> Option<usize> {
+    pub(crate) fn rank(&self, number: usize) -> Option<usize> {
         let bits = *self.bits.get(number / 64)?;
         let is_set = bits >> (number % 64) & 1 == 1;
         is_set.then(|| self.before(number))
@@ -45,8 +45,8 @@ impl Places {
     }
 
     /// The element with this rank; [`Self::SPAN`] if there is none.
-    pub(crate) fn place(&self, slot: usize) -> usize {
-        self.from(0).nth(slot).unwrap_or(Self::SPAN)
+    pub(crate) fn select(&self, rank: usize) -> usize {
+        self.from(0).nth(rank).unwrap_or(Self::SPAN)
     }
 
     /// The elements at and above this one, in order.
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranks_places_and_walks_are_those_of_a_sorted_list() {
+    fn rank_select_and_iteration_match_a_sorted_list() {
         let patterns: [fn(usize) -> bool; 6] = [
             |_| true,
             |_| false,
@@ -81,20 +81,20 @@ mod tests {
             |number| number.count_ones() == 4,
         ];
         for is_in in patterns {
-            let list: Vec<usize> = (0..Places::SPAN).filter(|number| is_in(*number)).collect();
-            let mut places = Places::default();
-            list.iter().for_each(|number| places.push(*number));
-            for number in 0..Places::SPAN + 3 {
-                assert_eq!(places.slot(number), list.binary_search(&number).ok(), "{number}");
+            let list: Vec<usize> = (0..RankBitmap::SPAN).filter(|number| is_in(*number)).collect();
+            let mut ranks = RankBitmap::default();
+            list.iter().for_each(|number| ranks.push(*number));
+            for number in 0..RankBitmap::SPAN + 3 {
+                assert_eq!(ranks.rank(number), list.binary_search(&number).ok(), "{number}");
                 let before = list.partition_point(|other| *other < number);
-                assert_eq!(places.before(number), before, "{number}");
-                let above: Vec<usize> = places.from(number).collect();
+                assert_eq!(ranks.before(number), before, "{number}");
+                let above: Vec<usize> = ranks.from(number).collect();
                 assert_eq!(above, list[before..], "{number}");
             }
-            for (slot, number) in list.iter().enumerate() {
-                assert_eq!(places.place(slot), *number);
+            for (rank, number) in list.iter().enumerate() {
+                assert_eq!(ranks.select(rank), *number);
             }
-            assert_eq!(places.place(list.len()), Places::SPAN);
+            assert_eq!(ranks.select(list.len()), RankBitmap::SPAN);
         }
     }
 }

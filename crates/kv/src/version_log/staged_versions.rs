@@ -11,7 +11,7 @@ use crate::{
 
 /// Consecutive versions that are not yet in the log.
 #[derive(Debug)]
-pub(crate) struct VersionRun {
+pub(crate) struct StagedVersions {
     /// The ordinal that the first one will get.
     first: u64,
     next: u64,
@@ -23,7 +23,7 @@ pub(crate) struct VersionRun {
     bytes: u64,
 }
 
-impl VersionRun {
+impl StagedVersions {
     /// An empty run; the log's open chunk begins at `open_start`.
     pub(crate) const fn new(first: u64, open_start: u64) -> Self {
         // Chunks keep starting at multiples of the span, so the log can compute the chunk of an

@@ -16,7 +16,7 @@ use crate::{
 pub(crate) const ROW_OVERHEAD_BYTES: u64 = 64;
 
 /// The position of a version in the store's history: its revision and its sub-revision.
-pub(crate) type Position = (u64, u32);
+pub(crate) type VersionPosition = (u64, u32);
 
 /// A reference to a version in the log: its ordinal, and whether it is a tombstone. The version may
 /// have been freed since.
@@ -30,7 +30,7 @@ pub(crate) struct Version {
     pub(crate) value: Value,
     /// The revision that wrote it.
     pub(crate) mod_revision: u64,
-    /// Its place among the writes of that revision, from 0.
+    /// Its index among the writes of that revision, from 0.
     pub(crate) sub_revision: u32,
     /// The revision that created the key; 0 for a tombstone.
     pub(crate) create_revision: u64,
@@ -38,8 +38,8 @@ pub(crate) struct Version {
     pub(crate) version: u64,
     /// The attached lease, 0 for none.
     pub(crate) lease: u64,
-    /// Links to older versions of the key in this process's log, see [`Links`]; not part of the
-    /// replicated state.
+    /// Links to older versions of the key in this process's log, see [`VersionLinks`]; not part of
+    /// the replicated state.
     #[serde(skip)]
     pub(crate) previous: VersionRef,
     #[serde(skip)]
@@ -57,7 +57,7 @@ pub(crate) struct Version {
 /// The numbers only choose the skips: every link leads to an older version of the same key, or to
 /// one that was freed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Links {
+pub(crate) struct VersionLinks {
     /// The previous version.
     pub(crate) previous: VersionRef,
     /// An older version, or the previous one.
@@ -99,7 +99,7 @@ impl VersionRef {
     }
 }
 
-impl Links {
+impl VersionLinks {
     /// Bits of a digit of a chain number.
     pub(crate) const DIGIT_BITS: u32 = 3;
     pub(crate) const DIGIT_MAX: u32 = (1 << Self::DIGIT_BITS) - 1;
@@ -110,7 +110,11 @@ impl Links {
 }
 
 impl Version {
-    pub(crate) const fn tombstone(key: Key, position: Position, links: Links) -> Self {
+    pub(crate) const fn tombstone(
+        key: Key,
+        position: VersionPosition,
+        links: VersionLinks,
+    ) -> Self {
         Self {
             key,
             value: Value::EMPTY,
@@ -126,8 +130,8 @@ impl Version {
     }
 
     /// The same version with these links.
-    pub(crate) fn linked(self, links: Links) -> Self {
-        let Links { previous, skip, chain_number } = links;
+    pub(crate) fn linked(self, links: VersionLinks) -> Self {
+        let VersionLinks { previous, skip, chain_number } = links;
         Self { previous, skip, chain_number, ..self }
     }
 
@@ -144,7 +148,7 @@ impl Version {
         self.version == 0
     }
 
-    pub(crate) const fn position(&self) -> Position {
+    pub(crate) const fn position(&self) -> VersionPosition {
         (self.mod_revision, self.sub_revision)
     }
 

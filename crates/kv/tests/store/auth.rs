@@ -9,7 +9,7 @@ use mainstay_kv::{
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use crate::{
-    harness::{TERM, World, before, envelope, put, single},
+    harness::{TERM, TestStore, before, envelope, put, single},
     snapshots::chunks,
 };
 
@@ -55,8 +55,8 @@ pub(crate) fn enable() -> AuthCommand {
 }
 
 /// The auth revision after a command, or why it was refused.
-fn change(world: &mut World, command: AuthCommand) -> Result<u64, AuthRefusal> {
-    match world.run(Command::Auth(command)) {
+fn change(harness: &mut TestStore, command: AuthCommand) -> Result<u64, AuthRefusal> {
+    match harness.run(Command::Auth(command)) {
         Ok(Outcome::AuthChanged { auth_revision }) => Ok(auth_revision),
         Err(Refusal::Auth(refusal)) => Err(refusal),
         other => panic!("{other:?}"),
@@ -64,9 +64,9 @@ fn change(world: &mut World, command: AuthCommand) -> Result<u64, AuthRefusal> {
 }
 
 /// A store with users root and ann, and ann may read and write `a` to `c`.
-pub(crate) fn guarded() -> World {
-    let mut world = World::new();
-    world.done(Command::RaiseFormat { format: 3 });
+pub(crate) fn guarded() -> TestStore {
+    let mut harness = TestStore::new();
+    harness.done(Command::RaiseFormat { format: 3 });
     for command in [
         add_user("root"),
         grant("root", "root"),
@@ -76,14 +76,14 @@ pub(crate) fn guarded() -> World {
         grant("ann", "letters"),
         enable(),
     ] {
-        world.done(Command::Auth(command));
+        harness.done(Command::Auth(command));
     }
-    world
+    harness
 }
 
 /// Applies a command that was checked for `principal` at an auth revision.
 fn apply_as(
-    world: &mut World,
+    harness: &mut TestStore,
     (principal, auth_revision): (&str, u64),
     origin: Origin,
     command: Command,
@@ -91,7 +91,7 @@ fn apply_as(
     let principal = principal.to_owned();
     let plain = Proposal::unattributed(command);
     let proposal = Proposal { principal, auth_revision, origin, ..plain };
-    world.store.apply(envelope(world.time_ms, proposal), TERM)
+    harness.store.apply(envelope(harness.time_ms, proposal), TERM)
 }
 
 #[test]
@@ -100,10 +100,10 @@ fn users_and_roles_follow_the_rules_of_etcd() {
         PermissionNotGranted, RangeEmpty, RoleExists, RoleNameEmpty, RoleNotFound, RoleNotGranted,
         RootNeeded, RootRoleMissing, RootUserMissing, UserExists, UserNameEmpty, UserNotFound,
     };
-    let mut world = World::new();
-    let refused = change(&mut world, add_role("r"));
+    let mut harness = TestStore::new();
+    let refused = change(&mut harness, add_role("r"));
     assert_eq!(refused, Err(AuthRefusal::FormatTooOld { in_force: 1 }));
-    world.done(Command::RaiseFormat { format: 3 });
+    harness.done(Command::RaiseFormat { format: 3 });
     let range = || before("a", "c");
     for (command, expected) in [
         (enable(), Err(RootUserMissing)),
@@ -138,83 +138,83 @@ fn users_and_roles_follow_the_rules_of_etcd() {
         (delete_user("root"), Ok(12)),
         (delete_user("root"), Err(UserNotFound)),
     ] {
-        assert_eq!(change(&mut world, command.clone()), expected, "{command:?}");
+        assert_eq!(change(&mut harness, command.clone()), expected, "{command:?}");
     }
 }
 
 #[test]
 fn a_user_has_the_union_of_the_permissions_of_its_roles() {
-    let mut world = guarded();
+    let mut harness = guarded();
     for command in
         [add_role("more"), permit("more", before("c", "e"), KeyAccess::Read), grant("ann", "more")]
     {
-        change(&mut world, command).expect("is allowed");
+        change(&mut harness, command).expect("is allowed");
     }
-    let grants = world.store.auth().grants("ann").expect("she exists");
+    let grants = harness.store.auth().grants("ann").expect("she exists");
     assert!(grants.may_read(&before("a", "e")) && !grants.may_write(&before("a", "e")));
     assert!(grants.may_write_key(b"b") && !grants.may_write_key(b"c"));
-    assert!(world.store.auth().grants("root").expect("it exists").may_write(&KeyRange::all()));
-    assert_eq!(world.store.auth().grants("nobody"), None);
-    change(&mut world, delete_role("letters")).expect("is allowed");
-    let grants = world.store.auth().grants("ann").expect("she exists");
+    assert!(harness.store.auth().grants("root").expect("it exists").may_write(&KeyRange::all()));
+    assert_eq!(harness.store.auth().grants("nobody"), None);
+    change(&mut harness, delete_role("letters")).expect("is allowed");
+    let grants = harness.store.auth().grants("ann").expect("she exists");
     assert!(!grants.may_read(&single("a")) && grants.may_read(&single("d")));
 }
 
 #[test]
 fn an_entry_checked_at_another_auth_revision_touches_neither_sessions_nor_keys() {
-    let mut world = guarded();
-    let now = world.store.auth().revision();
+    let mut harness = guarded();
+    let now = harness.store.auth().revision();
     let changed = Err(Refusal::Auth(AuthRefusal::RevisionChanged));
-    let session = world.open_session();
+    let session = harness.open_session();
     let numbered = |number| Origin::Session { session, number, lowest_awaited: number };
-    for who in [("ann", now - 1), ("ann", now + 1), ("", now)] {
-        let refused = apply_as(&mut world, who, numbered(1), put("a", "1"));
-        assert_eq!(refused.result, changed, "{who:?}");
+    for sender in [("ann", now - 1), ("ann", now + 1), ("", now)] {
+        let refused = apply_as(&mut harness, sender, numbered(1), put("a", "1"));
+        assert_eq!(refused.result, changed, "{sender:?}");
     }
-    assert_eq!(world.get("a"), None);
+    assert_eq!(harness.get("a"), None);
     // The number was not used up, so the same write can be proposed again.
-    let written = apply_as(&mut world, ("ann", now), numbered(1), put("a", "1"));
+    let written = apply_as(&mut harness, ("ann", now), numbered(1), put("a", "1"));
     assert!(written.result.is_ok() && !written.repeated);
     // A command that no client requested always runs.
-    assert!(world.run(put("z", "1")).is_ok());
-    change(&mut world, AuthCommand::Disable).expect("is allowed");
-    assert!(apply_as(&mut world, ("", 1), numbered(2), put("a", "2")).result.is_ok());
+    assert!(harness.run(put("z", "1")).is_ok());
+    change(&mut harness, AuthCommand::Disable).expect("is allowed");
+    assert!(apply_as(&mut harness, ("", 1), numbered(2), put("a", "2")).result.is_ok());
 }
 
 #[test]
 fn a_session_belongs_to_the_user_that_opened_it() {
-    let mut world = guarded();
-    let now = world.store.auth().revision();
-    let opened = apply_as(&mut world, ("ann", now), Origin::Unnumbered, Command::SessionOpen);
+    let mut harness = guarded();
+    let now = harness.store.auth().revision();
+    let opened = apply_as(&mut harness, ("ann", now), Origin::Unnumbered, Command::SessionOpen);
     let Ok(Outcome::SessionOpened { session }) = opened.result else { panic!("{opened:?}") };
     let first = Origin::Session { session, number: 1, lowest_awaited: 1 };
-    let foreign = apply_as(&mut world, ("root", now), first.clone(), put("a", "1"));
+    let foreign = apply_as(&mut harness, ("root", now), first.clone(), put("a", "1"));
     assert_eq!(foreign.result, Err(Refusal::SessionEnded { session }));
-    let own = apply_as(&mut world, ("ann", now), first, put("a", "1"));
+    let own = apply_as(&mut harness, ("ann", now), first, put("a", "1"));
     assert!(own.result.is_ok() && !own.repeated);
-    let restored = restored(&mut world);
-    assert_eq!(restored.hash(), world.store.hash());
+    let restored = restored(&mut harness);
+    assert_eq!(restored.hash(), harness.store.hash());
 }
 
 #[test]
 fn a_new_password_gets_a_new_login_revision() {
-    let mut world = guarded();
-    let login = |world: &World| {
-        let auth = world.store.auth();
+    let mut harness = guarded();
+    let login = |harness: &TestStore| {
+        let auth = harness.store.auth();
         auth.user("ann").map(|ann| (ann.login_revision(), ann.password().cloned()))
     };
-    let before = login(&world);
+    let before = login(&harness);
     let change_password =
         AuthCommand::ChangePassword { name: "ann".to_owned(), password: secret("other") };
-    let revision = change(&mut world, change_password).expect("is allowed");
-    assert_eq!(login(&world), Some((revision, Some(secret("other")))));
-    assert_ne!(login(&world), before);
-    assert!(!format!("{:?}", world.store.auth()).contains("other"));
+    let revision = change(&mut harness, change_password).expect("is allowed");
+    assert_eq!(login(&harness), Some((revision, Some(secret("other")))));
+    assert_ne!(login(&harness), before);
+    assert!(!format!("{:?}", harness.store.auth()).contains("other"));
 }
 
-fn restored(world: &mut World) -> mainstay_kv::Store {
+fn restored(harness: &mut TestStore) -> mainstay_kv::Store {
     let mut restore = StoreRestore::new();
-    for chunk in chunks(&mut world.store, 1) {
+    for chunk in chunks(&mut harness.store, 1) {
         restore.push(&chunk).expect("a chunk of this version");
     }
     restore.finish().expect("the same state")
@@ -246,31 +246,31 @@ fn any_command() -> impl Strategy<Value = AuthCommand> {
 proptest! {
     #[test]
     fn a_snapshot_restores_the_same_users_and_roles(commands in vec(any_command(), 0..40)) {
-        let mut world = World::new();
-        world.done(Command::RaiseFormat { format: 3 });
+        let mut harness = TestStore::new();
+        harness.done(Command::RaiseFormat { format: 3 });
         for command in commands {
-            let before = world.store.auth().revision();
-            let refused = change(&mut world, command).is_err();
-            let revision = world.store.auth().revision();
+            let before = harness.store.auth().revision();
+            let refused = change(&mut harness, command).is_err();
+            let revision = harness.store.auth().revision();
             prop_assert!(revision == before || (revision == before + 1 && !refused));
         }
-        let restored = restored(&mut world);
-        prop_assert_eq!(restored.auth(), world.store.auth());
-        prop_assert_eq!(restored.hash(), world.store.hash());
-        let root = world.store.auth().user("root");
+        let restored = restored(&mut harness);
+        prop_assert_eq!(restored.auth(), harness.store.auth());
+        prop_assert_eq!(restored.hash(), harness.store.hash());
+        let root = harness.store.auth().user("root");
         let is_safe = root.is_some_and(|root| root.has_role("root"));
-        prop_assert!(is_safe || !world.store.auth().is_enabled());
+        prop_assert!(is_safe || !harness.store.auth().is_enabled());
     }
 }
 
 #[test]
 fn replicas_with_different_passwords_have_different_hashes() {
-    let world = |password: &'static str| {
-        let mut world = World::new();
-        world.done(Command::RaiseFormat { format: 3 });
+    let harness = |password: &'static str| {
+        let mut harness = TestStore::new();
+        harness.done(Command::RaiseFormat { format: 3 });
         let password = Some(secret(password));
-        world.done(Command::Auth(AuthCommand::AddUser { name: "ann".to_owned(), password }));
-        world.store
+        harness.done(Command::Auth(AuthCommand::AddUser { name: "ann".to_owned(), password }));
+        harness.store
     };
-    assert_ne!(world("one").hash(), world("two").hash());
+    assert_ne!(harness("one").hash(), harness("two").hash());
 }

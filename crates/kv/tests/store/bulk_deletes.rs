@@ -3,7 +3,7 @@
 use mainstay_kv::{Command, Envelope, KeyRange, Origin, Outcome, Put, Store};
 
 use crate::harness::{
-    TERM, World, before, bytes, delete, op_delete, op_put, put, put_leased, put_of, single, txn,
+    TERM, TestStore, before, bytes, delete, op_delete, op_put, put, put_leased, put_of, single, txn,
 };
 
 /// More keys than several chunks of the log hold.
@@ -12,29 +12,29 @@ const SLICE: usize = 100;
 const FEW: usize = 500;
 
 /// A store of many keys, every third with lease 1 and every fifth with lease 2.
-fn filled() -> World {
-    let mut world = World::new();
+fn filled() -> TestStore {
+    let mut harness = TestStore::new();
     for id in [1, 2] {
-        world.done(Command::LeaseGrant { id, ttl_ms: 1_000 * id });
+        harness.done(Command::LeaseGrant { id, ttl_ms: 1_000 * id });
     }
     for number in 0..KEYS {
         let lease = if number % 3 == 0 { 1 } else { u64::from(number % 5 == 0) * 2 };
-        world.done(put_leased(&format!("k{:05}", number * 7 % KEYS), "x", lease));
+        harness.done(put_leased(&format!("k{:05}", number * 7 % KEYS), "x", lease));
     }
-    world
+    harness
 }
 
 /// Prepares an entry and applies it; returns how many slices that took, 0 if it was not prepared.
-fn prepare_and_apply(world: &mut World, command: Command) -> (usize, Result<Outcome, ()>) {
-    let envelope = world.envelope(Origin::Unnumbered, command);
-    let Some(mut preparation) = world.store.prepare(&envelope, TERM, FEW) else {
-        return (0, world.store.apply(envelope, TERM).result.map_err(drop));
+fn prepare_and_apply(harness: &mut TestStore, command: Command) -> (usize, Result<Outcome, ()>) {
+    let envelope = harness.envelope(Origin::Unnumbered, command);
+    let Some(mut preparation) = harness.store.prepare(&envelope, TERM, FEW) else {
+        return (0, harness.store.apply(envelope, TERM).result.map_err(drop));
     };
     let mut slices = 1;
-    while world.store.prepare_next(&mut preparation, SLICE) {
+    while harness.store.prepare_next(&mut preparation, SLICE) {
         slices += 1;
     }
-    (slices, world.store.apply_prepared(envelope, TERM, preparation).result.map_err(drop))
+    (slices, harness.store.apply_prepared(envelope, TERM, preparation).result.map_err(drop))
 }
 
 fn changes_since(store: &Store, revision: u64) -> Vec<mainstay_kv::RevisionChanges> {
@@ -69,62 +69,62 @@ fn the_slices_of_a_large_deletion_are_proportional_to_its_keys() {
         // Overlapping deletions are not prepared.
         (Command::Txn(overlapping), 0, 0),
     ] {
-        let (mut world, mut twin) = (filled(), filled());
-        (world.time_ms, twin.time_ms) = (time_ms, time_ms);
+        let (mut harness, mut twin) = (filled(), filled());
+        (harness.time_ms, twin.time_ms) = (time_ms, time_ms);
         let revision = twin.store.revision();
-        let (slices, outcome) = prepare_and_apply(&mut world, command.clone());
+        let (slices, outcome) = prepare_and_apply(&mut harness, command.clone());
         let fewest = keys / SLICE;
         assert!((fewest..=fewest + 10).contains(&slices), "{slices} slices for {command:?}");
         assert_eq!(outcome, twin.run(command).map_err(drop));
-        assert_eq!(world.store.hash(), twin.store.hash());
-        assert_eq!(changes_since(&world.store, revision), changes_since(&twin.store, revision));
+        assert_eq!(harness.store.hash(), twin.store.hash());
+        assert_eq!(changes_since(&harness.store, revision), changes_since(&twin.store, revision));
         // Later entries have the same results.
         for command in [put("k00001", "y"), put_leased("k00003", "y", 0), Command::Tick] {
-            assert_eq!(world.done(command.clone()), twin.done(command));
-            assert_eq!(world.store.hash(), twin.store.hash());
+            assert_eq!(harness.done(command.clone()), twin.done(command));
+            assert_eq!(harness.store.hash(), twin.store.hash());
         }
     }
 }
 
 #[test]
 fn a_lease_never_lists_a_deleted_key_however_late_it_is_detached() {
-    let mut world = filled();
-    let keys = |world: &World| world.store.lease(1).expect("it is there").keys.len();
-    assert_eq!(keys(&world), KEYS / 3);
-    let (slices, _outcome) = prepare_and_apply(&mut world, delete(before("k", "k01500")));
+    let mut harness = filled();
+    let keys = |harness: &TestStore| harness.store.lease(1).expect("it is there").keys.len();
+    assert_eq!(keys(&harness), KEYS / 3);
+    let (slices, _outcome) = prepare_and_apply(&mut harness, delete(before("k", "k01500")));
     assert!(slices > 1);
-    assert_eq!(keys(&world), KEYS / 6);
-    while world.store.tidy(10) {
-        assert_eq!(keys(&world), KEYS / 6);
+    assert_eq!(keys(&harness), KEYS / 6);
+    while harness.store.tidy(10) {
+        assert_eq!(keys(&harness), KEYS / 6);
     }
-    assert_eq!(keys(&world), KEYS / 6);
+    assert_eq!(keys(&harness), KEYS / 6);
 }
 
 #[test]
 fn a_preparation_for_another_state_is_ignored() {
-    let (mut world, mut twin) = (filled(), filled());
+    let (mut harness, mut twin) = (filled(), filled());
     let command = delete(KeyRange::prefix(bytes("k")));
-    let envelope: Envelope = world.envelope(Origin::Unnumbered, command.clone());
-    let mut preparation = world.store.prepare(&envelope, TERM, FEW).expect("it is large");
-    while world.store.prepare_next(&mut preparation, SLICE) {}
+    let envelope: Envelope = harness.envelope(Origin::Unnumbered, command.clone());
+    let mut preparation = harness.store.prepare(&envelope, TERM, FEW).expect("it is large");
+    while harness.store.prepare_next(&mut preparation, SLICE) {}
     let late = Command::Put(Put { lease: Some(2), ..put_of("k01000x", "late") });
-    assert_eq!(world.done(late.clone()), twin.done(late));
-    let applied = world.store.apply_prepared(envelope, TERM, preparation);
+    assert_eq!(harness.done(late.clone()), twin.done(late));
+    let applied = harness.store.apply_prepared(envelope, TERM, preparation);
     assert_eq!(applied.result, twin.run(command));
-    assert_eq!(world.store.hash(), twin.store.hash());
-    assert_eq!(world.store.key_count(), 0);
+    assert_eq!(harness.store.hash(), twin.store.hash());
+    assert_eq!(harness.store.key_count(), 0);
 }
 
 #[test]
 fn a_lease_that_ends_before_its_deleted_keys_are_detached_does_not_delete_them_again() {
-    let (mut world, mut twin) = (filled(), filled());
+    let (mut harness, mut twin) = (filled(), filled());
     let all = delete(KeyRange::prefix(bytes("k")));
-    assert!(prepare_and_apply(&mut world, all.clone()).0 > 1);
+    assert!(prepare_and_apply(&mut harness, all.clone()).0 > 1);
     twin.done(all);
-    assert!(world.store.is_untidy());
-    (world.time_ms, twin.time_ms) = (2_000, 2_000);
-    prepare_and_apply(&mut world, Command::Tick).1.expect("a tick is never refused");
+    assert!(harness.store.is_untidy());
+    (harness.time_ms, twin.time_ms) = (2_000, 2_000);
+    prepare_and_apply(&mut harness, Command::Tick).1.expect("a tick is never refused");
     twin.done(Command::Tick);
-    assert_eq!(world.store.hash(), twin.store.hash());
-    assert_eq!((world.store.key_count(), world.store.lease_count()), (0, 0));
+    assert_eq!(harness.store.hash(), twin.store.hash());
+    assert_eq!((harness.store.key_count(), harness.store.lease_count()), (0, 0));
 }

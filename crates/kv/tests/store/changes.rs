@@ -4,10 +4,10 @@ use mainstay_kv::{
     Changes, Command, Event, EventKind, KeyRange, KeyValue, QueryError, UnfinishedRevision,
 };
 
-use crate::harness::{World, bytes, delete, op_delete, op_put, single, txn};
+use crate::harness::{TestStore, bytes, delete, op_delete, op_put, single, txn};
 
-fn changes(world: &World, from: u64) -> Changes {
-    world.store.changes(from, usize::MAX).expect("readable")
+fn changes(harness: &TestStore, from: u64) -> Changes {
+    harness.store.changes(from, usize::MAX).expect("readable")
 }
 
 /// Events as text: revision, `+` or `-`, key, value, and the previous value.
@@ -27,19 +27,19 @@ fn lines(changes: &Changes) -> Vec<String> {
 
 #[test]
 fn every_revision_reports_its_events_in_order() {
-    let mut world = World::new();
-    world.put("a", "1");
-    world.put("a", "2");
-    world.done(Command::Txn(txn(
+    let mut harness = TestStore::new();
+    harness.put("a", "1");
+    harness.put("a", "2");
+    harness.done(Command::Txn(txn(
         vec![],
         vec![op_put("z", "1"), op_delete(single("a")), op_put("b", "1")],
         vec![],
     )));
-    world.done(delete(single("none")));
-    world.done(delete(KeyRange::all()));
-    world.put("a", "3");
+    harness.done(delete(single("none")));
+    harness.done(delete(KeyRange::all()));
+    harness.put("a", "3");
     assert_eq!(
-        lines(&changes(&world, 1)),
+        lines(&changes(&harness, 1)),
         [
             "2 +a=1 was nothing",
             "3 +a=2 was 1",
@@ -51,16 +51,16 @@ fn every_revision_reports_its_events_in_order() {
             "6 +a=3 was nothing",
         ]
     );
-    assert_eq!(changes(&world, 1).next_revision, 7);
-    assert_eq!(lines(&changes(&world, 6)), ["6 +a=3 was nothing"]);
+    assert_eq!(changes(&harness, 1).next_revision, 7);
+    assert_eq!(lines(&changes(&harness, 6)), ["6 +a=3 was nothing"]);
 }
 
 #[test]
 fn a_deletion_carries_its_key_and_revision_and_nothing_else() {
-    let mut world = World::new();
-    world.put("a", "1");
-    world.delete("a");
-    let event = changes(&world, 3).revisions.remove(0).events.remove(0);
+    let mut harness = TestStore::new();
+    harness.put("a", "1");
+    harness.delete("a");
+    let event = changes(&harness, 3).revisions.remove(0).events.remove(0);
     assert_eq!(
         event.pair,
         KeyValue {
@@ -76,82 +76,82 @@ fn a_deletion_carries_its_key_and_revision_and_nothing_else() {
 
 #[test]
 fn pages_hold_whole_revisions_and_at_least_one() {
-    let mut world = World::new();
+    let mut harness = TestStore::new();
     for _ in 0..3 {
-        world.done(Command::Txn(txn(vec![], vec![op_put("a", "1"), op_put("b", "1")], vec![])));
+        harness.done(Command::Txn(txn(vec![], vec![op_put("a", "1"), op_put("b", "1")], vec![])));
     }
     let mut next = 1;
     for revision in 2..5 {
-        let page = world.store.changes(next, 0).expect("readable");
+        let page = harness.store.changes(next, 0).expect("readable");
         assert_eq!(page.revisions.len(), 1);
         assert_eq!((page.revisions[0].revision, page.revisions[0].events.len()), (revision, 2));
         next = page.next_revision;
     }
     assert_eq!(next, 5);
-    let end = world.store.changes(next, 0).expect("readable");
+    let end = harness.store.changes(next, 0).expect("readable");
     assert_eq!(end, Changes { revisions: vec![], next_revision: 5 });
     // Each revision has two events, each of 64 bytes, key and value, and the previous value if any.
-    assert_eq!(world.store.changes(1, 133).expect("readable").revisions.len(), 2);
-    assert_eq!(world.store.changes(1, 132).expect("readable").revisions.len(), 1);
+    assert_eq!(harness.store.changes(1, 133).expect("readable").revisions.len(), 2);
+    assert_eq!(harness.store.changes(1, 132).expect("readable").revisions.len(), 1);
 }
 
 #[test]
 fn a_future_start_revision_returns_nothing_and_stays_the_next_revision() {
-    let mut world = World::new();
-    world.put("a", "1");
-    assert_eq!(changes(&world, 9), Changes { revisions: vec![], next_revision: 9 });
+    let mut harness = TestStore::new();
+    harness.put("a", "1");
+    assert_eq!(changes(&harness, 9), Changes { revisions: vec![], next_revision: 9 });
 }
 
 #[test]
 fn a_watch_may_open_at_the_compaction_revision_and_not_before() {
-    let mut world = World::new();
-    world.put("a", "1");
-    world.put("b", "1");
-    world.delete("a");
-    world.put("c", "1");
-    world.compact(4);
-    world.settle();
-    let refused = world.store.changes(3, usize::MAX);
+    let mut harness = TestStore::new();
+    harness.put("a", "1");
+    harness.put("b", "1");
+    harness.delete("a");
+    harness.put("c", "1");
+    harness.compact(4);
+    harness.settle();
+    let refused = harness.store.changes(3, usize::MAX);
     assert_eq!(refused, Err(QueryError::Compacted { wanted: 3, compact_revision: 4 }));
     // The deletion at the compaction revision is reported; its previous value is compacted.
-    assert_eq!(lines(&changes(&world, 4)), ["4 -a= was nothing", "5 +c=1 was nothing"]);
+    assert_eq!(lines(&changes(&harness, 4)), ["4 -a= was nothing", "5 +c=1 was nothing"]);
 }
 
 #[test]
 fn previous_values_do_not_depend_on_the_progress_of_freeing() {
-    let mut world = World::new();
-    world.put("a", "1");
-    world.put("a", "2");
-    world.put("a", "3");
-    world.compact(3);
+    let mut harness = TestStore::new();
+    harness.put("a", "1");
+    harness.put("a", "2");
+    harness.put("a", "3");
+    harness.compact(3);
     let expected = ["3 +a=2 was nothing", "4 +a=3 was 2"];
-    assert_eq!(lines(&changes(&world, 3)), expected);
-    world.settle();
-    assert_eq!(lines(&changes(&world, 3)), expected);
+    assert_eq!(lines(&changes(&harness, 3)), expected);
+    harness.settle();
+    assert_eq!(lines(&changes(&harness, 3)), expected);
 }
 
 #[test]
 fn a_revision_that_changed_very_many_keys_is_read_in_parts_and_returned_whole() {
     const KEYS: usize = 30_000;
-    let mut world = World::new();
+    let mut harness = TestStore::new();
     for number in 0..KEYS {
-        world.put(&format!("k{number}"), "x");
+        harness.put(&format!("k{number}"), "x");
     }
-    let deleted = world.done(delete(KeyRange::all()));
-    world.put("after", "x");
+    let deleted = harness.done(delete(KeyRange::all()));
+    harness.put("after", "x");
     for (range, from) in [(KeyRange::all(), deleted), (KeyRange::prefix(bytes("k1")), deleted - 9)]
     {
         let (mut unfinished, mut parts) = (UnfinishedRevision::default(), 0);
         let (mut found, mut next) = (vec![], from);
-        while next <= world.store.revision() {
-            let read = world.store.changes_in_parts(&range, next, usize::MAX, &mut unfinished);
+        while next <= harness.store.revision() {
+            let read = harness.store.changes_in_parts(&range, next, usize::MAX, &mut unfinished);
             let read = read.expect("nothing is compacted");
             assert!(read.next_revision >= next);
             next = read.next_revision;
             found.extend(read.revisions);
             parts += 1;
         }
-        let mut expected = changes(&world, from).revisions;
+        let mut expected = changes(&harness, from).revisions;
         for revision in &mut expected {
             revision.events.retain(|event| range.contains(&event.pair.key));
         }
@@ -163,15 +163,15 @@ fn a_revision_that_changed_very_many_keys_is_read_in_parts_and_returned_whole() 
 
 #[test]
 fn a_reader_can_abandon_a_partly_read_revision_and_read_another() {
-    let mut world = World::new();
+    let mut harness = TestStore::new();
     for number in 0..20_000 {
-        world.put(&format!("k{number}"), "x");
+        harness.put(&format!("k{number}"), "x");
     }
-    let deleted = world.done(delete(KeyRange::all()));
-    let last = world.put("after", "x");
+    let deleted = harness.done(delete(KeyRange::all()));
+    let last = harness.put("after", "x");
     let mut unfinished = UnfinishedRevision::default();
     let mut read = |from| {
-        let read = world.store.changes_in_parts(&KeyRange::all(), from, 1, &mut unfinished);
+        let read = harness.store.changes_in_parts(&KeyRange::all(), from, 1, &mut unfinished);
         read.expect("nothing is compacted")
     };
     let begun = read(deleted);

@@ -10,7 +10,7 @@ use mainstay_kv::{
 
 use crate::{
     auth::{guarded, secret},
-    harness::{TERM, World, bytes, envelope, put, put_leased},
+    harness::{TERM, TestStore, bytes, envelope, put, put_leased},
 };
 
 fn hex(bytes: &[u8]) -> String {
@@ -165,28 +165,28 @@ fn golden_bytes_of_every_origin() {
 
 /// A store with rows of every kind.
 fn small_store() -> Store {
-    let mut world = World::new();
-    world.time_ms = 5;
-    world.done(Command::LeaseGrant { id: 3, ttl_ms: 60_000 });
-    let session = world.open_session();
-    world.apply(Origin::Session { session, number: 1, lowest_awaited: 1 }, put("k", "1"));
-    world.apply(Origin::Key(bytes("key")), put_leased("k", "a value that is not kept inline", 3));
-    world.delete("k");
-    world.compact(3);
-    world.store
+    let mut harness = TestStore::new();
+    harness.time_ms = 5;
+    harness.done(Command::LeaseGrant { id: 3, ttl_ms: 60_000 });
+    let session = harness.open_session();
+    harness.apply(Origin::Session { session, number: 1, lowest_awaited: 1 }, put("k", "1"));
+    harness.apply(Origin::Key(bytes("key")), put_leased("k", "a value that is not kept inline", 3));
+    harness.delete("k");
+    harness.compact(3);
+    harness.store
 }
 
 /// What [`small_store`] has, with users, roles and a session that has an owner.
 fn guarded_store() -> Store {
-    let mut world = guarded();
-    let auth_revision = world.store.auth().revision();
+    let mut harness = guarded();
+    let auth_revision = harness.store.auth().revision();
     let proposal = Proposal {
         principal: "ann".to_owned(),
         auth_revision,
         ..Proposal::unattributed(Command::SessionOpen)
     };
-    world.store.apply(envelope(5, proposal), TERM);
-    world.store
+    harness.store.apply(envelope(5, proposal), TERM);
+    harness.store
 }
 
 #[test]

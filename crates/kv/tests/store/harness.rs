@@ -10,20 +10,20 @@ use mainstay_kv::{
 pub(crate) const TERM: u64 = 7;
 
 /// A store, and the values with which its leader stamps entries.
-pub(crate) struct World {
+pub(crate) struct TestStore {
     pub(crate) store: Store,
     pub(crate) time_ms: u64,
 }
 
-impl World {
+impl TestStore {
     pub(crate) fn new() -> Self {
         Self { store: Store::new(), time_ms: 0 }
     }
 
     pub(crate) fn with(settings: Settings) -> Self {
-        let mut world = Self::new();
-        world.done(Command::Configure(settings));
-        world
+        let mut harness = Self::new();
+        harness.done(Command::Configure(settings));
+        harness
     }
 
     pub(crate) fn envelope(&self, origin: Origin, command: Command) -> Envelope {
@@ -80,8 +80,8 @@ impl World {
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<KeyValue> {
-        let answer = self.store.range(&RangeQuery::new(single(key))).expect("the present");
-        answer.pairs.into_iter().next()
+        let response = self.store.range(&RangeQuery::new(single(key))).expect("the present");
+        response.pairs.into_iter().next()
     }
 
     pub(crate) fn value(&self, key: &str) -> Option<String> {

@@ -4,10 +4,10 @@ use mainstay_kv::{Command, HistoryLost, HistoryVersion, HistoryWalk, KeyRange, K
 use proptest::prelude::*;
 
 use crate::{
-    harness::{World, delete},
+    harness::{TestStore, delete},
     model::Model,
     random_histories::entries,
-    snapshots::full_world,
+    snapshots::full_harness,
     strategies::steps,
 };
 
@@ -41,56 +41,56 @@ fn rest(store: &Store, walk: &mut HistoryWalk, budget: u64) -> Vec<Row> {
 
 #[test]
 fn a_rewound_walk_yields_the_same_versions_although_they_were_freed() {
-    let mut world = full_world();
-    let mut walk = world.store.history_begin();
-    assert_eq!(walk.revision(), world.store.revision());
-    assert_eq!(walk.compact_revision(), world.store.compact_revision());
+    let mut harness = full_harness();
+    let mut walk = harness.store.history_begin();
+    assert_eq!(walk.revision(), harness.store.revision());
+    assert_eq!(walk.compact_revision(), harness.store.compact_revision());
     assert!(!walk.is_swept(), "freeing is under way");
     assert_eq!(walk.leases(), [(3, 60_000)]);
-    let first = rest(&world.store, &mut walk, 1);
-    assert_eq!(first.len() as u64, world.store.version_count());
-    world.done(delete(KeyRange::all()));
-    let revision = world.put("after", "");
-    world.compact(revision);
-    world.settle();
-    assert_eq!(world.store.version_count(), 1);
-    assert!(world.store.retained_bytes() > 0);
+    let first = rest(&harness.store, &mut walk, 1);
+    assert_eq!(first.len() as u64, harness.store.version_count());
+    harness.done(delete(KeyRange::all()));
+    let revision = harness.put("after", "");
+    harness.compact(revision);
+    harness.settle();
+    assert_eq!(harness.store.version_count(), 1);
+    assert!(harness.store.retained_bytes() > 0);
     walk.rewind();
-    assert_eq!(rest(&world.store, &mut walk, 300), first);
-    world.store.history_end(walk);
-    assert_eq!(world.store.retained_bytes(), 0);
+    assert_eq!(rest(&harness.store, &mut walk, 300), first);
+    harness.store.history_end(walk);
+    assert_eq!(harness.store.retained_bytes(), 0);
 }
 
 #[test]
 fn a_walk_that_is_dropped_holds_nothing_after_the_next_entry() {
-    let mut world = full_world();
-    let walk = world.store.history_begin();
-    let mut other = world.store.history_begin();
-    let before = rest(&world.store, &mut other, 100);
+    let mut harness = full_harness();
+    let walk = harness.store.history_begin();
+    let mut other = harness.store.history_begin();
+    let before = rest(&harness.store, &mut other, 100);
     other.rewind();
-    world.done(delete(KeyRange::all()));
-    let revision = world.put("after", "");
-    world.compact(revision);
-    world.settle();
+    harness.done(delete(KeyRange::all()));
+    let revision = harness.put("after", "");
+    harness.compact(revision);
+    harness.settle();
     drop(walk);
-    world.done(Command::Tick);
-    assert_eq!(rest(&world.store, &mut other, 100), before, "the other one goes on");
+    harness.done(Command::Tick);
+    assert_eq!(rest(&harness.store, &mut other, 100), before, "the other one goes on");
     drop(other);
-    world.done(Command::Tick);
-    assert_eq!(world.store.retained_bytes(), 0);
+    harness.done(Command::Tick);
+    assert_eq!(harness.store.retained_bytes(), 0);
 }
 
 #[test]
 fn a_walk_of_another_store_fails_with_history_lost() {
-    let mut world = full_world();
-    let mut walk = world.store.history_begin();
-    world.store = World::new().store;
-    assert_eq!(world.store.history_next(&mut walk, 100, |_version| ()), Err(HistoryLost));
-    world.store.history_end(walk);
+    let mut harness = full_harness();
+    let mut walk = harness.store.history_begin();
+    harness.store = TestStore::new().store;
+    assert_eq!(harness.store.history_next(&mut walk, 100, |_version| ()), Err(HistoryLost));
+    harness.store.history_end(walk);
 }
 
 /// A walk, and the versions it has to yield.
-struct Walking {
+struct ExpectedWalk {
     walk: HistoryWalk,
     wanted: Vec<Row>,
     got: Vec<Row>,
@@ -110,7 +110,7 @@ proptest! {
         begins.sort_unstable();
         let snapshot = snapshot.index(entries.len());
         let (mut store, mut model) = (Store::new(), Model::new());
-        let mut walks: Vec<Walking> = Vec::new();
+        let mut walks: Vec<ExpectedWalk> = Vec::new();
         let mut chunks = Vec::new();
         let mut snapshot_walk = None;
         let mut hash = 0;
@@ -119,7 +119,7 @@ proptest! {
                 let walk = store.history_begin();
                 prop_assert_eq!(walk.leases(), &model.lease_ttls()[..]);
                 prop_assert_eq!(walk.is_swept(), model.is_swept());
-                walks.push(Walking { walk, wanted: model.history(), got: Vec::new() });
+                walks.push(ExpectedWalk { walk, wanted: model.history(), got: Vec::new() });
             }
             if at == snapshot {
                 hash = store.hash();

@@ -51,7 +51,7 @@ struct ModelSession {
 }
 
 /// A transaction running on a copy.
-struct Draft {
+struct TxnDraft {
     revision: u64,
     pairs: Pairs,
     events: Vec<Event>,
@@ -82,7 +82,7 @@ impl Model {
             self.clock_ms = envelope.stamp.time_ms;
         }
         let command = &envelope.proposal.command;
-        self.keep_house(command);
+        self.expire_and_sweep(command);
         match &envelope.proposal.origin {
             Origin::Unnumbered => self.run(command),
             Origin::Session { session, number, lowest_awaited } => {
@@ -108,7 +108,7 @@ impl Model {
         }
     }
 
-    fn keep_house(&mut self, command: &Command) {
+    fn expire_and_sweep(&mut self, command: &Command) {
         loop {
             let clock_ms = self.clock_ms;
             let due = self.leases.iter().filter(|(_, (_, deadline_ms))| *deadline_ms <= clock_ms);
@@ -359,7 +359,7 @@ impl Model {
         }
         let before = self.states[&self.revision].clone();
         let revision = self.revision + 1;
-        let mut draft = Draft { revision, pairs: before.clone(), events: vec![] };
+        let mut draft = TxnDraft { revision, pairs: before.clone(), events: vec![] };
         let outcome = self.branch(txn, &before, &mut draft)?;
         let puts = draft.events.iter().any(|event| event.kind == EventKind::Put);
         if puts && self.bytes() >= self.settings.quota_bytes {
@@ -370,7 +370,7 @@ impl Model {
         Ok(outcome)
     }
 
-    fn commit(&mut self, draft: Draft) {
+    fn commit(&mut self, draft: TxnDraft) {
         if draft.events.is_empty() {
             return;
         }
@@ -384,7 +384,12 @@ impl Model {
         self.events.insert(draft.revision, draft.events);
     }
 
-    fn branch(&self, txn: &Txn, before: &Pairs, draft: &mut Draft) -> Result<TxnOutcome, Refusal> {
+    fn branch(
+        &self,
+        txn: &Txn,
+        before: &Pairs,
+        draft: &mut TxnDraft,
+    ) -> Result<TxnOutcome, Refusal> {
         let succeeded = txn.compares.iter().all(|compare| holds(compare, before));
         let mut operations = vec![];
         for operation in if succeeded { &txn.success } else { &txn.failure } {
@@ -406,7 +411,7 @@ impl Model {
         Ok(TxnOutcome { succeeded, operations })
     }
 
-    fn put(&self, put: &Put, draft: &mut Draft) -> Result<PutOutcome, Refusal> {
+    fn put(&self, put: &Put, draft: &mut TxnDraft) -> Result<PutOutcome, Refusal> {
         let previous = draft.pairs.get(&put.key).cloned();
         let kept = || previous.clone().ok_or(Refusal::KeyNotFound);
         let value = match &put.value {
@@ -439,7 +444,7 @@ impl Model {
         let pairs = self.states[&self.revision].clone();
         let keys: Vec<Bytes> =
             pairs.values().filter(|pair| pair.lease == id).map(|pair| pair.key.clone()).collect();
-        let mut draft = Draft { revision: self.revision + 1, pairs, events: vec![] };
+        let mut draft = TxnDraft { revision: self.revision + 1, pairs, events: vec![] };
         for key in &keys {
             remove(&Delete { range: KeyRange::key(key.clone()), want_previous: false }, &mut draft);
         }
@@ -620,7 +625,7 @@ fn is_fact(applied: &Applied) -> bool {
     )
 }
 
-fn remove(delete: &Delete, draft: &mut Draft) -> DeleteOutcome {
+fn remove(delete: &Delete, draft: &mut TxnDraft) -> DeleteOutcome {
     let gone: Vec<KeyValue> =
         draft.pairs.values().filter(|pair| delete.range.contains(&pair.key)).cloned().collect();
     for pair in &gone {

@@ -11,7 +11,7 @@ use proptest::{collection::vec, prelude::*};
 
 use crate::{
     model::Model,
-    strategies::{Director, Step, import, query, revision, steps},
+    strategies::{EnvelopeFactory, Step, import, query, revision, steps},
 };
 
 /// Compares everything except ranges and changes.
@@ -168,10 +168,10 @@ fn feed(left: &mut Store, right: &mut Store, entries: &[(Envelope, u64)]) -> Vec
 }
 
 pub(crate) fn entries(steps: &[Step]) -> Vec<(Envelope, u64)> {
-    let mut director = Director::default();
+    let mut factory = EnvelopeFactory::default();
     let mut entries = vec![];
     for step in steps {
-        entries.extend(director.entries(step, entries.len() as u64 + 1));
+        entries.extend(factory.entries(step, entries.len() as u64 + 1));
     }
     entries
 }
@@ -296,9 +296,9 @@ proptest! {
     ) {
         let mut store = Store::new();
         let mut model = Model::new();
-        let mut director = Director::default();
+        let mut factory = EnvelopeFactory::default();
         for step in &before {
-            for (envelope, term) in director.entries(step, model.sequence + 1) {
+            for (envelope, term) in factory.entries(step, model.sequence + 1) {
                 store.apply(envelope.clone(), term);
                 model.apply(&envelope, term);
             }
@@ -319,7 +319,7 @@ proptest! {
         let mut restored = restore(&chunks);
         prop_assert_eq!(restored.hash(), store.hash());
         for step in &after {
-            for (envelope, term) in director.entries(step, model.sequence + 1) {
+            for (envelope, term) in factory.entries(step, model.sequence + 1) {
                 let expected = model.apply(&envelope, term);
                 prop_assert_eq!(&store.apply(envelope.clone(), term), &expected);
                 prop_assert_eq!(restored.apply(envelope, term), expected);

@@ -3,19 +3,19 @@
 use bytes::Bytes;
 use mainstay_kv::{KeyRange, QueryError, RangeAnswer, RangeEnd, RangeQuery, SortOrder, SortTarget};
 
-use crate::harness::{World, before, bytes, delete, keys, single};
+use crate::harness::{TestStore, before, bytes, delete, keys, single};
 
 /// Keys a, b, c, d and e; written in the order c a e b d, then b again.
-fn five_keys() -> World {
-    let mut world = World::new();
+fn five_keys() -> TestStore {
+    let mut harness = TestStore::new();
     for (key, value) in [("c", "3"), ("a", "1"), ("e", "5"), ("b", "9"), ("d", "4"), ("b", "2")] {
-        world.put(key, value);
+        harness.put(key, value);
     }
-    world
+    harness
 }
 
-fn range(world: &World, query: &RangeQuery) -> RangeAnswer {
-    world.store.range(query).expect("readable")
+fn range(harness: &TestStore, query: &RangeQuery) -> RangeAnswer {
+    harness.store.range(query).expect("readable")
 }
 
 fn all() -> RangeQuery {
@@ -24,7 +24,7 @@ fn all() -> RangeQuery {
 
 #[test]
 fn a_range_holds_the_keys_between_its_bounds() {
-    let world = five_keys();
+    let harness = five_keys();
     let from = |start: &str| KeyRange { start: bytes(start), end: RangeEnd::Unbounded };
     let cases: [(KeyRange, &[&str]); 9] = [
         (single("c"), &["c"]),
@@ -38,28 +38,28 @@ fn a_range_holds_the_keys_between_its_bounds() {
         (KeyRange::prefix(bytes("b")), &["b"]),
     ];
     for (key_range, expected) in cases {
-        let answer = range(&world, &RangeQuery::new(key_range.clone()));
-        assert_eq!(keys(&answer.pairs), expected, "{key_range:?}");
-        assert_eq!(answer.count, expected.len() as u64);
-        assert!(!answer.more);
+        let response = range(&harness, &RangeQuery::new(key_range.clone()));
+        assert_eq!(keys(&response.pairs), expected, "{key_range:?}");
+        assert_eq!(response.count, expected.len() as u64);
+        assert!(!response.more);
     }
 }
 
 #[test]
 fn old_revisions_are_read_as_they_were() {
-    let mut world = World::new();
-    let first = world.put("a", "1");
-    let second = world.put("b", "1");
-    let third = world.delete("a");
-    let fourth = world.put("a", "2");
+    let mut harness = TestStore::new();
+    let first = harness.put("a", "1");
+    let second = harness.put("b", "1");
+    let third = harness.delete("a");
+    let fourth = harness.put("a", "2");
     assert_eq!(
-        [1, first, second, third, fourth].map(|revision| world.keys_at(revision)),
+        [1, first, second, third, fourth].map(|revision| harness.keys_at(revision)),
         [vec![], vec!["a"], vec!["a", "b"], vec!["b"], vec!["a", "b"]]
     );
-    let answer = range(&world, &RangeQuery { revision: first, ..RangeQuery::new(single("a")) });
-    assert_eq!(answer.pairs[0].value, "1");
-    let answer = range(&world, &RangeQuery::new(single("a")));
-    let pair = &answer.pairs[0];
+    let response = range(&harness, &RangeQuery { revision: first, ..RangeQuery::new(single("a")) });
+    assert_eq!(response.pairs[0].value, "1");
+    let response = range(&harness, &RangeQuery::new(single("a")));
+    let pair = &response.pairs[0];
     assert_eq!(
         (&pair.value[..], pair.version, pair.create_revision, pair.mod_revision),
         (&b"2"[..], 1, fourth, fourth)
@@ -68,39 +68,39 @@ fn old_revisions_are_read_as_they_were() {
 
 #[test]
 fn unreadable_revisions_are_refused_with_a_specific_error() {
-    let mut world = five_keys();
+    let mut harness = five_keys();
     assert_eq!(
-        world.store.range(&RangeQuery { revision: 8, ..all() }),
+        harness.store.range(&RangeQuery { revision: 8, ..all() }),
         Err(QueryError::Future { wanted: 8, revision: 7 })
     );
-    world.compact(5);
+    harness.compact(5);
     assert_eq!(
-        world.store.range(&RangeQuery { revision: 4, ..all() }),
+        harness.store.range(&RangeQuery { revision: 4, ..all() }),
         Err(QueryError::Compacted { wanted: 4, compact_revision: 5 })
     );
-    assert!(world.store.range(&RangeQuery { revision: 5, ..all() }).is_ok());
+    assert!(harness.store.range(&RangeQuery { revision: 5, ..all() }).is_ok());
 }
 
 #[test]
 fn a_limit_truncates_the_pairs_but_not_the_count() {
-    let world = five_keys();
+    let harness = five_keys();
     for (limit, expected, more) in
         [(0, 5, false), (2, 2, true), (5, 5, false), (u64::MAX, 5, false)]
     {
         for revision in [0, 6] {
-            let answer = range(&world, &RangeQuery { limit, revision, ..all() });
-            assert_eq!((answer.pairs.len(), answer.more), (expected, more), "limit {limit}");
-            assert_eq!(answer.count, 5);
+            let response = range(&harness, &RangeQuery { limit, revision, ..all() });
+            assert_eq!((response.pairs.len(), response.more), (expected, more), "limit {limit}");
+            assert_eq!(response.count, 5);
         }
     }
 }
 
 #[test]
 fn counting_returns_no_pairs_and_keys_only_no_values() {
-    let world = five_keys();
-    let counted = range(&world, &RangeQuery { count_only: true, limit: 1, ..all() });
+    let harness = five_keys();
+    let counted = range(&harness, &RangeQuery { count_only: true, limit: 1, ..all() });
     assert_eq!(counted, RangeAnswer { pairs: vec![], more: false, count: 5 });
-    let named = range(&world, &RangeQuery { keys_only: true, ..all() });
+    let named = range(&harness, &RangeQuery { keys_only: true, ..all() });
     assert_eq!(keys(&named.pairs), ["a", "b", "c", "d", "e"]);
     assert!(named.pairs.iter().all(|pair| pair.value.is_empty() && pair.mod_revision > 0));
 }
@@ -109,7 +109,7 @@ fn counting_returns_no_pairs_and_keys_only_no_values() {
 fn orders_and_targets() {
     use SortOrder::{Ascend, Descend, None};
     use SortTarget::{CreateRevision, Key, ModRevision, Value, Version};
-    let world = five_keys();
+    let harness = five_keys();
     let cases: [(SortOrder, SortTarget, &str); 11] = [
         (None, Key, "abcde"),
         (Ascend, Key, "abcde"),
@@ -126,30 +126,30 @@ fn orders_and_targets() {
     ];
     for (order, target, expected) in cases {
         let query = RangeQuery { order, target, ..all() };
-        assert_eq!(keys(&range(&world, &query).pairs).concat(), expected, "{order:?} {target:?}");
+        assert_eq!(keys(&range(&harness, &query).pairs).concat(), expected, "{order:?} {target:?}");
         let limited = RangeQuery { limit: 2, ..query };
-        let answer = range(&world, &limited);
-        assert!(answer.more && answer.count == 5);
+        let response = range(&harness, &limited);
+        assert!(response.more && response.count == 5);
         if (order, target) != (None, CreateRevision) {
-            assert_eq!(keys(&answer.pairs).concat(), expected[..2], "{order:?} {target:?}");
+            assert_eq!(keys(&response.pairs).concat(), expected[..2], "{order:?} {target:?}");
         }
     }
 }
 
 #[test]
 fn without_an_order_only_the_first_limit_plus_one_pairs_are_sorted() {
-    let world = five_keys();
+    let harness = five_keys();
     let query = RangeQuery { target: SortTarget::CreateRevision, limit: 2, ..all() };
     // Over all keys, c and a were created first, and likewise over a, b and c. Over a and b alone,
     // the result would be a, b.
-    assert_eq!(keys(&range(&world, &query).pairs), ["c", "a"]);
+    assert_eq!(keys(&range(&harness, &query).pairs), ["c", "a"]);
     let query = RangeQuery { target: SortTarget::ModRevision, limit: 1, ..all() };
-    assert_eq!(keys(&range(&world, &query).pairs), ["a"]);
+    assert_eq!(keys(&range(&harness, &query).pairs), ["a"]);
 }
 
 #[test]
 fn revision_filters_apply_before_the_limit_and_do_not_affect_the_count() {
-    let world = five_keys();
+    let harness = five_keys();
     let cases: [(RangeQuery, &str); 5] = [
         (RangeQuery { min_mod_revision: 6, ..all() }, "bd"),
         (RangeQuery { max_mod_revision: 3, ..all() }, "ac"),
@@ -158,27 +158,27 @@ fn revision_filters_apply_before_the_limit_and_do_not_affect_the_count() {
         (RangeQuery { min_mod_revision: 4, max_mod_revision: 6, ..all() }, "de"),
     ];
     for (query, expected) in cases {
-        let answer = range(&world, &query);
-        assert_eq!(keys(&answer.pairs).concat(), expected, "{query:?}");
-        assert_eq!((answer.count, answer.more), (5, false));
-        let limited = range(&world, &RangeQuery { limit: 1, ..query });
+        let response = range(&harness, &query);
+        assert_eq!(keys(&response.pairs).concat(), expected, "{query:?}");
+        assert_eq!((response.count, response.more), (5, false));
+        let limited = range(&harness, &RangeQuery { limit: 1, ..query });
         assert_eq!(keys(&limited.pairs).concat(), expected[..1]);
         assert!(limited.more);
     }
     let none = RangeQuery { min_mod_revision: 7, ..RangeQuery::new(single("a")) };
-    assert_eq!(range(&world, &none), RangeAnswer { pairs: vec![], more: false, count: 1 });
+    assert_eq!(range(&harness, &none), RangeAnswer { pairs: vec![], more: false, count: 1 });
 }
 
 #[test]
-fn a_page_equals_the_range_answer_but_counts_only_its_own_pairs() {
-    let world = five_keys();
+fn a_page_equals_the_range_response_but_counts_only_its_own_pairs() {
+    let harness = five_keys();
     for limit in 0..7 {
         for order in [SortOrder::None, SortOrder::Ascend, SortOrder::Descend] {
             for target in [SortTarget::Key, SortTarget::Version] {
                 let query = RangeQuery { limit, order, target, ..all() };
-                let whole = range(&world, &query);
+                let whole = range(&harness, &query);
                 let count = whole.pairs.len() as u64;
-                let page = world.store.page(&query).expect("readable");
+                let page = harness.store.page(&query).expect("readable");
                 assert_eq!(page, RangeAnswer { count, ..whole });
             }
         }
@@ -187,12 +187,12 @@ fn a_page_equals_the_range_answer_but_counts_only_its_own_pairs() {
 
 #[test]
 fn counts_are_right_wherever_the_range_lies() {
-    let mut world = World::new();
+    let mut harness = TestStore::new();
     for number in 0..50 {
-        world.put(&format!("k{number:02}"), "");
+        harness.put(&format!("k{number:02}"), "");
     }
     for number in (0..50).step_by(3) {
-        world.delete(&format!("k{number:02}"));
+        harness.delete(&format!("k{number:02}"));
     }
     let kept = |number: &u32| !number.is_multiple_of(3);
     for start in 0..52_u32 {
@@ -200,24 +200,24 @@ fn counts_are_right_wherever_the_range_lies() {
             let key_range = before(&format!("k{start:02}"), &format!("k{end:02}"));
             let query = RangeQuery { count_only: true, ..RangeQuery::new(key_range) };
             let expected = (start..end.min(50)).filter(kept).count() as u64;
-            assert_eq!(range(&world, &query).count, expected, "{start}..{end}");
+            assert_eq!(range(&harness, &query).count, expected, "{start}..{end}");
         }
         let end = RangeEnd::Unbounded;
         let key_range = KeyRange { start: bytes(&format!("k{start:02}")), end };
         let query = RangeQuery { limit: 1, ..RangeQuery::new(key_range) };
-        assert_eq!(range(&world, &query).count, (start..50).filter(kept).count() as u64);
+        assert_eq!(range(&harness, &query).count, (start..50).filter(kept).count() as u64);
     }
 }
 
 #[test]
 fn the_parts_of_a_count_add_up_to_the_count() {
-    let mut world = World::new();
+    let mut harness = TestStore::new();
     for number in 0..40 {
-        world.put(&format!("k{number:02}"), "");
+        harness.put(&format!("k{number:02}"), "");
     }
-    let then = world.store.revision();
+    let then = harness.store.revision();
     for number in (0..40).step_by(3) {
-        world.delete(&format!("k{number:02}"));
+        harness.delete(&format!("k{number:02}"));
     }
     let ranges = [KeyRange::all(), before("k05", "k31"), before("k31", "k05"), single("k07")];
     for (range_of_keys, steps_max) in
@@ -229,13 +229,13 @@ fn the_parts_of_a_count_add_up_to_the_count() {
                 RangeQuery { revision, count_only, ..RangeQuery::new(range_of_keys.clone()) };
             let (mut rest, mut counted, mut parts) = (range_of_keys.clone(), 0, 0);
             loop {
-                let part = world.store.count_part(&rest, revision, steps_max).expect("readable");
+                let part = harness.store.count_part(&rest, revision, steps_max).expect("readable");
                 (counted, parts) = (counted + part.count, parts + 1);
                 assert!(part.count <= steps_max as u64 || part.last_key.is_none());
                 let Some(last) = part.last_key else { break };
                 rest.start = [&last[..], b"\0"].concat().into();
             }
-            assert_eq!(counted, range(&world, &query).count, "{query:?} in steps of {steps_max}");
+            assert_eq!(counted, range(&harness, &query).count, "{query:?} in steps of {steps_max}");
             assert!(parts <= 41);
         }
     }
@@ -243,11 +243,11 @@ fn the_parts_of_a_count_add_up_to_the_count() {
 
 #[test]
 fn keys_of_any_bytes_and_lengths_are_kept_apart_and_in_order() {
-    let mut world = World::new();
+    let mut harness = TestStore::new();
     let mut expected: Vec<Bytes> = (1..40).map(|len| Bytes::from(vec![0xff; len])).collect();
     expected.extend((1..40).map(|len| Bytes::from(vec![0; len])));
     for key in &expected {
-        world.done(mainstay_kv::Command::Put(mainstay_kv::Put {
+        harness.done(mainstay_kv::Command::Put(mainstay_kv::Put {
             key: key.clone(),
             value: Some(key.clone()),
             lease: Some(0),
@@ -255,9 +255,9 @@ fn keys_of_any_bytes_and_lengths_are_kept_apart_and_in_order() {
         }));
     }
     expected.sort();
-    let pairs = range(&world, &all()).pairs;
+    let pairs = range(&harness, &all()).pairs;
     assert!(pairs.iter().all(|pair| pair.key == pair.value));
     assert_eq!(pairs.into_iter().map(|pair| pair.key).collect::<Vec<_>>(), expected);
-    world.done(delete(KeyRange::all()));
-    assert_eq!(range(&world, &all()).count, 0);
+    harness.done(delete(KeyRange::all()));
+    assert_eq!(range(&harness, &all()).count, 0);
 }

@@ -8,8 +8,8 @@ use mainstay_kv::{
 use proptest::{collection::vec, prelude::*};
 
 use crate::{
-    harness::{TERM, World, put},
-    snapshots::{chunks, full_world, restore},
+    harness::{TERM, TestStore, put},
+    snapshots::{chunks, full_harness, restore},
 };
 
 const CHAIN: Chain = Chain { id: 9, epoch: 1, home: 9 };
@@ -19,8 +19,8 @@ fn site(command: SiteCommand) -> Command {
     Command::Site(Box::new(command))
 }
 
-fn to_role(world: &World, role: SiteRole) -> SiteChange {
-    SiteChange { role, chain: CHAIN, ..world.store.site().change() }
+fn to_role(harness: &TestStore, role: SiteRole) -> SiteChange {
+    SiteChange { role, chain: CHAIN, ..harness.store.site().change() }
 }
 
 fn piece(offset: usize, bytes: &[u8]) -> Command {
@@ -29,14 +29,14 @@ fn piece(offset: usize, bytes: &[u8]) -> Command {
 }
 
 /// A former primary that waits for a base.
-fn unfilled() -> World {
-    let mut world = World::new();
-    world.put("old", "state");
-    world.done(site(SiteCommand::Change(to_role(&world, SiteRole::Filling))));
-    world
+fn unfilled() -> TestStore {
+    let mut harness = TestStore::new();
+    harness.put("old", "state");
+    harness.done(site(SiteCommand::Change(to_role(&harness, SiteRole::Filling))));
+    harness
 }
 
-fn standby_of(primary: &mut World) -> World {
+fn standby_of(primary: &mut TestStore) -> TestStore {
     let mut standby = unfilled();
     let framed = |chunk: Bytes| {
         [&u32::try_from(chunk.len()).expect("is small").to_le_bytes()[..], &chunk].concat()
@@ -52,7 +52,7 @@ fn standby_of(primary: &mut World) -> World {
 }
 
 /// Applies `command` at the primary, and returns it as the standby gets it.
-fn replicated(primary: &mut World, command: Command) -> Command {
+fn replicated(primary: &mut TestStore, command: Command) -> Command {
     let envelope = primary.envelope(Origin::Unnumbered, command);
     let bytes = envelope.to_bytes().expect("can be encoded");
     let source_sequence = primary.store.apply(envelope, TERM).sequence;
@@ -66,7 +66,7 @@ fn replicated(primary: &mut World, command: Command) -> Command {
 
 #[test]
 fn a_standby_applies_each_envelope_of_its_primary_once_and_nothing_else() {
-    let mut primary = full_world();
+    let mut primary = full_harness();
     let mut standby = standby_of(&mut primary);
     // Its own clock would end every lease.
     standby.time_ms = 1 << 40;
@@ -85,7 +85,7 @@ fn a_standby_applies_each_envelope_of_its_primary_once_and_nothing_else() {
 
 #[test]
 fn a_standby_with_another_hash_has_to_be_filled_again() {
-    let mut standby = standby_of(&mut full_world());
+    let mut standby = standby_of(&mut full_harness());
     let (sequence, hash) = (standby.store.sequence(), standby.store.hash());
     let checkpoint = |segment, hash| {
         site(SiteCommand::Checkpoint { epoch: 1, segment, sequence, hash: Some(hash) })
@@ -97,7 +97,7 @@ fn a_standby_with_another_hash_has_to_be_filled_again() {
 
 #[test]
 fn a_failover_jumps_once_however_often_it_is_proposed() {
-    let mut standby = standby_of(&mut full_world());
+    let mut standby = standby_of(&mut full_harness());
     let jumped = standby.store.revision() + EPOCH_JUMP;
     let open =
         SiteChange { jump_above: Some(Reached::default()), ..to_role(&standby, SiteRole::Primary) };
@@ -108,7 +108,7 @@ fn a_failover_jumps_once_however_often_it_is_proposed() {
 
 #[test]
 fn a_snapshot_keeps_the_role_and_a_restored_cluster_does_not() {
-    let mut standby = standby_of(&mut full_world());
+    let mut standby = standby_of(&mut full_harness());
     let chunks = chunks(&mut standby.store, 4_096);
     // Kind and length; changes, role, chain, takeover, two points, next segment, base, two lists.
     assert_eq!(
@@ -126,7 +126,7 @@ fn site_commands_have_these_bytes() {
     let checkpoint = SiteCommand::Checkpoint { epoch: 1, segment: 2, sequence: 3, hash: Some(4) };
     for (command, bytes) in [
         (
-            site(SiteCommand::Change(to_role(&World::new(), SiteRole::Filling))),
+            site(SiteCommand::Change(to_role(&TestStore::new(), SiteRole::Filling))),
             &[14, 0, 0, 3, 9, 1, 9, 0, 0, 0][..],
         ),
         (site(SiteCommand::Barrier { epoch: 7 }), &[14, 2, 7]),

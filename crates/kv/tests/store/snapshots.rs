@@ -3,30 +3,30 @@
 use bytes::Bytes;
 use mainstay_kv::{Command, KeyRange, Origin, RestoreError, Store, StoreRestore};
 
-use crate::harness::{World, bytes, delete, op_put, put, put_leased, txn};
+use crate::harness::{TestStore, bytes, delete, op_put, put, put_leased, txn};
 
 /// A store with rows of every kind, while compacted versions are being freed.
-pub(crate) fn full_world() -> World {
-    let mut world = World::new();
-    world.time_ms = 5;
-    world.done(Command::LeaseGrant { id: 3, ttl_ms: 60_000 });
-    let session = world.open_session();
+pub(crate) fn full_harness() -> TestStore {
+    let mut harness = TestStore::new();
+    harness.time_ms = 5;
+    harness.done(Command::LeaseGrant { id: 3, ttl_ms: 60_000 });
+    let session = harness.open_session();
     for number in 0..150 {
-        world.put(&format!("key{}", number % 20), &number.to_string());
+        harness.put(&format!("key{}", number % 20), &number.to_string());
     }
-    world.done(put_leased("leased", &"long ".repeat(20), 3));
-    world.done(Command::Txn(txn(vec![], vec![op_put("x", "1"), op_put("y", "2")], vec![])));
-    world.delete("key7");
+    harness.done(put_leased("leased", &"long ".repeat(20), 3));
+    harness.done(Command::Txn(txn(vec![], vec![op_put("x", "1"), op_put("y", "2")], vec![])));
+    harness.delete("key7");
     for number in 1..4 {
         let origin = Origin::Session { session, number, lowest_awaited: 2 };
-        world.apply(origin, put("numbered", &number.to_string()));
+        harness.apply(origin, put("numbered", &number.to_string()));
     }
-    world.apply(Origin::Key(bytes("idempotent")), put("keyed", "1"));
-    let revision = world.store.revision() - 10;
-    world.compact(revision);
-    world.put("last", "");
-    assert_eq!(world.store.next_deadline_ms(), Some(0), "freeing is under way");
-    world
+    harness.apply(Origin::Key(bytes("idempotent")), put("keyed", "1"));
+    let revision = harness.store.revision() - 10;
+    harness.compact(revision);
+    harness.put("last", "");
+    assert_eq!(harness.store.next_deadline_ms(), Some(0), "freeing is under way");
+    harness
 }
 
 pub(crate) fn chunks(store: &mut Store, budget: usize) -> Vec<Bytes> {
@@ -48,10 +48,10 @@ pub(crate) fn restore(chunks: &[impl AsRef<[u8]>]) -> Result<Store, RestoreError
 
 #[test]
 fn a_restored_store_equals_the_original_and_applies_later_entries_identically() {
-    let mut world = full_world();
+    let mut harness = full_harness();
     for budget in [0, 100, 4_096, usize::MAX] {
-        let mut restored = restore(&chunks(&mut world.store, budget)).expect("whole");
-        let store = &mut world.store;
+        let mut restored = restore(&chunks(&mut harness.store, budget)).expect("whole");
+        let store = &mut harness.store;
         assert_eq!(restored.hash(), store.hash());
         assert_eq!(restored.sequence(), store.sequence());
         assert_eq!(restored.revision(), store.revision());
@@ -68,23 +68,23 @@ fn a_restored_store_equals_the_original_and_applies_later_entries_identically() 
         assert_eq!(restored.next_deadline_ms(), store.next_deadline_ms());
         let from = store.compact_revision();
         assert_eq!(restored.changes(from, usize::MAX), store.changes(from, usize::MAX));
-        let next = world.envelope(Origin::Key(bytes("idempotent")), put("keyed", "1"));
-        let applied = world.store.apply(next.clone(), crate::harness::TERM);
+        let next = harness.envelope(Origin::Key(bytes("idempotent")), put("keyed", "1"));
+        let applied = harness.store.apply(next.clone(), crate::harness::TERM);
         assert!(applied.repeated);
         assert_eq!(restored.apply(next, crate::harness::TERM), applied);
-        assert_eq!(restored.hash(), world.store.hash());
+        assert_eq!(restored.hash(), harness.store.hash());
     }
 }
 
 #[test]
 fn the_first_chunk_states_the_position_of_the_snapshot() {
-    let mut world = full_world();
-    let chunks = chunks(&mut world.store, 4_096);
+    let mut harness = full_harness();
+    let chunks = chunks(&mut harness.store, 4_096);
     let mut restore = StoreRestore::new();
     assert_eq!(restore.stated(), None);
     restore.push(&chunks[0]).expect("is whole");
     let outline = restore.stated().expect("is known");
-    let store = &world.store;
+    let store = &harness.store;
     assert_eq!((outline.sequence, outline.revision), (store.sequence(), store.revision()));
     assert_eq!((outline.hash, outline.wall_ms), (store.hash(), store.wall_ms()));
 }
@@ -98,49 +98,49 @@ fn an_empty_store_has_a_snapshot_too() {
 
 #[test]
 fn chunks_exceed_the_budget_by_at_most_one_row() {
-    let mut world = full_world();
-    let all = chunks(&mut world.store, 300);
+    let mut harness = full_harness();
+    let all = chunks(&mut harness.store, 300);
     assert!(all.len() > 10, "{} chunks", all.len());
     assert!(all[1..].iter().all(|chunk| chunk.len() < 300 + 250), "a row has at most 250 bytes");
 }
 
 #[test]
 fn rows_freed_during_a_walk_are_still_in_the_snapshot() {
-    let mut world = full_world();
-    let hash = world.store.hash();
-    let mut walk = world.store.snapshot_begin();
-    assert_eq!((walk.hash(), walk.sequence()), (hash, world.store.sequence()));
-    assert_eq!(walk.revision(), world.store.revision());
-    assert_eq!(walk.bytes_estimate(), world.store.space().bytes);
+    let mut harness = full_harness();
+    let hash = harness.store.hash();
+    let mut walk = harness.store.snapshot_begin();
+    assert_eq!((walk.hash(), walk.sequence()), (hash, harness.store.sequence()));
+    assert_eq!(walk.revision(), harness.store.revision());
+    assert_eq!(walk.bytes_estimate(), harness.store.space().bytes);
     let mut taken = vec![];
     for round in 0..3 {
-        taken.extend(world.store.snapshot_next(&mut walk, 200));
-        world.done(delete(KeyRange::all()));
-        world.put("after", &round.to_string());
-        let revision = world.store.revision();
-        world.compact(revision);
-        world.settle();
+        taken.extend(harness.store.snapshot_next(&mut walk, 200));
+        harness.done(delete(KeyRange::all()));
+        harness.put("after", &round.to_string());
+        let revision = harness.store.revision();
+        harness.compact(revision);
+        harness.settle();
     }
-    world.tick_at(10_000_000);
-    assert_eq!((world.store.session_count(), world.store.lease_count()), (0, 0));
-    while let Some(chunk) = world.store.snapshot_next(&mut walk, 200) {
+    harness.tick_at(10_000_000);
+    assert_eq!((harness.store.session_count(), harness.store.lease_count()), (0, 0));
+    while let Some(chunk) = harness.store.snapshot_next(&mut walk, 200) {
         taken.push(chunk);
     }
-    world.store.snapshot_end(walk);
+    harness.store.snapshot_end(walk);
     let restored = restore(&taken).expect("whole");
     assert_eq!(restored.hash(), hash);
-    assert!(restored.key_count() > 20 && world.store.key_count() == 1);
+    assert!(restored.key_count() > 20 && harness.store.key_count() == 1);
 }
 
 #[test]
 fn a_walk_that_is_dropped_or_ended_early_makes_room_for_the_next() {
-    let mut world = full_world();
-    let mut walk = world.store.snapshot_begin();
-    world.store.snapshot_next(&mut walk, 100);
+    let mut harness = full_harness();
+    let mut walk = harness.store.snapshot_begin();
+    harness.store.snapshot_next(&mut walk, 100);
     drop(walk);
-    let walk = world.store.snapshot_begin();
-    world.store.snapshot_end(walk);
-    restore(&chunks(&mut world.store, 100)).expect("whole");
+    let walk = harness.store.snapshot_begin();
+    harness.store.snapshot_end(walk);
+    restore(&chunks(&mut harness.store, 100)).expect("whole");
 }
 
 #[test]
@@ -153,9 +153,9 @@ fn two_walks_at_once_are_a_bug() {
 
 #[test]
 fn a_walk_of_another_store_gets_nothing() {
-    let mut world = full_world();
+    let mut harness = full_harness();
     let mut other = Store::new();
-    let mut walk = world.store.snapshot_begin();
+    let mut walk = harness.store.snapshot_begin();
     // This happens when an installed snapshot replaces the store meanwhile.
     assert_eq!(other.snapshot_next(&mut walk, 100), None);
     assert!(!walk.is_finished());
@@ -164,8 +164,8 @@ fn a_walk_of_another_store_gets_nothing() {
 
 #[test]
 fn every_prefix_of_the_chunks_is_incomplete() {
-    let mut world = full_world();
-    let all = chunks(&mut world.store, 500);
+    let mut harness = full_harness();
+    let all = chunks(&mut harness.store, 500);
     for end in 0..all.len() {
         assert!(
             matches!(restore(&all[..end]), Err(RestoreError::Incomplete { .. })),
@@ -177,8 +177,8 @@ fn every_prefix_of_the_chunks_is_incomplete() {
 
 #[test]
 fn missing_repeated_and_swapped_chunks_are_noticed() {
-    let mut world = full_world();
-    let all = chunks(&mut world.store, 500);
+    let mut harness = full_harness();
+    let all = chunks(&mut harness.store, 500);
     for at in 0..all.len() - 1 {
         let mut missing = all.clone();
         missing.remove(at);
@@ -196,8 +196,8 @@ fn missing_repeated_and_swapped_chunks_are_noticed() {
 
 #[test]
 fn every_prefix_and_every_flipped_bit_of_a_chunk_is_refused() {
-    let mut world = full_world();
-    let all = chunks(&mut world.store, 1_500);
+    let mut harness = full_harness();
+    let all = chunks(&mut harness.store, 1_500);
     for (at, chunk) in all.iter().enumerate() {
         for end in 0..chunk.len() {
             let mut damaged = all.clone();
@@ -227,9 +227,9 @@ fn reseal(chunk: &mut [u8]) {
 
 #[test]
 fn corruption_with_a_valid_checksum_never_restores_a_different_store() {
-    let mut world = full_world();
-    let hash = world.store.hash();
-    let all = chunks(&mut world.store, 1_500);
+    let mut harness = full_harness();
+    let hash = harness.store.hash();
+    let all = chunks(&mut harness.store, 1_500);
     for (at, chunk) in all.iter().enumerate() {
         for byte in 8..chunk.len() {
             let mut damaged = chunk.to_vec();

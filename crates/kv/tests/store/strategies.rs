@@ -13,16 +13,16 @@ use crate::harness::TERM;
 /// One generated entry; references to earlier entries are resolved later.
 #[derive(Debug, Clone)]
 pub(crate) struct Step {
-    what: What,
+    what: Action,
     elapsed_ms: u64,
     /// The entry has the stamp of a deposed leader.
     stale: bool,
 }
 
 #[derive(Debug, Clone)]
-enum What {
+enum Action {
     New {
-        who: Who,
+        sender: Sender,
         command: Command,
     },
     /// Repeats an earlier proposal of this history.
@@ -32,7 +32,7 @@ enum What {
 }
 
 #[derive(Debug, Clone)]
-enum Who {
+enum Sender {
     Nobody,
     /// The n-th opened session, if there is one.
     Session {
@@ -48,24 +48,24 @@ enum Who {
 
 /// Turns steps into envelopes; both stores of a comparison get the same ones.
 #[derive(Default)]
-pub(crate) struct Director {
+pub(crate) struct EnvelopeFactory {
     time_ms: u64,
     proposals: Vec<Proposal>,
     sessions: Vec<u64>,
 }
 
-impl Director {
+impl EnvelopeFactory {
     /// The envelopes of a step, with the terms of their entries. `sequence` is the sequence of the
     /// first.
     pub(crate) fn entries(&mut self, step: &Step, sequence: u64) -> Vec<(Envelope, u64)> {
         self.time_ms += step.elapsed_ms;
         let proposals = match &step.what {
-            What::Again(at) if !self.proposals.is_empty() => {
+            Action::Again(at) if !self.proposals.is_empty() => {
                 vec![self.proposals[at % self.proposals.len()].clone()]
             }
-            What::Again(_) => vec![Proposal::unattributed(Command::Tick)],
-            What::New { who, command } => vec![self.proposal(who, command)],
-            What::Burst(count) => (0..*count).map(burst_put).collect(),
+            Action::Again(_) => vec![Proposal::unattributed(Command::Tick)],
+            Action::New { sender, command } => vec![self.proposal(sender, command)],
+            Action::Burst(count) => (0..*count).map(burst_put).collect(),
         };
         if proposals[0].command == Command::SessionOpen {
             self.sessions.push(sequence);
@@ -83,18 +83,18 @@ impl Director {
         proposals.into_iter().map(|proposal| (envelope(proposal), TERM)).collect()
     }
 
-    fn proposal(&self, who: &Who, command: &Command) -> Proposal {
+    fn proposal(&self, sender: &Sender, command: &Command) -> Proposal {
         let plain = Proposal::unattributed(command.clone());
-        match who {
-            Who::Nobody => plain,
-            Who::Session { nth, number, lowest_awaited } => {
+        match sender {
+            Sender::Nobody => plain,
+            Sender::Session { nth, number, lowest_awaited } => {
                 let session =
                     self.sessions.get(nth % (self.sessions.len() + 1)).copied().unwrap_or(999_999);
                 let (number, lowest_awaited) = (*number, *lowest_awaited);
                 let origin = Origin::Session { session, number, lowest_awaited };
                 Proposal { origin, ..plain }
             }
-            Who::Key { principal, key } => Proposal {
+            Sender::Key { principal, key } => Proposal {
                 principal: (*principal).to_owned(),
                 origin: Origin::Key(key.clone()),
                 ..plain
@@ -115,9 +115,9 @@ pub(crate) fn steps(count: usize) -> impl Strategy<Value = Vec<Step>> {
 
 fn step() -> impl Strategy<Value = Step> {
     let what = prop_oneof![
-        30 => (who(), command()).prop_map(|(who, command)| What::New { who, command }),
-        3 => any::<usize>().prop_map(What::Again),
-        1 => (60..200_usize).prop_map(What::Burst),
+        30 => (sender(), command()).prop_map(|(sender, command)| Action::New { sender, command }),
+        3 => any::<usize>().prop_map(Action::Again),
+        1 => (60..200_usize).prop_map(Action::Burst),
     ];
     let elapsed_ms = prop_oneof![4 => Just(0), 4 => 1..40_u64, 1 => 100..2_000_u64];
     (what, elapsed_ms, proptest::bool::weighted(0.05)).prop_map(|(what, elapsed_ms, stale)| Step {
@@ -127,14 +127,14 @@ fn step() -> impl Strategy<Value = Step> {
     })
 }
 
-fn who() -> impl Strategy<Value = Who> {
+fn sender() -> impl Strategy<Value = Sender> {
     prop_oneof![
-        6 => Just(Who::Nobody),
+        6 => Just(Sender::Nobody),
         2 => (0..4_usize, 0..9_u64, 0..5_u64).prop_map(|(nth, number, lowest_awaited)| {
-            Who::Session { nth, number, lowest_awaited }
+            Sender::Session { nth, number, lowest_awaited }
         }),
         1 => (select(vec!["", "ann", "bob"]), select(vec!["", "k1", "k2", "k3"])).prop_map(
-            |(principal, key)| Who::Key { principal, key: Bytes::from_static(key.as_bytes()) }
+            |(principal, key)| Sender::Key { principal, key: Bytes::from_static(key.as_bytes()) }
         ),
     ]
 }

@@ -1,4 +1,4 @@
-//! Puts, deletes and transactions: what they do, answer and refuse.
+//! Puts, deletes and transactions: what they do, return and refuse.
 
 use bytes::Bytes;
 use mainstay_kv::{
@@ -8,27 +8,27 @@ use mainstay_kv::{
 };
 
 use crate::harness::{
-    World, before, bytes, compare, delete, delete_of, keys, op_delete, op_get, op_put, put, put_of,
-    single, txn,
+    TestStore, before, bytes, compare, delete, delete_of, keys, op_delete, op_get, op_put, put,
+    put_of, single, txn,
 };
 
-fn outcome(world: &mut World, txn: Txn) -> TxnOutcome {
-    match world.run(Command::Txn(txn)) {
+fn outcome(harness: &mut TestStore, txn: Txn) -> TxnOutcome {
+    match harness.run(Command::Txn(txn)) {
         Ok(Outcome::Txn(outcome)) => outcome,
         other => panic!("{other:?}"),
     }
 }
 
 /// Runs operations as a transaction without compares.
-fn operations(world: &mut World, success: Vec<Operation>) -> Vec<OperationOutcome> {
-    outcome(world, txn(vec![], success, vec![])).operations
+fn operations(harness: &mut TestStore, success: Vec<Operation>) -> Vec<OperationOutcome> {
+    outcome(harness, txn(vec![], success, vec![])).operations
 }
 
-fn refusal(world: &mut World, success: Vec<Operation>) -> Refusal {
+fn refusal(harness: &mut TestStore, success: Vec<Operation>) -> Refusal {
     let command = Command::Txn(txn(vec![], success, vec![]));
-    let before = (world.store.revision(), world.store.version_count());
-    let refusal = world.run(command).expect_err("it is refused");
-    assert_eq!((world.store.revision(), world.store.version_count()), before);
+    let before = (harness.store.revision(), harness.store.version_count());
+    let refusal = harness.run(command).expect_err("it is refused");
+    assert_eq!((harness.store.revision(), harness.store.version_count()), before);
     refusal
 }
 
@@ -38,80 +38,80 @@ fn nest(success: Vec<Operation>, failure: Vec<Operation>) -> Operation {
 
 #[test]
 fn a_put_creates_then_counts_versions_and_a_delete_starts_over() {
-    let mut world = World::new();
-    assert_eq!(world.put("k", "1"), 2);
-    assert_eq!(world.put("k", "2"), 3);
-    let pair = world.get("k").expect("it was put");
+    let mut harness = TestStore::new();
+    assert_eq!(harness.put("k", "1"), 2);
+    assert_eq!(harness.put("k", "2"), 3);
+    let pair = harness.get("k").expect("it was put");
     assert_eq!((pair.create_revision, pair.mod_revision, pair.version), (2, 3, 2));
-    assert_eq!(world.delete("k"), 4);
-    assert_eq!(world.put("k", "3"), 5);
-    let pair = world.get("k").expect("it was put");
+    assert_eq!(harness.delete("k"), 4);
+    assert_eq!(harness.put("k", "3"), 5);
+    let pair = harness.get("k").expect("it was put");
     assert_eq!((pair.create_revision, pair.mod_revision, pair.version), (5, 5, 1));
 }
 
 #[test]
 fn a_put_returns_the_previous_pair_on_request() {
-    let mut world = World::new();
+    let mut harness = TestStore::new();
     let asking = |value| Command::Put(Put { want_previous: true, ..put_of("k", value) });
     assert_eq!(
-        world.run(asking("1")),
+        harness.run(asking("1")),
         Ok(Outcome::Put(PutOutcome { created: true, previous: None }))
     );
-    let before = world.get("k");
+    let before = harness.get("k");
     assert_eq!(
-        world.run(asking("2")),
+        harness.run(asking("2")),
         Ok(Outcome::Put(PutOutcome { created: false, previous: before.map(Box::new) }))
     );
     assert_eq!(
-        world.run(put("k", "3")),
+        harness.run(put("k", "3")),
         Ok(Outcome::Put(PutOutcome { created: false, previous: None }))
     );
 }
 
 #[test]
 fn a_put_may_keep_value_or_lease_of_a_key_that_exists() {
-    let mut world = World::new();
-    world.done(Command::LeaseGrant { id: 9, ttl_ms: 60_000 });
+    let mut harness = TestStore::new();
+    harness.done(Command::LeaseGrant { id: 9, ttl_ms: 60_000 });
     let keep_value = |lease| Command::Put(Put { value: None, lease, ..put_of("k", "") });
     let keep_lease = |value| Command::Put(Put { lease: None, ..put_of("k", value) });
-    assert_eq!(world.run(keep_value(Some(0))), Err(Refusal::KeyNotFound));
-    assert_eq!(world.run(keep_lease("1")), Err(Refusal::KeyNotFound));
-    world.put("k", "1");
-    world.done(keep_value(Some(9)));
-    let pair = world.get("k").expect("it exists");
+    assert_eq!(harness.run(keep_value(Some(0))), Err(Refusal::KeyNotFound));
+    assert_eq!(harness.run(keep_lease("1")), Err(Refusal::KeyNotFound));
+    harness.put("k", "1");
+    harness.done(keep_value(Some(9)));
+    let pair = harness.get("k").expect("it exists");
     assert_eq!((&pair.value[..], pair.lease, pair.version), (&b"1"[..], 9, 2));
-    world.done(keep_lease("2"));
-    let pair = world.get("k").expect("it exists");
+    harness.done(keep_lease("2"));
+    let pair = harness.get("k").expect("it exists");
     assert_eq!((&pair.value[..], pair.lease), (&b"2"[..], 9));
-    world.delete("k");
-    assert_eq!(world.run(keep_value(None)), Err(Refusal::KeyNotFound));
+    harness.delete("k");
+    assert_eq!(harness.run(keep_value(None)), Err(Refusal::KeyNotFound));
 }
 
 #[test]
 fn a_delete_returns_count_and_pairs_and_deleting_nothing_keeps_the_revision() {
-    let mut world = World::new();
+    let mut harness = TestStore::new();
     for key in ["a", "b", "c"] {
-        world.put(key, "v");
+        harness.put(key, "v");
     }
-    let gone = [world.get("a"), world.get("b")].map(|pair| pair.expect("it was put"));
+    let gone = [harness.get("a"), harness.get("b")].map(|pair| pair.expect("it was put"));
     let range = before("a", "c");
     assert_eq!(
-        world.run(Command::Delete(Delete { range: range.clone(), want_previous: true })),
+        harness.run(Command::Delete(Delete { range: range.clone(), want_previous: true })),
         Ok(Outcome::Deleted(DeleteOutcome { deleted: 2, previous: gone.to_vec() }))
     );
-    assert_eq!(world.store.revision(), 5);
+    assert_eq!(harness.store.revision(), 5);
     assert_eq!(
-        world.run(delete(range)),
+        harness.run(delete(range)),
         Ok(Outcome::Deleted(DeleteOutcome { deleted: 0, previous: vec![] }))
     );
-    assert_eq!(world.store.revision(), 5);
-    assert_eq!(world.store.key_count(), 1);
+    assert_eq!(harness.store.revision(), 5);
+    assert_eq!(harness.store.key_count(), 1);
 }
 
 #[test]
 fn sizes_and_empty_keys_are_refused_with_the_numbers() {
-    let mut world =
-        World::with(Settings { key_bytes_max: 4, value_bytes_max: 5, ..Settings::default() });
+    let mut harness =
+        TestStore::with(Settings { key_bytes_max: 4, value_bytes_max: 5, ..Settings::default() });
     let cases = [
         (put("", "v"), Refusal::KeyEmpty),
         (put("12345", "v"), Refusal::KeyTooLarge { len: 5, limit: 4 }),
@@ -124,25 +124,25 @@ fn sizes_and_empty_keys_are_refused_with_the_numbers() {
             Command::Delete(delete) => Operation::Delete(delete.clone()),
             other => panic!("{other:?}"),
         };
-        assert_eq!(world.run(command), Err(expected.clone()));
-        assert_eq!(refusal(&mut world, vec![nest(vec![], vec![operation])]), expected);
+        assert_eq!(harness.run(command), Err(expected.clone()));
+        assert_eq!(refusal(&mut harness, vec![nest(vec![], vec![operation])]), expected);
     }
-    assert_eq!(refusal(&mut world, vec![op_get("")]), Refusal::KeyEmpty);
+    assert_eq!(refusal(&mut harness, vec![op_get("")]), Refusal::KeyEmpty);
     let empty =
         Compare { range: single(""), relation: Relation::Equal, operand: Operand::Version(0) };
-    assert_eq!(world.run(Command::Txn(txn(vec![empty], vec![], vec![]))), Err(Refusal::KeyEmpty));
-    world.put("1234", "12345");
-    world.done(delete(KeyRange::all()));
+    assert_eq!(harness.run(Command::Txn(txn(vec![empty], vec![], vec![]))), Err(Refusal::KeyEmpty));
+    harness.put("1234", "12345");
+    harness.done(delete(KeyRange::all()));
 }
 
 #[test]
 fn compares_on_every_attribute_and_relation() {
     use Operand::{CreateRevision, Lease, ModRevision, Value, Version};
     use Relation::{Equal, Greater, Less, NotEqual};
-    let mut world = World::new();
-    world.done(Command::LeaseGrant { id: 7, ttl_ms: 60_000 });
-    world.put("k", "m");
-    world.done(Command::Put(Put { lease: Some(7), ..put_of("k", "n") }));
+    let mut harness = TestStore::new();
+    harness.done(Command::LeaseGrant { id: 7, ttl_ms: 60_000 });
+    harness.put("k", "m");
+    harness.done(Command::Put(Put { lease: Some(7), ..put_of("k", "n") }));
     // k has version 2, was created at revision 2, modified at 3, and is attached to lease 7.
     let numbers = |version, create, modified, lease| {
         [Version(version), CreateRevision(create), ModRevision(modified), Lease(lease)]
@@ -179,18 +179,18 @@ fn compares_on_every_attribute_and_relation() {
     for (key, relation, operand, expected) in cases {
         let case = format!("{key} {relation:?} {operand:?}");
         let txn = txn(vec![compare(key, relation, operand)], vec![], vec![]);
-        assert_eq!(outcome(&mut world, txn.clone()).succeeded, expected, "{case}");
-        assert_eq!(world.store.read(&txn).map(|read| read.succeeded), Ok(expected), "{case}");
+        assert_eq!(outcome(&mut harness, txn.clone()).succeeded, expected, "{case}");
+        assert_eq!(harness.store.read(&txn).map(|read| read.succeeded), Ok(expected), "{case}");
     }
 }
 
 #[test]
 fn a_compare_of_a_range_must_hold_for_every_key_of_it() {
-    let mut world = World::new();
+    let mut harness = TestStore::new();
     for key in ["a", "b"] {
-        world.put(key, "v");
+        harness.put(key, "v");
     }
-    world.put("b", "w");
+    harness.put("b", "w");
     let versions = |range: KeyRange, relation, operand| {
         txn(vec![Compare { range, relation, operand: Operand::Version(operand) }], vec![], vec![])
     };
@@ -206,7 +206,7 @@ fn a_compare_of_a_range_must_hold_for_every_key_of_it() {
     for (range, relation, operand, expected) in cases {
         let txn = versions(range.clone(), relation, operand);
         assert_eq!(
-            outcome(&mut world, txn).succeeded,
+            outcome(&mut harness, txn).succeeded,
             expected,
             "{range:?} {relation:?} {operand}"
         );
@@ -215,10 +215,10 @@ fn a_compare_of_a_range_must_hold_for_every_key_of_it() {
 
 #[test]
 fn all_writes_of_a_transaction_share_a_revision_and_reads_see_them() {
-    let mut world = World::new();
-    world.put("old", "1");
+    let mut harness = TestStore::new();
+    harness.put("old", "1");
     let outcomes = operations(
-        &mut world,
+        &mut harness,
         vec![
             op_get("new"),
             op_put("new", "1"),
@@ -232,31 +232,31 @@ fn all_writes_of_a_transaction_share_a_revision_and_reads_see_them() {
     let seen: Vec<Vec<String>> = outcomes
         .iter()
         .filter_map(|outcome| match outcome {
-            OperationOutcome::Range(answer) => Some(keys(&answer.pairs)),
+            OperationOutcome::Range(response) => Some(keys(&response.pairs)),
             _ => None,
         })
         .collect();
     assert_eq!(seen, [vec![], vec!["new"], vec!["new"], vec!["old"]]);
-    assert_eq!(world.store.revision(), 3);
-    assert_eq!(world.get("new").map(|pair| pair.mod_revision), Some(3));
+    assert_eq!(harness.store.revision(), 3);
+    assert_eq!(harness.get("new").map(|pair| pair.mod_revision), Some(3));
 }
 
 #[test]
 fn nested_compares_see_the_state_before_the_transaction() {
-    let mut world = World::new();
+    let mut harness = TestStore::new();
     let created = |key| vec![compare(key, Relation::Equal, Operand::CreateRevision(0))];
     let nested = txn(created("k"), vec![op_put("new", "")], vec![op_put("old", "")]);
     let outcome =
-        outcome(&mut world, txn(vec![], vec![op_put("k", "1"), Operation::Txn(nested)], vec![]));
+        outcome(&mut harness, txn(vec![], vec![op_put("k", "1"), Operation::Txn(nested)], vec![]));
     let OperationOutcome::Txn(nested) = &outcome.operations[1] else { panic!("{outcome:?}") };
     assert!(nested.succeeded, "k did not exist before");
-    assert_eq!(world.value("new").as_deref(), Some(""));
+    assert_eq!(harness.value("new").as_deref(), Some(""));
 }
 
 #[test]
 fn the_failure_branch_may_hold_a_transaction() {
     // This is how a lock is taken over or created in one transaction.
-    let mut world = World::new();
+    let mut harness = TestStore::new();
     let take = |me: &str| {
         let create = txn(
             vec![compare("leader", Relation::Equal, Operand::CreateRevision(0))],
@@ -273,18 +273,18 @@ fn the_failure_branch_may_hold_a_transaction() {
         [OperationOutcome::Txn(nested)] => nested.succeeded,
         other => panic!("{other:?}"),
     };
-    assert!(nested(outcome(&mut world, take("one"))));
-    assert!(!nested(outcome(&mut world, take("two"))));
-    assert!(outcome(&mut world, take("one")).succeeded);
-    assert_eq!(world.get("leader").map(|pair| pair.version), Some(2));
+    assert!(nested(outcome(&mut harness, take("one"))));
+    assert!(!nested(outcome(&mut harness, take("two"))));
+    assert!(outcome(&mut harness, take("one")).succeeded);
+    assert_eq!(harness.get("leader").map(|pair| pair.version), Some(2));
 }
 
 #[test]
 fn a_transaction_that_writes_nothing_leaves_the_revision() {
-    let mut world = World::new();
-    world.put("k", "1");
-    operations(&mut world, vec![op_get("k"), op_delete(single("none"))]);
-    assert_eq!(world.store.revision(), 2);
+    let mut harness = TestStore::new();
+    harness.put("k", "1");
+    operations(&mut harness, vec![op_get("k"), op_delete(single("none"))]);
+    assert_eq!(harness.store.revision(), 2);
 }
 
 #[test]
@@ -311,10 +311,10 @@ fn no_path_changes_a_key_twice() {
         vec![op_put("k", "1"), op_delete(before("l", "m"))],
         vec![op_get("k"), op_put("k", "1"), op_get("k")],
     ];
-    let mut world = World::new();
+    let mut harness = TestStore::new();
     for operations in twice {
         assert_eq!(
-            refusal(&mut world, operations.clone()),
+            refusal(&mut harness, operations.clone()),
             Refusal::DuplicateKey,
             "{operations:?}"
         );
@@ -322,16 +322,16 @@ fn no_path_changes_a_key_twice() {
         assert_eq!(named.changed_twice(), Some(&b"k"[..]));
         // The branch that does not run is validated as well.
         let other = Command::Txn(txn(vec![], vec![], operations));
-        assert_eq!(world.run(other), Err(Refusal::DuplicateKey));
+        assert_eq!(harness.run(other), Err(Refusal::DuplicateKey));
     }
     for list in fine {
-        operations(&mut world, list);
+        operations(&mut harness, list);
     }
 }
 
 #[test]
 fn the_longest_list_counts_against_the_limit_and_a_nested_transaction_gets_the_rest() {
-    let mut world = World::with(Settings { txn_operations_max: 4, ..Settings::default() });
+    let mut harness = TestStore::with(Settings { txn_operations_max: 4, ..Settings::default() });
     let gets = |count: usize| vec![op_get("k"); count];
     let compares = |count: usize| vec![compare("k", Relation::Equal, Operand::Version(0)); count];
     let too_many = |count, limit| Refusal::TooManyOperations { count, limit };
@@ -345,7 +345,7 @@ fn the_longest_list_counts_against_the_limit_and_a_nested_transaction_gets_the_r
         (txn(compares(3), vec![nest(gets(2), vec![])], vec![]), Some(too_many(2, 1))),
         (txn(compares(4), vec![nest(vec![], vec![])], vec![]), None),
     ] {
-        let result = world.run(Command::Txn(lists.clone()));
+        let result = harness.run(Command::Txn(lists.clone()));
         assert_eq!(result.err(), expected, "{lists:?}");
     }
 }
@@ -357,21 +357,21 @@ fn nesting_has_a_limit() {
             txn(vec![], vec![Operation::Txn(inner)], vec![])
         })
     };
-    let mut world = World::new();
-    assert!(world.run(Command::Txn(nested(TXN_DEPTH_MAX))).is_ok());
+    let mut harness = TestStore::new();
+    assert!(harness.run(Command::Txn(nested(TXN_DEPTH_MAX))).is_ok());
     assert_eq!(
-        world.run(Command::Txn(nested(TXN_DEPTH_MAX + 1))),
+        harness.run(Command::Txn(nested(TXN_DEPTH_MAX + 1))),
         Err(Refusal::TooDeep { limit: TXN_DEPTH_MAX })
     );
 }
 
 #[test]
 fn a_refused_operation_on_the_path_fails_the_transaction_before_any_write() {
-    let mut world = World::new();
-    world.put("k", "1");
-    world.put("k", "2");
-    world.compact(3);
-    world.settle();
+    let mut harness = TestStore::new();
+    harness.put("k", "1");
+    harness.put("k", "2");
+    harness.compact(3);
+    harness.settle();
     let read_at =
         |revision| Operation::Range(RangeQuery { revision, ..RangeQuery::new(single("k")) });
     let leased = Operation::Put(Put { lease: Some(5), ..put_of("j", "") });
@@ -383,19 +383,19 @@ fn a_refused_operation_on_the_path_fails_the_transaction_before_any_write() {
         (keeping, Refusal::KeyNotFound),
     ] {
         let list = vec![op_put("first", "1"), nest(vec![bad.clone()], vec![])];
-        assert_eq!(refusal(&mut world, list), expected);
+        assert_eq!(refusal(&mut harness, list), expected);
         // An operation that is not on the path is not checked.
-        operations(&mut world, vec![nest(vec![], vec![bad])]);
+        operations(&mut harness, vec![nest(vec![], vec![bad])]);
     }
-    assert_eq!(world.get("first"), None);
+    assert_eq!(harness.get("first"), None);
 }
 
 #[test]
-fn a_command_with_an_oversized_answer_is_refused_and_changes_nothing() {
-    let mut world = World::new();
+fn a_command_with_an_oversized_response_is_refused_and_changes_nothing() {
+    let mut harness = TestStore::new();
     let large = "x".repeat(1_500_000);
     for number in 0..12 {
-        world.put(&format!("k{number}"), &large);
+        harness.put(&format!("k{number}"), &large);
     }
     let all = RangeQuery::new(KeyRange::all());
     let limit = mainstay_kv::ANSWER_BYTES_MAX;
@@ -409,48 +409,48 @@ fn a_command_with_an_oversized_answer_is_refused_and_changes_nothing() {
     ] {
         let list = vec![write.clone(), Operation::Range(read)];
         if refused {
-            assert_eq!(refusal(&mut world, list), Refusal::AnswerTooLarge { limit });
+            assert_eq!(refusal(&mut harness, list), Refusal::AnswerTooLarge { limit });
         } else {
-            operations(&mut world, list);
+            operations(&mut harness, list);
         }
     }
     // The transaction writes a large value and reads it repeatedly.
     let mut echo = vec![op_put("echo", &large)];
     echo.extend(vec![op_get("echo"); 20]);
-    assert_eq!(refusal(&mut world, echo), Refusal::AnswerTooLarge { limit });
+    assert_eq!(refusal(&mut harness, echo), Refusal::AnswerTooLarge { limit });
     let delete_all = Delete { want_previous: true, ..delete_of(KeyRange::all()) };
-    assert_eq!(world.run(Command::Delete(delete_all)), Err(Refusal::AnswerTooLarge { limit }));
-    world.done(delete(KeyRange::all()));
+    assert_eq!(harness.run(Command::Delete(delete_all)), Err(Refusal::AnswerTooLarge { limit }));
+    harness.done(delete(KeyRange::all()));
 }
 
 #[test]
 fn a_read_only_transaction_can_be_read_without_an_entry() {
-    let mut world = World::new();
-    world.put("k", "1");
+    let mut harness = TestStore::new();
+    harness.put("k", "1");
     let reading = txn(
         vec![compare("k", Relation::Equal, Operand::Version(1))],
         vec![op_get("k"), nest(vec![op_get("none")], vec![])],
         vec![op_get("none")],
     );
     assert!(reading.is_read_only());
-    let read = world.store.read(&reading).expect("it reads");
-    assert_eq!(read, outcome(&mut world, reading));
+    let read = harness.store.read(&reading).expect("it reads");
+    assert_eq!(read, outcome(&mut harness, reading));
     let writing = txn(vec![], vec![], vec![nest(vec![op_put("k", "2")], vec![])]);
     assert!(!writing.is_read_only());
-    assert_eq!(world.store.read(&writing), Err(Refusal::Unsupported));
+    assert_eq!(harness.store.read(&writing), Err(Refusal::Unsupported));
     let future = Operation::Range(RangeQuery { revision: 9, ..RangeQuery::new(single("k")) });
-    assert!(world.store.read(&txn(vec![], vec![future], vec![])).is_err());
+    assert!(harness.store.read(&txn(vec![], vec![future], vec![])).is_err());
 }
 
 #[test]
 fn a_command_of_a_later_format_is_refused() {
-    let mut world = World::new();
+    let mut harness = TestStore::new();
     let replicated = Command::Replicated {
         source_epoch: 1,
         source_sequence: 1,
         source_term: 1,
         envelope: Bytes::new(),
     };
-    assert_eq!(world.run(replicated), Err(Refusal::Unsupported));
-    assert_eq!(world.store.sequence(), 1);
+    assert_eq!(harness.run(replicated), Err(Refusal::Unsupported));
+    assert_eq!(harness.store.sequence(), 1);
 }

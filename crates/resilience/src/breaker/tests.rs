@@ -76,7 +76,7 @@ fn a_lost_probe_is_replaced_after_the_open_time() {
 }
 
 #[test]
-fn slow_successes_count_as_failures_if_asked_for() {
+fn slow_successes_count_as_failures_if_configured() {
     let settings = BreakerSettings { slow_after: Some(SECOND), ..BreakerSettings::default() };
     for (took, state) in [(SECOND, State::Closed), (SECOND * 2, State::Open)] {
         let breaker = Breaker::new(settings);

@@ -9,7 +9,7 @@ use crate::{
 
 /// The files of a folder by kind. Unknown files are ignored.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Inventory {
+pub(crate) struct FileInventory {
     /// Numbers of the vote files, oldest first.
     pub(crate) votes: Vec<u64>,
     /// Ids of the segments, oldest first.
@@ -23,7 +23,7 @@ pub(crate) struct Inventory {
     pub(crate) next_segment: u64,
 }
 
-impl Inventory {
+impl FileInventory {
     pub(crate) fn of(names: Vec<String>) -> Self {
         let mut inventory = Self { next_segment: 1, ..Self::default() };
         for name in names {
@@ -69,8 +69,8 @@ mod tests {
             "snapshot-none-none-0000000002",
             "vote-00000000000000000004",
         ];
-        let inventory = Inventory::of(names.map(str::to_owned).to_vec());
-        let expected = Inventory {
+        let inventory = FileInventory::of(names.map(str::to_owned).to_vec());
+        let expected = FileInventory {
             votes: vec![4],
             segments: vec![3],
             snapshots: vec![(2, "snapshot-none-none-0000000002".to_owned())],

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     disk::{record_file, retrying_disk::RetryingDisk},
-    identity::advice_on_header,
+    identity::remedy_for_header,
     snapshot::snapshot_number,
     vote::vote_number,
     wal::segment::segment_id,
@@ -46,7 +46,7 @@ pub struct Folder {
 
 /// The content after the header.
 #[derive(Serialize, Deserialize)]
-struct Body {
+struct NodeRecordBody {
     name: String,
     removed: bool,
 }
@@ -64,7 +64,7 @@ pub enum FolderReadError {
         source: io::Error,
     },
     /// The record belongs to another program or a newer version, or its header is damaged.
-    #[error("the folder record cannot be used; nothing was changed, {}", advice_on_header(.0))]
+    #[error("the folder record cannot be used; nothing was changed, {}", remedy_for_header(.0))]
     Header(#[source] FileHeaderError),
     /// The checksum or the encoding is wrong.
     #[error(
@@ -133,7 +133,7 @@ impl Folder {
             epoch: self.epoch,
             key_id: 0,
         };
-        let body = Body { name: self.name.clone(), removed: self.removed };
+        let body = NodeRecordBody { name: self.name.clone(), removed: self.removed };
         let body = mainstay_codec::encode(&body).expect("a string and a flag have known lengths");
         record_file::to_bytes(&header, &body)
     }
@@ -142,7 +142,7 @@ impl Folder {
         let header = FileHeader::from_bytes(bytes, FileKind::Folder, FOLDER_FORMAT)
             .map_err(FolderReadError::Header)?;
         let body = record_file::body(bytes).ok_or(FolderReadError::Damaged)?;
-        let body: Body = mainstay_codec::decode(body, BODY_LEN_MAX)
+        let body: NodeRecordBody = mainstay_codec::decode(body, BODY_LEN_MAX)
             .map_err(|_malformed| FolderReadError::Damaged)?;
         Ok(Self {
             node_id: header.node_id,

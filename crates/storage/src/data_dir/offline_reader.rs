@@ -6,9 +6,9 @@ use mainstay_world::Disk;
 
 use crate::{
     data_dir::{
-        inventory::Inventory,
+        inventory::FileInventory,
         node_record::{Folder, FolderReadError},
-        scan::{FoundFiles, Lanes, read_files},
+        scan::{DiskQueues, ScannedFiles, read_files},
     },
     entry::{LogEntry, LogPosition},
     error::open::OpenError,
@@ -20,9 +20,9 @@ use crate::{
     vote::Vote,
     wal::{
         frame_index::FrameIndex,
-        reader::{FramesRead, READ_BYTES_MAX, ReadError, read_frames},
-        recovery::{FoundLog, ReadLimits, TornTail},
-        term_index::Outline,
+        reader::{FrameRange, READ_BYTES_MAX, ReadError, read_frames},
+        recovery::{ReadLimits, ScannedLog, TornTail},
+        term_index::TermIndex,
     },
 };
 
@@ -35,7 +35,7 @@ pub struct FolderReading {
     disk: Arc<dyn Disk>,
     folder: Folder,
     vote: Option<Vote>,
-    outline: Outline,
+    terms: TermIndex,
     frames: FrameIndex,
     seeds: BTreeMap<u64, u32>,
     committed: Option<LogPosition>,
@@ -67,29 +67,29 @@ impl FolderReading {
         let identity = Self::identity_of(&folder);
         let listed = disk.list().await;
         let names = listed.map_err(|source| OpenError::file("list", "the folder", source))?;
-        let lanes = Lanes { log: &disk, side: &disk };
+        let disks = DiskQueues { log: &disk, side: &disk };
         // Keep no entries in memory, only the frame index.
         let limits = ReadLimits { cache_bytes: 0, copy_bytes_max: 0 };
-        let files = read_files(lanes, &identity, &Inventory::of(names), limits).await?;
+        let files = read_files(disks, &identity, &FileInventory::of(names), limits).await?;
         let covered = files.covered();
-        let FoundFiles { vote, snapshot, log, .. } = files;
-        let FoundLog { mut replay, segments, newest, torn, .. } = log;
+        let ScannedFiles { vote, snapshot, log, .. } = files;
+        let ScannedLog { mut replay, segments, newest, torn, .. } = log;
         let mut seeds: BTreeMap<u64, u32> =
             segments.iter().map(|segment| (segment.id, segment.seed)).collect();
         if let Some(newest) = newest {
             seeds.insert(newest.segment, newest.seed);
             newest.replay_in_place(&mut replay)?;
         }
-        if let Some(covered) = covered.filter(|covered| replay.outline.ends_before(*covered)) {
+        if let Some(covered) = covered.filter(|covered| replay.terms.ends_before(*covered)) {
             replay.purge(covered);
         }
-        let (outline, frames) = (replay.outline, replay.frames);
-        let last = outline.last().map(|last| last.index);
+        let (terms, frames) = (replay.terms, replay.frames);
+        let last = terms.last().map(|last| last.index);
         let committed = replay.committed.filter(|committed| Some(committed.index) <= last);
         Ok(Self {
             folder,
             vote: vote.vote,
-            outline,
+            terms,
             frames,
             seeds,
             committed,
@@ -114,13 +114,13 @@ impl FolderReading {
     /// The last entry, or the purge point if none follows it.
     #[must_use]
     pub const fn last(&self) -> Option<LogPosition> {
-        self.outline.last()
+        self.terms.last()
     }
 
     /// The purge point: the last position that was purged.
     #[must_use]
     pub const fn purged(&self) -> Option<LogPosition> {
-        self.outline.purged()
+        self.terms.purged()
     }
 
     /// The saved commit index; the actual one may be higher.
@@ -163,18 +163,18 @@ impl FolderReading {
     /// # Errors
     /// [`ReadError`] if the entries were purged, cannot be read, or changed on disk.
     pub async fn entries(&self, index: u64) -> Result<Vec<LogEntry>, ReadError> {
-        if let Some(purged) = self.outline.purged().filter(|purged| index <= purged.index) {
+        if let Some(purged) = self.terms.purged().filter(|purged| index <= purged.index) {
             return Err(ReadError::Purged { wanted: index, purged });
         }
-        let end = self.outline.last().map_or(0, |last| last.index.saturating_add(1));
+        let end = self.terms.last().map_or(0, |last| last.index.saturating_add(1));
         if index >= end {
             return Ok(Vec::new());
         }
-        let frames = self.frames.side_by_side(index..end, READ_BYTES_MAX);
+        let frames = self.frames.contiguous(index..end, READ_BYTES_MAX);
         let Some(seed) = frames.first().and_then(|span| self.seeds.get(&span.segment)) else {
             return Ok(Vec::new());
         };
-        let read = FramesRead { frames: &frames, seed: *seed, range: index..end };
+        let read = FrameRange { frames: &frames, seed: *seed, range: index..end };
         read_frames(&self.disk, &read, usize::MAX).await
     }
 

@@ -7,35 +7,35 @@ use std::{collections::BTreeMap, sync::Arc};
 use mainstay_world::Disk;
 
 use crate::{
-    data_dir::inventory::Inventory,
+    data_dir::inventory::FileInventory,
     entry::LogPosition,
-    error::{corruption::VoteFault, open::OpenError},
+    error::{corruption::VoteFileError, open::OpenError},
     identity::Identity,
     snapshot::{SnapshotFile, read_snapshot},
     vote::{VoteRecord, read_vote_file, vote_name},
-    wal::recovery::{FoundLog, ReadLimits, read_log},
+    wal::recovery::{ReadLimits, ScannedLog, read_log},
 };
 
 /// The most bytes that are read of a vote file; the format needs less.
 const VOTE_FILE_LEN_MAX: usize = 64 * 1024;
 
-/// The two lanes to the folder.
+/// The two I/O queues to the folder.
 #[derive(Clone, Copy)]
-pub(crate) struct Lanes<'a> {
+pub(crate) struct DiskQueues<'a> {
     pub(crate) log: &'a Arc<dyn Disk>,
     pub(crate) side: &'a Arc<dyn Disk>,
 }
 
 /// The content of a folder's files.
-pub(crate) struct FoundFiles {
+pub(crate) struct ScannedFiles {
     pub(crate) vote: VoteRecord,
     /// The newest snapshot.
     pub(crate) snapshot: Option<SnapshotFile>,
     pub(crate) older_snapshots: Vec<SnapshotFile>,
-    pub(crate) log: FoundLog,
+    pub(crate) log: ScannedLog,
 }
 
-impl FoundFiles {
+impl ScannedFiles {
     /// The last position that the newest snapshot covers.
     pub(crate) fn covered(&self) -> Option<LogPosition> {
         self.snapshot.as_ref().and_then(|file| file.info.last)
@@ -45,16 +45,16 @@ impl FoundFiles {
 /// Reads vote, snapshots and log; writes nothing. Of each snapshot only the first and last records
 /// are read.
 pub(crate) async fn read_files(
-    lanes: Lanes<'_>,
+    disks: DiskQueues<'_>,
     identity: &Identity,
-    inventory: &Inventory,
+    inventory: &FileInventory,
     limits: ReadLimits,
-) -> Result<FoundFiles, OpenError> {
-    let vote = read_vote(lanes, identity, inventory).await?;
+) -> Result<ScannedFiles, OpenError> {
+    let vote = read_vote(disks, identity, inventory).await?;
     let mut snapshots = BTreeMap::new();
     let mut proven = vote.synced_frame;
     for (number, name) in &inventory.snapshots {
-        let (file, end) = read_snapshot(lanes.side, identity, name, *number).await?;
+        let (file, end) = read_snapshot(disks.side, identity, name, *number).await?;
         proven = proven.max(end.synced_frame);
         snapshots.insert((file.info.last.map(|last| last.index), *number), file);
     }
@@ -70,21 +70,21 @@ pub(crate) async fn read_files(
         if let Some(present) = present {
             return Err(OpenError::Missing { missing: "log", present });
         }
-        FoundLog::empty(limits.cache_bytes)
+        ScannedLog::empty(limits.cache_bytes)
     } else {
-        read_log(lanes.log, identity, &inventory.segments, proven, limits).await?
+        read_log(disks.log, identity, &inventory.segments, proven, limits).await?
     };
     let older_snapshots = snapshots.into_values().collect();
-    let files = FoundFiles { vote, snapshot, older_snapshots, log };
+    let files = ScannedFiles { vote, snapshot, older_snapshots, log };
     files.log.check_beginning(files.covered())?;
     Ok(files)
 }
 
 /// The vote in the newest vote file; an empty folder has none.
 async fn read_vote(
-    lanes: Lanes<'_>,
+    disks: DiskQueues<'_>,
     identity: &Identity,
-    inventory: &Inventory,
+    inventory: &FileInventory,
 ) -> Result<VoteRecord, OpenError> {
     let Some(newest) = inventory.votes.last() else {
         let present = if !inventory.segments.is_empty() {
@@ -98,11 +98,11 @@ async fn read_vote(
     };
     let name = vote_name(*newest);
     let failed = |source| OpenError::file("read", &name, source);
-    let file = lanes.log.open(&name).await.map_err(failed)?;
-    let bytes = lanes.log.read_at(file, 0, VOTE_FILE_LEN_MAX).await.map_err(failed)?;
-    lanes.log.close(file).await.map_err(failed)?;
+    let file = disks.log.open(&name).await.map_err(failed)?;
+    let bytes = disks.log.read_at(file, 0, VOTE_FILE_LEN_MAX).await.map_err(failed)?;
+    disks.log.close(file).await.map_err(failed)?;
     read_vote_file(&bytes, identity).map_err(|fault| match fault {
-        VoteFault::Foreign(source) => OpenError::foreign(&name, source),
+        VoteFileError::Foreign(source) => OpenError::foreign(&name, source),
         fault => OpenError::damaged(&name, 0, fault.into()),
     })
 }

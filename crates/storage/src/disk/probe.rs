@@ -11,13 +11,13 @@ use crate::{error::failure::StorageFailure, wal::frame::SECTOR_LEN};
 pub(crate) const PROBE: &str = "probe";
 
 /// The probe of a running node.
-pub(crate) struct Probe {
+pub(crate) struct DiskProbe {
     disk: Arc<dyn Disk>,
     /// `None` after a failed write or sync: that file is not used again.
     file: Option<FileId>,
 }
 
-impl Probe {
+impl DiskProbe {
     /// Opens the file, or creates it.
     pub(crate) async fn open(disk: Arc<dyn Disk>, exists: bool) -> io::Result<Self> {
         let file = if exists { disk.open(PROBE).await? } else { disk.create(PROBE).await? };
@@ -32,14 +32,14 @@ impl Probe {
     ///
     /// # Errors
     /// If the disk fails. A full disk or a shortage of descriptors or memory is not an error.
-    pub(crate) async fn try_disk(&mut self) -> Result<(), StorageFailure> {
+    pub(crate) async fn check(&mut self) -> Result<(), StorageFailure> {
         let Some(file) = self.file else { return self.replace().await };
         let written = self.disk.write_at(file, 0, Bytes::from_static(&[0; SECTOR_LEN]));
         let synced = self.disk.sync_data(file).await;
         let outcome = match (written.await, synced) {
             (Ok(()), Ok(())) => return Ok(()),
-            (Err(error), _) => unless_it_passes(error, |e| StorageFailure::write(PROBE, 0, e)),
-            (Ok(()), Err(error)) => unless_it_passes(error, |e| StorageFailure::sync(PROBE, e)),
+            (Err(error), _) => ignore_retryable(error, |e| StorageFailure::write(PROBE, 0, e)),
+            (Ok(()), Err(error)) => ignore_retryable(error, |e| StorageFailure::sync(PROBE, e)),
         };
         self.file = None;
         drop(self.disk.close(file));
@@ -55,12 +55,12 @@ impl Probe {
                 *self = probe;
                 Ok(())
             }
-            Err(error) => unless_it_passes(error, |e| StorageFailure::file("make", PROBE, e)),
+            Err(error) => ignore_retryable(error, |e| StorageFailure::file("make", PROBE, e)),
         }
     }
 }
 
-fn unless_it_passes(
+fn ignore_retryable(
     error: io::Error,
     failure: impl FnOnce(io::Error) -> StorageFailure,
 ) -> Result<(), StorageFailure> {

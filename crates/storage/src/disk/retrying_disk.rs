@@ -10,39 +10,39 @@ use bytes::Bytes;
 use mainstay_world::{Disk, DiskFuture, ErrorClass, FileId, Instant, sleep};
 
 /// How long a shortage is tolerated; after that, a restart has to free the resources.
-const SHORTAGE_MAX: Duration = Duration::from_secs(60);
+const RETRY_TIME_MAX: Duration = Duration::from_secs(60);
 /// The first and the longest pause between retries; the pause doubles each time.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A shortage, from the first failed call to the next success.
+/// Backoff and time limit for transient errors, from the first failed call to the next success.
 #[derive(Debug, Default)]
-pub(crate) struct Shortage {
+pub(crate) struct TransientRetry {
     since: Option<Instant>,
     pause: Duration,
-    was_told: bool,
+    was_logged: bool,
 }
 
-impl Shortage {
-    /// A shortage whose time limit starts now, even if no call has failed yet.
+impl TransientRetry {
+    /// Starts the time limit now, even if no call has failed yet.
     pub(crate) fn from_now() -> Self {
         Self { since: Some(Instant::now()), ..Self::default() }
     }
 
     /// Whether to retry after `error`: it is temporary, and the shortage has not lasted too long.
-    pub(crate) fn allows_for(&mut self, error: &io::Error) -> bool {
+    pub(crate) fn should_retry(&mut self, error: &io::Error) -> bool {
         if ErrorClass::of(error) != ErrorClass::Transient {
             return false;
         }
-        if !std::mem::replace(&mut self.was_told, true) {
+        if !std::mem::replace(&mut self.was_logged, true) {
             tracing::warn!(%error, "the process lacks descriptors or memory; trying again");
         }
-        self.since.get_or_insert_with(Instant::now).elapsed() < SHORTAGE_MAX
+        self.since.get_or_insert_with(Instant::now).elapsed() < RETRY_TIME_MAX
     }
 
-    /// As [`Self::allows_for`], but first pauses before the next attempt.
-    pub(crate) async fn outlasts(&mut self, error: &io::Error) -> bool {
-        let allows = self.allows_for(error);
+    /// As [`Self::should_retry`], but first pauses before the next attempt.
+    pub(crate) async fn pause_for_retry(&mut self, error: &io::Error) -> bool {
+        let allows = self.should_retry(error);
         if allows {
             self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
             sleep(self.pause).await;
@@ -51,7 +51,7 @@ impl Shortage {
     }
 }
 
-/// A disk that retries some calls; see the module comment.
+/// A disk that retries reading, opening and creating files while descriptors or memory are short.
 pub(crate) struct RetryingDisk(Arc<dyn Disk>);
 
 impl RetryingDisk {
@@ -68,9 +68,9 @@ impl RetryingDisk {
         let first = call(disk.as_ref());
         Box::pin(async move {
             let mut outcome = first.await;
-            let mut shortage = Shortage::default();
+            let mut retry = TransientRetry::default();
             while let Err(error) = &outcome
-                && shortage.outlasts(error).await
+                && retry.pause_for_retry(error).await
             {
                 outcome = call(disk.as_ref()).await;
             }
@@ -85,9 +85,9 @@ impl Disk for RetryingDisk {
         let first = disk.create(&name);
         Box::pin(async move {
             let mut created = first.await;
-            let mut shortage = Shortage::default();
+            let mut retry = TransientRetry::default();
             while let Err(error) = &created
-                && shortage.outlasts(error).await
+                && retry.pause_for_retry(error).await
             {
                 created = match disk.create(&name).await {
                     // A failed attempt created the file: nobody else creates files with these

@@ -5,43 +5,43 @@ use crate::identity::ForeignFile;
 /// Why a file counts as damaged, and not as torn by a power loss.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error(transparent)]
-pub struct Damage(pub(crate) DamageKind);
+pub struct Corruption(pub(crate) CorruptionKind);
 
 #[derive(Debug, Clone, thiserror::Error)]
-pub(crate) enum DamageKind {
+pub(crate) enum CorruptionKind {
     #[error(transparent)]
-    SegmentHeader(#[from] SegmentHeaderFault),
+    SegmentHeader(#[from] SegmentHeaderError),
     #[error(transparent)]
-    Frame(#[from] FrameFault),
+    Frame(#[from] FrameError),
     #[error("{fault}, but a sound frame follows at byte {frame_at}")]
-    FrameFollows { fault: FrameFault, frame_at: u64 },
+    FrameFollows { fault: FrameError, frame_at: u64 },
     #[error("{fault}, but the log went on in a later segment")]
-    SegmentFollows { fault: FrameFault },
+    SegmentFollows { fault: FrameError },
     #[error("the log ends with frame {last}, but frame {proven} is known to have been synced")]
     SyncedFrameMissing { last: u64, proven: u64 },
-    #[error("the log ends at another place than the next segment says")]
-    OtherEnd,
+    #[error("the log ends at another offset than the next segment says")]
+    EndMismatch,
     #[error("a segment that does not begin with where the log stood")]
     NoBase,
     #[error("a record that may only stand at the beginning of a segment")]
     BaseInside,
     #[error("the segment does not go on where the one before it ends")]
-    OtherBase,
+    BaseMismatch,
     #[error(transparent)]
-    Record(#[from] RecordFault),
+    Record(#[from] RecordError),
     #[error(transparent)]
-    Gap(#[from] Gap),
+    IndexGap(#[from] IndexGap),
     #[error("an entry that should be here is not")]
     EntryMissing,
     #[error(transparent)]
-    Vote(#[from] VoteFault),
+    Vote(#[from] VoteFileError),
     #[error(transparent)]
-    Snapshot(#[from] SnapshotFault),
+    Snapshot(#[from] SnapshotFormatError),
 }
 
 /// Why a vote file cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum VoteFault {
+pub(crate) enum VoteFileError {
     #[error(transparent)]
     Foreign(#[from] ForeignFile),
     #[error("the first sector is damaged")]
@@ -52,7 +52,7 @@ pub(crate) enum VoteFault {
 
 /// Why the bytes at a position are not a valid frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum FrameFault {
+pub(crate) enum FrameError {
     #[error("no frame begins here")]
     Magic,
     #[error("the frame says that it belongs elsewhere")]
@@ -68,7 +68,7 @@ pub(crate) enum FrameFault {
 /// A payload with a valid checksum but invalid records: a bug in the program that wrote it, or a
 /// newer version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum RecordFault {
+pub(crate) enum RecordError {
     #[error("a record of unknown kind {0}; it was written by a newer version")]
     Kind(u8),
     #[error("a record that is cut short")]
@@ -79,7 +79,7 @@ pub(crate) enum RecordFault {
 
 /// Why a segment's header sector cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum SegmentHeaderFault {
+pub(crate) enum SegmentHeaderError {
     #[error(transparent)]
     Foreign(#[from] ForeignFile),
     #[error("the first sector is damaged")]
@@ -91,14 +91,14 @@ pub(crate) enum SegmentHeaderFault {
 /// An entry that does not follow the last one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("entry {found} where entry {expected} should follow")]
-pub(crate) struct Gap {
+pub(crate) struct IndexGap {
     pub(crate) expected: u64,
     pub(crate) found: u64,
 }
 
 /// Why a file is not a valid snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum SnapshotFault {
+pub(crate) enum SnapshotFormatError {
     #[error(transparent)]
     Foreign(#[from] ForeignFile),
     #[error("the end of the snapshot is missing or damaged")]

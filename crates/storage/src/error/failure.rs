@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use mainstay_world::ErrorClass;
 
-use crate::error::corruption::Damage;
+use crate::error::corruption::Corruption;
 
 /// Why storage cannot accept writes any more. After a failure nothing is written or synced. The
 /// remedy is a restart, which rewrites what it reads and trusts only what it could sync.
@@ -53,7 +53,7 @@ pub enum StorageFailure {
         offset: u64,
         /// The kind of damage.
         #[source]
-        source: Damage,
+        source: Corruption,
     },
     /// Storage was shut down before this could be written. Nothing was written.
     #[error("storage has been shut down; nothing was written")]
@@ -80,7 +80,7 @@ impl StorageFailure {
     }
 
     /// Whether the cause may be temporary, so that the pending data can be written to another file.
-    pub(crate) fn can_pass(&self) -> bool {
+    pub(crate) fn is_retryable(&self) -> bool {
         self.cause().is_some_and(|error| ErrorClass::of(error) != ErrorClass::Permanent)
     }
 

@@ -7,7 +7,7 @@ use std::io;
 use crate::{
     entry::LogPosition,
     error::{
-        corruption::{Damage, DamageKind},
+        corruption::{Corruption, CorruptionKind},
         failure::is_full,
     },
     identity::ForeignFile,
@@ -39,7 +39,7 @@ pub enum OpenError {
         source: io::Error,
     },
     /// A file of another node, cluster, epoch or program, or with a newer format.
-    #[error("{file} cannot be used; nothing was changed, {}", source.advice())]
+    #[error("{file} cannot be used; nothing was changed, {}", source.remedy())]
     Foreign {
         /// The file's name.
         file: String,
@@ -59,7 +59,7 @@ pub enum OpenError {
         offset: u64,
         /// The kind of damage.
         #[source]
-        source: Damage,
+        source: Corruption,
     },
     /// A file that must exist is missing.
     #[error(
@@ -100,7 +100,7 @@ impl OpenError {
         Self::Foreign { file: file.to_owned(), source }
     }
 
-    pub(crate) fn damaged(file: &str, offset: u64, damage: DamageKind) -> Self {
-        Self::Damaged { file: file.to_owned(), offset, source: Damage(damage) }
+    pub(crate) fn damaged(file: &str, offset: u64, damage: CorruptionKind) -> Self {
+        Self::Damaged { file: file.to_owned(), offset, source: Corruption(damage) }
     }
 }

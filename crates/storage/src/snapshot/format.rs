@@ -27,7 +27,7 @@ use bytes::{Bytes, BytesMut};
 use mainstay_codec::checksum;
 use serde::{Deserialize, Serialize};
 
-use crate::{entry::LogPosition, error::corruption::SnapshotFault};
+use crate::{entry::LogPosition, error::corruption::SnapshotFormatError};
 
 /// The newest snapshot format that this program can read; it writes this format.
 pub(crate) const SNAPSHOT_FORMAT: u16 = 1;
@@ -65,7 +65,7 @@ pub(crate) struct SnapshotEnd {
 
 /// The header of a record whose body was not read yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct RecordHead {
+pub(crate) struct RecordHeader {
     pub(crate) kind: SnapshotRecordKind,
     pub(crate) body_len: usize,
     checksum: u32,
@@ -97,40 +97,40 @@ impl SnapshotRecordKind {
     }
 }
 
-impl RecordHead {
+impl RecordHeader {
     /// Decodes the record header at the start of `bytes`.
-    pub(crate) fn read(bytes: &[u8]) -> Result<Self, SnapshotFault> {
+    pub(crate) fn read(bytes: &[u8]) -> Result<Self, SnapshotFormatError> {
         let Some(head) = bytes.first_chunk::<SNAPSHOT_RECORD_LEN>() else {
-            return Err(SnapshotFault::Length);
+            return Err(SnapshotFormatError::Length);
         };
         let kind = match head[0] {
             KIND_HEAD => SnapshotRecordKind::Head,
             KIND_CHUNK => SnapshotRecordKind::Chunk,
             KIND_END => SnapshotRecordKind::End,
-            unknown => return Err(SnapshotFault::Kind(unknown)),
+            unknown => return Err(SnapshotFormatError::Kind(unknown)),
         };
         let body_len = u32::from_le_bytes([head[4], head[5], head[6], head[7]]) as usize;
         if head[1..4] != [0; 3] || body_len > kind.body_len_max() {
-            return Err(SnapshotFault::Length);
+            return Err(SnapshotFormatError::Length);
         }
         let checksum = u32::from_le_bytes([head[8], head[9], head[10], head[11]]);
         Ok(Self { kind, body_len, checksum })
     }
 
     /// Verifies the body against the checksum chain; returns the chain including this record.
-    pub(crate) fn check(&self, chain: u32, body: &[u8]) -> Result<u32, SnapshotFault> {
+    pub(crate) fn check(&self, chain: u32, body: &[u8]) -> Result<u32, SnapshotFormatError> {
         let head = record_front(self.kind, body.len());
         let computed = checksum(checksum(chain, &head), body);
         if computed == self.checksum {
             Ok(computed)
         } else {
-            Err(SnapshotFault::Checksum { found: self.checksum, computed })
+            Err(SnapshotFormatError::Checksum { found: self.checksum, computed })
         }
     }
 }
 
 /// The header of a record, and the checksum chain including it.
-pub(crate) fn record_head(
+pub(crate) fn record_header(
     kind: SnapshotRecordKind,
     chain: u32,
     body: &[u8],
@@ -153,23 +153,23 @@ pub(crate) fn end_record(end: &SnapshotEnd, chain: u32) -> Bytes {
     let own = end_checksum(&record);
     record[OWN_CHECKSUM_AT..].copy_from_slice(&own.to_le_bytes());
     let (head, _chain) =
-        record_head(SnapshotRecordKind::End, chain, &record[SNAPSHOT_RECORD_LEN..]);
+        record_header(SnapshotRecordKind::End, chain, &record[SNAPSHOT_RECORD_LEN..]);
     record[..SNAPSHOT_RECORD_LEN].copy_from_slice(&head);
     record.freeze()
 }
 
 /// Decodes and verifies the end record by itself.
-pub(crate) fn read_end(record: &[u8]) -> Result<SnapshotEnd, SnapshotFault> {
+pub(crate) fn read_end(record: &[u8]) -> Result<SnapshotEnd, SnapshotFormatError> {
     let Some(record) = record.first_chunk::<SNAPSHOT_END_LEN>() else {
-        return Err(SnapshotFault::End);
+        return Err(SnapshotFormatError::End);
     };
-    let head = RecordHead::read(record).map_err(|_fault| SnapshotFault::End)?;
+    let head = RecordHeader::read(record).map_err(|_fault| SnapshotFormatError::End)?;
     let own = &record[OWN_CHECKSUM_AT..];
     if head.kind != SnapshotRecordKind::End
         || head.body_len != END_BODY_LEN
         || own != end_checksum(record).to_le_bytes()
     {
-        return Err(SnapshotFault::End);
+        return Err(SnapshotFormatError::End);
     }
     let word = |at: usize| {
         let mut word = [0; 8];
@@ -197,11 +197,11 @@ mod tests {
 
     #[test]
     fn golden_bytes_of_a_chunk() {
-        let (head, chain) = record_head(SnapshotRecordKind::Chunk, 7, b"abc");
+        let (head, chain) = record_header(SnapshotRecordKind::Chunk, 7, b"abc");
         assert_eq!(head[..8], [2, 0, 0, 0, 3, 0, 0, 0]);
         assert_eq!(head[8..], chain.to_le_bytes());
         assert_eq!(chain, checksum(7, b"\x02\0\0\0\x03\0\0\0abc"));
-        let read = RecordHead::read(&head).expect("reads");
+        let read = RecordHeader::read(&head).expect("reads");
         assert_eq!((read.kind, read.body_len), (SnapshotRecordKind::Chunk, 3));
         assert_eq!(read.check(7, b"abc"), Ok(chain));
         assert!(read.check(8, b"abc").is_err(), "the chain is part of the checksum");
@@ -228,7 +228,7 @@ mod tests {
         assert_eq!(record[20..28], [44, 1, 0, 0, 0, 0, 0, 0]);
         assert_eq!(record[28..40], [9, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
         assert_eq!(read_end(&record), Ok(end));
-        let head = RecordHead::read(&record).expect("reads");
+        let head = RecordHeader::read(&record).expect("reads");
         head.check(7, &record[SNAPSHOT_RECORD_LEN..]).expect("is chained too");
     }
 
@@ -238,7 +238,7 @@ mod tests {
         for bit in 0..record.len() * 8 {
             let mut damaged = record.to_vec();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            let whole = RecordHead::read(&damaged)
+            let whole = RecordHeader::read(&damaged)
                 .and_then(|head| head.check(7, &damaged[SNAPSHOT_RECORD_LEN..]));
             assert!(read_end(&damaged).is_err() || whole.is_err(), "bit {bit} was not noticed");
         }
@@ -246,8 +246,8 @@ mod tests {
 
     #[test]
     fn a_body_longer_than_allowed_is_refused_before_it_is_read() {
-        let mut head = record_head(SnapshotRecordKind::Chunk, 0, b"").0;
+        let mut head = record_header(SnapshotRecordKind::Chunk, 0, b"").0;
         head[4..8].copy_from_slice(&u32::MAX.to_le_bytes());
-        assert_eq!(RecordHead::read(&head), Err(SnapshotFault::Length));
+        assert_eq!(RecordHeader::read(&head), Err(SnapshotFormatError::Length));
     }
 }

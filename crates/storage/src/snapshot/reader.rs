@@ -11,12 +11,12 @@ use mainstay_codec::{FILE_HEADER_LEN, FileKind};
 use mainstay_world::{Disk, FileId};
 
 use crate::{
-    error::corruption::{Damage, DamageKind, SnapshotFault},
+    error::corruption::{Corruption, CorruptionKind, SnapshotFormatError},
     identity::{ForeignFile, Identity},
     snapshot::{
         SnapshotFile, SnapshotInfo, chain_seed,
         format::{
-            RecordHead, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotEnd, SnapshotRecordKind,
+            RecordHeader, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotEnd, SnapshotRecordKind,
             read_end,
         },
     },
@@ -70,7 +70,7 @@ pub enum SnapshotReadError {
         offset: u64,
         /// The kind of damage.
         #[source]
-        source: Damage,
+        source: Corruption,
     },
 }
 
@@ -112,7 +112,7 @@ impl SnapshotReader {
         };
         let (kind, _head) = reader.record().await?;
         if kind != SnapshotRecordKind::Head {
-            return Err(reader.damaged(SnapshotFault::Head));
+            return Err(reader.damaged(SnapshotFormatError::Head));
         }
         Ok(reader)
     }
@@ -138,7 +138,7 @@ impl SnapshotReader {
                 self.seen.bytes += body.len() as u64;
                 Ok(Some(body))
             }
-            SnapshotRecordKind::Head => Err(self.damaged(SnapshotFault::Head)),
+            SnapshotRecordKind::Head => Err(self.damaged(SnapshotFormatError::Head)),
             SnapshotRecordKind::End => {
                 self.is_done = true;
                 self.check_end(&body)?;
@@ -149,7 +149,7 @@ impl SnapshotReader {
 
     /// Reads and verifies the record at the current offset.
     async fn record(&mut self) -> Result<(SnapshotRecordKind, Bytes), SnapshotReadError> {
-        let head = RecordHead::read(&self.head).map_err(|fault| self.damaged(fault))?;
+        let head = RecordHeader::read(&self.head).map_err(|fault| self.damaged(fault))?;
         let body_at = self.offset + SNAPSHOT_RECORD_LEN as u64;
         let wanted = head.body_len + SNAPSHOT_RECORD_LEN;
         let read = self.file.disk.read_at(self.file.id, body_at, wanted).await;
@@ -159,7 +159,7 @@ impl SnapshotReader {
             source,
         })?;
         if body.len() < head.body_len {
-            return Err(self.damaged(SnapshotFault::Length));
+            return Err(self.damaged(SnapshotFormatError::Length));
         }
         let next = body.split_off(head.body_len);
         self.chain = head.check(self.chain, &body).map_err(|fault| self.damaged(fault))?;
@@ -178,16 +178,16 @@ impl SnapshotReader {
         let end = read_end(record).map_err(|fault| self.damaged(fault))?;
         let counted = SnapshotEnd { synced_frame: end.synced_frame, ..self.seen };
         if end != counted || self.offset != self.info().bytes {
-            return Err(self.damaged(SnapshotFault::Count));
+            return Err(self.damaged(SnapshotFormatError::Count));
         }
         Ok(())
     }
 
-    fn damaged(&self, fault: SnapshotFault) -> SnapshotReadError {
+    fn damaged(&self, fault: SnapshotFormatError) -> SnapshotReadError {
         SnapshotReadError::Damaged {
             file: self.info().file_name.clone(),
             offset: self.offset,
-            source: Damage(DamageKind::Snapshot(fault)),
+            source: Corruption(CorruptionKind::Snapshot(fault)),
         }
     }
 }

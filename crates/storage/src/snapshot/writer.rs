@@ -19,7 +19,7 @@ use crate::{
         SnapshotFile, SnapshotInfo, chain_seed,
         format::{
             SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_FORMAT, SNAPSHOT_META_BYTES_MAX, SnapshotEnd,
-            SnapshotHead, SnapshotRecordKind, end_record, record_head,
+            SnapshotHead, SnapshotRecordKind, end_record, record_header,
         },
         snapshot_name,
         store::SnapshotStore,
@@ -148,7 +148,7 @@ impl SnapshotWriter {
 
     async fn record(&mut self, kind: SnapshotRecordKind, body: Bytes) -> io::Result<()> {
         self.refuse_if_broken()?;
-        let (head, chain) = record_head(kind, self.chain, &body);
+        let (head, chain) = record_header(kind, self.chain, &body);
         self.chain = chain;
         // The calls run in this order, so when the second is done the first one is, too.
         let head = self.submit(Bytes::copy_from_slice(&head));

@@ -18,12 +18,12 @@ use tokio::sync::{Notify, watch};
 
 use crate::{
     data_dir::{
-        inventory::Inventory,
-        scan::{FoundFiles, Lanes, read_files},
+        inventory::FileInventory,
+        scan::{DiskQueues, ScannedFiles, read_files},
     },
     disk::{
-        probe::{PROBE, Probe},
-        retrying_disk::{RetryingDisk, Shortage},
+        probe::{DiskProbe, PROBE},
+        retrying_disk::{RetryingDisk, TransientRetry},
     },
     entry::LogPosition,
     error::{failure::SpaceState, open::OpenError},
@@ -37,18 +37,18 @@ use crate::{
     storage::Storage,
     vote::{Vote, VoteFile, VoteRecord, vote_name},
     wal::{
-        Phase, Shared, State,
-        preallocator::Supply,
-        record::Predecessor,
+        WalShared, WalState, WriterPhase,
+        preallocator::Preallocator,
+        record::LogEnd,
         recovery::{
-            FoundLog, ReadLimits, TornTail,
-            replay::Replay,
-            rewrite_tail::{SealPlace, seal},
+            ReadLimits, ScannedLog, TornTail,
+            replay::LogReplay,
+            rewrite_tail::{RewriteTarget, rewrite_tail},
         },
-        segment::{ActiveSegment, SegmentRecord, segment_name},
+        segment::{ActiveSegment, SegmentInfo, segment_name},
         sync_stats::SyncRecorder,
         write_queue::WriteQueue,
-        writer::Writer,
+        writer::WalWriter,
     },
 };
 
@@ -69,18 +69,18 @@ pub struct Recovered {
     pub torn_tail: Option<TornTail>,
 }
 
-/// The two lanes of the disk and the parameters that all steps need.
-struct Opening {
+/// The two I/O queues of the disk and the parameters that all steps need.
+struct Opener {
     log_disk: Arc<dyn Disk>,
-    side_disk: Arc<dyn Disk>,
+    background_disk: Arc<dyn Disk>,
     identity: Identity,
     options: StorageOptions,
     buggify: Buggify,
 }
 
 impl Storage {
-    /// Opens the data folder on `log_disk`, or creates its first files. `side_disk` is a second
-    /// lane to the same folder, used for everything except writes to log and vote.
+    /// Opens the data folder on `log_disk`, or creates its first files. `background_disk` is a
+    /// second I/O queue to the same folder, used for everything except writes to log and vote.
     ///
     /// Starts two tasks in the caller's scope. The content reported in [`Recovered`] is durable.
     ///
@@ -91,34 +91,34 @@ impl Storage {
     /// If the options are out of bounds.
     pub fn open(
         log_disk: Arc<dyn Disk>,
-        side_disk: Arc<dyn Disk>,
+        background_disk: Arc<dyn Disk>,
         identity: Identity,
         options: StorageOptions,
         buggify: Buggify,
     ) -> BoxFuture<'static, Result<(Self, Recovered), OpenError>> {
         Box::pin(async move {
-            options.assert_sound();
+            options.assert_valid();
             let log_disk = RetryingDisk::over(log_disk);
-            let side_disk = RetryingDisk::over(side_disk);
-            Opening { log_disk, side_disk, identity, options, buggify }.run().await
+            let background_disk = RetryingDisk::over(background_disk);
+            Opener { log_disk, background_disk, identity, options, buggify }.run().await
         })
     }
 }
 
-impl Opening {
+impl Opener {
     async fn run(self) -> Result<(Storage, Recovered), OpenError> {
         let names = self.log_disk.list().await;
         let names = names.map_err(|source| OpenError::file("list", "the folder", source))?;
-        let inventory = Inventory::of(names);
+        let inventory = FileInventory::of(names);
 
-        let lanes = Lanes { log: &self.log_disk, side: &self.side_disk };
+        let disks = DiskQueues { log: &self.log_disk, side: &self.background_disk };
         let limits = ReadLimits {
             cache_bytes: self.options.cache_bytes,
             copy_bytes_max: self.options.copy_bytes_max,
         };
-        let files = read_files(lanes, &self.identity, &inventory, limits).await?;
+        let files = read_files(disks, &self.identity, &inventory, limits).await?;
         let covered = files.covered();
-        let FoundFiles { vote, snapshot, older_snapshots, log: found } = files;
+        let ScannedFiles { vote, snapshot, older_snapshots, log: found } = files;
         // Not earlier: a folder that is refused stays as it is.
         self.remove(inventory.leftovers.iter().cloned()).await;
         // Remove the old spare segment first: on a full disk, its space is needed for the next
@@ -128,9 +128,9 @@ impl Opening {
         self.remove(unused.into_iter().map(segment_name)).await;
 
         let next_vote = inventory.votes.last().map_or(1, |newest| newest + 1);
-        let (vote_file, vote) = self.renew_vote(next_vote, vote).await?;
+        let (vote_file, vote) = self.rewrite_vote(next_vote, vote).await?;
         let torn_tail = found.torn.clone();
-        let log = self.renew_log(found, covered, inventory.next_segment).await?;
+        let log = self.rewrite_log(found, covered, inventory.next_segment).await?;
         let probe = self.open_probe(inventory.has_probe).await?;
 
         let old_votes = inventory.votes.iter().map(|number| vote_name(*number));
@@ -140,8 +140,8 @@ impl Opening {
         self.remove(replaced).await;
         let recovered = Recovered {
             vote: vote.vote,
-            purged: log.replay.outline.purged(),
-            last: log.replay.outline.last(),
+            purged: log.replay.terms.purged(),
+            last: log.replay.terms.last(),
             committed: log.committed(),
             snapshot: snapshot.as_ref().map(|file| file.info.clone()),
             torn_tail,
@@ -155,22 +155,22 @@ impl Opening {
         Ok((self.start(log, &recovered, snapshots, vote_file, probe), recovered))
     }
 
-    /// Starts the writer and the supply on the recovered state.
+    /// Starts the writer and the preallocator on the recovered state.
     fn start(
         self,
-        log: RenewedLog,
+        log: RewrittenLog,
         recovered: &Recovered,
         snapshots: SnapshotState,
         vote_file: VoteFile,
-        probe: Probe,
+        probe: DiskProbe,
     ) -> Storage {
-        let RenewedLog { replay, segments, active, end, next_id } = log;
-        let written = replay.outline.clone();
-        let state = State {
+        let RewrittenLog { replay, segments, active, end, next_id } = log;
+        let written = replay.terms.clone();
+        let state = WalState {
             queue: WriteQueue::default(),
-            phase: Phase::Running,
-            log: replay.outline,
-            tail: replay.tail,
+            phase: WriterPhase::Running,
+            log: replay.terms,
+            cache: replay.cache,
             frames: replay.frames,
             synced: recovered.last,
             synced_frame: end.sequence,
@@ -178,37 +178,37 @@ impl Opening {
             vote: recovered.vote,
             segments: segments.into(),
             spare: None,
-            has_no_room: false,
+            is_disk_full: false,
             active_bytes: active.offset,
             spare_bytes: self.options.next_segment_bytes(active.len),
-            unfinished_since: None,
+            io_started: None,
             syncs: SyncRecorder::default(),
         };
-        let supply_work = Arc::new(Notify::new());
+        let wake_preallocator = Arc::new(Notify::new());
         let snapshots = Arc::new(SnapshotStore {
-            disk: Arc::clone(&self.side_disk),
+            disk: Arc::clone(&self.background_disk),
             identity: self.identity,
             buggify: self.buggify.clone(),
             sync_bytes: self.options.snapshot_sync_bytes,
-            on_finished: Arc::clone(&supply_work),
+            on_finished: Arc::clone(&wake_preallocator),
             state: Mutex::new(snapshots),
         });
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(WalShared {
             state: Mutex::new(state),
             snapshots,
             identity: self.identity,
             log_disk: self.log_disk,
-            side_disk: self.side_disk,
+            background_disk: self.background_disk,
             options: self.options,
             buggify: self.buggify,
-            work: Notify::new(),
-            supply_work,
+            wake_writer: Notify::new(),
+            wake_preallocator,
             failure: watch::Sender::new(None),
             space: watch::Sender::new(SpaceState::Ok),
             ended: watch::Sender::new(false),
         });
         let committed = recovered.committed;
-        let writer = Writer {
+        let writer = WalWriter {
             shared: Arc::clone(&shared),
             active,
             end,
@@ -218,25 +218,28 @@ impl Opening {
             vote_file,
             probe,
         };
-        let supply =
-            Supply { shared: Arc::clone(&shared), next_id, shortage: Shortage::from_now() };
+        let preallocator = Preallocator {
+            shared: Arc::clone(&shared),
+            next_id,
+            retry: TransientRetry::from_now(),
+        };
         // Both return when the storage is closed or has failed, which they report themselves.
         spawn_critical_job("log-writer", writer.run());
-        spawn_critical_job("log-supply", supply.run());
+        spawn_critical_job("log-supply", preallocator.run());
         Storage::new(shared)
     }
 
     /// Removes obsolete files. A file that cannot be removed is harmless.
     async fn remove(&self, names: impl Iterator<Item = String>) {
         for name in names {
-            if let Err(error) = self.side_disk.remove(&name).await {
+            if let Err(error) = self.background_disk.remove(&name).await {
                 tracing::warn!(%name, %error, "cannot remove a file that is not needed");
             }
         }
     }
 
     /// Writes the vote to a new file, because the one that was read may not be durable.
-    async fn renew_vote(
+    async fn rewrite_vote(
         &self,
         file_number: u64,
         found: VoteRecord,
@@ -250,13 +253,13 @@ impl Opening {
     }
 
     /// Makes the end of the log durable in a new segment.
-    async fn renew_log(
+    async fn rewrite_log(
         &self,
-        found: FoundLog,
+        found: ScannedLog,
         covered: Option<LogPosition>,
         id: u64,
-    ) -> Result<RenewedLog, OpenError> {
-        let FoundLog { mut replay, unsealed, mut segments, outline, newest, .. } = found;
+    ) -> Result<RewrittenLog, OpenError> {
+        let ScannedLog { mut replay, unsynced_tail, mut segments, terms, newest, .. } = found;
         let (buggify, disk) = (&self.buggify, &self.log_disk);
         let (active, end) = match sabotage::trusted_segment(buggify, newest) {
             Some(newest) => {
@@ -265,28 +268,29 @@ impl Opening {
                 newest.reopen(disk).await?
             }
             None => {
-                let restart_after = covered.filter(|covered| outline.ends_before(*covered));
-                let place = SealPlace {
+                let restart_after = covered.filter(|covered| terms.ends_before(*covered));
+                let target = RewriteTarget {
                     disk,
                     identity: &self.identity,
                     options: &self.options,
                     buggify,
                     id,
                 };
-                let sealed = seal(&place, &unsealed, restart_after, &mut replay).await?;
-                if let Some(last) = replay.outline.last() {
+                let rewritten =
+                    rewrite_tail(&target, &unsynced_tail, restart_after, &mut replay).await?;
+                if let Some(last) = replay.terms.last() {
                     // For the simulation: the last index that is really on disk.
                     self.buggify.note("storage.durable", || [last.index]);
                 }
-                sealed
+                rewritten
             }
         };
-        segments.push(SegmentRecord { id: active.id, seed: active.seed });
-        Ok(RenewedLog { replay, segments, active, end, next_id: id + 1 })
+        segments.push(SegmentInfo { id: active.id, seed: active.seed });
+        Ok(RewrittenLog { replay, segments, active, end, next_id: id + 1 })
     }
 
-    async fn open_probe(&self, exists: bool) -> Result<Probe, OpenError> {
-        let opened = Probe::open(Arc::clone(&self.log_disk), exists).await;
+    async fn open_probe(&self, exists: bool) -> Result<DiskProbe, OpenError> {
+        let opened = DiskProbe::open(Arc::clone(&self.log_disk), exists).await;
         opened.map_err(|source| OpenError::file("make", PROBE, source))
     }
 
@@ -297,23 +301,23 @@ impl Opening {
 }
 
 /// The log after its end was made durable.
-struct RenewedLog {
-    replay: Replay,
+struct RewrittenLog {
+    replay: LogReplay,
     /// Oldest first; the last one is the active segment.
-    segments: Vec<SegmentRecord>,
+    segments: Vec<SegmentInfo>,
     active: ActiveSegment,
-    end: Predecessor,
+    end: LogEnd,
     next_id: u64,
 }
 
-impl RenewedLog {
+impl RewrittenLog {
     fn keeps(&self, id: u64) -> bool {
         self.segments.iter().any(|segment| segment.id == id)
     }
 
     /// The saved commit index, unless it is beyond the end of the log.
     fn committed(&self) -> Option<LogPosition> {
-        let last = self.replay.outline.last()?;
+        let last = self.replay.terms.last()?;
         self.replay.committed.filter(|committed| committed.index <= last.index)
     }
 }

@@ -1,4 +1,4 @@
-//! The tail: the last entries of the log in memory, for readers, including all that are not yet
+//! The last entries of the log in memory, for readers, including all that are not yet
 //! synced.
 
 use std::{collections::VecDeque, ops::Range};
@@ -7,7 +7,7 @@ use crate::entry::LogEntry;
 
 /// Consecutive entries up to the end of the log.
 #[derive(Debug, Default)]
-pub(crate) struct Tail {
+pub(crate) struct EntryCache {
     entries: VecDeque<LogEntry>,
     bytes: usize,
 }
@@ -15,7 +15,7 @@ pub(crate) struct Tail {
 /// The approximate memory of an entry in addition to its payload.
 const ENTRY_COST: usize = 64;
 
-impl Tail {
+impl EntryCache {
     /// Appends an entry; the caller has checked that it follows.
     pub(crate) fn push(&mut self, entry: LogEntry) {
         self.bytes += cost(&entry);
@@ -80,12 +80,12 @@ mod tests {
     use super::*;
     use bytes::Bytes;
 
-    fn tail(range: Range<u64>) -> Tail {
-        let mut tail = Tail::default();
+    fn cache(range: Range<u64>) -> EntryCache {
+        let mut cache = EntryCache::default();
         for index in range {
-            tail.push(LogEntry { index, term: 1, payload: Bytes::from_static(b"0123456789") });
+            cache.push(LogEntry { index, term: 1, payload: Bytes::from_static(b"0123456789") });
         }
-        tail
+        cache
     }
 
     fn indexes(entries: Option<Vec<LogEntry>>) -> Option<Vec<u64>> {
@@ -94,31 +94,31 @@ mod tests {
 
     #[test]
     fn a_read_stops_at_its_range_and_its_byte_limit_but_returns_at_least_one_entry() {
-        let tail = tail(5..10);
-        assert_eq!(indexes(tail.read(6..8, 1000)), Some(vec![6, 7]));
-        assert_eq!(indexes(tail.read(6..99, 20)), Some(vec![6, 7]));
-        assert_eq!(indexes(tail.read(6..99, 0)), Some(vec![6]));
-        assert_eq!(indexes(tail.read(4..99, 1000)), None);
-        assert_eq!(indexes(tail.read(10..99, 1000)), None);
+        let cache = cache(5..10);
+        assert_eq!(indexes(cache.read(6..8, 1000)), Some(vec![6, 7]));
+        assert_eq!(indexes(cache.read(6..99, 20)), Some(vec![6, 7]));
+        assert_eq!(indexes(cache.read(6..99, 0)), Some(vec![6]));
+        assert_eq!(indexes(cache.read(4..99, 1000)), None);
+        assert_eq!(indexes(cache.read(10..99, 1000)), None);
     }
 
     #[test]
     fn only_synced_entries_are_evicted() {
-        let mut tail = tail(5..10);
-        tail.evict(0, None);
-        assert_eq!(indexes(tail.read(5..99, 0)), Some(vec![5]));
-        tail.evict(0, Some(7));
-        assert_eq!(indexes(tail.read(8..99, 1000)), Some(vec![8, 9]));
-        assert_eq!(indexes(tail.read(7..99, 1000)), None);
+        let mut cache = cache(5..10);
+        cache.evict(0, None);
+        assert_eq!(indexes(cache.read(5..99, 0)), Some(vec![5]));
+        cache.evict(0, Some(7));
+        assert_eq!(indexes(cache.read(8..99, 1000)), Some(vec![8, 9]));
+        assert_eq!(indexes(cache.read(7..99, 1000)), None);
     }
 
     #[test]
     fn both_ends_can_be_cut() {
-        let mut tail = tail(5..10);
-        tail.purge(5);
-        tail.truncate_after(Some(8));
-        assert_eq!(indexes(tail.read(6..99, 1000)), Some(vec![6, 7, 8]));
-        tail.truncate_after(None);
-        assert_eq!(tail.bytes, 0);
+        let mut cache = cache(5..10);
+        cache.purge(5);
+        cache.truncate_after(Some(8));
+        assert_eq!(indexes(cache.read(6..99, 1000)), Some(vec![6, 7, 8]));
+        cache.truncate_after(None);
+        assert_eq!(cache.bytes, 0);
     }
 }

@@ -23,7 +23,7 @@
 use bytes::Bytes;
 use mainstay_codec::checksum;
 
-use crate::error::corruption::FrameFault;
+use crate::error::corruption::FrameError;
 
 /// The unit that a disk writes atomically, in bytes; every frame starts at a multiple of it.
 pub(crate) const SECTOR_LEN: usize = 512;
@@ -49,7 +49,7 @@ pub(crate) struct SealedFrame {
 
 /// The position of a frame, and the frame before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FramePlace {
+pub(crate) struct FramePosition {
     pub(crate) segment: u64,
     pub(crate) sequence: u64,
     pub(crate) offset: u64,
@@ -59,8 +59,8 @@ pub(crate) struct FramePlace {
 
 /// The header of a frame whose payload was not verified yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FrameHead {
-    pub(crate) place: FramePlace,
+pub(crate) struct FrameHeader {
+    pub(crate) position: FramePosition,
     pub(crate) payload_len: usize,
     pub(crate) checksum: u32,
 }
@@ -101,21 +101,21 @@ impl FrameBuilder {
 
     /// The finished frame. `seed` is the checksum of the segment's header, `file_len` the length of
     /// its file.
-    pub(crate) fn seal(mut self, place: FramePlace, seed: u32, file_len: u64) -> SealedFrame {
+    pub(crate) fn seal(mut self, position: FramePosition, seed: u32, file_len: u64) -> SealedFrame {
         let payload_len = self.bytes.len() - FRAME_HEADER_LEN;
         let payload_len = u32::try_from(payload_len).expect("batches are far below 4 GiB");
         self.bytes.resize(self.frame_len(), 0);
         let head = &mut self.bytes[..FRAME_HEADER_LEN];
         head[0..4].copy_from_slice(&MAGIC);
         head[4..8].copy_from_slice(&payload_len.to_le_bytes());
-        head[8..16].copy_from_slice(&place.segment.to_le_bytes());
-        head[16..24].copy_from_slice(&place.sequence.to_le_bytes());
-        head[24..32].copy_from_slice(&place.offset.to_le_bytes());
-        head[32..36].copy_from_slice(&place.previous.to_le_bytes());
+        head[8..16].copy_from_slice(&position.segment.to_le_bytes());
+        head[16..24].copy_from_slice(&position.sequence.to_le_bytes());
+        head[24..32].copy_from_slice(&position.offset.to_le_bytes());
+        head[32..36].copy_from_slice(&position.previous.to_le_bytes());
         let sum = frame_checksum(&self.bytes, seed);
         self.bytes[CHECKSUM_AT..FRAME_HEADER_LEN].copy_from_slice(&sum.to_le_bytes());
         let len = self.bytes.len();
-        let end = place.offset + len as u64;
+        let end = position.offset + len as u64;
         let padding = end.next_multiple_of(PAGE_LEN as u64).min(file_len).saturating_sub(end);
         let padding = usize::try_from(padding).expect("less than a page");
         self.bytes.resize(len + padding, 0);
@@ -123,14 +123,14 @@ impl FrameBuilder {
     }
 }
 
-impl FrameHead {
+impl FrameHeader {
     /// Decodes the frame header at the start of `bytes`.
-    pub(crate) fn read(bytes: &[u8]) -> Result<Self, FrameFault> {
+    pub(crate) fn read(bytes: &[u8]) -> Result<Self, FrameError> {
         if bytes.len() < FRAME_HEADER_LEN || bytes[0..4] != MAGIC {
-            return Err(FrameFault::Magic);
+            return Err(FrameError::Magic);
         }
         let word = |at: usize| u64::from_le_bytes(array(bytes, at));
-        let place = FramePlace {
+        let position = FramePosition {
             segment: word(8),
             sequence: word(16),
             offset: word(24),
@@ -138,7 +138,7 @@ impl FrameHead {
         };
         let payload_len = u32::from_le_bytes(array(bytes, 4)) as usize;
         let checksum = u32::from_le_bytes(array(bytes, CHECKSUM_AT));
-        Ok(Self { place, payload_len, checksum })
+        Ok(Self { position, payload_len, checksum })
     }
 
     /// The length of the whole frame in the file.
@@ -147,13 +147,13 @@ impl FrameHead {
     }
 
     /// Verifies the whole frame, passed in `frame`, and returns its payload.
-    pub(crate) fn payload(&self, frame: &Bytes, seed: u32) -> Result<Bytes, FrameFault> {
+    pub(crate) fn payload(&self, frame: &Bytes, seed: u32) -> Result<Bytes, FrameError> {
         if frame.len() != self.frame_len() {
-            return Err(FrameFault::Length);
+            return Err(FrameError::Length);
         }
         let computed = frame_checksum(frame, seed);
         if computed != self.checksum {
-            return Err(FrameFault::Checksum { found: self.checksum, computed });
+            return Err(FrameError::Checksum { found: self.checksum, computed });
         }
         Ok(frame.slice(FRAME_HEADER_LEN..FRAME_HEADER_LEN + self.payload_len))
     }
@@ -178,12 +178,13 @@ fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 mod tests {
     use super::*;
 
-    const PLACE: FramePlace = FramePlace { segment: 2, sequence: 9, offset: 1024, previous: 5 };
+    const POSITION: FramePosition =
+        FramePosition { segment: 2, sequence: 9, offset: 1024, previous: 5 };
 
     fn sealed(payload: &[u8], file_len: u64) -> SealedFrame {
         let mut builder = FrameBuilder::with_capacity(payload.len());
         builder.payload().extend_from_slice(payload);
-        builder.seal(PLACE, 77, file_len)
+        builder.seal(POSITION, 77, file_len)
     }
 
     fn frame(payload: &[u8]) -> Bytes {
@@ -192,9 +193,9 @@ mod tests {
         sealed.bytes
     }
 
-    fn read(bytes: &Bytes) -> Result<(FramePlace, Bytes), FrameFault> {
-        let head = FrameHead::read(bytes)?;
-        Ok((head.place, head.payload(bytes, 77)?))
+    fn read(bytes: &Bytes) -> Result<(FramePosition, Bytes), FrameError> {
+        let head = FrameHeader::read(bytes)?;
+        Ok((head.position, head.payload(bytes, 77)?))
     }
 
     #[test]
@@ -208,7 +209,7 @@ mod tests {
         );
         assert_eq!(&frame[32..40], [5, 0, 0, 0, 84, 42, 120, 195]);
         assert_eq!(&frame[40..44], b"abc\0");
-        assert_eq!(read(&frame), Ok((PLACE, Bytes::from_static(b"abc"))));
+        assert_eq!(read(&frame), Ok((POSITION, Bytes::from_static(b"abc"))));
     }
 
     #[test]
@@ -241,7 +242,7 @@ mod tests {
     #[test]
     fn a_frame_is_not_valid_in_a_segment_with_another_salt() {
         let whole = frame(b"abc");
-        let head = FrameHead::read(&whole).expect("the head is sound");
-        assert!(matches!(head.payload(&whole, 78), Err(FrameFault::Checksum { .. })));
+        let head = FrameHeader::read(&whole).expect("the head is sound");
+        assert!(matches!(head.payload(&whole, 78), Err(FrameError::Checksum { .. })));
     }
 }

@@ -79,7 +79,7 @@ impl FrameIndex {
 
     /// Frames that are contiguous in one segment, starting with the one that contains the first
     /// index of `range`: at least one if it exists, and as many as fit into `bytes_max`.
-    pub(crate) fn side_by_side(&self, range: Range<u64>, bytes_max: usize) -> Vec<FrameSpan> {
+    pub(crate) fn contiguous(&self, range: Range<u64>, bytes_max: usize) -> Vec<FrameSpan> {
         let mut frames: Vec<FrameSpan> = Vec::new();
         let mut bytes = 0;
         let mut next = range.start;

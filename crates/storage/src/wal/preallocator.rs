@@ -1,10 +1,10 @@
-//! The supply: prepares segments in advance and removes purged ones.
+//! The preallocator: prepares segments in advance and removes purged ones.
 //!
 //! It is a task beside the writer that keeps one spare segment ready: filled with zeros, synced,
 //! renamed, and its name durable. So the writer can switch to it without delay. The task uses the
-//! second lane of the disk. A sync of the log still waits for what the device is writing, which
-//! takes milliseconds for a MiB, so the zeros go out in small pieces, paced by the growth of the
-//! log.
+//! second I/O queue of the disk. A sync of the log still waits for what the device is writing,
+//! which takes milliseconds for a MiB, so the zeros go out in small pieces, paced by the growth of
+//! the log.
 //!
 //! It also monitors the free space. The reserve is the spare segment and space for one snapshot;
 //! the task publishes when the reserve is being used up, and when it is restored.
@@ -14,11 +14,11 @@ use std::{io, sync::Arc, time::Duration};
 use mainstay_world::{random_u64, sleep, timeout};
 
 use crate::{
-    disk::{record_file::TEMPORARY, retrying_disk::Shortage},
+    disk::{record_file::TEMPORARY, retrying_disk::TransientRetry},
     error::failure::{SpaceState, StorageFailure, is_full},
     wal::{
-        Phase, Shared,
-        segment::{Spare, segment_header, segment_name},
+        WalShared, WriterPhase,
+        segment::{SpareSegment, segment_header, segment_name},
     },
 };
 
@@ -28,56 +28,56 @@ const PIECE_PAUSE: Duration = Duration::from_millis(2);
 /// The spare segment is filled at least this many times as fast as the active one.
 const LEAD: u64 = 3;
 
-/// The task.
-pub(crate) struct Supply {
-    pub(crate) shared: Arc<Shared>,
+/// The task that keeps the next segment ready.
+pub(crate) struct Preallocator {
+    pub(crate) shared: Arc<WalShared>,
     /// The id of the next segment.
     pub(crate) next_id: u64,
     /// A shortage of descriptors or memory, which is tolerated for a while.
-    pub(crate) shortage: Shortage,
+    pub(crate) retry: TransientRetry,
 }
 
 /// A failed call, with its action and file.
-struct Trouble {
+struct FileError {
     action: &'static str,
     file: String,
     source: io::Error,
 }
 
-impl Supply {
+impl Preallocator {
     /// Runs until the writer ends.
     pub(crate) async fn run(mut self) {
         loop {
             if self.shared.failed().is_some()
-                || matches!(self.shared.state().phase, Phase::Ended(_))
+                || matches!(self.shared.state().phase, WriterPhase::Ended(_))
             {
                 return;
             }
             self.remove_purged().await;
-            let spare = self.keep_spare().await;
+            let spare = self.ensure_spare().await;
             let has_spare_room = match spare {
                 Ok(()) => {
-                    self.shortage = Shortage::from_now();
+                    self.retry = TransientRetry::from_now();
                     true
                 }
-                Err(trouble) if is_full(&trouble.source) => {
-                    self.shortage = Shortage::from_now();
+                Err(file_error) if is_full(&file_error.source) => {
+                    self.retry = TransientRetry::from_now();
                     false
                 }
-                Err(trouble) if self.shortage.allows_for(&trouble.source) => true,
-                Err(Trouble { action, file, source }) => {
+                Err(file_error) if self.retry.should_retry(&file_error.source) => true,
+                Err(FileError { action, file, source }) => {
                     return self.shared.fail(StorageFailure::file(action, &file, source));
                 }
             };
             self.publish_space(has_spare_room).await;
             let wait = self.shared.options.space_check_interval;
             // On timeout, check again anyway.
-            let _ = timeout(wait, self.shared.supply_work.notified()).await;
+            let _ = timeout(wait, self.shared.wake_preallocator.notified()).await;
         }
     }
 
     /// Creates a spare segment if there is none that is large enough.
-    async fn keep_spare(&mut self) -> Result<(), Trouble> {
+    async fn ensure_spare(&mut self) -> Result<(), FileError> {
         let (len, too_small) = {
             let mut state = self.shared.state();
             let wanted = state.spare_bytes;
@@ -90,56 +90,56 @@ impl Supply {
         if let Some(spare) = too_small {
             drop(self.shared.log_disk.close(spare.file));
             let name = segment_name(spare.id);
-            let removed = self.shared.side_disk.remove(&name).await;
-            removed.map_err(|source| Trouble { action: "remove", file: name, source })?;
+            let removed = self.shared.background_disk.remove(&name).await;
+            removed.map_err(|source| FileError { action: "remove", file: name, source })?;
         }
         let id = self.next_id;
         self.next_id += 1;
         let name = segment_name(id);
         let made = match self.make_segment(id, &name, len).await {
             Ok(spare) => spare,
-            Err(trouble) => {
+            Err(file_error) => {
                 // It has one of these two names. If the removal fails, the next start removes the
                 // file.
-                let _ = self.shared.side_disk.remove(&format!("{name}{TEMPORARY}")).await;
-                let _ = self.shared.side_disk.remove(&name).await;
-                return Err(trouble);
+                let _ = self.shared.background_disk.remove(&format!("{name}{TEMPORARY}")).await;
+                let _ = self.shared.background_disk.remove(&name).await;
+                return Err(file_error);
             }
         };
         self.shared.state().spare = Some(made);
-        self.shared.work.notify_one();
+        self.shared.wake_writer.notify_one();
         Ok(())
     }
 
-    async fn make_segment(&self, id: u64, name: &str, len: u64) -> Result<Spare, Trouble> {
-        let disk = &self.shared.side_disk;
+    async fn make_segment(&self, id: u64, name: &str, len: u64) -> Result<SpareSegment, FileError> {
+        let disk = &self.shared.background_disk;
         let temporary = format!("{name}{TEMPORARY}");
-        let trouble = |action| move |source| Trouble { action, file: name.to_owned(), source };
+        let file_error = |action| move |source| FileError { action, file: name.to_owned(), source };
         let identity = self.shared.identity;
         let (sector, seed) = segment_header(&identity, id, random_u64());
-        let file = disk.create(&temporary).await.map_err(trouble("create"))?;
+        let file = disk.create(&temporary).await.map_err(file_error("create"))?;
         let filled = async {
             let mut filled = 0;
             while filled < len {
                 let step_end = len.min(filled + self.shared.options.preallocate_step_bytes);
                 while filled < step_end {
                     filled = self.next_piece(filled, step_end).await;
-                    disk.allocate(file, filled).await.map_err(trouble("fill"))?;
+                    disk.allocate(file, filled).await.map_err(file_error("fill"))?;
                 }
-                disk.sync_data(file).await.map_err(trouble("sync"))?;
+                disk.sync_data(file).await.map_err(file_error("sync"))?;
             }
-            disk.write_at(file, 0, sector).await.map_err(trouble("write"))?;
-            disk.sync_data(file).await.map_err(trouble("sync"))
+            disk.write_at(file, 0, sector).await.map_err(file_error("write"))?;
+            disk.sync_data(file).await.map_err(file_error("sync"))
         };
         let filled = filled.await;
         drop(disk.close(file));
         filled?;
-        disk.rename(&temporary, name).await.map_err(trouble("rename"))?;
+        disk.rename(&temporary, name).await.map_err(file_error("rename"))?;
         self.shared.buggify.pause("storage.after-segment-rename").await;
         let entered = self.shared.sync_directory(disk).await;
-        entered.map_err(trouble("enter in its folder"))?;
-        let file = self.shared.log_disk.open(name).await.map_err(trouble("open"))?;
-        Ok(Spare { id, file, len, seed })
+        entered.map_err(file_error("enter in its folder"))?;
+        let file = self.shared.log_disk.open(name).await.map_err(file_error("open"))?;
+        Ok(SpareSegment { id, file, len, seed })
     }
 
     /// The end offset of the next write of zeros, at most `end`. While the spare segment is ahead
@@ -161,14 +161,16 @@ impl Supply {
         let mut removed = false;
         while let Some(id) = self.next_purged() {
             let name = segment_name(id);
-            match self.shared.side_disk.remove(&name).await {
+            match self.shared.background_disk.remove(&name).await {
                 Ok(()) => removed = true,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 // The file is harmless; the next start tries to remove it again.
                 Err(error) => tracing::warn!(%name, %error, "cannot remove a purged segment"),
             }
         }
-        if removed && let Err(error) = self.shared.sync_directory(&self.shared.side_disk).await {
+        if removed
+            && let Err(error) = self.shared.sync_directory(&self.shared.background_disk).await
+        {
             tracing::warn!(%error, "cannot sync the folder after segments were removed");
         }
     }
@@ -192,14 +194,14 @@ impl Supply {
 
     /// Publishes whether the reserve is intact.
     async fn publish_space(&self, has_spare_room: bool) {
-        let free = match self.shared.side_disk.free_bytes().await {
+        let free = match self.shared.background_disk.free_bytes().await {
             Ok(free) => free,
             Err(error) => {
                 tracing::warn!(%error, "cannot ask for the free space");
                 u64::MAX
             }
         };
-        let has_no_room = self.shared.state().has_no_room;
+        let is_disk_full = self.shared.state().is_disk_full;
         let (unfinished, newest) = {
             let state = self.shared.snapshots.state();
             (state.unfinished_bytes, state.current.as_ref().map_or(0, |newest| newest.info.bytes))
@@ -207,7 +209,7 @@ impl Supply {
         // Allow for the next snapshot to be a quarter larger than the last one.
         let reserve = self.shared.options.snapshot_reserve_bytes.max(newest + newest / 4);
         let is_intact =
-            has_spare_room && !has_no_room && free.saturating_add(unfinished) >= reserve;
+            has_spare_room && !is_disk_full && free.saturating_add(unfinished) >= reserve;
         let now = if is_intact { SpaceState::Ok } else { SpaceState::ReserveUsed };
         let changed = self.shared.space.send_if_modified(|state| {
             let changed = *state != now;
@@ -227,7 +229,7 @@ impl Supply {
                     "the disk of the data folder is nearly full: its reserve is in use"
                 ),
             }
-            self.shared.work.notify_one();
+            self.shared.wake_writer.notify_one();
         }
     }
 }

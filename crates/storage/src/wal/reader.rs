@@ -11,12 +11,12 @@ use mainstay_world::Disk;
 use crate::{
     entry::{LogEntry, LogPosition},
     error::{
-        corruption::{Damage, DamageKind, FrameFault},
+        corruption::{Corruption, CorruptionKind, FrameError},
         failure::StorageFailure,
     },
     wal::{
-        Shared, State,
-        frame::FrameHead,
+        WalShared, WalState,
+        frame::FrameHeader,
         frame_index::FrameSpan,
         record::{Record, read_records},
         segment::segment_name,
@@ -54,7 +54,7 @@ pub enum ReadError {
         offset: u64,
         /// The kind of damage.
         #[source]
-        source: Damage,
+        source: Corruption,
     },
 }
 
@@ -64,25 +64,25 @@ pub(crate) const READ_BYTES_MAX: usize = 4 * 1024 * 1024;
 const ATTEMPTS_MAX: usize = 4;
 
 /// Where the requested entries are.
-enum Source {
+enum EntrySource {
     Memory(Vec<LogEntry>),
     Disk { frames: Vec<FrameSpan>, seed: u32, range: Range<u64> },
 }
 
 /// The entries of `range` up to about `bytes_max`, but at least one if the first exists.
 pub(crate) async fn read(
-    shared: &Shared,
+    shared: &WalShared,
     range: Range<u64>,
     bytes_max: usize,
 ) -> Result<Vec<LogEntry>, ReadError> {
     for _ in 0..ATTEMPTS_MAX {
         let source = locate(&shared.state(), range.clone(), bytes_max)?;
         let (frames, seed, wanted) = match source {
-            Source::Memory(entries) => return Ok(entries),
-            Source::Disk { frames, seed, range } => (frames, seed, range),
+            EntrySource::Memory(entries) => return Ok(entries),
+            EntrySource::Disk { frames, seed, range } => (frames, seed, range),
         };
-        let wanted = FramesRead { frames: &frames, seed, range: wanted };
-        let read = read_frames(&shared.side_disk, &wanted, bytes_max).await;
+        let wanted = FrameRange { frames: &frames, seed, range: wanted };
+        let read = read_frames(&shared.background_disk, &wanted, bytes_max).await;
         let state = shared.state();
         if is_purged(&state, range.start).is_some() {
             continue;
@@ -103,28 +103,28 @@ pub(crate) async fn read(
     Ok(Vec::new())
 }
 
-fn is_purged(state: &State, index: u64) -> Option<LogPosition> {
+fn is_purged(state: &WalState, index: u64) -> Option<LogPosition> {
     state.log.purged().filter(|purged| index <= purged.index)
 }
 
-fn locate(state: &State, range: Range<u64>, bytes_max: usize) -> Result<Source, ReadError> {
+fn locate(state: &WalState, range: Range<u64>, bytes_max: usize) -> Result<EntrySource, ReadError> {
     let last = state.log.last().map_or(0, |last| last.index.saturating_add(1));
     let range = range.start..range.end.min(last);
     if range.is_empty() {
-        return Ok(Source::Memory(Vec::new()));
+        return Ok(EntrySource::Memory(Vec::new()));
     }
     if let Some(purged) = is_purged(state, range.start) {
         return Err(ReadError::Purged { wanted: range.start, purged });
     }
-    if let Some(entries) = state.tail.read(range.clone(), bytes_max) {
-        return Ok(Source::Memory(entries));
+    if let Some(entries) = state.cache.read(range.clone(), bytes_max) {
+        return Ok(EntrySource::Memory(entries));
     }
     // Contiguous frames are read with one call.
-    let frames = state.frames.side_by_side(range.clone(), bytes_max.min(READ_BYTES_MAX));
+    let frames = state.frames.contiguous(range.clone(), bytes_max.min(READ_BYTES_MAX));
     let segment = frames.first().map(|span| span.segment);
     let record = state.segments.iter().find(|record| Some(record.id) == segment);
     // No frame or segment is found if the log was just reset; the reader tries again.
-    Ok(record.map_or(Source::Memory(Vec::new()), |record| Source::Disk {
+    Ok(record.map_or(EntrySource::Memory(Vec::new()), |record| EntrySource::Disk {
         seed: record.seed,
         frames,
         range,
@@ -132,7 +132,7 @@ fn locate(state: &State, range: Range<u64>, bytes_max: usize) -> Result<Source, 
 }
 
 /// Contiguous frames of one segment, and the range of the requested entries.
-pub(crate) struct FramesRead<'a> {
+pub(crate) struct FrameRange<'a> {
     pub(crate) frames: &'a [FrameSpan],
     /// The seed of the segment's checksums.
     pub(crate) seed: u32,
@@ -142,10 +142,10 @@ pub(crate) struct FramesRead<'a> {
 /// The requested entries up to about `bytes_max`, but at least one if the first exists.
 pub(crate) async fn read_frames(
     disk: &Arc<dyn Disk>,
-    wanted: &FramesRead<'_>,
+    wanted: &FrameRange<'_>,
     bytes_max: usize,
 ) -> Result<Vec<LogEntry>, ReadError> {
-    let FramesRead { frames, seed, range } = wanted;
+    let FrameRange { frames, seed, range } = wanted;
     let [first, ..] = frames else { return Ok(Vec::new()) };
     let name = segment_name(first.segment);
     let len = frames.iter().map(|span| span.len).sum();
@@ -157,9 +157,12 @@ pub(crate) async fn read_frames(
     let mut entries: Vec<LogEntry> = Vec::new();
     let mut entry_bytes = 0_usize;
     for span in *frames {
-        let found = frame_entries(&mut bytes, span, *seed).map_err(|damage| {
-            ReadError::Damaged { file: name.clone(), offset: span.offset, source: Damage(damage) }
-        })?;
+        let found =
+            frame_entries(&mut bytes, span, *seed).map_err(|damage| ReadError::Damaged {
+                file: name.clone(),
+                offset: span.offset,
+                source: Corruption(damage),
+            })?;
         for entry in found.into_iter().filter(|entry| range.contains(&entry.index)) {
             entry_bytes = entry_bytes.saturating_add(entry.payload.len());
             if !entries.is_empty() && entry_bytes > bytes_max {
@@ -176,14 +179,14 @@ fn frame_entries(
     bytes: &mut Bytes,
     span: &FrameSpan,
     seed: u32,
-) -> Result<Vec<LogEntry>, DamageKind> {
+) -> Result<Vec<LogEntry>, CorruptionKind> {
     if bytes.len() < span.len {
-        return Err(FrameFault::Length.into());
+        return Err(FrameError::Length.into());
     }
     let frame = bytes.split_to(span.len);
-    let head = FrameHead::read(&frame)?;
-    if head.place.segment != span.segment || head.place.offset != span.offset {
-        return Err(FrameFault::Misplaced.into());
+    let head = FrameHeader::read(&frame)?;
+    if head.position.segment != span.segment || head.position.offset != span.offset {
+        return Err(FrameError::Misplaced.into());
     }
     let entries: Vec<LogEntry> = read_records(head.payload(&frame, seed)?)?
         .into_iter()
@@ -193,7 +196,7 @@ fn frame_entries(
         })
         .collect();
     if entries.first().is_none_or(|entry| entry.index != span.first) {
-        return Err(DamageKind::EntryMissing);
+        return Err(CorruptionKind::EntryMissing);
     }
     Ok(entries)
 }

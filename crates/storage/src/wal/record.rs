@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     entry::{LogEntry, LogPosition},
-    error::corruption::RecordFault,
+    error::corruption::RecordError,
 };
 
 /// The length of a record's header.
@@ -27,7 +27,7 @@ const SMALL_BODY_MAX: usize = 256;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Record {
     /// The state of the log when the segment was started: the first record of each segment.
-    Base(Base),
+    Base(SegmentBase),
     /// One entry.
     Entry(LogEntry),
     /// Truncates the log after this position; `None`: after the purge point.
@@ -40,9 +40,9 @@ pub(crate) enum Record {
 
 /// The state of the log at the start of a segment, so that earlier segments can be removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Base {
+pub(crate) struct SegmentBase {
     /// The last frame before the segment; `None` in the first segment of a folder.
-    pub(crate) predecessor: Option<Predecessor>,
+    pub(crate) predecessor: Option<LogEnd>,
     pub(crate) purged: Option<LogPosition>,
     pub(crate) last: Option<LogPosition>,
     pub(crate) committed: Option<LogPosition>,
@@ -50,7 +50,7 @@ pub(crate) struct Base {
 
 /// The end of the log in an older segment. Later frames in that segment are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Predecessor {
+pub(crate) struct LogEnd {
     pub(crate) segment: u64,
     pub(crate) sequence: u64,
     /// The end of the last valid frame, as an offset.
@@ -90,15 +90,15 @@ impl Record {
     }
 
     /// Takes the next record off a frame's payload; an entry's payload is not copied.
-    pub(crate) fn read(payload: &mut Bytes) -> Result<Self, RecordFault> {
+    pub(crate) fn read(payload: &mut Bytes) -> Result<Self, RecordError> {
         if payload.len() < RECORD_HEADER_LEN {
-            return Err(RecordFault::Short);
+            return Err(RecordError::Short);
         }
         let head = payload.split_to(RECORD_HEADER_LEN);
         let kind = head[0];
         let len = u32::from_le_bytes([head[1], head[2], head[3], head[4]]) as usize;
         if payload.len() < len {
-            return Err(RecordFault::Short);
+            return Err(RecordError::Short);
         }
         let body = payload.split_to(len);
         match kind {
@@ -107,13 +107,13 @@ impl Record {
             KIND_TRUNCATE => Ok(Self::Truncate(read_small(kind, &body)?)),
             KIND_PURGE => Ok(Self::Purge(read_small(kind, &body)?)),
             KIND_COMMITTED => Ok(Self::Committed(read_small(kind, &body)?)),
-            unknown => Err(RecordFault::Kind(unknown)),
+            unknown => Err(RecordError::Kind(unknown)),
         }
     }
 }
 
 /// Decodes all records of a frame's payload.
-pub(crate) fn read_records(mut payload: Bytes) -> Result<Vec<Record>, RecordFault> {
+pub(crate) fn read_records(mut payload: Bytes) -> Result<Vec<Record>, RecordError> {
     let mut records = Vec::new();
     while !payload.is_empty() {
         records.push(Record::read(&mut payload)?);
@@ -127,30 +127,30 @@ pub(crate) const fn entry_record_len(entry: &LogEntry) -> usize {
 }
 
 fn write_entry(entry: &LogEntry, payload: &mut Vec<u8>) {
-    write_head(KIND_ENTRY, ENTRY_HEADER_LEN + entry.payload.len(), payload);
+    write_header(KIND_ENTRY, ENTRY_HEADER_LEN + entry.payload.len(), payload);
     payload.extend_from_slice(&entry.index.to_le_bytes());
     payload.extend_from_slice(&entry.term.to_le_bytes());
     payload.extend_from_slice(&entry.payload);
 }
 
-fn read_entry(mut body: Bytes) -> Result<LogEntry, RecordFault> {
-    let Some((index, rest)) = body.split_first_chunk() else { return Err(RecordFault::Short) };
-    let Some((term, _payload)) = rest.split_first_chunk() else { return Err(RecordFault::Short) };
+fn read_entry(mut body: Bytes) -> Result<LogEntry, RecordError> {
+    let Some((index, rest)) = body.split_first_chunk() else { return Err(RecordError::Short) };
+    let Some((term, _payload)) = rest.split_first_chunk() else { return Err(RecordError::Short) };
     let (index, term) = (u64::from_le_bytes(*index), u64::from_le_bytes(*term));
     Ok(LogEntry { index, term, payload: body.split_off(ENTRY_HEADER_LEN) })
 }
 
 fn write_small<T: Serialize>(kind: u8, body: &T, payload: &mut Vec<u8>) {
     let body = mainstay_codec::encode(body).expect("the small records have no sequences");
-    write_head(kind, body.len(), payload);
+    write_header(kind, body.len(), payload);
     payload.extend_from_slice(&body);
 }
 
-fn read_small<T: for<'de> Deserialize<'de>>(kind: u8, body: &[u8]) -> Result<T, RecordFault> {
-    mainstay_codec::decode(body, SMALL_BODY_MAX).map_err(|_malformed| RecordFault::Body(kind))
+fn read_small<T: for<'de> Deserialize<'de>>(kind: u8, body: &[u8]) -> Result<T, RecordError> {
+    mainstay_codec::decode(body, SMALL_BODY_MAX).map_err(|_malformed| RecordError::Body(kind))
 }
 
-fn write_head(kind: u8, len: usize, payload: &mut Vec<u8>) {
+fn write_header(kind: u8, len: usize, payload: &mut Vec<u8>) {
     let len = u32::try_from(len).expect("an entry is far below 4 GiB: appends are checked");
     payload.push(kind);
     payload.extend_from_slice(&len.to_le_bytes());
@@ -163,8 +163,8 @@ mod tests {
     const AT: LogPosition = LogPosition { index: 7, term: 3 };
 
     fn samples() -> Vec<(Record, &'static [u8])> {
-        let base = Base {
-            predecessor: Some(Predecessor { segment: 1, sequence: 2, end: 1024, checksum: 255 }),
+        let base = SegmentBase {
+            predecessor: Some(LogEnd { segment: 1, sequence: 2, end: 1024, checksum: 255 }),
             purged: None,
             last: Some(AT),
             committed: Some(AT),
@@ -208,6 +208,6 @@ mod tests {
 
     #[test]
     fn an_unknown_kind_is_named() {
-        assert_eq!(read_records(Bytes::from_static(&[9, 0, 0, 0, 0])), Err(RecordFault::Kind(9)));
+        assert_eq!(read_records(Bytes::from_static(&[9, 0, 0, 0, 0])), Err(RecordError::Kind(9)));
     }
 }

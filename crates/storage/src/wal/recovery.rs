@@ -11,7 +11,7 @@
 //! does not start. (The saved commit index needs no rule of its own: it is written after the entry
 //! that it names, in the same frame or a later one.)
 //!
-//! Nothing is written here; `seal` makes the end of the log durable.
+//! Nothing is written here; `rewrite_tail` makes the end of the log durable.
 
 pub(crate) mod replay;
 pub(crate) mod rewrite_tail;
@@ -23,20 +23,20 @@ use bytes::Bytes;
 use mainstay_world::Disk;
 
 use self::{
-    replay::Replay,
-    segment_files::{Fault, ReadFrame, SegmentFiles},
+    replay::LogReplay,
+    segment_files::{ScannedFrame, SegmentError, SegmentFiles},
 };
 use crate::{
     entry::LogPosition,
     error::{
-        corruption::{DamageKind, FrameFault},
+        corruption::{CorruptionKind, FrameError},
         open::OpenError,
     },
     identity::Identity,
     wal::{
-        record::{Base, Predecessor, Record, read_records},
-        segment::{ActiveSegment, FRAMES_AT, SegmentRecord, segment_name},
-        term_index::Outline,
+        record::{LogEnd, Record, SegmentBase, read_records},
+        segment::{ActiveSegment, FRAMES_AT, SegmentInfo, segment_name},
+        term_index::TermIndex,
     },
 };
 
@@ -51,23 +51,23 @@ pub struct TornTail {
 }
 
 /// The log as it was read.
-pub(crate) struct FoundLog {
+pub(crate) struct ScannedLog {
     /// The replayed log, except for the last frames, which have to be made durable first.
-    pub(crate) replay: Replay,
+    pub(crate) replay: LogReplay,
     /// The frames to copy, and the base record of their new segment.
-    pub(crate) unsealed: Unsealed,
-    /// The outline of the log with all its frames.
-    pub(crate) outline: Outline,
+    pub(crate) unsynced_tail: UnsyncedTail,
+    /// The term index of the log with all its frames.
+    pub(crate) terms: TermIndex,
     /// The segments with the frames of `replay`, oldest first.
-    pub(crate) segments: Vec<SegmentRecord>,
+    pub(crate) segments: Vec<SegmentInfo>,
     pub(crate) torn: Option<TornTail>,
     /// The newest segment in use.
-    pub(crate) newest: Option<Newest>,
+    pub(crate) newest: Option<NewestSegment>,
 }
 
 /// Frames that were read but may not be durable.
-pub(crate) struct Unsealed {
-    pub(crate) base: Base,
+pub(crate) struct UnsyncedTail {
+    pub(crate) base: SegmentBase,
     /// The encoded records of each frame, without the segment's base record.
     pub(crate) payloads: Vec<Bytes>,
     /// The sequence of the last frame.
@@ -75,18 +75,18 @@ pub(crate) struct Unsealed {
 }
 
 /// The end of the newest segment.
-pub(crate) struct Newest {
+pub(crate) struct NewestSegment {
     pub(crate) segment: u64,
     pub(crate) len: u64,
     pub(crate) seed: u32,
-    pub(crate) end: Predecessor,
+    pub(crate) end: LogEnd,
     /// The last frames with offset and length, to replay them in place.
     pub(crate) frames: Vec<(u64, usize, Bytes)>,
 }
 
-impl Newest {
+impl NewestSegment {
     /// Replays the last frames where they are, without copying them to a new segment.
-    pub(crate) fn replay_in_place(&self, replay: &mut Replay) -> Result<(), OpenError> {
+    pub(crate) fn replay_in_place(&self, replay: &mut LogReplay) -> Result<(), OpenError> {
         self.frames.iter().try_for_each(|(offset, len, payload)| {
             let replayed = replay.frame(self.segment, *offset, *len, payload.clone());
             replayed.map_err(|kind| OpenError::damaged(&segment_name(self.segment), *offset, kind))
@@ -97,7 +97,7 @@ impl Newest {
     pub(crate) async fn reopen(
         self,
         disk: &Arc<dyn Disk>,
-    ) -> Result<(ActiveSegment, Predecessor), OpenError> {
+    ) -> Result<(ActiveSegment, LogEnd), OpenError> {
         let Self { segment: id, len, seed, end, .. } = self;
         let name = segment_name(id);
         let file = disk.open(&name).await.map_err(|error| OpenError::file("open", &name, error))?;
@@ -112,9 +112,9 @@ pub(crate) async fn read_log(
     ids: &[u64],
     proven: u64,
     limits: ReadLimits,
-) -> Result<FoundLog, OpenError> {
+) -> Result<ScannedLog, OpenError> {
     let files = SegmentFiles::open(disk, identity, ids).await?;
-    let found = LogReading { files, limits }.read(proven).await;
+    let found = LogScanner { files, limits }.read(proven).await;
     found.map_err(|fault| fault.into_open_error())
 }
 
@@ -125,16 +125,16 @@ pub(crate) struct ReadLimits {
     pub(crate) copy_bytes_max: u64,
 }
 
-struct LogReading {
+struct LogScanner {
     files: SegmentFiles,
     limits: ReadLimits,
 }
 
-impl LogReading {
-    async fn read(mut self, proven: u64) -> Result<FoundLog, Fault> {
+impl LogScanner {
+    async fn read(mut self, proven: u64) -> Result<ScannedLog, SegmentError> {
         let (newest, later_used) = self.newest().await?;
         let chain = self.chain(newest).await?;
-        let mut replay: Option<Replay> = None;
+        let mut replay: Option<LogReplay> = None;
         let (last, older) = chain.split_last().expect("the chain holds the newest segment");
         for (at, link) in older.iter().enumerate() {
             let next = &chain[at + 1];
@@ -144,16 +144,16 @@ impl LogReading {
         }
         self.begin(&mut replay, last)?;
         let replay = replay.expect("it was begun");
-        let open_end = OpenEnd { base: last.base, later_used, proven };
+        let open_end = TailEvidence { base: last.base, later_used, proven };
         let mut found = self.read_open(last.segment, open_end, replay).await?;
         let newest = found.keeps(last.segment).then_some(last);
         let kept = older.iter().chain(newest).map(|link| link.segment);
-        found.segments = kept.map(|id| SegmentRecord { id, seed: self.files.seed(id) }).collect();
+        found.segments = kept.map(|id| SegmentInfo { id, seed: self.files.seed(id) }).collect();
         Ok(found)
     }
 
     /// The newest segment with a frame, and whether a later segment contains data.
-    async fn newest(&mut self) -> Result<(u64, bool), Fault> {
+    async fn newest(&mut self) -> Result<(u64, bool), SegmentError> {
         let mut later_used = false;
         let mut first_fault = None;
         for id in self.files.ids().into_iter().rev() {
@@ -162,8 +162,8 @@ impl LogReading {
                 Err(fault) => {
                     let rest = self.files.rest(id, FRAMES_AT).await?;
                     if let Some(frame_at) = rest.frame_at {
-                        let damage = DamageKind::FrameFollows { fault, frame_at };
-                        return Err(Fault::damage(id, FRAMES_AT, damage));
+                        let damage = CorruptionKind::FrameFollows { fault, frame_at };
+                        return Err(SegmentError::damage(id, FRAMES_AT, damage));
                     }
                     later_used |= rest.used;
                     first_fault = Some((id, fault));
@@ -172,27 +172,27 @@ impl LogReading {
         }
         // The first segment of a folder is created with a frame, so a log always has one.
         let (id, fault) = first_fault.expect("a log has at least one segment");
-        Err(Fault::damage(id, FRAMES_AT, fault))
+        Err(SegmentError::damage(id, FRAMES_AT, fault))
     }
 
     /// The segments of the log, oldest first.
-    async fn chain(&mut self, newest: u64) -> Result<Vec<Link>, Fault> {
+    async fn chain(&mut self, newest: u64) -> Result<Vec<SegmentLink>, SegmentError> {
         let mut links = Vec::new();
         let mut segment = newest;
         loop {
             let frame = self.files.frame(segment, FRAMES_AT).await?;
-            let frame = frame.map_err(|fault| Fault::damage(segment, FRAMES_AT, fault))?;
+            let frame = frame.map_err(|fault| SegmentError::damage(segment, FRAMES_AT, fault))?;
             let Some(base) = frame.base else {
-                return Err(Fault::damage(segment, FRAMES_AT, DamageKind::NoBase));
+                return Err(SegmentError::damage(segment, FRAMES_AT, CorruptionKind::NoBase));
             };
             let previous = base.predecessor.map_or(0, |predecessor| predecessor.checksum);
-            if frame.place.previous != previous {
-                return Err(Fault::damage(segment, FRAMES_AT, FrameFault::Chain));
+            if frame.position.previous != previous {
+                return Err(SegmentError::damage(segment, FRAMES_AT, FrameError::Chain));
             }
-            links.push(Link { segment, base });
+            links.push(SegmentLink { segment, base });
             let Some(before) = base.predecessor else { break };
-            if before.segment >= segment || before.sequence >= frame.place.sequence {
-                return Err(Fault::damage(segment, FRAMES_AT, FrameFault::Chain));
+            if before.segment >= segment || before.sequence >= frame.position.sequence {
+                return Err(SegmentError::damage(segment, FRAMES_AT, FrameError::Chain));
             }
             segment = before.segment;
             if !self.files.contains(segment) {
@@ -206,13 +206,17 @@ impl LogReading {
     /// Starts or continues the replay at a segment, and checks that the segment follows.
     fn begin<'a>(
         &self,
-        replay: &'a mut Option<Replay>,
-        link: &Link,
-    ) -> Result<&'a mut Replay, Fault> {
-        let replay =
-            replay.get_or_insert_with(|| Replay::starting_at(&link.base, self.limits.cache_bytes));
-        if replay.outline.last() != link.base.last {
-            return Err(Fault::damage(link.segment, FRAMES_AT, DamageKind::OtherBase));
+        replay: &'a mut Option<LogReplay>,
+        link: &SegmentLink,
+    ) -> Result<&'a mut LogReplay, SegmentError> {
+        let replay = replay
+            .get_or_insert_with(|| LogReplay::starting_at(&link.base, self.limits.cache_bytes));
+        if replay.terms.last() != link.base.last {
+            return Err(SegmentError::damage(
+                link.segment,
+                FRAMES_AT,
+                CorruptionKind::BaseMismatch,
+            ));
         }
         Ok(replay)
     }
@@ -221,25 +225,25 @@ impl LogReading {
     async fn read_closed(
         &mut self,
         segment: u64,
-        end: Predecessor,
-        replay: &mut Replay,
-    ) -> Result<(), Fault> {
+        end: LogEnd,
+        replay: &mut LogReplay,
+    ) -> Result<(), SegmentError> {
         let mut offset = FRAMES_AT;
-        let mut before: Option<ReadFrame> = None;
+        let mut before: Option<ScannedFrame> = None;
         while offset < end.end {
             let frame = self.files.frame(segment, offset).await?;
-            let frame = frame.map_err(|fault| Fault::damage(segment, offset, fault))?;
+            let frame = frame.map_err(|fault| SegmentError::damage(segment, offset, fault))?;
             follows(before.as_ref(), &frame)
-                .map_err(|fault| Fault::damage(segment, offset, fault))?;
+                .map_err(|fault| SegmentError::damage(segment, offset, fault))?;
             apply(replay, segment, offset, &frame)?;
             offset += frame.len as u64;
             before = Some(frame);
         }
         let ends = before.is_some_and(|frame| {
-            frame.place.sequence == end.sequence && frame.checksum == end.checksum
+            frame.position.sequence == end.sequence && frame.checksum == end.checksum
         });
         if offset != end.end || !ends {
-            return Err(Fault::damage(segment, offset, DamageKind::OtherEnd));
+            return Err(SegmentError::damage(segment, offset, CorruptionKind::EndMismatch));
         }
         Ok(())
     }
@@ -248,85 +252,86 @@ impl LogReading {
     async fn read_open(
         &mut self,
         segment: u64,
-        open: OpenEnd,
-        mut replay: Replay,
-    ) -> Result<FoundLog, Fault> {
-        let mut held: Vec<ReadFrame> = Vec::new();
+        open: TailEvidence,
+        mut replay: LogReplay,
+    ) -> Result<ScannedLog, SegmentError> {
+        let mut held: Vec<ScannedFrame> = Vec::new();
         let mut offset = FRAMES_AT;
         // The end of the frames of this segment that were already applied, if any.
-        let mut applied: Option<Predecessor> = None;
+        let mut applied: Option<LogEnd> = None;
         let fault = loop {
             let frame = match self.files.frame(segment, offset).await? {
                 Ok(frame) => frame,
                 Err(fault) => break fault,
             };
-            follows(held.last(), &frame).map_err(|fault| Fault::damage(segment, offset, fault))?;
+            follows(held.last(), &frame)
+                .map_err(|fault| SegmentError::damage(segment, offset, fault))?;
             offset += frame.len as u64;
             held.push(frame);
             if applied.is_some() || offset - FRAMES_AT > self.limits.copy_bytes_max {
                 let kept = held.len() - 1;
                 for frame in held.drain(..kept) {
-                    apply(&mut replay, segment, frame.place.offset, &frame)?;
+                    apply(&mut replay, segment, frame.position.offset, &frame)?;
                     applied = Some(frame.end(segment));
                 }
             }
         };
         let last = held.last().expect("the newest segment has a frame").end(segment);
-        let torn = self.judge_end(segment, last, fault, open).await?;
-        let base = Base {
+        let torn = self.classify_end(segment, last, fault, open).await?;
+        let base = SegmentBase {
             predecessor: applied.or(open.base.predecessor),
-            purged: replay.outline.purged(),
-            last: replay.outline.last(),
+            purged: replay.terms.purged(),
+            last: replay.terms.last(),
             committed: replay.committed,
         };
-        let mut outline = replay.outline.clone();
+        let mut terms = replay.terms.clone();
         for frame in &held {
-            outline_after(&mut outline, &frame.records)
-                .map_err(|damage| Fault::damage(segment, frame.place.offset, damage))?;
+            extend_terms(&mut terms, &frame.records)
+                .map_err(|damage| SegmentError::damage(segment, frame.position.offset, damage))?;
         }
         let frames =
-            held.iter().map(|frame| (frame.place.offset, frame.len, frame.records.clone()));
-        Ok(FoundLog {
-            newest: Some(Newest {
+            held.iter().map(|frame| (frame.position.offset, frame.len, frame.records.clone()));
+        Ok(ScannedLog {
+            newest: Some(NewestSegment {
                 segment,
                 len: self.files.len(segment),
                 seed: self.files.seed(segment),
                 end: last,
                 frames: frames.collect(),
             }),
-            unsealed: Unsealed {
+            unsynced_tail: UnsyncedTail {
                 base,
                 sequence: last.sequence,
                 payloads: held.into_iter().map(|frame| frame.records).collect(),
             },
             replay,
-            outline,
+            terms,
             segments: Vec::new(),
             torn,
         })
     }
 
     /// Decides whether the log may end after `last`, and whether a write was torn there.
-    async fn judge_end(
+    async fn classify_end(
         &mut self,
         segment: u64,
-        last: Predecessor,
-        fault: FrameFault,
-        open: OpenEnd,
-    ) -> Result<Option<TornTail>, Fault> {
+        last: LogEnd,
+        fault: FrameError,
+        open: TailEvidence,
+    ) -> Result<Option<TornTail>, SegmentError> {
         let rest = self.files.rest(segment, last.end).await?;
         let damage = if let Some(frame_at) = rest.frame_at {
-            Some(DamageKind::FrameFollows { fault, frame_at })
+            Some(CorruptionKind::FrameFollows { fault, frame_at })
         } else if rest.used && open.later_used {
-            Some(DamageKind::SegmentFollows { fault })
+            Some(CorruptionKind::SegmentFollows { fault })
         } else if last.sequence < open.proven {
             let proven = open.proven;
-            Some(DamageKind::SyncedFrameMissing { last: last.sequence, proven })
+            Some(CorruptionKind::SyncedFrameMissing { last: last.sequence, proven })
         } else {
             None
         };
         match damage {
-            Some(damage) => Err(Fault::damage(segment, last.end, damage)),
+            Some(damage) => Err(SegmentError::damage(segment, last.end, damage)),
             None => Ok((rest.used || open.later_used)
                 .then(|| TornTail { file: segment_name(segment), offset: last.end })),
         }
@@ -334,29 +339,29 @@ impl LogReading {
 }
 
 /// A segment of the log with its base record.
-struct Link {
+struct SegmentLink {
     segment: u64,
-    base: Base,
+    base: SegmentBase,
 }
 
 /// What is known about the end of the log before the newest segment is read.
 #[derive(Clone, Copy)]
-struct OpenEnd {
-    base: Base,
+struct TailEvidence {
+    base: SegmentBase,
     /// Whether a later segment contains data.
     later_used: bool,
     /// The highest frame number recorded as synced.
     proven: u64,
 }
 
-impl FoundLog {
+impl ScannedLog {
     /// The log of a new folder.
     pub(crate) fn empty(cache_bytes: usize) -> Self {
-        let base = Base { predecessor: None, purged: None, last: None, committed: None };
+        let base = SegmentBase { predecessor: None, purged: None, last: None, committed: None };
         Self {
-            replay: Replay::starting_at(&base, cache_bytes),
-            unsealed: Unsealed { base, payloads: Vec::new(), sequence: 0 },
-            outline: Outline::default(),
+            replay: LogReplay::starting_at(&base, cache_bytes),
+            unsynced_tail: UnsyncedTail { base, payloads: Vec::new(), sequence: 0 },
+            terms: TermIndex::default(),
             segments: Vec::new(),
             torn: None,
             newest: None,
@@ -365,7 +370,7 @@ impl FoundLog {
 
     /// Checks that a snapshot covers everything that was purged; nothing else is ever purged.
     pub(crate) fn check_beginning(&self, covered: Option<LogPosition>) -> Result<(), OpenError> {
-        match self.outline.purged() {
+        match self.terms.purged() {
             Some(purged) if covered.is_none_or(|covered| covered.index < purged.index) => {
                 Err(OpenError::BeginningMissing { purged, covered })
             }
@@ -378,31 +383,31 @@ impl FoundLog {
         self.newest.as_ref().is_some_and(|newest| id > newest.segment)
     }
 
-    /// Whether frames in the newest segment are still needed after `unsealed` was copied.
+    /// Whether frames in the newest segment are still needed after `unsynced_tail` was copied.
     fn keeps(&self, newest: u64) -> bool {
-        self.unsealed.base.predecessor.is_some_and(|end| end.segment == newest)
+        self.unsynced_tail.base.predecessor.is_some_and(|end| end.segment == newest)
     }
 }
 
-fn follows(before: Option<&ReadFrame>, frame: &ReadFrame) -> Result<(), FrameFault> {
+fn follows(before: Option<&ScannedFrame>, frame: &ScannedFrame) -> Result<(), FrameError> {
     let Some(before) = before else { return Ok(()) };
-    let next = before.place.sequence.checked_add(1);
-    if next == Some(frame.place.sequence) && before.checksum == frame.place.previous {
+    let next = before.position.sequence.checked_add(1);
+    if next == Some(frame.position.sequence) && before.checksum == frame.position.previous {
         Ok(())
     } else {
-        Err(FrameFault::Chain)
+        Err(FrameError::Chain)
     }
 }
 
-/// Applies the records of one more frame to the outline.
-fn outline_after(outline: &mut Outline, records: &Bytes) -> Result<(), DamageKind> {
+/// Applies the records of one more frame to the term index.
+fn extend_terms(terms: &mut TermIndex, records: &Bytes) -> Result<(), CorruptionKind> {
     for record in read_records(records.clone())? {
         match record {
-            Record::Base(_) => return Err(DamageKind::BaseInside),
-            Record::Entry(entry) => outline.append(entry.position())?,
-            Record::Truncate(last) => outline.truncate_to(last),
+            Record::Base(_) => return Err(CorruptionKind::BaseInside),
+            Record::Entry(entry) => terms.append(entry.position())?,
+            Record::Truncate(last) => terms.truncate_to(last),
             Record::Purge(upto) => {
-                outline.purge(upto);
+                terms.purge(upto);
             }
             Record::Committed(_) => {}
         }
@@ -410,8 +415,13 @@ fn outline_after(outline: &mut Outline, records: &Bytes) -> Result<(), DamageKin
     Ok(())
 }
 
-fn apply(replay: &mut Replay, segment: u64, offset: u64, frame: &ReadFrame) -> Result<(), Fault> {
+fn apply(
+    replay: &mut LogReplay,
+    segment: u64,
+    offset: u64,
+    frame: &ScannedFrame,
+) -> Result<(), SegmentError> {
     replay
         .frame(segment, offset, frame.len, frame.records.clone())
-        .map_err(|damage| Fault::damage(segment, offset, damage))
+        .map_err(|damage| SegmentError::damage(segment, offset, damage))
 }

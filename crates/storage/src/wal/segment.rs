@@ -21,9 +21,9 @@ use mainstay_codec::{FileKind, checksum};
 use mainstay_world::{Disk, FileId};
 
 use crate::{
-    error::corruption::{FrameFault, SegmentHeaderFault},
+    error::corruption::{FrameError, SegmentHeaderError},
     identity::Identity,
-    wal::frame::{FRAME_HEADER_LEN, FrameHead, SECTOR_LEN},
+    wal::frame::{FRAME_HEADER_LEN, FrameHeader, SECTOR_LEN},
 };
 
 /// The newest segment format that this program can read; it writes this format.
@@ -65,22 +65,22 @@ pub(crate) fn read_segment_header(
     sector: &Bytes,
     identity: &Identity,
     id: u64,
-) -> Result<u32, SegmentHeaderFault> {
+) -> Result<u32, SegmentHeaderError> {
     identity.check(sector, FileKind::LogSegment, SEGMENT_FORMAT)?;
     let (Some(found), Some(sum), Some(name)) = (
         sector.get(..CHECKSUM_AT),
         sector.get(CHECKSUM_AT..).and_then(|sum| sum.first_chunk()),
         sector.get(64..).and_then(|id| id.first_chunk()),
     ) else {
-        return Err(SegmentHeaderFault::Damaged);
+        return Err(SegmentHeaderError::Damaged);
     };
     let seed = u32::from_le_bytes(*sum);
     if checksum(0, found) != seed {
-        return Err(SegmentHeaderFault::Damaged);
+        return Err(SegmentHeaderError::Damaged);
     }
     let named = u64::from_le_bytes(*name);
     if named != id {
-        return Err(SegmentHeaderFault::OtherSegment(named));
+        return Err(SegmentHeaderError::OtherSegment(named));
     }
     Ok(seed)
 }
@@ -98,7 +98,7 @@ pub(crate) struct SegmentReader {
 /// A valid frame.
 #[derive(Debug)]
 pub(crate) struct Frame {
-    pub(crate) head: FrameHead,
+    pub(crate) head: FrameHeader,
     pub(crate) payload: Bytes,
 }
 
@@ -136,25 +136,25 @@ impl SegmentReader {
         &mut self,
         segment: u64,
         offset: u64,
-    ) -> io::Result<Result<Frame, FrameFault>> {
+    ) -> io::Result<Result<Frame, FrameError>> {
         let head = self.bytes(offset, FRAME_HEADER_LEN).await?;
-        let head = match FrameHead::read(&head) {
+        let head = match FrameHeader::read(&head) {
             Ok(head) => head,
             Err(fault) => return Ok(Err(fault)),
         };
-        if head.place.segment != segment || head.place.offset != offset {
-            return Ok(Err(FrameFault::Misplaced));
+        if head.position.segment != segment || head.position.offset != offset {
+            return Ok(Err(FrameError::Misplaced));
         }
         if head.frame_len() as u64 > self.len.saturating_sub(offset) {
-            return Ok(Err(FrameFault::Length));
+            return Ok(Err(FrameError::Length));
         }
         let frame = self.bytes(offset, head.frame_len()).await?;
         Ok(head.payload(&frame, self.seed).map(|payload| Frame { head, payload }))
     }
 
     /// Examines the rest of the file from `from`, where there is no valid frame.
-    pub(crate) async fn rest(&mut self, segment: u64, from: u64) -> io::Result<Rest> {
-        let mut rest = Rest { used: false, frame_at: None };
+    pub(crate) async fn rest(&mut self, segment: u64, from: u64) -> io::Result<SegmentRemainder> {
+        let mut rest = SegmentRemainder { used: false, frame_at: None };
         let mut offset = from;
         while offset < self.len {
             let sector = self.bytes(offset, SECTOR_LEN).await?;
@@ -173,7 +173,7 @@ impl SegmentReader {
 
 /// The content of a segment after its last frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Rest {
+pub(crate) struct SegmentRemainder {
     /// Whether there is anything but zeros.
     pub(crate) used: bool,
     /// The offset of a valid frame, if there is one.
@@ -195,9 +195,9 @@ pub(crate) struct ActiveSegment {
 
 /// An empty segment that is ready for use.
 #[derive(Debug)]
-pub(crate) struct Spare {
+pub(crate) struct SpareSegment {
     pub(crate) id: u64,
-    /// Opened on the log's lane.
+    /// Opened on the log's I/O queue.
     pub(crate) file: FileId,
     pub(crate) len: u64,
     pub(crate) seed: u32,
@@ -205,7 +205,7 @@ pub(crate) struct Spare {
 
 /// A segment on disk.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct SegmentRecord {
+pub(crate) struct SegmentInfo {
     pub(crate) id: u64,
     /// The seed of its frames' checksums.
     pub(crate) seed: u32,
@@ -239,7 +239,7 @@ mod tests {
         assert_eq!(read_segment_header(&sector, &OURS, 2), Ok(seed));
         assert_eq!(
             read_segment_header(&sector, &OURS, 3),
-            Err(SegmentHeaderFault::OtherSegment(2))
+            Err(SegmentHeaderError::OtherSegment(2))
         );
     }
 

@@ -1,4 +1,4 @@
-//! The outline of the log, without payloads: its first and last position, and the term of every
+//! The term index of the log, without payloads: its first and last position, and the term of every
 //! index.
 //!
 //! It contains the rules for appending, truncating and purging, which a running node and the replay
@@ -6,38 +6,38 @@
 
 use std::collections::VecDeque;
 
-use crate::{entry::LogPosition, error::corruption::Gap};
+use crate::{entry::LogPosition, error::corruption::IndexGap};
 
 /// The positions in the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Outline {
+pub(crate) struct TermIndex {
     purged: Option<LogPosition>,
     last: Option<LogPosition>,
     /// Runs of entries with the same term; the first one begins after the purge point.
-    runs: VecDeque<Run>,
+    runs: VecDeque<TermRun>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Run {
+struct TermRun {
     first: u64,
     term: u64,
 }
 
-impl Outline {
+impl TermIndex {
     /// An empty log that was purged up to `purged`.
     pub(crate) const fn starting_after(purged: Option<LogPosition>) -> Self {
         Self { purged, last: purged, runs: VecDeque::new() }
     }
 
     /// Appends an entry. An empty log that was never purged may start at any index.
-    pub(crate) fn append(&mut self, entry: LogPosition) -> Result<(), Gap> {
+    pub(crate) fn append(&mut self, entry: LogPosition) -> Result<(), IndexGap> {
         if let Some(last) = self.last
             && last.index.checked_add(1) != Some(entry.index)
         {
-            return Err(Gap { expected: last.index.saturating_add(1), found: entry.index });
+            return Err(IndexGap { expected: last.index.saturating_add(1), found: entry.index });
         }
         if self.runs.back().is_none_or(|run| run.term != entry.term) {
-            self.runs.push_back(Run { first: entry.index, term: entry.term });
+            self.runs.push_back(TermRun { first: entry.index, term: entry.term });
         }
         self.last = Some(entry);
         Ok(())
@@ -146,8 +146,8 @@ mod tests {
         LogPosition { index, term }
     }
 
-    fn log(terms: &[u64]) -> Outline {
-        let mut log = Outline::default();
+    fn log(terms: &[u64]) -> TermIndex {
+        let mut log = TermIndex::default();
         for (index, term) in (1..).zip(terms) {
             log.append(at(index, *term)).expect("follows");
         }
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn a_gap_is_refused() {
-        assert_eq!(log(&[1]).append(at(3, 1)), Err(Gap { expected: 2, found: 3 }));
+        assert_eq!(log(&[1]).append(at(3, 1)), Err(IndexGap { expected: 2, found: 3 }));
     }
 
     #[test]
@@ -178,7 +178,7 @@ mod tests {
         log.append(at(3, 4)).expect("follows");
         assert_eq!(log.position_at(3), Some(at(3, 4)));
         log.truncate_after(None);
-        assert_eq!(log, Outline::default());
+        assert_eq!(log, TermIndex::default());
     }
 
     #[test]
@@ -206,12 +206,12 @@ mod tests {
 
     #[test]
     fn replaying_a_truncation_before_the_purge_point_moves_the_purge_point_back() {
-        let mut log = Outline::starting_after(Some(at(100, 2)));
+        let mut log = TermIndex::starting_after(Some(at(100, 2)));
         log.truncate_to(Some(at(50, 1)));
         log.append(at(51, 3)).expect("follows");
         assert_eq!((log.purged(), log.last()), (Some(at(50, 1)), Some(at(51, 3))));
         log.truncate_to(None);
-        assert_eq!(log, Outline::default());
+        assert_eq!(log, TermIndex::default());
     }
 
     #[test]

@@ -29,7 +29,7 @@ pub(crate) enum WriteItem {
 }
 
 /// Items that are written and synced together.
-pub(crate) enum Batch {
+pub(crate) enum WriteBatch {
     Frame { records: Vec<Record>, callbacks: Vec<SyncCallback> },
     Vote(Vote, SyncCallback),
 }
@@ -57,7 +57,7 @@ impl WriteQueue {
     }
 
     /// The next batch of at most `bytes_max`, but at least one item; `None` if nothing is urgent.
-    pub(crate) fn take(&mut self, bytes_max: usize, is_closing: bool) -> Option<Batch> {
+    pub(crate) fn take(&mut self, bytes_max: usize, is_closing: bool) -> Option<WriteBatch> {
         if self.urgent == 0 && !is_closing {
             return None;
         }
@@ -90,11 +90,11 @@ impl WriteQueue {
                 WriteItem::Truncate(last) => records.push(Record::Truncate(last)),
                 WriteItem::Purge(upto) => records.push(Record::Purge(upto)),
                 WriteItem::Synced(callback) => callbacks.push(callback),
-                WriteItem::Vote(vote, callback) => return Some(Batch::Vote(vote, callback)),
+                WriteItem::Vote(vote, callback) => return Some(WriteBatch::Vote(vote, callback)),
             }
         }
         (!records.is_empty() || !callbacks.is_empty())
-            .then_some(Batch::Frame { records, callbacks })
+            .then_some(WriteBatch::Frame { records, callbacks })
     }
 
     /// Drops all items and returns their callbacks.
@@ -118,11 +118,11 @@ mod tests {
         WriteItem::Entry(LogEntry { index, term: 1, payload: Bytes::from_static(&[0; 79]) })
     }
 
-    fn shape(batch: Option<Batch>) -> String {
+    fn shape(batch: Option<WriteBatch>) -> String {
         match batch {
             None => "nothing".to_owned(),
-            Some(Batch::Vote(vote, _)) => format!("vote {}", vote.term),
-            Some(Batch::Frame { records, callbacks }) => {
+            Some(WriteBatch::Vote(vote, _)) => format!("vote {}", vote.term),
+            Some(WriteBatch::Frame { records, callbacks }) => {
                 let kinds: String = records
                     .iter()
                     .map(|record| match record {

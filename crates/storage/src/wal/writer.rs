@@ -16,48 +16,48 @@ use std::sync::Arc;
 use mainstay_world::{Instant, sleep, timeout};
 
 use crate::{
-    disk::{probe::Probe, retrying_disk::Shortage},
+    disk::{probe::DiskProbe, retrying_disk::TransientRetry},
     entry::LogPosition,
     error::failure::{StorageFailure, is_full},
     sabotage,
     vote::{Vote, VoteFile, VoteRecord, vote_name},
     wal::{
-        Phase, Shared,
-        record::{Predecessor, Record},
+        WalShared, WriterPhase,
+        record::{LogEnd, Record},
         segment::ActiveSegment,
-        term_index::Outline,
-        write_queue::{Batch, SyncCallback},
+        term_index::TermIndex,
+        write_queue::{SyncCallback, WriteBatch},
     },
 };
 
 /// The writer's private state: the log as written so far, and the files that it writes.
-pub(crate) struct Writer {
-    pub(crate) shared: Arc<Shared>,
+pub(crate) struct WalWriter {
+    pub(crate) shared: Arc<WalShared>,
     /// The segment that is being written; its id only grows.
     pub(crate) active: ActiveSegment,
     /// The end of the last frame that was written successfully.
-    pub(crate) end: Predecessor,
+    pub(crate) end: LogEnd,
     /// The log as written, which may lag behind what readers see.
-    pub(crate) written: Outline,
+    pub(crate) written: TermIndex,
     /// Whether records were encoded that no sync has covered yet. No callback reports success while
     /// it is set.
     pub(crate) has_unsynced: bool,
     pub(crate) committed: Option<LogPosition>,
     pub(crate) vote_file: VoteFile,
-    pub(crate) probe: Probe,
+    pub(crate) probe: DiskProbe,
 }
 
 /// Why the writer ends, and the callbacks of its pending batch.
-struct End {
+struct WriterExit {
     failure: StorageFailure,
     waiting: Vec<SyncCallback>,
 }
 
-impl Writer {
+impl WalWriter {
     /// Writes until storage is closed or fails.
     pub(crate) async fn run(mut self) {
-        let End { failure, waiting } = loop {
-            if let Err(end) = self.turn().await {
+        let WriterExit { failure, waiting } = loop {
+            if let Err(end) = self.step().await {
                 break end;
             }
         };
@@ -68,21 +68,21 @@ impl Writer {
         }
         let abandoned = {
             let mut state = self.shared.state();
-            state.phase = Phase::Ended(failure.clone());
-            state.unfinished_since = None;
+            state.phase = WriterPhase::Ended(failure.clone());
+            state.io_started = None;
             state.queue.abandon()
         };
         for callback in waiting.into_iter().chain(abandoned) {
             callback(Err(failure.clone()));
         }
-        self.shared.supply_work.notify_one();
+        self.shared.wake_preallocator.notify_one();
         self.shared.ended.send_replace(true);
     }
 
     /// Writes one batch, or waits for one.
-    async fn turn(&mut self) -> Result<(), End> {
+    async fn step(&mut self) -> Result<(), WriterExit> {
         if let Some(failure) = self.shared.failed() {
-            return Err(End { failure, waiting: Vec::new() });
+            return Err(WriterExit { failure, waiting: Vec::new() });
         }
         let (batch, is_closing) = {
             let mut state = self.shared.state();
@@ -90,17 +90,17 @@ impl Writer {
             (state.queue.take(self.shared.options.batch_bytes_max, is_closing), is_closing)
         };
         match batch {
-            Some(Batch::Frame { records, callbacks }) => self.write(records, callbacks).await,
-            Some(Batch::Vote(vote, callback)) => self.save_vote(vote, callback).await,
-            None if is_closing && self.noted_commit().is_some() => {
+            Some(WriteBatch::Frame { records, callbacks }) => self.write(records, callbacks).await,
+            Some(WriteBatch::Vote(vote, callback)) => self.save_vote(vote, callback).await,
+            None if is_closing && self.unsaved_commit().is_some() => {
                 self.write(Vec::new(), Vec::new()).await
             }
             None if is_closing => {
-                Err(End { failure: StorageFailure::Stopped, waiting: Vec::new() })
+                Err(WriterExit { failure: StorageFailure::Stopped, waiting: Vec::new() })
             }
             None => {
                 let wait = self.shared.options.probe_interval;
-                match timeout(wait, self.shared.work.notified()).await {
+                match timeout(wait, self.shared.wake_writer.notified()).await {
                     Ok(()) => Ok(()),
                     Err(_elapsed) => self.probe().await,
                 }
@@ -113,12 +113,12 @@ impl Writer {
         &mut self,
         records: Vec<Record>,
         mut callbacks: Vec<SyncCallback>,
-    ) -> Result<(), End> {
+    ) -> Result<(), WriterExit> {
         // Without records there is nothing to write: everything queued before is already durable.
         if !records.is_empty() || callbacks.is_empty() {
             let prepared = self.prepare(records);
             if let Err(failure) = self.store(prepared, &mut callbacks).await {
-                return Err(End { failure, waiting: callbacks });
+                return Err(WriterExit { failure, waiting: callbacks });
             }
         }
         assert!(!self.has_unsynced, "nothing is reported durable before its sync");
@@ -129,13 +129,13 @@ impl Writer {
     }
 
     /// Writes and syncs the vote, reports it to the caller, and then writes the second copy.
-    async fn save_vote(&mut self, vote: Vote, callback: SyncCallback) -> Result<(), End> {
+    async fn save_vote(&mut self, vote: Vote, callback: SyncCallback) -> Result<(), WriterExit> {
         let shared = Arc::clone(&self.shared);
         shared.buggify.pause("storage.before-vote-sync").await;
         let started = Instant::now();
         let synced_frame = {
             let mut state = shared.state();
-            state.unfinished_since = Some(started);
+            state.io_started = Some(started);
             state.synced_frame
         };
         let record = self.vote_file.next_record(vote, synced_frame);
@@ -143,7 +143,7 @@ impl Writer {
         if let Err(error) = self.vote_file.save(&record).await
             && let Err(failure) = self.replace_vote_file(&record, error).await
         {
-            return Err(End { failure, waiting: vec![callback] });
+            return Err(WriterExit { failure, waiting: vec![callback] });
         }
         assert!(
             self.vote_file.is_synced(&record),
@@ -155,9 +155,9 @@ impl Writer {
         if let Err(error) = self.vote_file.copy(&record).await
             && let Err(failure) = self.replace_vote_file(&record, error).await
         {
-            return Err(End { failure, waiting: Vec::new() });
+            return Err(WriterExit { failure, waiting: Vec::new() });
         }
-        shared.state().unfinished_since = None;
+        shared.state().io_started = None;
         Ok(())
     }
 
@@ -167,14 +167,14 @@ impl Writer {
         record: &VoteRecord,
         failure: StorageFailure,
     ) -> Result<(), StorageFailure> {
-        if !failure.can_pass() {
+        if !failure.is_retryable() {
             return Err(failure);
         }
-        let mut shortage = Shortage::default();
+        let mut retry = TransientRetry::default();
         while let Err(failure) = self.new_vote_file(record).await {
-            self.outlast(failure, &mut shortage).await?;
+            self.pause_after(failure, &mut retry).await?;
         }
-        self.shared.state().has_no_room = false;
+        self.shared.state().is_disk_full = false;
         Ok(())
     }
 
@@ -193,39 +193,39 @@ impl Writer {
     }
 
     /// Pauses after a temporary `failure`, before the pending batch is written to another file.
-    pub(crate) async fn outlast(
+    pub(crate) async fn pause_after(
         &self,
         failure: StorageFailure,
-        shortage: &mut Shortage,
+        retry: &mut TransientRetry,
     ) -> Result<(), StorageFailure> {
         match failure.cause() {
-            Some(error) if is_full(error) => self.wait_for_room().await,
-            Some(error) if shortage.outlasts(error).await => Ok(()),
+            Some(error) if is_full(error) => self.wait_for_space().await,
+            Some(error) if retry.pause_for_retry(error).await => Ok(()),
             _ => Err(failure),
         }
     }
 
     /// Pauses on a full disk. If storage is being shut down, the pending batch is dropped.
-    async fn wait_for_room(&self) -> Result<(), StorageFailure> {
+    async fn wait_for_space(&self) -> Result<(), StorageFailure> {
         {
             let mut state = self.shared.state();
             if !state.is_running() {
                 return Err(StorageFailure::Stopped);
             }
-            state.has_no_room = true;
+            state.is_disk_full = true;
             // Waiting for free space must not count as a stalled disk.
-            state.unfinished_since = None;
+            state.io_started = None;
         }
-        self.shared.supply_work.notify_one();
+        self.shared.wake_preallocator.notify_one();
         sleep(self.shared.options.space_check_interval).await;
         Ok(())
     }
 
     /// Checks whether an idle disk still responds.
-    async fn probe(&mut self) -> Result<(), End> {
-        self.shared.state().unfinished_since = Some(Instant::now());
-        let outcome = self.probe.try_disk().await;
-        self.shared.state().unfinished_since = None;
-        outcome.map_err(|failure| End { failure, waiting: Vec::new() })
+    async fn probe(&mut self) -> Result<(), WriterExit> {
+        self.shared.state().io_started = Some(Instant::now());
+        let outcome = self.probe.check().await;
+        self.shared.state().io_started = None;
+        outcome.map_err(|failure| WriterExit { failure, waiting: Vec::new() })
     }
 }

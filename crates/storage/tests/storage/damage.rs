@@ -9,7 +9,7 @@ use crate::{
         SECTOR_LEN, disk_with, eight_batches, folder_after, frame_ends, is_damaged, newest_segment,
         try_open, with,
     },
-    helpers::{append, at, chunks, entries, entry, life, open, snapshot},
+    helpers::{append, at, chunks, entries, entry, open, run_process, snapshot},
 };
 
 #[test]
@@ -241,7 +241,7 @@ fn a_damaged_snapshot_is_refused_or_never_read_to_its_end() {
     for byte in 0..files[&name].len() {
         let damaged = with(&files, &name, |content| content[byte] ^= 1 << (byte % 8));
         let disk = disk_with(&damaged);
-        life(async {
+        run_process(async {
             let storage = match open(&disk).await {
                 Ok((storage, _recovered)) => storage,
                 Err(error) => {

@@ -8,7 +8,8 @@ use mainstay_world::{Instant, sleep};
 use crate::{
     faulty_disk::FaultyDisk,
     helpers::{
-        OURS, append, at, entries, entry, life, open, open_as, read_all, small, snapshot, submit,
+        OURS, append, at, entries, entry, open, open_as, read_all, run_process, small, snapshot,
+        submit,
     },
 };
 
@@ -17,7 +18,7 @@ const VOTE: Vote = Vote { term: 2, node_id: 1, committed: false };
 /// Breaks the disk, appends, and returns the failure that all callbacks received.
 fn failing(break_disk: impl FnOnce(&FaultyDisk)) -> (FaultyDisk, StorageFailure) {
     let disk = FaultyDisk::new(1);
-    let failure = life(async {
+    let failure = run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(1..=8, 1)).await.expect("appends");
         sleep(Duration::from_millis(100)).await;
@@ -55,7 +56,7 @@ fn a_failed_sync_ends_storage_and_is_never_tried_again() {
     assert!(matches!(&failure, StorageFailure::Sync { file, .. } if file.starts_with("log-")));
     // After the failed sync, the next process may find the data in the page cache ...
     disk.folder().kill_process();
-    let found = life(async {
+    let found = run_process(async {
         let (storage, recovered) = open(&disk).await.expect("opens");
         assert_eq!(Some(recovered.last), Some(storage.last()));
         recovered.last.expect("has entries").index
@@ -63,7 +64,7 @@ fn a_failed_sync_ends_storage_and_is_never_tried_again() {
     assert_eq!(found, 10);
     // ... and makes it durable, although the pages of the first file never reach the disk.
     disk.folder().lose_power();
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         assert_eq!(read_all(&storage).await, entries(1..=10, 1));
     });
@@ -80,7 +81,7 @@ fn a_failed_write_ends_storage() {
 #[test]
 fn a_vote_whose_sync_fails_does_not_take_effect() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         let before = disk.folder().writes_and_syncs("vote-");
         disk.folder().fail_sync = Some("vote-".to_owned());
@@ -96,7 +97,7 @@ fn a_vote_whose_sync_fails_does_not_take_effect() {
 #[test]
 fn a_probe_detects_a_broken_disk_before_any_write_does() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         disk.folder().fail_sync = Some("probe".to_owned());
         let mut published = storage.failure();
@@ -112,7 +113,7 @@ fn a_probe_detects_a_broken_disk_before_any_write_does() {
 #[test]
 fn a_stalled_sync_reports_its_age_and_storage_continues_after_it() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(1..=8, 1)).await.expect("appends");
         assert_eq!(storage.progress().oldest_unfinished, None);
@@ -136,7 +137,7 @@ fn a_stalled_sync_reports_its_age_and_storage_continues_after_it() {
 #[test]
 fn a_disk_that_hangs_while_the_next_segment_is_created_is_detected() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         disk.folder().stall_next_sync = Some("side");
         let (storage, _recovered) = open(&disk).await.expect("opens");
         let waiting: Vec<_> =
@@ -155,7 +156,7 @@ fn a_disk_that_hangs_while_the_next_segment_is_created_is_detected() {
 #[test]
 fn an_idle_disk_that_hangs_is_seen_by_the_probe() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         sleep(Duration::from_millis(2_500)).await;
         assert_eq!(storage.progress().oldest_unfinished, None);
@@ -169,7 +170,7 @@ fn an_idle_disk_that_hangs_is_seen_by_the_probe() {
 #[test]
 fn damage_found_by_a_reader_ends_storage() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         for index in 1..=40 {
             append(&storage, vec![entry(index, 1)]).await.expect("appends");
@@ -196,7 +197,7 @@ fn damage_found_by_a_reader_ends_storage() {
 #[test]
 fn entries_wait_on_a_full_disk_and_are_written_once_there_is_space() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         let space = storage.space();
         sleep(Duration::from_secs(1)).await;
@@ -226,7 +227,7 @@ fn entries_wait_on_a_full_disk_and_are_written_once_there_is_space() {
         assert_eq!(*space.borrow(), SpaceState::Ok);
     });
     disk.folder().lose_power();
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         assert_eq!(read_all(&storage).await, entries(1..=100, 1));
     });
@@ -237,7 +238,7 @@ fn a_restart_on_a_full_disk_reuses_the_space_of_the_spare_segment() {
     let disk = FaultyDisk::new(1);
     let options =
         || StorageOptions { first_segment_bytes: 16 * 1024, segment_bytes: 64 * 1024, ..small() };
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open_as(&disk, OURS, options()).await.expect("opens");
         append(&storage, entries(1..=4, 1)).await.expect("appends");
         sleep(Duration::from_secs(1)).await;
@@ -246,7 +247,7 @@ fn a_restart_on_a_full_disk_reuses_the_space_of_the_spare_segment() {
     let used = u64::MAX - disk.folder().free_bytes();
     disk.folder().capacity = used;
     disk.folder().kill_process();
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open_as(&disk, OURS, options()).await.expect("opens");
         assert_eq!(read_all(&storage).await, entries(1..=4, 1));
         append(&storage, entries(5..=5, 1)).await.expect("there is room for a little");
@@ -256,7 +257,7 @@ fn a_restart_on_a_full_disk_reuses_the_space_of_the_spare_segment() {
 #[test]
 fn a_write_that_finds_no_room_goes_to_another_segment() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(1..=2, 1)).await.expect("appends");
         for index in 3..=12 {
@@ -272,7 +273,7 @@ fn a_write_that_finds_no_room_goes_to_another_segment() {
         assert!(storage.failure().borrow().is_none());
     });
     disk.folder().lose_power();
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         assert_eq!(read_all(&storage).await, entries(1..=12, 1));
     });
@@ -281,7 +282,7 @@ fn a_write_that_finds_no_room_goes_to_another_segment() {
 #[test]
 fn shutdown_on_a_full_disk_abandons_pending_writes() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         sleep(Duration::from_secs(1)).await;
         let used = u64::MAX - disk.folder().free_bytes();
@@ -290,12 +291,12 @@ fn shutdown_on_a_full_disk_abandons_pending_writes() {
             (1..=100).map(|index| submit(&storage, vec![entry(index, 1)])).collect();
         sleep(Duration::from_secs(5)).await;
         storage.shutdown().await;
-        let mut told = Vec::new();
+        let mut outcomes = Vec::new();
         for outcome in waiting {
-            told.push(outcome.await.expect("is called"));
+            outcomes.push(outcome.await.expect("is called"));
         }
-        assert!(matches!(told.last(), Some(Err(StorageFailure::Stopped))));
-        let durable = told.iter().filter(|outcome| outcome.is_ok()).count() as u64;
+        assert!(matches!(outcomes.last(), Some(Err(StorageFailure::Stopped))));
+        let durable = outcomes.iter().filter(|outcome| outcome.is_ok()).count() as u64;
         assert_eq!(storage.progress().synced.map_or(0, |synced| synced.index), durable);
         assert!(storage.failure().borrow().is_none());
     });
@@ -305,13 +306,13 @@ fn shutdown_on_a_full_disk_abandons_pending_writes() {
 fn an_entry_larger_than_a_segment_gets_one_of_its_own() {
     let disk = FaultyDisk::new(1);
     let large = mainstay_storage::LogEntry { index: 2, term: 1, payload: vec![7; 100_000].into() };
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, vec![entry(1, 1), large.clone()]).await.expect("appends");
         append(&storage, vec![entry(3, 1)]).await.expect("appends");
     });
     disk.folder().lose_power();
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         assert_eq!(read_all(&storage).await, [entry(1, 1), large, entry(3, 1)]);
     });
@@ -320,7 +321,7 @@ fn an_entry_larger_than_a_segment_gets_one_of_its_own() {
 #[test]
 fn nothing_is_accepted_after_a_shutdown() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         let queued = submit(&storage, entries(1..=3, 1));
         storage.save_committed(at(2, 1));
@@ -331,7 +332,7 @@ fn nothing_is_accepted_after_a_shutdown() {
         assert_eq!(storage.last(), Some(at(3, 1)));
     });
     disk.folder().lose_power();
-    life(async {
+    run_process(async {
         let (_storage, recovered) = open(&disk).await.expect("opens");
         assert_eq!((recovered.last, recovered.committed), (Some(at(3, 1)), Some(at(2, 1))));
     });

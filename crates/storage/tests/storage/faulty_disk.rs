@@ -17,24 +17,24 @@ use bytes::Bytes;
 use mainstay_world::{Disk, DiskFuture, FileId, sleep};
 use tokio::sync::{Notify, oneshot};
 
-pub(crate) use state::{Call, Folder, Refusal};
+pub(crate) use state::{Call, Folder, InjectedError};
 
 /// The disk of a folder, shared by its lanes and the test.
 #[derive(Clone)]
 pub(crate) struct FaultyDisk {
-    shared: Arc<Shared>,
+    shared: Arc<SharedDisk>,
 }
 
-struct Shared {
+struct SharedDisk {
     folder: Mutex<Folder>,
     died: Notify,
 }
 
 /// One lane: its calls run in order, and all wait behind a stalled one.
 struct Lane {
-    shared: Arc<Shared>,
+    shared: Arc<SharedDisk>,
     /// Lanes from before a restart have no effect any more.
-    life: u64,
+    run_process: u64,
     name: &'static str,
     stalled: Arc<Mutex<VecDeque<Job>>>,
 }
@@ -44,7 +44,7 @@ type Job = Box<dyn FnOnce(&mut Folder) + Send>;
 impl FaultyDisk {
     pub(crate) fn new(seed: u64) -> Self {
         let folder = Mutex::new(Folder::new(seed));
-        Self { shared: Arc::new(Shared { folder, died: Notify::new() }) }
+        Self { shared: Arc::new(SharedDisk { folder, died: Notify::new() }) }
     }
 
     pub(crate) fn folder(&self) -> MutexGuard<'_, Folder> {
@@ -56,7 +56,12 @@ impl FaultyDisk {
         let stalled = Arc::new(Mutex::new(VecDeque::new()));
         let mut folder = self.folder();
         folder.lanes.push((name, Arc::clone(&stalled)));
-        Arc::new(Lane { shared: Arc::clone(&self.shared), life: folder.life, name, stalled })
+        Arc::new(Lane {
+            shared: Arc::clone(&self.shared),
+            run_process: folder.run_process,
+            name,
+            stalled,
+        })
     }
 
     /// Returns when the disk has stopped.
@@ -93,15 +98,15 @@ impl Lane {
         work: impl FnOnce(&mut Folder) -> io::Result<T> + Send + 'static,
     ) -> DiskFuture<T> {
         let mut folder = lock(&self.shared.folder);
-        if folder.life != self.life || folder.is_dead() {
+        if folder.run_process != self.run_process || folder.is_dead() {
             return Box::pin(std::future::pending());
         }
         let is_sync = matches!(call, Call::SyncData(_));
         let is_stalled = is_sync && folder.stall_next_sync == Some(self.name);
         if is_stalled || !lock(&self.stalled).is_empty() {
-            let (answer, outcome) = oneshot::channel();
+            let (sender, outcome) = oneshot::channel();
             lock(&self.stalled).push_back(Box::new(move |folder| {
-                let _ = answer
+                let _ = sender
                     .send(folder.call(call, work).unwrap_or(Err(io::ErrorKind::Other.into())));
             }));
             return Box::pin(async move { outcome.await.expect("stalled calls are kept") });

@@ -6,7 +6,7 @@ use mainstay_storage::{LogEntry, OpenError, Recovered, Storage, StorageOptions};
 
 use crate::{
     faulty_disk::FaultyDisk,
-    helpers::{OURS, append, entries, life, open, open_as, read_all, small},
+    helpers::{OURS, append, entries, open, open_as, read_all, run_process, small},
 };
 
 pub(crate) type Files = BTreeMap<String, Vec<u8>>;
@@ -20,7 +20,7 @@ pub(crate) fn folder_after(body: impl AsyncFnOnce(&Storage)) -> Files {
 
 pub(crate) fn folder_with(options: StorageOptions, body: impl AsyncFnOnce(&Storage)) -> Files {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open_as(&disk, OURS, options).await.expect("opens");
         body(&storage).await;
     });
@@ -38,7 +38,7 @@ pub(crate) fn disk_with(files: &Files) -> FaultyDisk {
 /// Opens the files and reads all entries.
 pub(crate) fn try_open(files: &Files) -> Result<(Recovered, Vec<LogEntry>), OpenError> {
     let disk = disk_with(files);
-    life(async {
+    run_process(async {
         let (storage, recovered) = open(&disk).await?;
         let entries = read_all(&storage).await;
         Ok((recovered, entries))

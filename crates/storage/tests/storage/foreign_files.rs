@@ -7,7 +7,7 @@ use mainstay_storage::{Folder, FolderReadError, Identity, OpenError, Vote};
 use crate::{
     faulty_disk::FaultyDisk,
     files::{disk_with, eight_batches, folder_after, try_open, with},
-    helpers::{OURS, append, entries, life, open, open_as, read_all, small},
+    helpers::{OURS, append, entries, open, open_as, read_all, run_process, small},
 };
 
 #[test]
@@ -17,7 +17,7 @@ fn files_of_another_node_cluster_or_epoch_are_refused_by_name() {
     });
     let refusal = |identity: Identity| {
         let disk = disk_with(&files);
-        let error = life(open_as(&disk, identity, small())).expect_err("is refused");
+        let error = run_process(open_as(&disk, identity, small())).expect_err("is refused");
         assert!(matches!(error, OpenError::Foreign { .. }), "{error}");
         assert_eq!(disk.folder().files(), files, "nothing was changed");
         error.source().expect("has a reason").to_string()
@@ -45,19 +45,19 @@ fn a_newer_format_is_refused_by_name() {
 
 #[test]
 fn a_folder_keeps_its_content_when_it_joins_a_cluster() {
-    let unborn = Identity { cluster_id: 0, epoch: 0, ..OURS };
+    let unjoined = Identity { cluster_id: 0, epoch: 0, ..OURS };
     let disk = FaultyDisk::new(1);
-    life(async {
-        let (storage, _recovered) = open_as(&disk, unborn, small()).await.expect("opens");
+    run_process(async {
+        let (storage, _recovered) = open_as(&disk, unjoined, small()).await.expect("opens");
         append(&storage, entries(1..=40, 1)).await.expect("appends");
     });
     disk.folder().kill_process();
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(41..=80, 1)).await.expect("appends");
     });
     disk.folder().kill_process();
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         assert_eq!(read_all(&storage).await, entries(1..=80, 1));
     });
@@ -82,7 +82,7 @@ fn a_folder_that_lost_its_vote_or_its_log_is_refused() {
 #[test]
 fn a_folder_without_its_record_is_new_only_if_it_is_empty() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let lane = disk.lane("log");
         assert!(matches!(Folder::load(&lane).await, Ok(None)));
         let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -104,11 +104,11 @@ fn a_folder_record_survives_a_loss_of_power_at_any_call() {
     for calls in 1..12 {
         for seed in 0..20 {
             let disk = FaultyDisk::new(seed);
-            life(async {
+            run_process(async {
                 record("old").save(&disk.lane("log")).await.expect("saves");
             });
             disk.folder().calls_left = Some(calls);
-            let is_saved = life(async {
+            let is_saved = run_process(async {
                 let lane = disk.lane("log");
                 tokio::select! {
                     biased;
@@ -117,7 +117,7 @@ fn a_folder_record_survives_a_loss_of_power_at_any_call() {
                 }
             });
             disk.folder().lose_power();
-            let found = life(async { Folder::load(&disk.lane("log")).await });
+            let found = run_process(async { Folder::load(&disk.lane("log")).await });
             let found = found.expect("is sound").expect("is there");
             assert!(found == record("new") || (!is_saved && found == record("old")));
         }

@@ -74,8 +74,8 @@ pub(crate) fn submit(
     storage: &Storage,
     entries: Vec<LogEntry>,
 ) -> oneshot::Receiver<Result<(), StorageFailure>> {
-    let (answer, outcome) = oneshot::channel();
-    storage.append(entries, Box::new(move |outcome| drop(answer.send(outcome))));
+    let (sender, outcome) = oneshot::channel();
+    storage.append(entries, Box::new(move |outcome| drop(sender.send(outcome))));
     outcome
 }
 
@@ -132,7 +132,7 @@ pub(crate) async fn read_snapshot(storage: &Storage) -> Option<Vec<Bytes>> {
 }
 
 /// Runs `body` in its own runtime with simulated time; all spawned tasks end with it.
-pub(crate) fn life<T>(body: impl Future<Output = T>) -> T {
+pub(crate) fn run_process<T>(body: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)

@@ -8,12 +8,12 @@ use tokio::sync::oneshot;
 
 use crate::{
     faulty_disk::FaultyDisk,
-    helpers::{append, at, entries, entry, life, open, read_all, snapshot, submit},
+    helpers::{append, at, entries, entry, open, read_all, run_process, snapshot, submit},
 };
 
 #[test]
 fn entries_are_read_back_from_memory_and_from_disk() {
-    life(async {
+    run_process(async {
         let disk = FaultyDisk::new(1);
         let (storage, _recovered) = open(&disk).await.expect("opens");
         for index in 1..=300 {
@@ -29,7 +29,7 @@ fn entries_are_read_back_from_memory_and_from_disk() {
 
 #[test]
 fn appends_that_are_queued_together_are_synced_together() {
-    life(async {
+    run_process(async {
         let disk = FaultyDisk::new(1);
         let (storage, _recovered) = open(&disk).await.expect("opens");
         let before = storage.sync_stats().count;
@@ -44,7 +44,7 @@ fn appends_that_are_queued_together_are_synced_together() {
 
 #[test]
 fn a_truncated_log_goes_on_with_other_entries() {
-    life(async {
+    run_process(async {
         let disk = FaultyDisk::new(1);
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(1..=100, 1)).await.expect("appends");
@@ -65,14 +65,14 @@ fn a_truncated_log_goes_on_with_other_entries() {
 
 #[test]
 fn entries_truncated_before_they_are_synced_never_count_as_durable() {
-    life(async {
+    run_process(async {
         let disk = FaultyDisk::new(1);
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(1..=8, 1)).await.expect("appends");
         disk.folder().stall_next_sync = Some("log");
-        let (answer, seen) = oneshot::channel();
+        let (sender, seen) = oneshot::channel();
         let witness = storage.clone();
-        let callback = move |_outcome| answer.send(witness.progress().synced).expect("is awaited");
+        let callback = move |_outcome| sender.send(witness.progress().synced).expect("is awaited");
         storage.append(entries(9..=10, 1), Box::new(callback));
         sleep(Duration::from_millis(1)).await;
         let cutter = storage.clone();
@@ -93,7 +93,7 @@ fn a_first_start_cut_short_at_any_call_can_be_tried_again() {
         for seed in 0..20 {
             let disk = FaultyDisk::new(seed);
             disk.folder().calls_left = Some(calls);
-            life(async {
+            run_process(async {
                 tokio::select! {
                     biased;
                     () = disk.died() => {}
@@ -101,7 +101,7 @@ fn a_first_start_cut_short_at_any_call_can_be_tried_again() {
                 }
             });
             disk.folder().lose_power();
-            life(async {
+            run_process(async {
                 let (_storage, recovered) = open(&disk).await.expect("opens");
                 assert_eq!((recovered.last, recovered.vote), (None, None));
             });
@@ -111,7 +111,7 @@ fn a_first_start_cut_short_at_any_call_can_be_tried_again() {
 
 #[test]
 fn a_purge_removes_whole_segments_once_a_snapshot_covers_them() {
-    life(async {
+    run_process(async {
         let disk = FaultyDisk::new(1);
         let (storage, _recovered) = open(&disk).await.expect("opens");
         for index in 1..=300 {
@@ -142,7 +142,7 @@ fn a_purge_removes_whole_segments_once_a_snapshot_covers_them() {
 
 #[test]
 fn the_size_of_the_log_is_known_in_bytes() {
-    life(async {
+    run_process(async {
         let disk = FaultyDisk::new(1);
         let (storage, _recovered) = open(&disk).await.expect("opens");
         for index in 1..=50 {
@@ -160,7 +160,7 @@ fn the_size_of_the_log_is_known_in_bytes() {
 
 #[test]
 fn votes_are_durable_and_ordered_after_appends() {
-    life(async {
+    run_process(async {
         let disk = FaultyDisk::new(1);
         for term in 1..20 {
             let (storage, _recovered) = open(&disk).await.expect("opens");
@@ -181,7 +181,7 @@ fn votes_are_durable_and_ordered_after_appends() {
 #[test]
 #[should_panic(expected = "the term only grows")]
 fn a_vote_of_an_earlier_term_is_a_bug_of_the_caller() {
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&FaultyDisk::new(1)).await.expect("opens");
         for term in [2, 2, 1] {
             storage.save_vote(Vote { term, node_id: 1, committed: false }).await.expect("saves");

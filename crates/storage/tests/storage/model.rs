@@ -48,7 +48,7 @@ impl ModelLog {
 
 /// The requests of one life, and how many of them were acknowledged.
 #[derive(Debug, Default)]
-pub(crate) struct Asked {
+pub(crate) struct Requests {
     /// The log after each request, starting with the initial state.
     pub(crate) logs: Vec<ModelLog>,
     /// The index into `logs` of the last acknowledged request.
@@ -63,31 +63,39 @@ pub(crate) struct Asked {
     pub(crate) is_installed: bool,
 }
 
-pub(crate) type Book = Arc<Mutex<Asked>>;
+pub(crate) type SharedRequests = Arc<Mutex<Requests>>;
 
-pub(crate) fn book(asked: &Book) -> MutexGuard<'_, Asked> {
-    asked.lock().unwrap_or_else(PoisonError::into_inner)
+pub(crate) fn lock(requests: &SharedRequests) -> MutexGuard<'_, Requests> {
+    requests.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub(crate) fn ask(asked: &Book, next: ModelLog) -> usize {
-    let mut asked = book(asked);
-    asked.logs.push(next);
-    asked.logs.len() - 1
+pub(crate) fn record_request(requests: &SharedRequests, next: ModelLog) -> usize {
+    let mut requests = lock(requests);
+    requests.logs.push(next);
+    requests.logs.len() - 1
 }
 
-pub(crate) fn note(asked: &Book, number: usize, outcome: &Result<(), StorageFailure>) {
-    let mut asked = book(asked);
+pub(crate) fn record_outcome(
+    requests: &SharedRequests,
+    number: usize,
+    outcome: &Result<(), StorageFailure>,
+) {
+    let mut requests = lock(requests);
     match outcome {
-        Ok(()) => asked.acknowledged = asked.acknowledged.max(number),
-        Err(_failure) => asked.is_failed = true,
+        Ok(()) => requests.acknowledged = requests.acknowledged.max(number),
+        Err(_failure) => requests.is_failed = true,
     }
 }
 
 /// Checks the content of the folder against the requests, and returns it.
-pub(crate) async fn check(storage: &Storage, recovered: &Recovered, asked: &Asked) -> Asked {
+pub(crate) async fn check(
+    storage: &Storage,
+    recovered: &Recovered,
+    requests: &Requests,
+) -> Requests {
     let found = ModelLog { purged: recovered.purged, entries: read_all(storage).await };
     assert_eq!(found.last(), recovered.last, "the log is as long as the start says");
-    let possible = &asked.logs[asked.acknowledged..];
+    let possible = &requests.logs[requests.acknowledged..];
     assert!(
         possible.iter().any(|log| log.matches(&found)),
         "found purged {:?} last {:?}, possible: {:?}",
@@ -95,26 +103,35 @@ pub(crate) async fn check(storage: &Storage, recovered: &Recovered, asked: &Aske
         found.last(),
         possible.iter().map(|log| (log.purged, log.last())).collect::<Vec<_>>(),
     );
-    let most_purged = asked.logs.iter().filter_map(|log| log.purged).map(|at| at.index).max();
+    let most_purged = requests.logs.iter().filter_map(|log| log.purged).map(|at| at.index).max();
     assert!(found.purged.map(|at| at.index) <= most_purged, "more was purged than was asked for");
-    assert!(asked.votes.contains(&recovered.vote), "{:?} not in {:?}", recovered.vote, asked.votes);
+    assert!(
+        requests.votes.contains(&recovered.vote),
+        "{:?} not in {:?}",
+        recovered.vote,
+        requests.votes
+    );
     if let Some(committed) = recovered.committed {
-        assert!(asked.committed.contains(&committed), "{committed} was never committed");
+        assert!(requests.committed.contains(&committed), "{committed} was never committed");
         assert!(recovered.last.is_some_and(|last| last.index >= committed.index));
     }
-    let acknowledged =
-        asked.snapshots.iter().filter(|(_last, done)| *done).map(|(last, _done)| last.index).max();
+    let acknowledged = requests
+        .snapshots
+        .iter()
+        .filter(|(_last, done)| *done)
+        .map(|(last, _done)| last.index)
+        .max();
     let snapshot = recovered.snapshot.as_ref().and_then(|info| info.last);
     assert!(snapshot.map(|last| last.index) >= acknowledged, "a snapshot was lost");
     if let Some(last) = snapshot {
-        assert!(asked.snapshots.iter().any(|(position, _done)| *position == last));
+        assert!(requests.snapshots.iter().any(|(position, _done)| *position == last));
         assert_eq!(read_snapshot(storage).await, Some(chunks(last)), "chunks of {last}");
     }
-    Asked {
+    Requests {
         logs: vec![found],
         acknowledged: 0,
         votes: vec![recovered.vote],
-        committed: asked.committed.clone(),
+        committed: requests.committed.clone(),
         snapshots: snapshot.map(|last| (last, true)).into_iter().collect(),
         is_failed: false,
         is_installed: false,

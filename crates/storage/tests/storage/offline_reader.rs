@@ -8,7 +8,9 @@ use mainstay_storage::{
 use crate::{
     faulty_disk::FaultyDisk,
     files::{Files, disk_with, eight_batches, folder_after, newest_segment, try_open, with},
-    helpers::{OURS, append, at, chunks, entries, entry, life, open, read_snapshot, snapshot},
+    helpers::{
+        OURS, append, at, chunks, entries, entry, open, read_snapshot, run_process, snapshot,
+    },
 };
 
 /// The files with a folder record.
@@ -21,7 +23,7 @@ fn recorded(files: &Files) -> Files {
         name: "n1".to_owned(),
         removed: false,
     };
-    life(async { folder.save(&disk.lane("log")).await.expect("is saved") });
+    run_process(async { folder.save(&disk.lane("log")).await.expect("is saved") });
     disk.folder().files()
 }
 
@@ -39,7 +41,7 @@ async fn all_entries(reading: &FolderReading) -> Vec<LogEntry> {
 /// The result of reading the folder, in the form that a start returns.
 fn read(files: &Files) -> Result<(Recovered, Vec<LogEntry>), FolderReadingError> {
     let disk = disk_with(files);
-    let found = life(async {
+    let found = run_process(async {
         let reading = FolderReading::open(disk.lane("side")).await?;
         let recovered = Recovered {
             vote: reading.vote(),
@@ -103,7 +105,7 @@ fn the_snapshot_is_read_and_checked_chunk_by_chunk() {
     });
     let chunks_read = |files: &Files| {
         let disk = disk_with(files);
-        life(async {
+        run_process(async {
             let reading = FolderReading::open(disk.lane("side")).await.expect("reads");
             let mut reader = reading.snapshot_reader().await.expect("opens").expect("there is one");
             let mut all: Vec<Bytes> = Vec::new();
@@ -149,7 +151,7 @@ fn a_node_starts_on_a_folder_after_it_was_read() {
         snapshot(storage, at(7, 1)).await.expect("is taken");
     });
     let disk: FaultyDisk = disk_with(&files);
-    life(async {
+    run_process(async {
         drop(FolderReading::open(disk.lane("side")).await.expect("reads"));
         let (storage, recovered) = open(&disk).await.expect("opens");
         assert_eq!(recovered.last, Some(at(10, 1)));

@@ -8,14 +8,14 @@ use mainstay_world::{Instant, sleep};
 use crate::{
     faulty_disk::FaultyDisk,
     files::{disk_with, folder_after},
-    helpers::{OURS, append, life, open_as, small},
+    helpers::{OURS, append, open_as, run_process, small},
 };
 
 const MIB: u64 = 1024 * 1024;
 
 #[test]
 fn a_spare_segment_is_filled_slowly_unless_the_log_needs_it() {
-    life(async {
+    run_process(async {
         let options = StorageOptions {
             segment_bytes: 2 * MIB,
             first_segment_bytes: 2 * MIB,
@@ -42,6 +42,6 @@ fn a_refused_start_leaves_an_unfinished_segment_in_place() {
     let mut files = folder_after(async |_storage| {});
     files.insert("log-00000000000000000009.tmp".to_owned(), vec![0; 512]);
     let (disk, another) = (disk_with(&files), Identity { cluster_id: 8, ..OURS });
-    assert!(life(open_as(&disk, another, small())).is_err());
+    assert!(run_process(open_as(&disk, another, small())).is_err());
     assert_eq!(disk.folder().files(), files);
 }

@@ -19,15 +19,20 @@ use proptest::prelude::*;
 use crate::{
     dice::Dice,
     faulty_disk::FaultyDisk,
-    helpers::{OURS, at, entries, life, open_sabotaged, small, snapshot},
-    model::{Asked, Book, ModelLog, ask, book, check, note},
+    helpers::{OURS, at, entries, open_sabotaged, run_process, small, snapshot},
+    model::{ModelLog, Requests, SharedRequests, check, lock, record_outcome, record_request},
 };
 
 /// Makes random requests until the disk stops or the list is done.
-async fn use_storage(storage: &Storage, asked: &Book, dice: &mut Dice, term: &mut u64) {
+async fn use_storage(
+    storage: &Storage,
+    requests: &SharedRequests,
+    dice: &mut Dice,
+    term: &mut u64,
+) {
     let steps = if dice.one_in(3) { dice.below(4) } else { dice.below(60) };
     for _ in 0..steps {
-        let log = book(asked).logs.last().expect("begins with one").clone();
+        let log = lock(requests).logs.last().expect("begins with one").clone();
         let last = log.last().map_or(0, |last| last.index);
         match dice.below(40) {
             0..=23 => {
@@ -38,33 +43,36 @@ async fn use_storage(storage: &Storage, asked: &Book, dice: &mut Dice, term: &mu
                 // A large batch may be split into several frames, so any prefix of it may survive.
                 for entry in &new {
                     next.entries.push(entry.clone());
-                    number = ask(asked, next.clone());
+                    number = record_request(requests, next.clone());
                 }
-                let callback = Arc::clone(asked);
-                storage.append(new, Box::new(move |outcome| note(&callback, number, &outcome)));
+                let callback = Arc::clone(requests);
+                storage.append(
+                    new,
+                    Box::new(move |outcome| record_outcome(&callback, number, &outcome)),
+                );
             }
             24..=27 => {
                 // A new leader truncates and writes other entries in its own term. Committed
                 // entries are never truncated.
-                let committed = book(asked).committed.iter().map(|at| at.index).max();
+                let committed = lock(requests).committed.iter().map(|at| at.index).max();
                 let first = log.purged.map_or(0, |purged| purged.index).max(committed.unwrap_or(0));
                 let keep = first + dice.below(last - first + 1);
                 *term += 1;
                 let mut next = log;
                 next.truncate_after(keep);
-                let number = ask(asked, next);
+                let number = record_request(requests, next);
                 let outcome = storage.truncate_after((keep > 0).then_some(keep)).await;
-                note(asked, number, &outcome);
+                record_outcome(requests, number, &outcome);
             }
             28..=30 => {
                 *term += 1;
                 let vote = Vote { term: *term, node_id: dice.below(3), committed: dice.one_in(2) };
-                book(asked).votes.push(Some(vote));
+                lock(requests).votes.push(Some(vote));
                 let outcome = storage.save_vote(vote).await;
-                let mut asked = book(asked);
+                let mut requests = lock(requests);
                 match outcome {
-                    Ok(()) => asked.votes = vec![Some(vote)],
-                    Err(_failure) => asked.is_failed = true,
+                    Ok(()) => requests.votes = vec![Some(vote)],
+                    Err(_failure) => requests.is_failed = true,
                 }
             }
             31..=34 => {
@@ -74,17 +82,17 @@ async fn use_storage(storage: &Storage, asked: &Book, dice: &mut Dice, term: &mu
                         .synced
                         .is_some_and(|synced| synced.index >= position.index)
                 {
-                    book(asked).committed.push(position);
+                    lock(requests).committed.push(position);
                     storage.save_committed(position);
                 }
             }
-            35..=36 => take_snapshot(storage, asked, dice, log).await,
-            37 => install_snapshot(storage, asked, dice, log, *term).await,
+            35..=36 => take_snapshot(storage, requests, dice, log).await,
+            37 => install_snapshot(storage, requests, dice, log, *term).await,
             _ => {
                 mainstay_world::sleep(Duration::from_millis(dice.below(1_500))).await;
             }
         }
-        if book(asked).is_failed {
+        if lock(requests).is_failed {
             return;
         }
         tokio::task::yield_now().await;
@@ -92,17 +100,22 @@ async fn use_storage(storage: &Storage, asked: &Book, dice: &mut Dice, term: &mu
 }
 
 /// Takes a snapshot of the node's own state and purges the log.
-async fn take_snapshot(storage: &Storage, asked: &Book, dice: &mut Dice, log: ModelLog) {
+async fn take_snapshot(
+    storage: &Storage,
+    requests: &SharedRequests,
+    dice: &mut Dice,
+    log: ModelLog,
+) {
     let committed = storage.committed().filter(|at| storage.position_at(at.index) == Some(*at));
     let Some(last) = committed else { return };
-    if !try_snapshot(storage, asked, last).await {
+    if !try_snapshot(storage, requests, last).await {
         return;
     }
     let upto = last.index.saturating_sub(dice.below(5));
     if let Some(upto) = storage.position_at(upto) {
         let mut next = log;
         next.purge(upto);
-        ask(asked, next);
+        record_request(requests, next);
         storage.purge(upto);
     }
 }
@@ -110,7 +123,7 @@ async fn take_snapshot(storage: &Storage, asked: &Book, dice: &mut Dice, log: Mo
 /// Installs a leader's snapshot that is ahead of the log or conflicts with it.
 async fn install_snapshot(
     storage: &Storage,
-    asked: &Book,
+    requests: &SharedRequests,
     dice: &mut Dice,
     log: ModelLog,
     term: u64,
@@ -120,26 +133,26 @@ async fn install_snapshot(
     let mut next = log;
     next.purge(position);
     // Once it is renamed, the snapshot determines the start of the log at the next start.
-    let number = ask(asked, next);
-    if !try_snapshot(storage, asked, position).await {
-        book(asked).is_failed = true;
+    let number = record_request(requests, next);
+    if !try_snapshot(storage, requests, position).await {
+        lock(requests).is_failed = true;
         return;
     }
     let outcome = storage.install_mark(position).await;
-    note(asked, number, &outcome);
-    book(asked).is_installed = true;
+    record_outcome(requests, number, &outcome);
+    lock(requests).is_installed = true;
 }
 
 async fn try_snapshot(
     storage: &Storage,
-    asked: &Book,
+    requests: &SharedRequests,
     last: mainstay_storage::LogPosition,
 ) -> bool {
-    book(asked).snapshots.push((last, false));
+    lock(requests).snapshots.push((last, false));
     let outcome = snapshot(storage, last).await;
     if outcome.is_ok() {
-        let mut asked = book(asked);
-        let newest = asked.snapshots.last_mut().expect("was just pushed");
+        let mut requests = lock(requests);
+        let newest = requests.snapshots.last_mut().expect("was just pushed");
         newest.1 = true;
     }
     outcome.is_ok()
@@ -158,12 +171,12 @@ struct Coverage {
 }
 
 /// Plants one bug or none, and delays tasks at random.
-struct Saboteurs {
+struct RandomSaboteur {
     bug: Option<&'static str>,
     dice: Mutex<Dice>,
 }
 
-impl Saboteur for Saboteurs {
+impl Saboteur for RandomSaboteur {
     fn is_planted(&self, bug: &'static str) -> bool {
         self.bug == Some(bug)
     }
@@ -179,7 +192,7 @@ struct History {
     buggify: Buggify,
     dice: Dice,
     term: u64,
-    asked: Asked,
+    requests: Requests,
     coverage: Coverage,
     /// The name prefix of the file whose sync will fail.
     failing: Option<&'static str>,
@@ -190,9 +203,9 @@ impl History {
     fn live(&mut self) {
         self.plan_faults();
         self.coverage.lives += 1;
-        let asked: Mutex<Option<Book>> = Mutex::new(None);
-        let Self { disk, buggify, dice, term, asked: before, coverage, failing } = self;
-        life(async {
+        let requests: Mutex<Option<SharedRequests>> = Mutex::new(None);
+        let Self { disk, buggify, dice, term, requests: before, coverage, failing } = self;
+        run_process(async {
             let to_the_end = Box::pin(async {
                 let opened = open_sabotaged(disk, OURS, small(), buggify.clone()).await;
                 let (storage, recovered) = match opened {
@@ -210,7 +223,7 @@ impl History {
                     (folder.calls_left.take(), folder.log_writes_left.take())
                 };
                 let now = Arc::new(Mutex::new(check(&storage, &recovered, before).await));
-                *asked.lock().expect("no panics") = Some(Arc::clone(&now));
+                *requests.lock().expect("no panics") = Some(Arc::clone(&now));
                 {
                     let mut folder = disk.folder();
                     folder.calls_left = calls_left;
@@ -236,9 +249,9 @@ impl History {
             })
             .await;
         });
-        if let Some(after) = asked.into_inner().expect("no panics") {
-            self.asked = std::mem::take(&mut *book(&after));
-            self.coverage.installed += u64::from(self.asked.is_installed);
+        if let Some(after) = requests.into_inner().expect("no panics") {
+            self.requests = std::mem::take(&mut *lock(&after));
+            self.coverage.installed += u64::from(self.requests.is_installed);
         }
     }
 
@@ -278,13 +291,17 @@ impl History {
 /// Runs six lives and a last start; panics if a guarantee is violated.
 fn history(seed: u64, bug: Option<&'static str>) -> Coverage {
     let mut dice = Dice::new(seed);
-    let saboteurs = Saboteurs { bug, dice: Mutex::new(Dice::new(dice.draw())) };
+    let saboteurs = RandomSaboteur { bug, dice: Mutex::new(Dice::new(dice.draw())) };
     let mut history = History {
         disk: FaultyDisk::new(dice.draw()),
         buggify: Buggify::with(Arc::new(saboteurs)),
         dice,
         term: 1,
-        asked: Asked { logs: vec![ModelLog::default()], votes: vec![None], ..Asked::default() },
+        requests: Requests {
+            logs: vec![ModelLog::default()],
+            votes: vec![None],
+            ..Requests::default()
+        },
         coverage: Coverage::default(),
         failing: None,
     };
@@ -293,10 +310,10 @@ fn history(seed: u64, bug: Option<&'static str>) -> Coverage {
         history.die();
     }
     history.disk.folder().capacity = u64::MAX;
-    life(async {
+    run_process(async {
         let opened = open_sabotaged(&history.disk, OURS, small(), history.buggify.clone()).await;
         let (storage, recovered) = opened.expect("the last start finds a sound disk");
-        check(&storage, &recovered, &history.asked).await;
+        check(&storage, &recovered, &history.requests).await;
     });
     history.coverage
 }

@@ -7,8 +7,10 @@ use mainstay_storage::{SpaceState, StorageFailure, Vote};
 use mainstay_world::{Instant, sleep};
 
 use crate::{
-    faulty_disk::{Call, FaultyDisk, Refusal},
-    helpers::{append, at, entries, entry, life, open, read_all, read_snapshot, snapshot, submit},
+    faulty_disk::{Call, FaultyDisk, InjectedError},
+    helpers::{
+        append, at, entries, entry, open, read_all, read_snapshot, run_process, snapshot, submit,
+    },
 };
 
 const EINTR: i32 = 4;
@@ -21,7 +23,7 @@ const ENOSPC: i32 = 28;
 const VOTE: Vote = Vote { term: 2, node_id: 1, committed: false };
 
 fn refuse(disk: &FaultyDisk, errno: i32, left: usize, is_meant: fn(&Call, &str) -> bool) {
-    disk.folder().refusal = Some(Refusal { is_meant, errno, left });
+    disk.folder().refusal = Some(InjectedError { is_meant, errno, left });
 }
 
 fn takes_descriptors(call: &Call, _name: &str) -> bool {
@@ -39,7 +41,7 @@ fn syncs_log(call: &Call, name: &str) -> bool {
 #[test]
 fn a_process_without_descriptors_holds_its_writes_until_it_has_some() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(1..=8, 1)).await.expect("appends");
         refuse(&disk, EMFILE, usize::MAX, takes_descriptors);
@@ -63,7 +65,7 @@ fn a_process_without_descriptors_holds_its_writes_until_it_has_some() {
         assert!(storage.failure().borrow().is_none());
     });
     disk.folder().lose_power();
-    life(async {
+    run_process(async {
         refuse(&disk, EMFILE, 20, takes_descriptors);
         let (storage, _recovered) = open(&disk).await.expect("opens");
         assert_eq!(read_all(&storage).await, entries(1..=100, 1));
@@ -74,7 +76,7 @@ fn a_process_without_descriptors_holds_its_writes_until_it_has_some() {
 #[test]
 fn a_shortage_that_does_not_end_ends_storage_after_a_minute() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         refuse(&disk, EMFILE, usize::MAX, takes_descriptors);
         let began = Instant::now();
@@ -95,7 +97,7 @@ fn a_write_or_sync_that_was_refused_is_repeated_in_another_file() {
     for errno in [EINTR, EAGAIN, ENOMEM, ENOSPC] {
         for is_meant in [writes_log, syncs_log] {
             let disk = FaultyDisk::new(1);
-            life(async {
+            run_process(async {
                 let (storage, _recovered) = open(&disk).await.expect("opens");
                 append(&storage, entries(1..=2, 1)).await.expect("appends");
                 for index in 3..=8 {
@@ -110,7 +112,7 @@ fn a_write_or_sync_that_was_refused_is_repeated_in_another_file() {
                 assert!(storage.failure().borrow().is_none());
             });
             disk.folder().lose_power();
-            life(async {
+            run_process(async {
                 let (storage, _recovered) = open(&disk).await.expect("opens");
                 assert_eq!(read_all(&storage).await, entries(1..=8, 1), "errno {errno}");
             });
@@ -126,7 +128,7 @@ fn a_vote_that_was_refused_is_saved_in_another_file() {
     for errno in [EINTR, ENOMEM, ENOSPC] {
         for left in 1..=5 {
             let disk = FaultyDisk::new(1);
-            life(async {
+            run_process(async {
                 let (storage, _recovered) = open(&disk).await.expect("opens");
                 refuse(&disk, errno, left, is_vote);
                 storage.save_vote(VOTE).await.expect("is durable");
@@ -135,7 +137,7 @@ fn a_vote_that_was_refused_is_saved_in_another_file() {
                 assert_eq!(*storage.space().borrow(), SpaceState::Ok);
             });
             disk.folder().lose_power();
-            life(async {
+            run_process(async {
                 let (storage, recovered) = open(&disk).await.expect("opens");
                 assert_eq!(recovered.vote, Some(VOTE), "errno {errno}, {left} calls");
                 assert_eq!(read_all(&storage).await, entries(1..=1, 1));
@@ -147,7 +149,7 @@ fn a_vote_that_was_refused_is_saved_in_another_file() {
 #[test]
 fn a_probe_tolerates_a_full_disk_and_still_detects_a_later_io_error() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         let is_probe = |call: &Call, name: &str| {
             matches!(call, Call::Write(_) | Call::SyncData(_)) && name == "probe"
@@ -164,7 +166,7 @@ fn a_probe_tolerates_a_full_disk_and_still_detects_a_later_io_error() {
 #[test]
 fn no_space_inside_a_preallocated_file_counts_as_a_full_disk_and_not_as_a_failure() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         append(&storage, entries(1..=2, 1)).await.expect("appends");
         refuse(&disk, ENOSPC, usize::MAX, writes_log);

@@ -7,7 +7,9 @@ use mainstay_storage::{LogPosition, Storage};
 
 use crate::{
     faulty_disk::FaultyDisk,
-    helpers::{append, at, chunks, entries, entry, life, open, read_all, read_snapshot, snapshot},
+    helpers::{
+        append, at, chunks, entries, entry, open, read_all, read_snapshot, run_process, snapshot,
+    },
 };
 
 fn snapshot_files(disk: &FaultyDisk) -> Vec<String> {
@@ -18,7 +20,7 @@ fn snapshot_files(disk: &FaultyDisk) -> Vec<String> {
 #[test]
 fn a_snapshot_is_read_back_with_its_metadata_and_its_chunks() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         assert!(storage.snapshot_reader().await.expect("asks").is_none());
         snapshot(&storage, at(5, 2)).await.expect("writes");
@@ -39,7 +41,7 @@ fn a_snapshot_is_read_back_with_its_metadata_and_its_chunks() {
 #[test]
 fn a_replaced_snapshot_is_kept_while_it_is_being_read() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         snapshot(&storage, at(5, 2)).await.expect("writes");
         let mut reader = storage.snapshot_reader().await.expect("asks").expect("is there");
@@ -58,7 +60,7 @@ fn a_replaced_snapshot_is_kept_while_it_is_being_read() {
 #[test]
 fn an_abandoned_snapshot_leaves_no_file() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         let mut writer =
             storage.snapshot_writer(Some(at(5, 1)), Bytes::new()).await.expect("begins");
@@ -77,7 +79,7 @@ fn an_abandoned_snapshot_leaves_no_file() {
 #[test]
 fn a_snapshot_with_a_part_that_was_not_written_is_never_finished() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         snapshot(&storage, at(5, 1)).await.expect("writes");
         let begun = storage.snapshot_writer(Some(at(9, 1)), Bytes::new()).await;
@@ -94,7 +96,7 @@ fn a_snapshot_with_a_part_that_was_not_written_is_never_finished() {
 #[test]
 fn a_large_snapshot_is_synced_in_steps() {
     let disk = FaultyDisk::new(1);
-    life(async {
+    run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         let mut writer =
             storage.snapshot_writer(Some(at(5, 1)), Bytes::new()).await.expect("begins");
@@ -124,14 +126,14 @@ fn an_installed_snapshot_decides_where_the_log_begins() {
     for (last, kept) in [(at(15, 1), entries(16..=20, 1)), (at(50, 3), vec![]), (at(15, 2), vec![])]
     {
         let disk = FaultyDisk::new(1);
-        life(async {
+        run_process(async {
             let (storage, _recovered) = open(&disk).await.expect("opens");
             install(&storage, last).await;
             assert_eq!(storage.purged(), Some(last));
             assert_eq!(read_all(&storage).await, kept);
         });
         disk.folder().lose_power();
-        life(async {
+        run_process(async {
             let (storage, recovered) = open(&disk).await.expect("opens");
             assert_eq!(recovered.purged, Some(last));
             assert_eq!(read_all(&storage).await, kept);
@@ -143,7 +145,7 @@ fn an_installed_snapshot_decides_where_the_log_begins() {
 fn the_log_continues_after_an_installed_snapshot() {
     for last in [at(15, 1), at(50, 3), at(15, 2)] {
         let disk = FaultyDisk::new(1);
-        let log = life(async {
+        let log = run_process(async {
             let (storage, _recovered) = open(&disk).await.expect("opens");
             install(&storage, last).await;
             let next = storage.last().expect("is purged at least").index + 1;
@@ -157,7 +159,7 @@ fn the_log_continues_after_an_installed_snapshot() {
             log
         });
         disk.folder().lose_power();
-        life(async {
+        run_process(async {
             let (storage, _recovered) = open(&disk).await.expect("opens");
             assert_eq!(read_all(&storage).await, log);
         });
@@ -169,7 +171,7 @@ fn a_snapshot_cut_short_at_any_call_leaves_the_old_state_or_the_new_one() {
     for calls in 1..60 {
         for seed in 0..6 {
             let disk = FaultyDisk::new(seed);
-            life(async {
+            run_process(async {
                 let (storage, _recovered) = open(&disk).await.expect("opens");
                 append(&storage, entries(1..=20, 1)).await.expect("appends");
                 snapshot(&storage, at(10, 1)).await.expect("writes");
@@ -177,7 +179,7 @@ fn a_snapshot_cut_short_at_any_call_leaves_the_old_state_or_the_new_one() {
                 storage.shutdown().await;
             });
             disk.folder().kill_process();
-            let is_done = life(async {
+            let is_done = run_process(async {
                 let (storage, _recovered) = open(&disk).await.expect("opens");
                 disk.folder().calls_left = Some(calls);
                 tokio::select! {
@@ -190,7 +192,7 @@ fn a_snapshot_cut_short_at_any_call_leaves_the_old_state_or_the_new_one() {
                 }
             });
             disk.folder().lose_power();
-            life(async {
+            run_process(async {
                 let (storage, recovered) = open(&disk).await.expect("opens");
                 let covered = recovered.snapshot.and_then(|info| info.last).expect("is there");
                 assert!(covered == at(50, 3) || (!is_done && covered == at(10, 1)));

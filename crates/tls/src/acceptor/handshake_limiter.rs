@@ -1,4 +1,4 @@
-//! Limits how many TLS handshake steps run before other tasks get a turn.
+//! Limits how many TLS handshake steps run before other tasks do.
 //!
 //! A step of a handshake takes 0.1 ms of processor time, and up to 1 ms with an RSA key. After a
 //! change of leader thousands of clients may connect at once; their handshakes would delay the
@@ -19,42 +19,46 @@ use tokio::{
 /// The most steps of handshakes in one pass over all tasks that can run.
 const STEPS_MAX: usize = 16;
 
-/// The turns of all handshakes of a listener.
+/// The permits that all handshakes of a listener share.
 #[derive(Debug, Clone)]
-pub(crate) struct Turns(Arc<Semaphore>);
+pub(crate) struct HandshakeLimiter(Arc<Semaphore>);
 
-/// The place of one handshake in the queue.
+/// One handshake's pending request for a permit.
 #[derive(Default)]
-pub(crate) struct Waiting(Option<Acquiring>);
+pub(crate) struct PermitRequest(Option<Acquiring>);
 
 type Acquiring =
     Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, AcquireError>> + Send + Sync>>;
 
 /// Permits one step. When it is dropped, other tasks run before the next handshake gets it.
-pub(crate) struct Turn(Option<OwnedSemaphorePermit>);
+pub(crate) struct HandshakePermit(Option<OwnedSemaphorePermit>);
 
-impl Turns {
+impl HandshakeLimiter {
     pub(crate) fn new() -> Self {
         Self(Arc::new(Semaphore::new(STEPS_MAX)))
     }
 
-    /// Waits for a turn.
-    pub(crate) fn poll(&self, waiting: &mut Waiting, context: &mut Context<'_>) -> Poll<Turn> {
+    /// Waits for a permit.
+    pub(crate) fn poll(
+        &self,
+        waiting: &mut PermitRequest,
+        context: &mut Context<'_>,
+    ) -> Poll<HandshakePermit> {
         if waiting.0.is_none()
             && let Ok(permit) = Arc::clone(&self.0).try_acquire_owned()
         {
-            return Poll::Ready(Turn(Some(permit)));
+            return Poll::Ready(HandshakePermit(Some(permit)));
         }
         let acquiring =
             waiting.0.get_or_insert_with(|| Box::pin(Arc::clone(&self.0).acquire_owned()));
         let permit = ready!(acquiring.as_mut().poll(context));
         waiting.0 = None;
         // The semaphore is never closed.
-        Poll::Ready(Turn(permit.ok()))
+        Poll::Ready(HandshakePermit(permit.ok()))
     }
 }
 
-impl Drop for Turn {
+impl Drop for HandshakePermit {
     fn drop(&mut self) {
         let permit = self.0.take();
         mainstay_world::spawn(async move {

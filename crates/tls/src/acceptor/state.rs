@@ -14,57 +14,57 @@ use tokio_rustls::TlsAcceptor;
 use tracing::{debug, warn};
 
 use crate::{
-    acceptor::handshake_limiter::Turns,
+    acceptor::handshake_limiter::HandshakeLimiter,
     certificate::Certificate,
     connector::Protocol,
     cryptography,
     error::TlsError,
-    pem_files::{Contents, Files},
-    reloader::Reloaded,
+    pem_files::{Files, PemContents},
+    reloader::Reloader,
     revocation::OpenConnections,
     server_options::{Certificates, Mode, ServerOptions},
-    verification::Verifier,
+    verification::CertificateVerifier,
 };
 
 /// The shortest time between two log messages about refused connections, and between two with the
 /// same text.
-const TELL_AFTER: Duration = Duration::from_secs(1);
-const TELL_AGAIN_AFTER: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+const REPEAT_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What all connections of an [`Acceptor`](crate::Acceptor) share.
-pub(crate) struct Accepting {
+pub(crate) struct AcceptorState {
     mode: Mode,
-    side: Arc<Reloaded<Side>>,
-    pub(crate) turns: Turns,
+    tls: Arc<Reloader<ServerTls>>,
+    pub(crate) limiter: HandshakeLimiter,
     pub(crate) open: Arc<OpenConnections>,
-    /// The answer to plain text where TLS is required.
-    pub(crate) answer_to_plain_text: &'static [u8],
-    told: Mutex<Option<(Instant, String)>>,
+    /// The response to plain text where TLS is required.
+    pub(crate) plain_text_response: &'static [u8],
+    last_logged: Mutex<Option<(Instant, String)>>,
 }
 
-impl Accepting {
+impl AcceptorState {
     /// Reads the files of `options`.
     pub(crate) fn open(
         options: ServerOptions,
         protocols: &'static [Protocol],
-        answer_to_plain_text: &'static [u8],
+        plain_text_response: &'static [u8],
     ) -> Result<Self, TlsError> {
         let (mode, files) = (options.mode, options.files.clone());
         let open = Arc::new(OpenConnections::default());
         let connections = Arc::clone(&open);
-        let make = move |_files: &Files, contents: &Contents| {
-            side(&options, contents, protocols, &connections)
+        let make = move |_files: &Files, contents: &PemContents| {
+            server_tls(&options, contents, protocols, &connections)
         };
-        let (side, turns) = (Reloaded::open(files, make)?, Turns::new());
-        Ok(Self { mode, side, turns, open, answer_to_plain_text, told: Mutex::new(None) })
+        let (tls, limiter) = (Reloader::open(files, make)?, HandshakeLimiter::new());
+        Ok(Self { mode, tls, limiter, open, plain_text_response, last_logged: Mutex::new(None) })
     }
 
     pub(crate) fn expiring(&self) -> Vec<Certificate> {
-        self.side.get().expiring.clone()
+        self.tls.get().expiring.clone()
     }
 
     pub(crate) fn refresh(&self) {
-        self.side.refresh();
+        self.tls.refresh();
     }
 
     pub(crate) fn serves_plain_text(&self) -> bool {
@@ -72,20 +72,20 @@ impl Accepting {
     }
 
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
-        self.side.get().acceptor.clone()
+        self.tls.get().acceptor.clone()
     }
 
     /// Logs a connection that failed before its first request. Clients retry, so repetitions are
     /// logged once a minute.
-    pub(crate) fn tell(&self, from: SocketAddr, error: &io::Error) {
+    pub(crate) fn log_refusal(&self, from: SocketAddr, error: &io::Error) {
         let why = error.to_string();
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_news = told.as_ref().is_none_or(|(at, before)| {
-            at.elapsed() >= if *before == why { TELL_AGAIN_AFTER } else { TELL_AFTER }
+        let mut last_logged = self.last_logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let should_log = last_logged.as_ref().is_none_or(|(at, before)| {
+            at.elapsed() >= if *before == why { REPEAT_LOG_INTERVAL } else { LOG_INTERVAL }
         });
-        if is_news {
+        if should_log {
             warn!(%from, %why, "a connection was refused");
-            *told = Some((Instant::now(), why));
+            *last_logged = Some((Instant::now(), why));
         } else {
             debug!(%from, %why, "a connection was refused");
         }
@@ -93,17 +93,17 @@ impl Accepting {
 }
 
 /// The TLS configuration that is built from the files.
-struct Side {
+struct ServerTls {
     acceptor: TlsAcceptor,
     expiring: Vec<Certificate>,
 }
 
-fn side(
+fn server_tls(
     ServerOptions { files, certificates, allowed, .. }: &ServerOptions,
-    contents: &Contents,
+    contents: &PemContents,
     protocols: &[Protocol],
     open: &OpenConnections,
-) -> Result<Side, TlsError> {
+) -> Result<ServerTls, TlsError> {
     let builder = ServerConfig::builder_with_provider(cryptography())
         .with_safe_default_protocol_versions()
         .map_err(|error| files.refusal(&error))?;
@@ -111,7 +111,8 @@ fn side(
         (builder.with_no_client_auth(), None)
     } else {
         let (trusted, lists) = (files.authorities(contents)?, files.revoked(contents)?);
-        let verifier = Verifier::new(trusted, lists.clone().unwrap_or_default(), allowed.clone());
+        let verifier =
+            CertificateVerifier::new(trusted, lists.clone().unwrap_or_default(), allowed.clone());
         let mut verifier = verifier.ok_or_else(|| files.refusal_of_authorities())?;
         verifier.demands_certificate = *certificates == Certificates::Required;
         (builder.with_client_cert_verifier(Arc::new(verifier)), lists)
@@ -126,5 +127,5 @@ fn side(
     if let Some(lists) = lists {
         open.enforce(lists);
     }
-    Ok(Side { acceptor: TlsAcceptor::from(Arc::new(config)), expiring: contents.expiring() })
+    Ok(ServerTls { acceptor: TlsAcceptor::from(Arc::new(config)), expiring: contents.expiring() })
 }

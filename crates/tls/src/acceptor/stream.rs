@@ -23,10 +23,10 @@ use tokio::{
 use tokio_rustls::{FallibleAccept, server::TlsStream};
 
 use crate::{
-    acceptor::{handshake_limiter::Waiting, state::Accepting},
+    acceptor::{handshake_limiter::PermitRequest, state::AcceptorState},
     certificate::Certificate,
     error_messages::explained_handshake,
-    revocation::Registration,
+    revocation::RevocationGuard,
 };
 
 /// The first byte of a TLS handshake record.
@@ -58,79 +58,85 @@ pub fn certified_client(stream: &Stream) -> Option<CertifiedClient> {
     stream.downcast_ref::<AcceptedStream>().map(|stream| stream.client.clone())
 }
 
-/// See the module comment.
+/// An accepted connection, which does its TLS handshake when it is first read.
 pub(crate) struct AcceptedStream {
-    accepting: Arc<Accepting>,
+    state: Arc<AcceptorState>,
     from: SocketAddr,
     client: CertifiedClient,
-    registration: Registration,
-    stage: Stage,
+    registration: RevocationGuard,
+    stage: ConnectionStage,
 }
 
-enum Stage {
+enum ConnectionStage {
     /// Nothing has arrived yet.
-    Silent(Stream),
+    AwaitingFirstByte(Stream),
     /// The TLS handshake.
     Handshake(Box<Handshake>),
     /// TLS.
-    Secured(Box<TlsStream<Begun>>),
+    Secured(Box<TlsStream<PeekedStream>>),
     /// Plain text.
-    Plain(Begun),
+    Plain(PeekedStream),
     /// The reason for the refusal is being sent to the client.
     Refusal(Box<Refusal>),
     /// The connection failed.
-    Over,
+    Failed,
 }
 
 struct Handshake {
-    accept: FallibleAccept<Begun>,
-    waiting: Waiting,
+    accept: FallibleAccept<PeekedStream>,
+    waiting: PermitRequest,
     deadline: Pin<Box<Sleep>>,
 }
 
 struct Refusal {
-    stream: Begun,
+    stream: PeekedStream,
     unsent: &'static [u8],
     deadline: Pin<Box<Sleep>>,
     error: io::Error,
 }
 
 impl AcceptedStream {
-    pub(crate) fn new(stream: Stream, from: SocketAddr, accepting: Arc<Accepting>) -> Self {
-        let (client, stage) = (CertifiedClient::default(), Stage::Silent(stream));
-        Self { accepting, from, client, registration: Registration::default(), stage }
+    pub(crate) fn new(stream: Stream, from: SocketAddr, state: Arc<AcceptorState>) -> Self {
+        let (client, stage) =
+            (CertifiedClient::default(), ConnectionStage::AwaitingFirstByte(stream));
+        Self { state, from, client, registration: RevocationGuard::default(), stage }
     }
 
     /// Completes when requests can pass.
     fn poll_open(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             match &mut self.stage {
-                Stage::Secured(_) | Stage::Plain(_) => return Poll::Ready(Ok(())),
-                Stage::Over => return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into())),
-                Stage::Silent(stream) => {
+                ConnectionStage::Secured(_) | ConnectionStage::Plain(_) => {
+                    return Poll::Ready(Ok(()));
+                }
+                ConnectionStage::Failed => {
+                    return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+                }
+                ConnectionStage::AwaitingFirstByte(stream) => {
                     let mut first = [0];
                     let mut buffer = ReadBuf::new(&mut first);
                     ready!(Pin::new(stream).poll_read(context, &mut buffer))?;
                     let first = buffer.filled().first().copied();
                     self.begin(first);
                 }
-                Stage::Handshake(handshake) => {
-                    match ready!(handshake.poll(&self.accepting, context)) {
+                ConnectionStage::Handshake(handshake) => {
+                    match ready!(handshake.poll(&self.state, context)) {
                         Ok(stream) => self.secure(stream),
                         // The alert with the reason was sent.
                         Err((error, Some(stream))) => {
                             self.refuse(stream, b"", explained_handshake(error));
                         }
                         Err((error, None)) => {
-                            self.accepting.tell(self.from, &error);
-                            self.stage = Stage::Over;
+                            self.state.log_refusal(self.from, &error);
+                            self.stage = ConnectionStage::Failed;
                             return Poll::Ready(Err(error));
                         }
                     }
                 }
-                Stage::Refusal(refusal) => {
+                ConnectionStage::Refusal(refusal) => {
                     ready!(refusal.poll(context));
-                    if let Stage::Refusal(refusal) = std::mem::replace(&mut self.stage, Stage::Over)
+                    if let ConnectionStage::Refusal(refusal) =
+                        std::mem::replace(&mut self.stage, ConnectionStage::Failed)
                     {
                         return Poll::Ready(Err(refusal.error));
                     }
@@ -141,63 +147,68 @@ impl AcceptedStream {
 
     /// Chooses the protocol by the first byte; there is none if the client closed the connection.
     fn begin(&mut self, first: Option<u8>) {
-        let Stage::Silent(stream) = std::mem::replace(&mut self.stage, Stage::Over) else { return };
-        let stream = Begun { first, stream };
+        let ConnectionStage::AwaitingFirstByte(stream) =
+            std::mem::replace(&mut self.stage, ConnectionStage::Failed)
+        else {
+            return;
+        };
+        let stream = PeekedStream { first, stream };
         if first == Some(HANDSHAKE_RECORD) {
-            self.stage = Stage::Handshake(Box::new(Handshake {
-                accept: self.accepting.acceptor().accept(stream).into_fallible(),
-                waiting: Waiting::default(),
+            self.stage = ConnectionStage::Handshake(Box::new(Handshake {
+                accept: self.state.acceptor().accept(stream).into_fallible(),
+                waiting: PermitRequest::default(),
                 deadline: Box::pin(mainstay_world::sleep(HANDSHAKE_MAX)),
             }));
-        } else if first.is_none() || self.accepting.serves_plain_text() {
-            self.stage = Stage::Plain(stream);
+        } else if first.is_none() || self.state.serves_plain_text() {
+            self.stage = ConnectionStage::Plain(stream);
         } else {
             let error = io::Error::new(io::ErrorKind::InvalidData, "it speaks plain text, not TLS");
-            self.refuse(stream, self.accepting.answer_to_plain_text, error);
+            self.refuse(stream, self.state.plain_text_response, error);
         }
     }
 
-    fn secure(&mut self, stream: TlsStream<Begun>) {
+    fn secure(&mut self, stream: TlsStream<PeekedStream>) {
         let presented = stream.get_ref().1.peer_certificates();
-        self.registration = self.accepting.open.register(presented);
+        self.registration = self.state.open.register(presented);
         let presented = presented.and_then(|chain| Certificate::read(chain.first()?));
         if let Some(name) = presented.and_then(|certificate| certificate.name) {
             // Set only once, as there is one handshake.
             let _name = self.client.0.set(name);
         }
-        self.stage = Stage::Secured(Box::new(stream));
+        self.stage = ConnectionStage::Secured(Box::new(stream));
     }
 
-    fn refuse(&mut self, stream: Begun, unsent: &'static [u8], error: io::Error) {
-        self.accepting.tell(self.from, &error);
+    fn refuse(&mut self, stream: PeekedStream, unsent: &'static [u8], error: io::Error) {
+        self.state.log_refusal(self.from, &error);
         let deadline = Box::pin(mainstay_world::sleep(REFUSAL_MAX));
-        self.stage = Stage::Refusal(Box::new(Refusal { stream, unsent, deadline, error }));
+        self.stage =
+            ConnectionStage::Refusal(Box::new(Refusal { stream, unsent, deadline, error }));
     }
 }
 
 /// Why a handshake failed, with the stream if the reason can still be sent to the client.
-type Failed = (io::Error, Option<Begun>);
+type HandshakeFailure = (io::Error, Option<PeekedStream>);
 
 impl Handshake {
     /// The secured stream, or the error with the stream on which it occurred.
     fn poll(
         &mut self,
-        accepting: &Accepting,
+        state: &AcceptorState,
         context: &mut Context<'_>,
-    ) -> Poll<Result<TlsStream<Begun>, Failed>> {
+    ) -> Poll<Result<TlsStream<PeekedStream>, HandshakeFailure>> {
         if self.deadline.as_mut().poll(context).is_ready() {
             let why = format!("the TLS handshake took more than {} s", HANDSHAKE_MAX.as_secs());
             return Poll::Ready(Err((io::Error::new(io::ErrorKind::TimedOut, why), None)));
         }
-        let _turn = ready!(accepting.turns.poll(&mut self.waiting, context));
+        let _permit = ready!(state.limiter.poll(&mut self.waiting, context));
         let accepted = ready!(Pin::new(&mut self.accept).poll(context));
         Poll::Ready(accepted.map_err(|(error, stream)| (error, Some(stream))))
     }
 }
 
 impl Refusal {
-    /// Sends the rest of the answer, and reads until the client closes the connection: closing it
-    /// earlier would discard the answer together with what the client has sent.
+    /// Sends the rest of the response, and reads until the client closes the connection: closing it
+    /// earlier would discard the response together with what the client has sent.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if self.deadline.as_mut().poll(context).is_ready() {
             return Poll::Ready(());
@@ -223,12 +234,12 @@ impl Refusal {
 }
 
 /// A stream whose first byte was read already.
-struct Begun {
+struct PeekedStream {
     first: Option<u8>,
     stream: Stream,
 }
 
-impl AsyncRead for Begun {
+impl AsyncRead for PeekedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -248,7 +259,7 @@ impl AsyncRead for Begun {
     }
 }
 
-impl AsyncWrite for Begun {
+impl AsyncWrite for PeekedStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -284,10 +295,10 @@ macro_rules! when_open {
         loop {
             $check?;
             match &mut $self.stage {
-                Stage::Secured(stream) => {
+                ConnectionStage::Secured(stream) => {
                     return Pin::new(stream.as_mut()).$method($context $(, $argument)*);
                 }
-                Stage::Plain(stream) => return Pin::new(stream).$method($context $(, $argument)*),
+                ConnectionStage::Plain(stream) => return Pin::new(stream).$method($context $(, $argument)*),
                 _ => ready!($self.poll_open($context))?,
             }
         }
@@ -328,8 +339,8 @@ impl AsyncWrite for AcceptedStream {
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.stage {
-            Stage::Secured(stream) => Pin::new(stream.as_mut()).poll_flush(context),
-            Stage::Plain(stream) => Pin::new(stream).poll_flush(context),
+            ConnectionStage::Secured(stream) => Pin::new(stream.as_mut()).poll_flush(context),
+            ConnectionStage::Plain(stream) => Pin::new(stream).poll_flush(context),
             // Nothing was written yet.
             _ => Poll::Ready(Ok(())),
         }
@@ -337,9 +348,9 @@ impl AsyncWrite for AcceptedStream {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.stage {
-            Stage::Secured(stream) => Pin::new(stream.as_mut()).poll_shutdown(context),
-            Stage::Plain(stream) => Pin::new(stream).poll_shutdown(context),
-            Stage::Silent(stream) => Pin::new(stream).poll_shutdown(context),
+            ConnectionStage::Secured(stream) => Pin::new(stream.as_mut()).poll_shutdown(context),
+            ConnectionStage::Plain(stream) => Pin::new(stream).poll_shutdown(context),
+            ConnectionStage::AwaitingFirstByte(stream) => Pin::new(stream).poll_shutdown(context),
             _ => Poll::Ready(Ok(())),
         }
     }

@@ -18,7 +18,7 @@ fn der(name: &str) -> CertificateDer<'static> {
 /// What is said about a client with the certificate `name`, in the year 2100.
 fn verdict(name: &str, trusted: &[&str], allowed: AllowedNames) -> String {
     let trusted = trusted.iter().map(|name| der(name)).collect();
-    let verifier = Verifier::new(trusted, Arc::default(), allowed).expect("authorities");
+    let verifier = CertificateVerifier::new(trusted, Arc::default(), allowed).expect("authorities");
     let now = UnixTime::since_unix_epoch(Duration::from_secs(4_102_444_800));
     let verified = verifier.verify_client_cert(&der(name), &[], now);
     verified.map_or_else(|error| explain(&error), |_verified| "accepted".to_owned())

@@ -52,7 +52,7 @@ pub trait Interposer: Send + Sync + 'static {
     fn intervene(&self, call: DiskCall) -> Intervention;
 }
 
-/// A disk with an interposer; see the module comment.
+/// A disk that asks an [`Interposer`] whether each call passes, fails or waits.
 pub struct InterposedDisk<I> {
     disk: Arc<dyn Disk>,
     interposer: I,

@@ -33,10 +33,10 @@ struct Zeros([u8; 1024 * 1024]);
 #[cfg(target_os = "linux")]
 const BLOCK: u64 = 4096;
 
-type Job = Box<dyn FnOnce(&mut Folder) + Send>;
+type Job = Box<dyn FnOnce(&mut DiskThread) + Send>;
 
 /// The state of the thread.
-struct Folder {
+struct DiskThread {
     path: PathBuf,
     /// The folder itself, opened at start, so that syncing it never fails for lack of a descriptor.
     directory: File,
@@ -72,7 +72,7 @@ impl RealDisk {
         is_read_only: bool,
     ) -> io::Result<Self> {
         let (jobs, queue) = mpsc::channel::<Job>();
-        let mut folder = Folder {
+        let mut folder = DiskThread {
             path: folder.to_path_buf(),
             directory: File::open(folder)?,
             files: BTreeMap::new(),
@@ -89,12 +89,12 @@ impl RealDisk {
 
     fn submit<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Folder) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&mut DiskThread) -> io::Result<T> + Send + 'static,
     ) -> DiskFuture<T> {
-        let (answer, outcome) = oneshot::channel();
+        let (sender, outcome) = oneshot::channel();
         let job: Job = Box::new(move |folder| {
             // The caller may have stopped waiting; the call is executed anyway.
-            let _ = answer.send(work(folder));
+            let _ = sender.send(work(folder));
         });
         let sent = self.jobs.send(job);
         Box::pin(async move {
@@ -188,7 +188,7 @@ impl Disk for RealDisk {
     }
 }
 
-impl Folder {
+impl DiskThread {
     fn open(&mut self, name: &str, options: &OpenOptions) -> io::Result<FileId> {
         let file = options.open(self.path.join(name))?;
         let id = FileId(self.next_file);

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use crate::{
     BoxFuture,
     disk::data_dir_lock::{FILE_MODE, FOLDER_MODE},
-    error_class::{ErrorClass, is_of_a_lost_server},
+    error_class::{ErrorClass, is_file_server_outage},
     object_store::{OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore},
     scope::random_u64,
 };
@@ -42,14 +42,14 @@ const ATTEMPTS_MAX: usize = 3;
 pub struct FolderObjects {
     folder: Arc<Path>,
     place: Arc<str>,
-    mount: Arc<Mount>,
+    mount: Arc<MountGuard>,
 }
 
 /// The device on which the folder was last seen with content.
 #[derive(Debug, Default)]
-struct Mount(Mutex<Option<u64>>);
+struct MountGuard(Mutex<Option<u64>>);
 
-impl Mount {
+impl MountGuard {
     /// Fails if the file system that held `folder` is no longer mounted. One that is mounted again
     /// may have a new device number, and is recognised by its content.
     fn check(&self, folder: &Path) -> Result<(), ObjectError> {
@@ -139,7 +139,7 @@ impl ObjectStore for FolderObjects {
         let (prefix, after) = (prefix.to_owned(), after.to_owned());
         self.blocking(move |folder| {
             let mut found = Vec::new();
-            let walk = Walk { folder, after: &after };
+            let walk = SortedListing { folder, after: &after };
             walk.collect(&prefix, &mut found)
                 .map_err(|error| failure("list", &folder.join(&prefix), &error))?;
             Ok(found)
@@ -221,12 +221,12 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
 }
 
 /// A listing in the order of whole names.
-struct Walk<'a> {
+struct SortedListing<'a> {
     folder: &'a Path,
     after: &'a str,
 }
 
-impl Walk<'_> {
+impl SortedListing<'_> {
     /// Adds the objects whose names begin with `prefix`, the name of a folder.
     fn collect(&self, prefix: &str, found: &mut Vec<ObjectEntry>) -> io::Result<()> {
         let mut names = Vec::new();
@@ -278,7 +278,7 @@ fn failure(action: &str, path: &Path, error: &io::Error) -> ObjectError {
         ErrorKind::AlreadyExists => ObjectErrorKind::AlreadyExists,
         ErrorKind::NotFound => ObjectErrorKind::NotFound,
         _ if ErrorClass::of(error) != ErrorClass::Permanent => ObjectErrorKind::Temporary,
-        _ if is_of_a_lost_server(error) => ObjectErrorKind::Temporary,
+        _ if is_file_server_outage(error) => ObjectErrorKind::Temporary,
         _ => ObjectErrorKind::Refused,
     };
     ObjectError::new(kind, format!("cannot {action} {}: {error}", path.display()))
@@ -297,7 +297,7 @@ fn failure_before_link(path: &Path, error: &io::Error) -> ObjectError {
 /// The error of giving the object its name. A server that did not respond may have done it.
 fn failure_of_link(path: &Path, error: &io::Error) -> ObjectError {
     let mut failed = failure("make the hard link", path, error);
-    if is_of_a_lost_server(error) || failed.kind == ObjectErrorKind::NotFound {
+    if is_file_server_outage(error) || failed.kind == ObjectErrorKind::NotFound {
         failed.kind = ObjectErrorKind::OutcomeUnknown;
     }
     failed

@@ -3,7 +3,7 @@
 
 use std::any::Any;
 
-use crate::{BoxFuture, JoinHandle, scope::with_clock};
+use crate::{BoxFuture, JoinHandle, clock::is_simulated, scope::with_clock};
 
 /// Runs `work` on a thread for blocking work, so that the tasks of the node go on meanwhile. In a
 /// simulation it runs at once, in the caller's task.
@@ -13,7 +13,7 @@ use crate::{BoxFuture, JoinHandle, scope::with_clock};
 pub fn offload<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> BoxFuture<'static, T> {
-    if with_clock(|clock| !clock.is_real()).unwrap_or(false) {
+    if is_simulated() {
         return Box::pin(std::future::ready(work()));
     }
     let working = start(Box::new(|| Box::new(work())));

@@ -23,7 +23,7 @@ use std::{
 use futures_util::FutureExt as _;
 
 use crate::{
-    clock::timeout,
+    clock::{is_simulated, timeout},
     scope::{BoxFuture, JoinHandle, spawn, task_supervisor, with_clock},
     task_supervisor::{TaskFailure, TaskSupervisor},
 };
@@ -33,10 +33,10 @@ use crate::{
 #[track_caller]
 pub fn spawn_critical(name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
     let task: BoxFuture<'static, ()> = Box::pin(task);
-    spawn_critical_job(name, task.map(move |()| note_return(name)));
+    spawn_critical_job(name, task.map(move |()| record_return(name)));
 }
 
-fn note_return(task: &'static str) {
+fn record_return(task: &'static str) {
     let supervisor = task_supervisor();
     if !supervisor.expects_ends() {
         record(&supervisor, TaskFailure { task, panicked: false, is_critical: true });
@@ -147,10 +147,6 @@ async fn caught<F: Future>(future: F) -> thread::Result<F::Output> {
         Err(panic) if is_simulated() => resume_unwind(panic),
         outcome => outcome,
     }
-}
-
-fn is_simulated() -> bool {
-    with_clock(|clock| !clock.is_real()).unwrap_or(false)
 }
 
 #[cfg(test)]

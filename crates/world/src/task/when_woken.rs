@@ -17,11 +17,11 @@ use crate::BoxFuture;
 /// A future that polls another one only after that has used its waker.
 pub struct WhenWoken<'a, T> {
     future: BoxFuture<'a, T>,
-    relay: Option<Arc<Relay>>,
+    relay: Option<Arc<FlagWaker>>,
 }
 
 /// Records a wake-up, and passes it on to the task.
-struct Relay {
+struct FlagWaker {
     is_woken: AtomicBool,
     task: Waker,
 }
@@ -43,13 +43,13 @@ impl<T> Future for WhenWoken<'_, T> {
         {
             return Poll::Pending;
         }
-        let relay = Relay { is_woken: AtomicBool::new(false), task: context.waker().clone() };
+        let relay = FlagWaker { is_woken: AtomicBool::new(false), task: context.waker().clone() };
         let waker = Waker::from(Arc::clone(self.relay.insert(Arc::new(relay))));
         self.future.as_mut().poll(&mut Context::from_waker(&waker))
     }
 }
 
-impl Wake for Relay {
+impl Wake for FlagWaker {
     fn wake(self: Arc<Self>) {
         self.is_woken.store(true, Ordering::Release);
         self.task.wake_by_ref();

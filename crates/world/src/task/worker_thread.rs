@@ -16,6 +16,7 @@ use std::{
 use tokio::sync::oneshot;
 
 use crate::{
+    clock::is_simulated,
     scope::{BoxFuture, with_clock},
     task::supervision::spawn_critical_thread,
 };
@@ -33,7 +34,7 @@ pub struct Worker {
 /// A computation was not done, because too many were waiting or the thread could not be started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("too much waits to be computed")]
-pub struct WorkerBusy;
+pub struct WorkerThreadBusy;
 
 impl Worker {
     /// A thread with this name, for which `waiting_max` computations may wait.
@@ -45,12 +46,12 @@ impl Worker {
     /// Computes `work` on the thread. In a simulation, which has no threads, it is done at once.
     ///
     /// # Errors
-    /// [`WorkerBusy`]; nothing was computed.
+    /// [`WorkerThreadBusy`]; nothing was computed.
     pub fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> BoxFuture<'static, Result<T, WorkerBusy>> {
-        if with_clock(|clock| !clock.is_real()) == Some(true) {
+    ) -> BoxFuture<'static, Result<T, WorkerThreadBusy>> {
+        if is_simulated() {
             let result = work();
             return Box::pin(async { Ok(result) });
         }
@@ -64,7 +65,11 @@ impl Worker {
         let jobs = self.jobs.get_or_init(|| start(self.name, self.waiting_max));
         let queued = jobs.as_ref().is_some_and(|jobs| jobs.try_send(job).is_ok());
         Box::pin(async move {
-            if queued { result.await.map_err(|_panicked| WorkerBusy) } else { Err(WorkerBusy) }
+            if queued {
+                result.await.map_err(|_panicked| WorkerThreadBusy)
+            } else {
+                Err(WorkerThreadBusy)
+            }
         })
     }
 }
@@ -90,7 +95,7 @@ mod tests {
     #[tokio::test]
     async fn a_computation_that_panics_does_not_end_the_thread() {
         let worker = Worker::new("test", 2);
-        assert_eq!(worker.run(|| panic!("on purpose")).await, Err::<(), _>(WorkerBusy));
+        assert_eq!(worker.run(|| panic!("on purpose")).await, Err::<(), _>(WorkerThreadBusy));
         assert_eq!(worker.run(|| 2).await, Ok(2));
     }
 
@@ -120,7 +125,7 @@ mod tests {
         });
         assert_eq!(has_begun.recv().expect("it begins").as_deref(), Some("test"));
         let waiting = [worker.run(|| 2), worker.run(|| 3)];
-        assert_eq!(worker.run(|| 4).await, Err(WorkerBusy));
+        assert_eq!(worker.run(|| 4).await, Err(WorkerThreadBusy));
         go_on.send(()).expect("it waits");
         assert_eq!(first.await, Ok(true));
         for (result, expected) in waiting.into_iter().zip([2, 3]) {

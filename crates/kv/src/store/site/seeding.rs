@@ -17,7 +17,7 @@ use crate::{
 
 /// A partially received base.
 #[derive(Debug)]
-pub(crate) struct Fill {
+pub(crate) struct IncomingBase {
     base: SourceBase,
     offset: u64,
     /// The beginning of the next chunk.
@@ -25,7 +25,7 @@ pub(crate) struct Fill {
     restore: StoreRestore,
 }
 
-impl Fill {
+impl IncomingBase {
     fn push(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
         self.offset += bytes.len() as u64;
         self.pending.extend_from_slice(bytes);
@@ -65,7 +65,12 @@ impl Store {
             Some(fill) => fill,
             None if offset == 0 => {
                 self.fill = None;
-                Box::new(Fill { base, offset, pending: Vec::new(), restore: StoreRestore::new() })
+                Box::new(IncomingBase {
+                    base,
+                    offset,
+                    pending: Vec::new(),
+                    restore: StoreRestore::new(),
+                })
             }
             None => return Err(Refusal::SiteChanged),
         };

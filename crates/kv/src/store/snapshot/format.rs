@@ -9,18 +9,17 @@
 //! 9   rows, each a length as u32 and that many bytes of codec
 //! ```
 //!
-//! The first chunk holds one row, a [`Header`] with the expected totals. During an import, a chunk
-//! with its source follows, and the format is 2 instead of 1. A site that has changed, and users
-//! and roles if there ever were any, follow and make the format 3.
-//! Then come leases by id, sessions by id, their owners, their
-//! outcomes, idempotency keys by sequence, and versions by position. The last chunk is empty and
-//! marks the snapshot as complete. Storage of the chunks, and the file header, are the caller's
-//! concern.
+//! The first chunk holds one row, a [`SnapshotHeader`] with the expected totals. During an import,
+//! a chunk with its source follows, and the format is 2 instead of 1. A site that has changed, and
+//! users and roles if there ever were any, follow and make the format 3. Then come leases by id,
+//! sessions by id, their owners, their outcomes, idempotency keys by sequence, and versions by
+//! position. The last chunk is empty and marks the snapshot as complete. Storage of the chunks, and
+//! the file header, are the caller's concern.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{key::Key, settings::Settings, version_log::version::Position};
+use crate::{key::Key, settings::Settings, version_log::version::VersionPosition};
 
 /// The newest snapshot format that this version writes and reads.
 pub const SNAPSHOT_FORMAT: u16 = 3;
@@ -56,12 +55,12 @@ pub(crate) enum ChunkKind {
 
 /// The first chunk: the scalar state, and the hash that the whole state must have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Header {
+pub(crate) struct SnapshotHeader {
     pub(crate) format: u16,
     pub(crate) sequence: u64,
     pub(crate) revision: u64,
     pub(crate) compact_revision: u64,
-    pub(crate) sweep: Option<Position>,
+    pub(crate) sweep: Option<VersionPosition>,
     pub(crate) clock_ms: u64,
     pub(crate) wall_ms: u64,
     pub(crate) settings: Settings,
@@ -152,7 +151,7 @@ impl ChunkWriter {
         mainstay_codec::encode_into(row, &mut self.bytes)
             .expect("the store's types have no sequences of unknown length");
         let len = u32::try_from(self.bytes.len() - at - ROW_HEADER_LEN)
-            .expect("a row is bounded by the limits on keys, values and answers");
+            .expect("a row is bounded by the limits on keys, values and responses");
         self.bytes[at..at + ROW_HEADER_LEN].copy_from_slice(&len.to_le_bytes());
     }
 

@@ -12,15 +12,16 @@ use serde::de::DeserializeOwned;
 use crate::{
     index::arena::KEY_LEN_MAX,
     key::Key,
-    session::cached_outcome::KeptOutcome,
+    session::cached_outcome::CachedOutcome,
     store::{
         Store,
         snapshot::format::{
-            CHECKSUM_LEN, CHUNK_HEADER_LEN, ChunkKind, Header, IdempotencyRow, ImportRow, LeaseRow,
+            CHECKSUM_LEN, CHUNK_HEADER_LEN, ChunkKind, IdempotencyRow, ImportRow, LeaseRow,
             ROW_HEADER_LEN, SNAPSHOT_FORMAT, SessionOutcomeRow, SessionOwnerRow, SessionRow,
+            SnapshotHeader,
         },
     },
-    version_log::version::{Position, Version, VersionRef},
+    version_log::version::{Version, VersionPosition, VersionRef},
 };
 
 /// An upper bound for sequence and revision; counting on from here cannot overflow.
@@ -30,12 +31,12 @@ const COUNT_MAX: u64 = u64::MAX / 2;
 #[derive(Debug)]
 pub struct StoreRestore {
     store: Store,
-    header: Option<Header>,
+    header: Option<SnapshotHeader>,
     /// The number of the next chunk.
     next_chunk: u32,
     /// The kind of the last chunk; kinds must be in order.
     kind: ChunkKind,
-    last_position: Position,
+    last_position: VersionPosition,
     scratch: Vec<u8>,
 }
 
@@ -166,7 +167,7 @@ impl StoreRestore {
         let kind = self.next_kind(head[CHUNK_HEADER_LEN - 1])?;
         self.kind = kind;
         self.next_chunk += 1;
-        let mut rows = Rows { number, rest: rows };
+        let mut rows = RowReader { number, rest: rows };
         while let Some(row) = rows.next()? {
             let what = match kind {
                 ChunkKind::Header => self.header(rows.decode(row)?)?,
@@ -197,7 +198,7 @@ impl StoreRestore {
     /// only if [`finish`](Self::finish) succeeds.
     #[must_use]
     pub fn stated(&self) -> Option<StatedPosition> {
-        let Header { sequence, revision, wall_ms, hash, ref settings, .. } =
+        let SnapshotHeader { sequence, revision, wall_ms, hash, ref settings, .. } =
             *self.header.as_ref()?;
         Some(StatedPosition { sequence, revision, wall_ms, hash, format: settings.format })
     }
@@ -241,16 +242,16 @@ impl StoreRestore {
         ];
         let first = self.next_chunk == 0;
         let ended = !first && self.kind == ChunkKind::End;
-        let place = |kind: u8| KINDS.iter().position(|known| *known as u8 == kind);
-        let place_before = place(self.kind as u8);
-        place(kind)
-            .filter(|place| Some(*place) >= place_before && !ended)
-            .map(|place| KINDS[place])
+        let rank = |kind: u8| KINDS.iter().position(|known| *known as u8 == kind);
+        let rank_before = rank(self.kind as u8);
+        rank(kind)
+            .filter(|rank| Some(*rank) >= rank_before && !ended)
+            .map(|rank| KINDS[rank])
             .filter(|kind| first == (*kind == ChunkKind::Header))
             .ok_or(RestoreError::Kind { number: self.next_chunk, kind })
     }
 
-    fn header(&mut self, header: Header) -> Result<Result<(), &'static str>, RestoreError> {
+    fn header(&mut self, header: SnapshotHeader) -> Result<Result<(), &'static str>, RestoreError> {
         if header.format > SNAPSHOT_FORMAT {
             return Err(RestoreError::NewerFormat { found: header.format });
         }
@@ -307,7 +308,10 @@ impl StoreRestore {
         owned.flatten().ok_or("an owner has no session or no name, or comes twice")
     }
 
-    fn session_outcome(&mut self, row: SessionOutcomeRow<KeptOutcome>) -> Result<(), &'static str> {
+    fn session_outcome(
+        &mut self,
+        row: SessionOutcomeRow<CachedOutcome>,
+    ) -> Result<(), &'static str> {
         let digest = row.kept.digest(&mut self.scratch);
         self.store
             .sessions
@@ -315,7 +319,7 @@ impl StoreRestore {
             .ok_or("an outcome has no session, or comes twice")
     }
 
-    fn idempotency_key(&mut self, row: IdempotencyRow<KeptOutcome>) -> Result<(), &'static str> {
+    fn idempotency_key(&mut self, row: IdempotencyRow<CachedOutcome>) -> Result<(), &'static str> {
         if self.store.idempotency.sequence_of(&row.key).is_some() {
             return Err("an idempotency key comes twice");
         }
@@ -378,12 +382,12 @@ impl Default for StoreRestore {
 }
 
 /// The rows of a chunk.
-struct Rows<'a> {
+struct RowReader<'a> {
     number: u32,
     rest: &'a [u8],
 }
 
-impl<'a> Rows<'a> {
+impl<'a> RowReader<'a> {
     fn next(&mut self) -> Result<Option<&'a [u8]>, RestoreError> {
         if self.rest.is_empty() {
             return Ok(None);
@@ -439,7 +443,7 @@ mod tests {
             Command::Put(put),
             Command::Delete(delete),
         ] {
-            store.carry_out(Origin::Unnumbered, command);
+            store.apply_ok(Origin::Unnumbered, command);
         }
         store.keyspace.log.damage(1, |tombstone| tombstone.lease = 5);
         assert_eq!(contradiction(store), "a deletion has a creation, a lease or a value");
@@ -451,7 +455,7 @@ mod tests {
         let (key, value) = (Bytes::from_static(b"k"), Some(Bytes::new()));
         let put = Put { key, value, lease: Some(0), want_previous: false };
         let mut store = Store::new();
-        store.carry_out(Origin::Unnumbered, Command::Put(put));
+        store.apply_ok(Origin::Unnumbered, Command::Put(put));
         store.keyspace.log.damage(0, |version| version.key = Key::new(&[b'k'; KEY_LEN_MAX + 1]));
         assert_eq!(contradiction(store), "a key is longer than any may be");
     }

@@ -1,4 +1,4 @@
-//! How the model answers queries and conditions: it reads everything, then selects.
+//! How the model evaluates queries and conditions: it reads everything, then selects.
 
 use bytes::Bytes;
 use mainstay_kv::{

@@ -6,31 +6,31 @@ use bytes::Bytes;
 
 use crate::{
     entry::{LogEntry, LogPosition},
-    error::corruption::DamageKind,
+    error::corruption::CorruptionKind,
     wal::{
-        entry_cache::Tail,
+        entry_cache::EntryCache,
         frame_index::FrameIndex,
-        record::{Base, Record, read_records},
-        term_index::Outline,
+        record::{Record, SegmentBase, read_records},
+        term_index::TermIndex,
     },
 };
 
 /// The state of the log after the frames replayed so far.
 #[derive(Debug, Default)]
-pub(crate) struct Replay {
-    pub(crate) outline: Outline,
+pub(crate) struct LogReplay {
+    pub(crate) terms: TermIndex,
     pub(crate) committed: Option<LogPosition>,
     pub(crate) frames: FrameIndex,
-    pub(crate) tail: Tail,
+    pub(crate) cache: EntryCache,
     /// The limit of the entries kept in memory, in bytes.
     cache_bytes: usize,
 }
 
-impl Replay {
+impl LogReplay {
     /// Starts the replay at the oldest segment.
-    pub(crate) fn starting_at(base: &Base, cache_bytes: usize) -> Self {
+    pub(crate) fn starting_at(base: &SegmentBase, cache_bytes: usize) -> Self {
         Self {
-            outline: Outline::starting_after(base.last),
+            terms: TermIndex::starting_after(base.last),
             committed: base.committed,
             cache_bytes,
             ..Self::default()
@@ -44,23 +44,23 @@ impl Replay {
         offset: u64,
         len: usize,
         payload: Bytes,
-    ) -> Result<(), DamageKind> {
+    ) -> Result<(), CorruptionKind> {
         let mut run: Option<(u64, u64)> = None;
         for record in read_records(payload)? {
             match record {
-                Record::Base(_) => return Err(DamageKind::BaseInside),
+                Record::Base(_) => return Err(CorruptionKind::BaseInside),
                 Record::Entry(entry) => {
-                    self.outline.append(entry.position())?;
+                    self.terms.append(entry.position())?;
                     let first = run.map_or(entry.index, |(first, _last)| first);
                     run = Some((first, entry.index));
                     // Copy the payload: a slice would keep the whole frame in memory.
                     let payload = Bytes::copy_from_slice(&entry.payload);
-                    self.tail.push(LogEntry { payload, ..entry });
+                    self.cache.push(LogEntry { payload, ..entry });
                 }
                 Record::Truncate(last) => {
                     let index = last.map(|last| last.index);
-                    self.outline.truncate_to(last);
-                    self.tail.truncate_after(index);
+                    self.terms.truncate_to(last);
+                    self.cache.truncate_after(index);
                     self.frames.truncate_after(index);
                 }
                 Record::Purge(upto) => self.purge(upto),
@@ -71,16 +71,16 @@ impl Replay {
             Some((first, last)) => self.frames.push(segment, offset, len, first, last),
             None => self.frames.push_empty(len),
         }
-        self.tail.evict(self.cache_bytes, Some(u64::MAX));
+        self.cache.evict(self.cache_bytes, Some(u64::MAX));
         Ok(())
     }
 
     /// Purges the entries up to `upto`, or all if the log does not contain exactly that entry.
     pub(crate) fn purge(&mut self, upto: LogPosition) {
-        if self.outline.purge(upto) {
-            self.tail.purge(upto.index);
+        if self.terms.purge(upto) {
+            self.cache.purge(upto.index);
         } else {
-            self.tail.truncate_after(None);
+            self.cache.truncate_after(None);
             self.frames.truncate_after(None);
         }
         self.frames.purge(upto.index);

@@ -14,33 +14,33 @@ use mainstay_world::{Buggify, Disk, random_u64};
 use crate::{
     disk::record_file::TEMPORARY,
     entry::LogPosition,
-    error::{corruption::DamageKind, open::OpenError},
+    error::{corruption::CorruptionKind, open::OpenError},
     identity::Identity,
     options::StorageOptions,
     sabotage,
     wal::{
-        frame::{FRAME_HEADER_LEN, FrameBuilder, FramePlace, SECTOR_LEN, SealedFrame},
-        record::{Predecessor, Record},
-        recovery::{Unsealed, replay::Replay},
+        frame::{FRAME_HEADER_LEN, FrameBuilder, FramePosition, SECTOR_LEN, SealedFrame},
+        record::{LogEnd, Record},
+        recovery::{UnsyncedTail, replay::LogReplay},
         segment::{ActiveSegment, FRAMES_AT, segment_header, segment_name},
     },
 };
 
-/// Writes the unsealed frames to the segment `id` and makes it durable.
+/// Writes the frames that may not be durable to the segment `id` and makes it durable.
 ///
 /// `restart_after` purges a log that does not match an installed snapshot.
-pub(crate) async fn seal(
-    place: &SealPlace<'_>,
-    unsealed: &Unsealed,
+pub(crate) async fn rewrite_tail(
+    target: &RewriteTarget<'_>,
+    unsynced_tail: &UnsyncedTail,
     restart_after: Option<LogPosition>,
-    replay: &mut Replay,
-) -> Result<(ActiveSegment, Predecessor), OpenError> {
-    let mut image = Image::new(place, unsealed);
-    image.frame(|payload| Record::Base(unsealed.base).write(payload));
-    for payload in &unsealed.payloads {
+    replay: &mut LogReplay,
+) -> Result<(ActiveSegment, LogEnd), OpenError> {
+    let mut image = SegmentImage::new(target, unsynced_tail);
+    image.frame(|payload| Record::Base(unsynced_tail.base).write(payload));
+    for payload in &unsynced_tail.payloads {
         let (offset, len) = image.frame(|bytes| bytes.extend_from_slice(payload));
         replay
-            .frame(place.id, offset, len, payload.clone())
+            .frame(target.id, offset, len, payload.clone())
             .map_err(|damage| image.damaged(damage))?;
     }
     if let Some(upto) = restart_after {
@@ -48,14 +48,14 @@ pub(crate) async fn seal(
         Record::Purge(upto).write(&mut purge);
         let (offset, len) = image.frame(|bytes| bytes.extend_from_slice(&purge));
         replay
-            .frame(place.id, offset, len, purge.into())
+            .frame(target.id, offset, len, purge.into())
             .map_err(|damage| image.damaged(damage))?;
     }
-    image.store(place).await
+    image.store(target).await
 }
 
 /// Where and how the new segment is created.
-pub(crate) struct SealPlace<'a> {
+pub(crate) struct RewriteTarget<'a> {
     pub(crate) disk: &'a Arc<dyn Disk>,
     pub(crate) identity: &'a Identity,
     pub(crate) options: &'a StorageOptions,
@@ -64,24 +64,24 @@ pub(crate) struct SealPlace<'a> {
 }
 
 /// The complete content of a segment, in memory.
-struct Image {
+struct SegmentImage {
     id: u64,
     seed: u32,
     bytes: BytesMut,
-    end: Predecessor,
+    end: LogEnd,
 }
 
-impl Image {
-    fn new(place: &SealPlace<'_>, unsealed: &Unsealed) -> Self {
-        let (sector, seed) = segment_header(place.identity, place.id, random_u64());
-        let before = unsealed.base.predecessor.map_or(0, |end| end.checksum);
-        let end = Predecessor {
-            segment: place.id,
-            sequence: unsealed.sequence,
+impl SegmentImage {
+    fn new(target: &RewriteTarget<'_>, unsynced_tail: &UnsyncedTail) -> Self {
+        let (sector, seed) = segment_header(target.identity, target.id, random_u64());
+        let before = unsynced_tail.base.predecessor.map_or(0, |end| end.checksum);
+        let end = LogEnd {
+            segment: target.id,
+            sequence: unsynced_tail.sequence,
             end: FRAMES_AT,
             checksum: before,
         };
-        Self { id: place.id, seed, bytes: BytesMut::from(sector), end }
+        Self { id: target.id, seed, bytes: BytesMut::from(sector), end }
     }
 
     /// Appends a frame; returns its offset and length.
@@ -90,21 +90,22 @@ impl Image {
         write(builder.payload());
         let offset = self.end.end;
         let sequence = self.end.sequence + 1;
-        let place = FramePlace { segment: self.id, sequence, offset, previous: self.end.checksum };
+        let position =
+            FramePosition { segment: self.id, sequence, offset, previous: self.end.checksum };
         // The frames are written together, so no padding to a page is needed.
-        let SealedFrame { bytes, len, checksum } = builder.seal(place, self.seed, 0);
+        let SealedFrame { bytes, len, checksum } = builder.seal(position, self.seed, 0);
         self.bytes.put_slice(&bytes);
         let end = offset + len as u64;
-        self.end = Predecessor { segment: self.id, sequence, end, checksum };
+        self.end = LogEnd { segment: self.id, sequence, end, checksum };
         (offset, len)
     }
 
-    fn damaged(&self, damage: DamageKind) -> OpenError {
+    fn damaged(&self, damage: CorruptionKind) -> OpenError {
         OpenError::damaged(&segment_name(self.id), self.end.end, damage)
     }
 
-    async fn store(self, place: &SealPlace<'_>) -> Result<(ActiveSegment, Predecessor), OpenError> {
-        let (disk, options) = (place.disk, place.options);
+    async fn store(self, target: &RewriteTarget<'_>) -> Result<(ActiveSegment, LogEnd), OpenError> {
+        let (disk, options) = (target.disk, target.options);
         let name = segment_name(self.id);
         let temporary = format!("{name}{TEMPORARY}");
         let failed = |action| {
@@ -117,11 +118,11 @@ impl Image {
         let file = disk.create(&temporary).await.map_err(failed("create"))?;
         disk.allocate(file, len).await.map_err(failed("fill"))?;
         disk.write_at(file, 0, self.bytes.freeze()).await.map_err(failed("write"))?;
-        place.buggify.pause("storage.before-seal-sync").await;
+        target.buggify.pause("storage.before-seal-sync").await;
         disk.sync_data(file).await.map_err(failed("sync"))?;
         disk.rename(&temporary, &name).await.map_err(failed("rename"))?;
-        place.buggify.pause("storage.after-seal-rename").await;
-        let entered = sabotage::sync_directory(place.buggify, disk).await;
+        target.buggify.pause("storage.after-seal-rename").await;
+        let entered = sabotage::sync_directory(target.buggify, disk).await;
         entered.map_err(failed("enter in its folder"))?;
         let active =
             ActiveSegment { id: self.id, name, file, len, seed: self.seed, offset: self.end.end };

@@ -7,14 +7,16 @@ use mainstay_world::{Disk, FileId};
 
 use crate::{
     error::{
-        corruption::{Damage, DamageKind, FrameFault, SegmentHeaderFault},
+        corruption::{Corruption, CorruptionKind, FrameError, SegmentHeaderError},
         open::OpenError,
     },
     identity::Identity,
     wal::{
-        frame::{FramePlace, SECTOR_LEN},
-        record::{Base, Predecessor, Record},
-        segment::{FRAMES_AT, Frame, Rest, SegmentReader, read_segment_header, segment_name},
+        frame::{FramePosition, SECTOR_LEN},
+        record::{LogEnd, Record, SegmentBase},
+        segment::{
+            FRAMES_AT, Frame, SegmentReader, SegmentRemainder, read_segment_header, segment_name,
+        },
     },
 };
 
@@ -59,8 +61,8 @@ impl SegmentFiles {
         &mut self,
         segment: u64,
         offset: u64,
-    ) -> Result<Result<ReadFrame, FrameFault>, Fault> {
-        let failed = |error| Fault { segment, offset, cause: FaultCause::Io(error) };
+    ) -> Result<Result<ScannedFrame, FrameError>, SegmentError> {
+        let failed = |error| SegmentError { segment, offset, cause: SegmentErrorCause::Io(error) };
         let file = self.0.get_mut(&segment).expect("only segments that exist are read");
         let Frame { head, mut payload } = match file.reader.frame(segment, offset).await {
             Ok(Ok(frame)) => frame,
@@ -70,14 +72,14 @@ impl SegmentFiles {
         let mut base = None;
         if offset == FRAMES_AT {
             let first = Record::read(&mut payload)
-                .map_err(|fault| Fault::damage(segment, offset, fault))?;
+                .map_err(|fault| SegmentError::damage(segment, offset, fault))?;
             let Record::Base(found) = first else {
-                return Err(Fault::damage(segment, offset, DamageKind::NoBase));
+                return Err(SegmentError::damage(segment, offset, CorruptionKind::NoBase));
             };
             base = Some(found);
         }
-        Ok(Ok(ReadFrame {
-            place: head.place,
+        Ok(Ok(ScannedFrame {
+            position: head.position,
             checksum: head.checksum,
             len: head.frame_len(),
             records: payload,
@@ -86,58 +88,62 @@ impl SegmentFiles {
     }
 
     /// Examines the rest of the file from `offset`, where there is no valid frame.
-    pub(crate) async fn rest(&mut self, segment: u64, offset: u64) -> Result<Rest, Fault> {
+    pub(crate) async fn rest(
+        &mut self,
+        segment: u64,
+        offset: u64,
+    ) -> Result<SegmentRemainder, SegmentError> {
         let file = self.0.get_mut(&segment).expect("only segments that exist are read");
         let rest = file.reader.rest(segment, offset).await;
-        rest.map_err(|error| Fault { segment, offset, cause: FaultCause::Io(error) })
+        rest.map_err(|error| SegmentError { segment, offset, cause: SegmentErrorCause::Io(error) })
     }
 }
 
 /// A frame with its records still encoded, without the base record.
-pub(crate) struct ReadFrame {
-    pub(crate) place: FramePlace,
+pub(crate) struct ScannedFrame {
+    pub(crate) position: FramePosition,
     pub(crate) checksum: u32,
     pub(crate) len: usize,
     pub(crate) records: Bytes,
-    pub(crate) base: Option<Base>,
+    pub(crate) base: Option<SegmentBase>,
 }
 
-impl ReadFrame {
+impl ScannedFrame {
     /// The end of the log after this frame.
-    pub(crate) const fn end(&self, segment: u64) -> Predecessor {
-        Predecessor {
+    pub(crate) const fn end(&self, segment: u64) -> LogEnd {
+        LogEnd {
             segment,
-            sequence: self.place.sequence,
-            end: self.place.offset + self.len as u64,
+            sequence: self.position.sequence,
+            end: self.position.offset + self.len as u64,
             checksum: self.checksum,
         }
     }
 }
 
-/// An error with its position.
-pub(crate) struct Fault {
+/// Corruption or an I/O error, with its segment and offset.
+pub(crate) struct SegmentError {
     segment: u64,
     offset: u64,
-    cause: FaultCause,
+    cause: SegmentErrorCause,
 }
 
-enum FaultCause {
-    Damage(DamageKind),
+enum SegmentErrorCause {
+    Corruption(CorruptionKind),
     Io(io::Error),
 }
 
-impl Fault {
-    pub(crate) fn damage(segment: u64, offset: u64, damage: impl Into<DamageKind>) -> Self {
-        Self { segment, offset, cause: FaultCause::Damage(damage.into()) }
+impl SegmentError {
+    pub(crate) fn damage(segment: u64, offset: u64, damage: impl Into<CorruptionKind>) -> Self {
+        Self { segment, offset, cause: SegmentErrorCause::Corruption(damage.into()) }
     }
 
     pub(crate) fn into_open_error(self) -> OpenError {
         let file = segment_name(self.segment);
         match self.cause {
-            FaultCause::Damage(damage) => {
-                OpenError::Damaged { file, offset: self.offset, source: Damage(damage) }
+            SegmentErrorCause::Corruption(damage) => {
+                OpenError::Damaged { file, offset: self.offset, source: Corruption(damage) }
             }
-            FaultCause::Io(source) => OpenError::File { action: "read", file, source },
+            SegmentErrorCause::Io(source) => OpenError::File { action: "read", file, source },
         }
     }
 }
@@ -161,8 +167,8 @@ impl SegmentFile {
         let len = disk.length(file).await.map_err(failed("measure"))?;
         let sector = disk.read_at(file, 0, SECTOR_LEN).await.map_err(failed("read"))?;
         let seed = read_segment_header(&sector, identity, id).map_err(|fault| match fault {
-            SegmentHeaderFault::Foreign(source) => OpenError::foreign(&name, source),
-            SegmentHeaderFault::Damaged | SegmentHeaderFault::OtherSegment(_) => {
+            SegmentHeaderError::Foreign(source) => OpenError::foreign(&name, source),
+            SegmentHeaderError::Damaged | SegmentHeaderError::OtherSegment(_) => {
                 OpenError::damaged(&name, 0, fault.into())
             }
         })?;

@@ -7,51 +7,51 @@ use bytes::Bytes;
 use mainstay_world::Instant;
 
 use crate::{
-    disk::retrying_disk::Shortage,
+    disk::retrying_disk::TransientRetry,
     entry::LogPosition,
     error::failure::{SpaceState, StorageFailure},
     sabotage,
     wal::{
-        frame::{FRAME_HEADER_LEN, FrameBuilder, FramePlace, SealedFrame},
-        record::{Base, Predecessor, Record},
-        segment::{ActiveSegment, FRAMES_AT, SegmentRecord, segment_name},
+        frame::{FRAME_HEADER_LEN, FrameBuilder, FramePosition, SealedFrame},
+        record::{LogEnd, Record, SegmentBase},
+        segment::{ActiveSegment, FRAMES_AT, SegmentInfo, segment_name},
         write_queue::SyncCallback,
-        writer::Writer,
+        writer::WalWriter,
     },
 };
 
 /// An encoded batch.
-pub(crate) struct Prepared {
+pub(crate) struct EncodedBatch {
     frame: FrameBuilder,
     /// The base record that is written first if the batch starts a new segment.
-    base: Base,
+    base: SegmentBase,
     /// The first and the last index of the entries.
     run: Option<(u64, u64)>,
-    cuts: Vec<Cut>,
+    index_changes: Vec<IndexChange>,
 }
 
 /// The effect of a record on the frame index.
-enum Cut {
+enum IndexChange {
     After(Option<u64>),
     UpTo(u64),
     Everything,
 }
 
-impl Writer {
+impl WalWriter {
     /// Applies the records to the writer's view of the log, and encodes them.
-    pub(crate) fn prepare(&mut self, records: Vec<Record>) -> Prepared {
+    pub(crate) fn prepare(&mut self, records: Vec<Record>) -> EncodedBatch {
         self.has_unsynced = true;
         let len: usize = records.iter().map(Record::len_max).sum();
-        let mut prepared = Prepared {
+        let mut prepared = EncodedBatch {
             frame: FrameBuilder::with_capacity(len + Record::SMALL_LEN_MAX),
-            base: Base {
+            base: SegmentBase {
                 predecessor: Some(self.end),
                 purged: self.written.purged(),
                 last: self.written.last(),
                 committed: self.committed,
             },
             run: None,
-            cuts: Vec::new(),
+            index_changes: Vec::new(),
         };
         for record in &records {
             record.write(prepared.frame.payload());
@@ -64,19 +64,23 @@ impl Writer {
                 }
                 Record::Truncate(last) => {
                     self.written.truncate_to(*last);
-                    prepared.cuts.push(Cut::After(last.map(|last| last.index)));
+                    prepared.index_changes.push(IndexChange::After(last.map(|last| last.index)));
                 }
                 Record::Purge(upto) => {
                     let rest_stays = self.written.purge(*upto);
-                    let cut = if rest_stays { Cut::UpTo(upto.index) } else { Cut::Everything };
-                    prepared.cuts.push(cut);
+                    let change = if rest_stays {
+                        IndexChange::UpTo(upto.index)
+                    } else {
+                        IndexChange::Everything
+                    };
+                    prepared.index_changes.push(change);
                 }
                 Record::Base(_) | Record::Committed(_) => {
                     unreachable!("nobody queues what the writer adds by itself")
                 }
             }
         }
-        if let Some(committed) = self.noted_commit() {
+        if let Some(committed) = self.unsaved_commit() {
             Record::Committed(committed).write(prepared.frame.payload());
             self.committed = Some(committed);
         }
@@ -84,7 +88,7 @@ impl Writer {
     }
 
     /// The commit index to be saved, if it changed and everything up to it is written.
-    pub(crate) fn noted_commit(&self) -> Option<LogPosition> {
+    pub(crate) fn unsaved_commit(&self) -> Option<LogPosition> {
         let noted = self.shared.state().committed;
         noted.filter(|noted| Some(*noted) != self.committed && self.written.holds(*noted))
     }
@@ -92,12 +96,12 @@ impl Writer {
     /// Makes a batch durable; starts a new segment if the active one is too full.
     pub(crate) async fn store(
         &mut self,
-        prepared: Prepared,
+        prepared: EncodedBatch,
         callbacks: &mut Vec<SyncCallback>,
     ) -> Result<(), StorageFailure> {
-        let Prepared { mut frame, base, run, cuts } = prepared;
+        let EncodedBatch { mut frame, base, run, index_changes } = prepared;
         let mut base_len = 0;
-        let mut shortage = Shortage::default();
+        let mut retry = TransientRetry::default();
         loop {
             let is_begun = self.active.id == self.end.segment;
             if !is_begun || self.active.offset + frame.frame_len() as u64 > self.active.len {
@@ -107,23 +111,23 @@ impl Writer {
             let offset = self.active.offset;
             let sequence = self.end.sequence + 1;
             let previous = self.end.checksum;
-            let place = FramePlace { segment: self.active.id, sequence, offset, previous };
+            let position = FramePosition { segment: self.active.id, sequence, offset, previous };
             let records_len = frame.records().len();
-            let sealed = frame.seal(place, self.active.seed, self.active.len);
+            let sealed = frame.seal(position, self.active.seed, self.active.len);
             let SealedFrame { bytes, len, checksum } = sealed;
             match self.write_frame(bytes.clone(), callbacks).await {
                 Ok(took) => {
                     self.active.offset = offset + len as u64;
                     let end = self.active.offset;
-                    self.end = Predecessor { segment: self.active.id, sequence, end, checksum };
-                    self.publish(offset, len, run, &cuts, took);
+                    self.end = LogEnd { segment: self.active.id, sequence, end, checksum };
+                    self.publish(offset, len, run, &index_changes, took);
                     return Ok(());
                 }
-                Err(failure) if failure.can_pass() => {
+                Err(failure) if failure.is_retryable() => {
                     // Try a new segment, which may have room or work where this one did not. Pause
                     // first if the failed segment was new as well.
                     if self.active.id != self.end.segment {
-                        self.outlast(failure, &mut shortage).await?;
+                        self.pause_after(failure, &mut retry).await?;
                     }
                     // How much of the frame was written is unknown, so this file is not written to
                     // again.
@@ -145,7 +149,7 @@ impl Writer {
         let (file, name) = (self.active.file, self.active.name.as_str());
         shared.buggify.pause("storage.before-write").await;
         let started = Instant::now();
-        shared.state().unfinished_since = Some(started);
+        shared.state().io_started = Some(started);
         let written = shared.log_disk.write_at(file, self.active.offset, frame);
         sabotage::acknowledge(&shared.buggify, callbacks);
         shared.buggify.pause("storage.before-sync").await;
@@ -167,17 +171,17 @@ impl Writer {
         offset: u64,
         len: usize,
         run: Option<(u64, u64)>,
-        cuts: &[Cut],
+        index_changes: &[IndexChange],
         took: Duration,
     ) {
         let mut state = self.shared.state();
         assert!(!self.has_unsynced, "nothing is published as durable before its sync");
         assert!(self.end.sequence > state.synced_frame, "the sequence of frames only grows");
-        for cut in cuts {
-            match *cut {
-                Cut::After(index) => state.frames.truncate_after(index),
-                Cut::UpTo(index) => state.frames.purge(index),
-                Cut::Everything => state.frames.truncate_after(None),
+        for change in index_changes {
+            match *change {
+                IndexChange::After(index) => state.frames.truncate_after(index),
+                IndexChange::UpTo(index) => state.frames.purge(index),
+                IndexChange::Everything => state.frames.truncate_after(None),
             }
         }
         match run {
@@ -192,19 +196,19 @@ impl Writer {
         }
         if state.segments.back().is_none_or(|segment| segment.id != self.active.id) {
             let ActiveSegment { id, seed, .. } = self.active;
-            state.segments.push_back(SegmentRecord { id, seed });
+            state.segments.push_back(SegmentInfo { id, seed });
         }
-        state.note_synced(self.written.last());
+        state.set_synced(self.written.last());
         // For the simulation: the last index that is really on disk.
         let last = self.written.last().map_or(0, |last| last.index);
         self.shared.buggify.note("storage.durable", || [last]);
         state.active_bytes = self.active.offset;
         state.synced_frame = self.end.sequence;
-        state.has_no_room = false;
-        state.unfinished_since = None;
+        state.is_disk_full = false;
+        state.io_started = None;
         state.syncs.record(took, len as u64);
         let synced = state.synced.map(|synced| synced.index);
-        state.tail.evict(self.shared.options.cache_bytes, synced);
+        state.cache.evict(self.shared.options.cache_bytes, synced);
     }
 
     /// Switches to the spare segment, which must have room for a frame of `frame_len`. Waits until
@@ -230,17 +234,17 @@ impl Writer {
                 state.spare_bytes = state.spare_bytes.max(needed);
                 state.active_bytes = u64::MAX;
                 // Waiting for free space must not count as a stalled disk.
-                state.unfinished_since = (!is_full).then_some(waiting_since);
+                state.io_started = (!is_full).then_some(waiting_since);
             }
-            self.shared.supply_work.notify_one();
-            self.shared.work.notified().await;
+            self.shared.wake_preallocator.notify_one();
+            self.shared.wake_writer.notified().await;
         };
-        self.shared.supply_work.notify_one();
+        self.shared.wake_preallocator.notify_one();
         assert!(spare.id > self.active.id, "the ids of segments only grow");
         drop(self.shared.log_disk.close(self.active.file));
         if self.active.id != self.end.segment {
             // No frame was ever stored in it successfully.
-            drop(self.shared.side_disk.remove(&self.active.name));
+            drop(self.shared.background_disk.remove(&self.active.name));
         }
         self.active = ActiveSegment {
             id: spare.id,
@@ -255,7 +259,7 @@ impl Writer {
 }
 
 /// The records after the base record of a new segment, and the length of that base record.
-fn with_base(base: Base, records: &[u8]) -> (FrameBuilder, usize) {
+fn with_base(base: SegmentBase, records: &[u8]) -> (FrameBuilder, usize) {
     let mut frame = FrameBuilder::with_capacity(Record::SMALL_LEN_MAX + records.len());
     Record::Base(base).write(frame.payload());
     let base_len = frame.records().len();

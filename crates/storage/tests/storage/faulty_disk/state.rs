@@ -33,7 +33,7 @@ pub(crate) enum Call {
 }
 
 /// Calls that fail with an error of the operating system and have no effect.
-pub(crate) struct Refusal {
+pub(crate) struct InjectedError {
     pub(crate) is_meant: fn(&Call, &str) -> bool,
     pub(crate) errno: i32,
     /// How many more calls are refused.
@@ -66,7 +66,7 @@ enum NameChange {
 /// One folder.
 pub(crate) struct Folder {
     /// Incremented whenever the machine or the process restarts.
-    pub(crate) life: u64,
+    pub(crate) run_process: u64,
     pub(crate) lanes: Vec<(&'static str, Arc<Mutex<VecDeque<Job>>>)>,
     /// The lane whose next data sync hangs until it is released.
     pub(crate) stall_next_sync: Option<&'static str>,
@@ -76,7 +76,7 @@ pub(crate) struct Folder {
     pub(crate) fail_write: Option<(String, io::ErrorKind)>,
     /// The name prefix of the file whose next sync fails.
     pub(crate) fail_sync: Option<String>,
-    pub(crate) refusal: Option<Refusal>,
+    pub(crate) refusal: Option<InjectedError>,
     /// Whether calls take random times.
     pub(crate) is_slow: bool,
     /// The number of calls until the disk stops.
@@ -97,7 +97,7 @@ pub(crate) struct Folder {
 impl Folder {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
-            life: 0,
+            run_process: 0,
             lanes: Vec::new(),
             stall_next_sync: None,
             capacity: u64::MAX,
@@ -161,7 +161,7 @@ impl Folder {
 
     /// Kills the process; its writes stay visible and are no more durable than before.
     pub(crate) fn kill_process(&mut self) {
-        self.life += 1;
+        self.run_process += 1;
         self.lanes.clear();
         self.open.clear();
         self.calls.clear();
