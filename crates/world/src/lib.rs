@@ -28,6 +28,7 @@ mod net;
 mod node_clock;
 mod object_store;
 mod process_limits;
+mod rng;
 mod scope;
 mod secret_bytes;
 mod task;
@@ -56,6 +57,7 @@ pub use object_store::{OBJECT_PAGE_MAX, ObjectEntry, ObjectError, ObjectErrorKin
 pub use process_limits::{
     lower_priority, memory_bytes_max, memory_bytes_used, raise_open_files_limit,
 };
+pub use rng::Rng;
 pub use scope::{BoxFuture, JoinHandle, Scope, random_bytes, random_u64, spawn, task_supervisor};
 pub use secret_bytes::secret_bytes;
 pub use task::offload::offload;

@@ -3,14 +3,14 @@
 //!
 //! A simulation runs several nodes in one process. Each node must draw random numbers that depend
 //! only on its seed, and must have its own clock. So both are task-local, and a node starts tasks
-//! only with [`spawn`]. Spawning forks the seed with SplitMix64 (Steele, Lea, Flood 2014): each
+//! only with [`spawn`]. Spawning forks the [`Rng`]: each
 //! task has its own random stream, so its numbers do not depend on how often other tasks draw.
 //!
 //! Outside any scope (in a command-line client or a unit test), seeds come from the operating
 //! system and the clock is the machine's.
 
 use std::{
-    cell::Cell,
+    cell::RefCell,
     future::{Future, poll_fn},
     panic::{AssertUnwindSafe, catch_unwind},
     pin::{Pin, pin},
@@ -18,7 +18,7 @@ use std::{
     task::Poll,
 };
 
-use crate::{node_clock::NodeClock, task_supervisor::TaskSupervisor};
+use crate::{node_clock::NodeClock, rng::Rng, task_supervisor::TaskSupervisor};
 
 tokio::task_local! {
     /// `None` in a task that was spawned outside any scope.
@@ -27,7 +27,7 @@ tokio::task_local! {
 
 /// The task-local state.
 struct ScopeState {
-    seed: Cell<u64>,
+    rng: RefCell<Rng>,
     clock: Arc<NodeClock>,
     supervisor: TaskSupervisor,
 }
@@ -57,7 +57,7 @@ impl Scope {
     /// Runs `future` and everything it [`spawn`]s inside this scope.
     pub async fn run<F: Future>(self, future: F) -> F::Output {
         let state = Some(ScopeState {
-            seed: Cell::new(self.seed),
+            rng: RefCell::new(Rng::new(self.seed)),
             clock: Arc::clone(&self.clock),
             supervisor: self.supervisor,
         });
@@ -91,7 +91,7 @@ where
 #[track_caller]
 fn spawn_boxed<T: Send + 'static>(future: BoxFuture<'static, T>) -> JoinHandle<T> {
     let child = with_scope(|scope| ScopeState {
-        seed: Cell::new(split_mix(draw(&scope.seed), FORK)),
+        rng: RefCell::new(scope.rng.borrow_mut().fork()),
         clock: Arc::clone(&scope.clock),
         supervisor: scope.supervisor.clone(),
     });
@@ -134,7 +134,7 @@ async fn gated<F: Future>(clock: Arc<NodeClock>, future: F) -> F::Output {
 /// system.
 #[must_use]
 pub fn random_u64() -> u64 {
-    with_scope(|scope| draw(&scope.seed)).unwrap_or_else(os_entropy)
+    with_scope(|scope| scope.rng.borrow_mut().next_u64()).unwrap_or_else(os_entropy)
 }
 
 /// Fills `bytes` with random numbers of the calling task.
@@ -153,24 +153,6 @@ pub(crate) fn with_clock<T>(read: impl FnOnce(&NodeClock) -> T) -> Option<T> {
 #[must_use]
 pub fn task_supervisor() -> TaskSupervisor {
     with_scope(|scope| scope.supervisor.clone()).unwrap_or_default()
-}
-
-/// The increments of SplitMix64 for drawing and for forking; they differ so that the streams of two
-/// tasks do not overlap.
-const WALK: u64 = 0x9e37_79b9_7f4a_7c15;
-const FORK: u64 = 0xd1b5_4a32_d192_ed03;
-
-fn draw(seed: &Cell<u64>) -> u64 {
-    let next = seed.get().wrapping_add(WALK);
-    seed.set(next);
-    split_mix(next, 0)
-}
-
-const fn split_mix(seed: u64, increment: u64) -> u64 {
-    let z = seed.wrapping_add(increment);
-    let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }
 
 /// 64 random bits from the operating system, by way of the standard library's randomly keyed

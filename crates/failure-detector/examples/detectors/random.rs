@@ -1,30 +1,23 @@
-//! Seeded random numbers for the traces: SplitMix64 (Steele, Lea and Flood, OOPSLA 2014).
+//! Seeded distributions for the traces.
 //!
-//! The generator is implemented here so that traces never change with updates of other crates.
 //! Logarithms come from `libm`, which gives the same bits on every host.
 
 use std::f64::consts::TAU;
 
+use mainstay_world::Rng;
+
 /// A seeded stream of random numbers.
 #[derive(Debug, Clone)]
-pub(crate) struct Random(u64);
+pub(crate) struct Random(Rng);
 
 impl Random {
     pub(crate) fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        Self(Rng::new(seed))
     }
 
     /// Uniformly distributed between 0 and 1, excluding both.
     pub(crate) fn uniform(&mut self) -> f64 {
-        ((self.next() >> 11) as f64 + 0.5) / (1_u64 << 53) as f64
+        ((self.0.next_u64() >> 11) as f64 + 0.5) / (1_u64 << 53) as f64
     }
 
     /// True with this probability.

@@ -1,7 +1,6 @@
 //! Tests of storage on a simulated faulty disk, and on a real one.
 
 mod damage;
-mod dice;
 mod failures;
 mod faulty_disk;
 mod files;

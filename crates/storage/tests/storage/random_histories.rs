@@ -13,30 +13,24 @@ use std::{
 };
 
 use mainstay_storage::{OpenError, SpaceState, Storage, Vote};
-use mainstay_world::{Buggify, Saboteur};
+use mainstay_world::{Buggify, Rng, Saboteur};
 use proptest::prelude::*;
 
 use crate::{
-    dice::Dice,
     faulty_disk::FaultyDisk,
     helpers::{OURS, at, entries, open_sabotaged, run_process, small, snapshot},
     model::{ModelLog, Requests, SharedRequests, check, lock, record_outcome, record_request},
 };
 
 /// Makes random requests until the disk stops or the list is done.
-async fn use_storage(
-    storage: &Storage,
-    requests: &SharedRequests,
-    dice: &mut Dice,
-    term: &mut u64,
-) {
-    let steps = if dice.one_in(3) { dice.below(4) } else { dice.below(60) };
+async fn use_storage(storage: &Storage, requests: &SharedRequests, rng: &mut Rng, term: &mut u64) {
+    let steps = if rng.one_in(3) { rng.below(4) } else { rng.below(60) };
     for _ in 0..steps {
         let log = lock(requests).logs.last().expect("begins with one").clone();
         let last = log.last().map_or(0, |last| last.index);
-        match dice.below(40) {
+        match rng.below(40) {
             0..=23 => {
-                let count = 1 + dice.below(6);
+                let count = 1 + rng.below(6);
                 let new = entries(last + 1..=last + count, *term);
                 let mut next = log;
                 let mut number = 0;
@@ -56,7 +50,7 @@ async fn use_storage(
                 // entries are never truncated.
                 let committed = lock(requests).committed.iter().map(|at| at.index).max();
                 let first = log.purged.map_or(0, |purged| purged.index).max(committed.unwrap_or(0));
-                let keep = first + dice.below(last - first + 1);
+                let keep = first + rng.below(last - first + 1);
                 *term += 1;
                 let mut next = log;
                 next.truncate_after(keep);
@@ -66,7 +60,7 @@ async fn use_storage(
             }
             28..=30 => {
                 *term += 1;
-                let vote = Vote { term: *term, node_id: dice.below(3), committed: dice.one_in(2) };
+                let vote = Vote { term: *term, node_id: rng.below(3), committed: rng.one_in(2) };
                 lock(requests).votes.push(Some(vote));
                 let outcome = storage.save_vote(vote).await;
                 let mut requests = lock(requests);
@@ -76,7 +70,7 @@ async fn use_storage(
                 }
             }
             31..=34 => {
-                if let Some(position) = storage.position_at(dice.below(last + 1))
+                if let Some(position) = storage.position_at(rng.below(last + 1))
                     && storage
                         .progress()
                         .synced
@@ -86,10 +80,10 @@ async fn use_storage(
                     storage.save_committed(position);
                 }
             }
-            35..=36 => take_snapshot(storage, requests, dice, log).await,
-            37 => install_snapshot(storage, requests, dice, log, *term).await,
+            35..=36 => take_snapshot(storage, requests, rng, log).await,
+            37 => install_snapshot(storage, requests, rng, log, *term).await,
             _ => {
-                mainstay_world::sleep(Duration::from_millis(dice.below(1_500))).await;
+                mainstay_world::sleep(Duration::from_millis(rng.below(1_500))).await;
             }
         }
         if lock(requests).is_failed {
@@ -100,18 +94,13 @@ async fn use_storage(
 }
 
 /// Takes a snapshot of the node's own state and purges the log.
-async fn take_snapshot(
-    storage: &Storage,
-    requests: &SharedRequests,
-    dice: &mut Dice,
-    log: ModelLog,
-) {
+async fn take_snapshot(storage: &Storage, requests: &SharedRequests, rng: &mut Rng, log: ModelLog) {
     let committed = storage.committed().filter(|at| storage.position_at(at.index) == Some(*at));
     let Some(last) = committed else { return };
     if !try_snapshot(storage, requests, last).await {
         return;
     }
-    let upto = last.index.saturating_sub(dice.below(5));
+    let upto = last.index.saturating_sub(rng.below(5));
     if let Some(upto) = storage.position_at(upto) {
         let mut next = log;
         next.purge(upto);
@@ -124,12 +113,12 @@ async fn take_snapshot(
 async fn install_snapshot(
     storage: &Storage,
     requests: &SharedRequests,
-    dice: &mut Dice,
+    rng: &mut Rng,
     log: ModelLog,
     term: u64,
 ) {
     let last = log.last().map_or(0, |last| last.index);
-    let position = at(last + 1 + dice.below(30), term);
+    let position = at(last + 1 + rng.below(30), term);
     let mut next = log;
     next.purge(position);
     // Once it is renamed, the snapshot determines the start of the log at the next start.
@@ -173,7 +162,7 @@ struct Coverage {
 /// Plants one bug or none, and delays tasks at random.
 struct RandomSaboteur {
     bug: Option<&'static str>,
-    dice: Mutex<Dice>,
+    rng: Mutex<Rng>,
 }
 
 impl Saboteur for RandomSaboteur {
@@ -182,15 +171,15 @@ impl Saboteur for RandomSaboteur {
     }
 
     fn delay(&self, _site: &'static str) -> Option<Duration> {
-        let mut dice = self.dice.lock().unwrap_or_else(PoisonError::into_inner);
-        dice.one_in(4).then(|| Duration::from_micros(dice.below(2_000)))
+        let mut rng = self.rng.lock().unwrap_or_else(PoisonError::into_inner);
+        rng.one_in(4).then(|| Duration::from_micros(rng.below(2_000)))
     }
 }
 
 struct History {
     disk: FaultyDisk,
     buggify: Buggify,
-    dice: Dice,
+    rng: Rng,
     term: u64,
     requests: Requests,
     coverage: Coverage,
@@ -204,7 +193,7 @@ impl History {
         self.plan_faults();
         self.coverage.lives += 1;
         let requests: Mutex<Option<SharedRequests>> = Mutex::new(None);
-        let Self { disk, buggify, dice, term, requests: before, coverage, failing } = self;
+        let Self { disk, buggify, rng, term, requests: before, coverage, failing } = self;
         run_process(async {
             let to_the_end = Box::pin(async {
                 let opened = open_sabotaged(disk, OURS, small(), buggify.clone()).await;
@@ -232,9 +221,9 @@ impl History {
                 }
                 coverage.torn_tails += u64::from(recovered.torn_tail.is_some());
                 coverage.purged += u64::from(recovered.purged.is_some());
-                use_storage(&storage, &now, dice, term).await;
+                use_storage(&storage, &now, rng, term).await;
                 coverage.failures += u64::from(storage.failure().borrow().is_some());
-                if dice.one_in(3) {
+                if rng.one_in(3) {
                     storage.shutdown().await;
                 }
                 coverage.full_disks += u64::from(*storage.space().borrow() != SpaceState::Ok);
@@ -256,31 +245,31 @@ impl History {
     }
 
     fn plan_faults(&mut self) {
-        let dice = &mut self.dice;
+        let rng = &mut self.rng;
         let mut folder = self.disk.folder();
-        folder.is_slow = dice.one_in(2);
-        match dice.below(4) {
-            0 => folder.calls_left = Some(1 + dice.below(60)),
-            1 => folder.calls_left = Some(1 + dice.below(400)),
+        folder.is_slow = rng.one_in(2);
+        match rng.below(4) {
+            0 => folder.calls_left = Some(1 + rng.below(60)),
+            1 => folder.calls_left = Some(1 + rng.below(400)),
             // Stops the disk between a write and its sync.
-            2 => folder.log_writes_left = Some(2 + dice.below(30)),
+            2 => folder.log_writes_left = Some(2 + rng.below(30)),
             _ => {}
         }
-        self.failing = dice.one_in(4).then(|| {
+        self.failing = rng.one_in(4).then(|| {
             let victims = ["log-", "vote-", "snapshot-", "probe"];
-            victims[usize::try_from(dice.below(4)).expect("is small")]
+            victims[usize::try_from(rng.below(4)).expect("is small")]
         });
-        if dice.one_in(8) {
+        if rng.one_in(8) {
             folder.fail_sync = self.failing.map(str::to_owned);
         }
-        folder.capacity = if dice.one_in(4) { (24 + dice.below(40)) * 1024 } else { u64::MAX };
+        folder.capacity = if rng.one_in(4) { (24 + rng.below(40)) * 1024 } else { u64::MAX };
     }
 
     fn die(&mut self) {
         // Start a new term: unacknowledged entries of the old term may reappear.
         self.term += 1;
         let mut folder = self.disk.folder();
-        if self.dice.one_in(3) {
+        if self.rng.one_in(3) {
             folder.kill_process();
         } else {
             folder.lose_power();
@@ -290,12 +279,12 @@ impl History {
 
 /// Runs six lives and a last start; panics if a guarantee is violated.
 fn history(seed: u64, bug: Option<&'static str>) -> Coverage {
-    let mut dice = Dice::new(seed);
-    let saboteurs = RandomSaboteur { bug, dice: Mutex::new(Dice::new(dice.draw())) };
+    let mut rng = Rng::new(seed);
+    let saboteurs = RandomSaboteur { bug, rng: Mutex::new(Rng::new(rng.next_u64())) };
     let mut history = History {
-        disk: FaultyDisk::new(dice.draw()),
+        disk: FaultyDisk::new(rng.next_u64()),
         buggify: Buggify::with(Arc::new(saboteurs)),
-        dice,
+        rng,
         term: 1,
         requests: Requests {
             logs: vec![ModelLog::default()],

@@ -8,10 +8,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use mainstay_world::FileId;
+use mainstay_world::{FileId, Rng};
 
 use super::Job;
-use crate::dice::Dice;
 
 const SECTOR_LEN: usize = 512;
 
@@ -85,7 +84,7 @@ pub(crate) struct Folder {
     pub(crate) log_writes_left: Option<u64>,
     /// All calls since the last restart, with the names of their files.
     pub(crate) calls: Vec<(Call, Option<String>)>,
-    dice: Dice,
+    rng: Rng,
     inodes: BTreeMap<u64, Inode>,
     names: BTreeMap<String, u64>,
     durable_names: BTreeMap<String, u64>,
@@ -108,7 +107,7 @@ impl Folder {
             calls_left: None,
             log_writes_left: None,
             calls: Vec::new(),
-            dice: Dice::new(seed),
+            rng: Rng::new(seed),
             inodes: BTreeMap::new(),
             names: BTreeMap::new(),
             durable_names: BTreeMap::new(),
@@ -156,7 +155,7 @@ impl Folder {
     }
 
     pub(crate) fn latency(&mut self) -> Option<Duration> {
-        (self.is_slow && self.dice.one_in(2)).then(|| Duration::from_micros(self.dice.below(3_000)))
+        (self.is_slow && self.rng.one_in(2)).then(|| Duration::from_micros(self.rng.below(3_000)))
     }
 
     /// Kills the process; its writes stay visible and are no more durable than before.
@@ -178,12 +177,12 @@ impl Folder {
         self.kill_process();
         for inode in self.inodes.values_mut() {
             for write in std::mem::take(&mut inode.unsynced) {
-                survive(&mut inode.durable, &write, &mut self.dice);
+                survive(&mut inode.durable, &write, &mut self.rng);
             }
             inode.visible = inode.durable.clone();
         }
         for change in std::mem::take(&mut self.changes) {
-            if self.dice.one_in(2) {
+            if self.rng.one_in(2) {
                 apply(&mut self.durable_names, change);
             }
         }
@@ -375,20 +374,20 @@ fn apply(names: &mut BTreeMap<String, u64>, change: NameChange) {
 }
 
 /// The effect of a power loss on an unsynced write: each sector is kept, lost, or garbage.
-fn survive(durable: &mut Vec<u8>, write: &Write, dice: &mut Dice) {
-    let fate = dice.below(4);
+fn survive(durable: &mut Vec<u8>, write: &Write, rng: &mut Rng) {
+    let fate = rng.below(4);
     let mut at = 0;
     while at < write.data.len() {
         // The bytes up to the next sector boundary of the file.
         let room = SECTOR_LEN - (write.offset + at) % SECTOR_LEN;
         let end = write.data.len().min(at + room);
         let sector = &write.data[at..end];
-        match if fate == 3 { dice.below(3) } else { fate } {
+        match if fate == 3 { rng.below(3) } else { fate } {
             0 => put(durable, write.offset + at, sector),
             1 => {}
             _ => {
                 let garbage: Vec<u8> =
-                    sector.iter().map(|_byte| dice.draw().to_le_bytes()[0]).collect();
+                    sector.iter().map(|_byte| rng.next_u64().to_le_bytes()[0]).collect();
                 put(durable, write.offset + at, &garbage);
             }
         }
