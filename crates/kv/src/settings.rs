@@ -150,14 +150,12 @@ impl Settings {
     }
 
     /// The logical bytes that the table of idempotency keys may use.
-    #[must_use]
-    pub const fn idempotency_bytes_max(&self) -> u64 {
+    pub(crate) const fn idempotency_bytes_max(&self) -> u64 {
         percent_of(self.quota_bytes, self.idempotency_share_percent)
     }
 
     /// The logical bytes at which a warning is raised.
-    #[must_use]
-    pub const fn warning_bytes(&self) -> u64 {
+    pub(crate) const fn warning_bytes(&self) -> u64 {
         percent_of(self.quota_bytes, self.quota_warning_percent)
     }
 }

@@ -28,8 +28,7 @@ pub struct AllowedNames {
 
 impl AllowedNames {
     /// Whether all names are allowed.
-    #[must_use]
-    pub fn is_unrestricted(&self) -> bool {
+    pub(crate) fn is_unrestricted(&self) -> bool {
         self.common_names.is_empty() && self.hosts.is_empty()
     }
 

@@ -33,8 +33,7 @@ impl ErrorClass {
 
 /// Whether the process or the machine is out of file descriptors. The kernel allocates the
 /// descriptor first, so the failed call had no effect.
-#[must_use]
-pub fn is_out_of_descriptors(error: &io::Error) -> bool {
+fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 

@@ -46,7 +46,7 @@ pub use disk::read_only::{OnRead, ReadOnlyDisk};
 pub use disk::real::{RealDisk, capacity_bytes, free_bytes};
 pub use disk::{Disk, DiskFuture, FileId};
 pub use error_chain::with_causes;
-pub use error_class::{ErrorClass, is_out_of_descriptors};
+pub use error_class::ErrorClass;
 pub use history::{History, HistoryRecord, MemoryHistory, Records};
 pub use net::real::RealNet;
 pub use net::{Listener, Net, NetFuture, Stream, Transport};

@@ -1,9 +1,6 @@
 //! Random bytes for secrets, which must not be predictable from other random numbers of a node.
 
-use crate::{
-    clock::is_simulated,
-    scope::{random_bytes, with_clock},
-};
+use crate::{clock::is_simulated, scope::random_bytes};
 
 /// Fills `bytes` from the random source of the operating system. In a simulation they come from the
 /// seed of the node, so that a run can be repeated.

@@ -15,7 +15,7 @@ pub(crate) const FAILED: &str = "phi 16, hybrid";
 /// The detector of the paper, with an acceptable pause.
 const GAUSSIAN: &str = "phi 8, Gaussian, pause 2 T";
 
-/// The rows of the table; the others are only for the picture and for finding equivalent timeouts.
+/// The rows of the table; the others are only for finding equivalent timeouts.
 const SHOWN: [&str; 8] = [
     SUSPECT,
     FAILED,
@@ -26,9 +26,6 @@ const SHOWN: [&str; 8] = [
     "fixed 400 ms",
     "fixed 500 ms",
 ];
-
-/// Further levels of our detector in the picture, besides the defaults.
-const OTHER_LEVELS: [(f64, f64); 3] = [(4.0, 20.0), (5.0, 10.0), (6.0, 12.0)];
 
 /// The results of one threshold of a detector on all traces.
 pub(crate) struct Row {
@@ -159,16 +156,12 @@ impl Comparison {
 }
 
 fn candidates() -> Vec<Box<dyn Candidate>> {
-    let mut all: Vec<Box<dyn Candidate>> = vec![
+    vec![
         Box::new(HybridPhi::new(8.0, 16.0)),
         Box::new(GaussianPhi::new(0)),
         Box::new(GaussianPhi::new(2)),
         Box::new(FixedTimeout { timeouts_ms: (100..=800).step_by(5).collect() }),
-    ];
-    for (suspect, failed) in OTHER_LEVELS {
-        all.push(Box::new(HybridPhi::new(suspect, failed)));
-    }
-    all
+    ]
 }
 
 fn line(table: &mut String, name: &str, figures: [&str; 6]) {

@@ -7,7 +7,6 @@ use std::sync::OnceLock;
 use crate::{
     SEED,
     comparison::{Comparison, FAILED, SUSPECT},
-    picture,
     trace::Network,
 };
 
@@ -87,12 +86,8 @@ fn a_seed_gives_the_same_trace_for_ever() {
 }
 
 #[test]
-fn the_table_fits_a_terminal_and_the_picture_is_complete() {
-    let comparison = comparison();
-    assert!(comparison.table().lines().all(|line| line.chars().count() <= 100));
-    let svg = picture::draw(comparison);
-    assert!(svg.starts_with("<svg") && svg.ends_with("</svg>\n"));
-    assert!(!svg.contains("NaN") && !svg.contains("inf"));
+fn the_table_fits_a_terminal() {
+    assert!(comparison().table().lines().all(|line| line.chars().count() <= 100));
 }
 
 fn index(network: Network) -> usize {

@@ -41,7 +41,6 @@ pub struct SnapshotWalk {
     token: Arc<()>,
     log: LogPin,
     header: SnapshotHeader,
-    bytes_estimate: u64,
     stage: SnapshotStage,
     chunk_number: u32,
     import_source: Option<u64>,
@@ -118,12 +117,6 @@ impl SnapshotWalk {
         self.header.hash
     }
 
-    /// Logical bytes of the snapshot's state; the chunks together are somewhat smaller.
-    #[must_use]
-    pub const fn bytes_estimate(&self) -> u64 {
-        self.bytes_estimate
-    }
-
     /// Whether all chunks were returned.
     #[must_use]
     pub const fn is_finished(&self) -> bool {
@@ -159,7 +152,6 @@ impl Store {
                 settings: self.settings().clone(),
                 hash: self.hash(),
             },
-            bytes_estimate: self.space().bytes,
             stage: SnapshotStage::Header,
             chunk_number: 0,
             import_source: self.import_source,

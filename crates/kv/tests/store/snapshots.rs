@@ -111,7 +111,6 @@ fn rows_freed_during_a_walk_are_still_in_the_snapshot() {
     let mut walk = harness.store.snapshot_begin();
     assert_eq!((walk.hash(), walk.sequence()), (hash, harness.store.sequence()));
     assert_eq!(walk.revision(), harness.store.revision());
-    assert_eq!(walk.bytes_estimate(), harness.store.space().bytes);
     let mut taken = vec![];
     for round in 0..3 {
         taken.extend(harness.store.snapshot_next(&mut walk, 200));

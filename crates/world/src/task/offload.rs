@@ -3,7 +3,7 @@
 
 use std::any::Any;
 
-use crate::{BoxFuture, JoinHandle, clock::is_simulated, scope::with_clock};
+use crate::{BoxFuture, JoinHandle, clock::is_simulated};
 
 /// Runs `work` on a thread for blocking work, so that the tasks of the node go on meanwhile. In a
 /// simulation it runs at once, in the caller's task.

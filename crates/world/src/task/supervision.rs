@@ -24,7 +24,7 @@ use futures_util::FutureExt as _;
 
 use crate::{
     clock::{is_simulated, timeout},
-    scope::{BoxFuture, JoinHandle, spawn, task_supervisor, with_clock},
+    scope::{BoxFuture, JoinHandle, spawn, task_supervisor},
     task_supervisor::{TaskFailure, TaskSupervisor},
 };
 

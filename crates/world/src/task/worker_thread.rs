@@ -15,11 +15,7 @@ use std::{
 
 use tokio::sync::oneshot;
 
-use crate::{
-    clock::is_simulated,
-    scope::{BoxFuture, with_clock},
-    task::supervision::spawn_critical_thread,
-};
+use crate::{clock::is_simulated, scope::BoxFuture, task::supervision::spawn_critical_thread};
 
 type Job = Box<dyn FnOnce() + Send>;
 
