@@ -107,7 +107,7 @@ impl ArrivalStats {
     }
 
     /// Records the interval that ended a suspicion as just long enough to be suspicious, however
-    /// long it was. So a slower period is learned, but a long outage does not distort the
+    /// long it was. So a longer period is learned, but a long outage does not distort the
     /// statistics.
     #[cold]
     fn sample_suspicion(&mut self) {

@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
     health::{Adaptation, LevelThresholds, OwnHealth, Thresholds},
-    heartbeat::{Heard, Heartbeat, Ignored},
+    heartbeat::{AcceptedHeartbeat, Heartbeat, Ignored},
     level::Level,
     nanos::nanos,
     peer::PeerState,
@@ -106,7 +106,7 @@ impl FailureDetector {
         peer: u64,
         heartbeat: &Heartbeat,
         now: Duration,
-    ) -> Result<Heard, Ignored> {
+    ) -> Result<AcceptedHeartbeat, Ignored> {
         let now = self.observe(now);
         let Some(watched) = self.peers.get_mut(&peer) else {
             self.unknown_peers += 1;

@@ -90,7 +90,7 @@ pub(crate) enum HeartbeatOrder {
 
 /// The result of an accepted heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Heard {
+pub struct AcceptedHeartbeat {
     /// The previous level of the peer, whether reported or not; the peer is alive now.
     pub was: Level,
     /// How long the peer had been silent, since its last sign of life.

@@ -36,7 +36,7 @@ mod settings;
 pub use detector::{Deadlines, FailureDetector, PEERS_MAX, Poll, WatchError};
 pub use health::{Adaptation, OwnHealth, Reason, SCORE_MAX};
 pub use heartbeat::{
-    Heard, Heartbeat, Ignored, IgnoredCounts, PERIOD_MAX, PERIOD_MIN, SEQUENCE_GAP_MAX,
+    AcceptedHeartbeat, Heartbeat, Ignored, IgnoredCounts, PERIOD_MAX, PERIOD_MIN, SEQUENCE_GAP_MAX,
     SEQUENCE_MAX,
 };
 pub use interval_window::WINDOW;
@@ -44,3 +44,7 @@ pub use level::Level;
 pub use normal_tail::PHI_MAX;
 pub use reading::{Change, OwnReading, Reading};
 pub use settings::{Settings, SettingsError};
+
+/// The former name of [`AcceptedHeartbeat`].
+#[deprecated(note = "renamed to `AcceptedHeartbeat`")]
+pub type Heard = AcceptedHeartbeat;

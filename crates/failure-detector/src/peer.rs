@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::{
     arrival_stats::ArrivalStats,
     health::{Adaptation, LevelThresholds},
-    heartbeat::{Heard, Heartbeat, HeartbeatOrder, Ignored, IgnoredCounts},
+    heartbeat::{AcceptedHeartbeat, Heartbeat, HeartbeatOrder, Ignored, IgnoredCounts},
     level::Level,
     model::SilenceModel,
     nanos::whole_nanos,
@@ -64,7 +64,7 @@ impl PeerState {
         heartbeat: &Heartbeat,
         now: u64,
         levels: &LevelThresholds,
-    ) -> Result<Heard, Ignored> {
+    ) -> Result<AcceptedHeartbeat, Ignored> {
         let step = match &self.stats {
             None => heartbeat.check().map(|()| HeartbeatOrder::First),
             Some(stats) => heartbeat.check().and_then(|()| heartbeat.step_from(stats.last())),
@@ -75,7 +75,7 @@ impl PeerState {
                 return Err(self.ignored.count(ignored));
             }
         };
-        let heard = Heard {
+        let heard = AcceptedHeartbeat {
             was: self.level(now),
             silence: Duration::from_nanos(now.saturating_sub(self.silent_since)),
             missed: if let HeartbeatOrder::Next { missed } = step { missed } else { 0 },

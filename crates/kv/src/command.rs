@@ -46,7 +46,7 @@ pub enum Command {
     },
     /// Renews leases, each to its full time to live.
     LeaseKeepAlive {
-        /// The leases; each gets its response separately.
+        /// The leases; each has its own result.
         ids: Vec<u64>,
     },
     /// Opens a session of numbered writes; its id is the sequence of this command.

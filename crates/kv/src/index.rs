@@ -25,7 +25,7 @@ mod cursor;
 use std::{fmt, ops::Bound};
 
 use self::{
-    arena::{Branch, Node, NodeArena},
+    arena::{Branch, NodeArena, TrieNode},
     cursor::{LeafIter, TrieCursor},
 };
 use crate::version_log::{
@@ -85,7 +85,7 @@ impl KeyTrie {
                 break;
             }
         }
-        paths.into_iter().filter_map(Node::newest).collect()
+        paths.into_iter().filter_map(TrieNode::newest).collect()
     }
 
     /// Sets the newest version of a key and returns the previous one. The new version may be
@@ -96,7 +96,7 @@ impl KeyTrie {
         newest: VersionRef,
         log: &'a VersionLog,
     ) -> Option<(VersionRef, &'a Version)> {
-        let leaf = Node::leaf(newest);
+        let leaf = TrieNode::leaf(newest);
         if self.nodes.root().is_empty() {
             self.nodes.insert_root(leaf);
             return None;
@@ -140,13 +140,13 @@ impl KeyTrie {
                 }
             }
             for (_key, newest, slot) in paths.drain(..) {
-                self.nodes[slot] = Node::leaf(newest);
+                self.nodes[slot] = TrieNode::leaf(newest);
             }
         }
     }
 
     /// Adds a new key; `closest` is the key where its lookup ended.
-    fn add(&mut self, key: &[u8], leaf: Node, closest: &[u8]) {
+    fn add(&mut self, key: &[u8], leaf: TrieNode, closest: &[u8]) {
         let at = first_difference(key, closest).expect("the key is not there");
         let mut slot = NodeArena::ROOT;
         while let Some(branch) = self.nodes[slot].branch().filter(|branch| branch.at < at) {
@@ -270,13 +270,13 @@ mod tests {
 
     /// A trie, an ordinary map with the same content, and the log that both refer to.
     #[derive(Default)]
-    struct Twins {
+    struct TrieAndMap {
         trie: KeyTrie,
         map: BTreeMap<Vec<u8>, VersionRef>,
         log: VersionLog,
     }
 
-    impl Twins {
+    impl TrieAndMap {
         fn write(&mut self, key: &[u8]) {
             let position = (self.log.next_ordinal(), 0);
             let version = Version::tombstone(Key::new(key), position, VersionLinks::NONE);
@@ -332,7 +332,7 @@ mod tests {
     #[test]
     fn a_trie_is_an_ordered_map_whatever_is_written_and_removed() {
         let mut number = numbers();
-        let mut twins = Twins::default();
+        let mut twins = TrieAndMap::default();
         twins.check((Bound::Unbounded, Bound::Unbounded));
         for round in 0..6_000 {
             let key = key(&mut number);
@@ -356,7 +356,7 @@ mod tests {
 
     #[test]
     fn every_key_is_closest_to_itself_alone_and_among_many() {
-        let mut twins = Twins::default();
+        let mut twins = TrieAndMap::default();
         assert_eq!(twins.trie.get(b"k", &twins.log), None);
         assert_eq!(twins.trie.closest_to_each(&[b"k"]), []);
         let mut number = numbers();
@@ -373,7 +373,7 @@ mod tests {
 
     #[test]
     fn a_long_chain_of_prefix_keys_can_be_stored_and_dropped() {
-        let mut twins = Twins::default();
+        let mut twins = TrieAndMap::default();
         let longest = vec![b'k'; 3_000];
         (0..longest.len()).for_each(|len| twins.write(&longest[..len]));
         twins.check((Bound::Excluded(&longest[..17]), Bound::Unbounded));
@@ -382,7 +382,7 @@ mod tests {
     }
     #[test]
     fn the_longest_keys_are_told_apart_by_their_last_half_byte() {
-        let mut twins = Twins::default();
+        let mut twins = TrieAndMap::default();
         let mut key = vec![b'k'; KEY_LEN_MAX];
         for last in [b'k', b'l', b'{', b'a'] {
             key[KEY_LEN_MAX - 1] = last;

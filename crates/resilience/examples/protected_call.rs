@@ -45,7 +45,7 @@ impl Dependency {
     fn call(&mut self) -> Result<&'static str, &'static str> {
         self.reached += 1;
         let away = Duration::from_millis(200)..Duration::from_millis(600);
-        if away.contains(&self.started.elapsed()) { Err("away") } else { Ok("an answer") }
+        if away.contains(&self.started.elapsed()) { Err("away") } else { Ok("a response") }
     }
 
     /// The same call, protected. If there is no response, says why.
@@ -60,12 +60,12 @@ impl Dependency {
             let result = self.call();
             let now = self.started.elapsed();
             let transition = match result {
-                Ok(_answer) => self.breaker.succeeded(permit, now),
+                Ok(_response) => self.breaker.succeeded(permit, now),
                 Err(_failure) => self.breaker.failed(permit, now),
             };
             self.print_transition(transition);
             match result {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(failure) if attempt == ATTEMPTS_MAX || !self.retries.withdraw(now) => {
                     return Err(format!("{failure} after {attempt} attempts"));
                 }
@@ -83,10 +83,10 @@ impl Dependency {
 
 fn main() {
     let mut dependency = Dependency::new();
-    let (mut answers, mut last) = (0, String::new());
+    let (mut responses, mut last) = (0, String::new());
     for _call in 0..50 {
         match dependency.protected_call() {
-            Ok(_answer) => answers += 1,
+            Ok(_response) => responses += 1,
             Err(reason) if reason != last => {
                 println!("{:4} ms: {reason}", dependency.started.elapsed().as_millis());
                 last = reason;
@@ -95,5 +95,5 @@ fn main() {
         }
         sleep(Duration::from_millis(20));
     }
-    println!("{answers} of 50 calls were answered; {} reached the dependency", dependency.reached);
+    println!("{responses} of 50 calls succeeded; {} reached the dependency", dependency.reached);
 }

@@ -1,8 +1,8 @@
 //! An adaptive share: throttles busy clients while they slow down light ones.
 //!
 //! A [`FairQueue`](crate::FairQueue) bounds the wait for a permit, but a saturated server is slow
-//! behind the queue, too. [`Neighbours`] compares the latency of light clients with their usual
-//! one, and [`AdaptiveShare`] turns its verdict into the permits that one client may hold.
+//! behind the queue, too. [`NeighbourLatency`] compares the latency of light clients with their
+//! usual one, and [`AdaptiveShare`] turns its verdict into the permits that one client may hold.
 //!
 //! The cause may lie elsewhere, and a busy client may need the throughput that it asks for. So the
 //! share always suffices for about 500 requests a second, and for working off the queue in half a
@@ -45,7 +45,7 @@ pub enum Verdict {
 
 /// The latency of light clients, for one kind of request.
 #[derive(Debug, Default)]
-pub struct Neighbours {
+pub struct NeighbourLatency {
     samples: Vec<Duration>,
     since: Duration,
     was_busy: bool,
@@ -56,7 +56,7 @@ pub struct Neighbours {
     usual: Option<Duration>,
 }
 
-impl Neighbours {
+impl NeighbourLatency {
     /// Whether it is worth timing another request.
     #[must_use]
     #[inline]
@@ -165,7 +165,7 @@ impl AdaptiveShare {
         self.share
     }
 
-    /// For [`Neighbours::judge`].
+    /// For [`NeighbourLatency::judge`].
     #[must_use]
     pub fn pressure(&self, traffic: Traffic) -> Pressure {
         if traffic.is_calm() {
@@ -197,6 +197,10 @@ impl AdaptiveShare {
     }
 }
 
+/// The former name of [`NeighbourLatency`].
+#[deprecated(note = "renamed to `NeighbourLatency`")]
+pub type Neighbours = NeighbourLatency;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -204,7 +208,7 @@ mod tests {
     /// A server whose latency is `idle_us`, and 100 µs more for each running request.
     struct Server {
         idle_us: u64,
-        neighbours: Neighbours,
+        neighbours: NeighbourLatency,
         share: AdaptiveShare,
         now: Duration,
     }
@@ -212,7 +216,7 @@ mod tests {
     impl Server {
         /// A server that has learned a usual latency of 2 ms.
         fn new() -> Self {
-            let (neighbours, share) = (Neighbours::default(), AdaptiveShare::new(256));
+            let (neighbours, share) = (NeighbourLatency::default(), AdaptiveShare::new(256));
             let mut server = Self { idle_us: 2_000, neighbours, share, now: Duration::ZERO };
             server.run(1, 0, 100);
             server

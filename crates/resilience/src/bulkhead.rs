@@ -1,6 +1,6 @@
 //! A bulkhead: bounds how many calls of one kind run at once.
 //!
-//! Calls that hang fill their own permits, and
+//! Calls that hang use up their own permits, and
 //! the connections, tasks and memory behind all other calls stay available. A call that finds no
 //! permit is refused at once. Nothing waits here, because a queue in front of a stuck dependency
 //! only delays the refusal and holds memory meanwhile.
@@ -20,10 +20,10 @@ pub struct Bulkhead {
     used: AtomicU32,
 }
 
-/// A permit in a bulkhead, which is free again when this value is dropped.
+/// Allows one call to run; it returns to its bulkhead when it is dropped.
 #[derive(Debug)]
-#[must_use = "the place is free again as soon as this value is dropped"]
-pub struct Place<'a> {
+#[must_use = "the permit is free again as soon as this value is dropped"]
+pub struct BulkheadPermit<'a> {
     used: &'a AtomicU32,
 }
 
@@ -44,7 +44,7 @@ impl Bulkhead {
     /// # Errors
     /// [`Full`] if there is none.
     #[inline]
-    pub fn enter(&self) -> Result<Place<'_>, Full> {
+    pub fn enter(&self) -> Result<BulkheadPermit<'_>, Full> {
         self.enter_as(Priority::Critical)
     }
 
@@ -53,11 +53,11 @@ impl Bulkhead {
     /// # Errors
     /// [`Full`] if there is none.
     #[inline]
-    pub fn enter_as(&self, priority: Priority) -> Result<Place<'_>, Full> {
+    pub fn enter_as(&self, priority: Priority) -> Result<BulkheadPermit<'_>, Full> {
         let room = priority.room(self.places.load(Relaxed));
         let one_more = |used| (used < room).then(|| used + 1);
         match self.used.try_update(Relaxed, Relaxed, one_more) {
-            Ok(_previous) => Ok(Place { used: &self.used }),
+            Ok(_previous) => Ok(BulkheadPermit { used: &self.used }),
             Err(_used) => Err(Full),
         }
     }
@@ -74,12 +74,16 @@ impl Bulkhead {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for BulkheadPermit<'_> {
     #[inline]
     fn drop(&mut self) {
         self.used.fetch_sub(1, Relaxed);
     }
 }
+
+/// The former name of [`BulkheadPermit`].
+#[deprecated(note = "renamed to `BulkheadPermit`")]
+pub type Place<'a> = BulkheadPermit<'a>;
 
 #[cfg(test)]
 mod tests {

@@ -42,7 +42,7 @@ struct ClientQueue<T> {
 
 /// The claim of one request, whether it runs or waits. It goes back to [`FairQueue::leave`].
 #[derive(Debug)]
-#[must_use = "the places stay taken until the ticket is given back"]
+#[must_use = "the permits stay taken until the ticket is given back"]
 pub struct Ticket {
     client: u64,
     number: u64,

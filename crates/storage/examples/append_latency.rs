@@ -51,11 +51,11 @@ async fn measure(
         let (done, began) = (done.clone(), Instant::now());
         let entry = LogEntry { index: next, term: 1, payload: payload.clone() };
         next += 1;
-        let answer = Box::new(move |outcome: Result<(), _>| {
+        let callback = Box::new(move |outcome: Result<(), _>| {
             // The channel has a slot for each append in flight.
             let _ = done.try_send(outcome.map(|()| began.elapsed()));
         });
-        storage.append(vec![entry], answer);
+        storage.append(vec![entry], callback);
     };
     let began = Instant::now();
     for _ in 0..at_once {

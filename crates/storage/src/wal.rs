@@ -48,7 +48,7 @@ use crate::{
     vote::Vote,
 };
 
-/// The shared part of a [`crate::Storage`].
+/// What the handles of a [`crate::Storage`], the writer and the preallocator share.
 pub(crate) struct WalShared {
     pub(crate) state: Mutex<WalState>,
     /// The I/O queue for log and vote. It is used for writes only, so that nothing delays them.
@@ -70,11 +70,10 @@ pub(crate) struct WalShared {
     pub(crate) ended: watch::Sender<bool>,
 }
 
-/// The mutable state.
+/// The mutable part of [`WalShared`].
 pub(crate) struct WalState {
     pub(crate) queue: WriteQueue,
     pub(crate) phase: WriterPhase,
-
     /// The log as readers see it: without gaps, and its purge point only grows.
     pub(crate) log: TermIndex,
     pub(crate) cache: EntryCache,

@@ -106,13 +106,13 @@ async fn serve(
 async fn request(stream: &mut Stream) -> io::Result<String> {
     stream.write_all(b"hello").await?;
     stream.flush().await?;
-    let mut serve = Vec::new();
-    while serve.last() != Some(&b'\n') {
-        if stream.read_buf(&mut serve).await? == 0 {
+    let mut response = Vec::new();
+    while response.last() != Some(&b'\n') {
+        if stream.read_buf(&mut response).await? == 0 {
             break;
         }
     }
-    Ok(String::from_utf8_lossy(&serve).trim_end().to_owned())
+    Ok(String::from_utf8_lossy(&response).trim_end().to_owned())
 }
 
 /// Connects and asks once; the response, or the error in words.
@@ -267,7 +267,7 @@ fn plain_text_and_tls_are_told_apart() {
         let address = plain.local_addr().expect("is bound").to_string();
         spawn(async move {
             let (mut stream, _from) = plain.accept().await.expect("accepts");
-            stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.expect("answers");
+            stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.expect("responds");
             let mut rest = Vec::new();
             let _closed = stream.read_to_end(&mut rest).await;
         });
@@ -290,16 +290,16 @@ fn while_peers_migrate_one_without_tls_is_dialled_in_plain_text() {
             while let Ok((mut stream, _from)) = listener.accept().await {
                 let len = stream.read_u32_le().await.expect("a length");
                 if len < 32 * 1024 * 1024 {
-                    stream.write_all(b"a frame\n").await.expect("answers");
+                    stream.write_all(b"a frame\n").await.expect("responds");
                     let _closed = stream.read_u8().await;
                 }
             }
         });
         let mut stream = net.connect(&address).await.expect("connects");
         stream.write_all(&[5, 0, 0, 0]).await.expect("writes");
-        let mut serve = [0; 8];
-        stream.read_exact(&mut serve).await.expect("an answer");
-        assert_eq!(&serve, b"a frame\n");
+        let mut response = [0; 8];
+        stream.read_exact(&mut response).await.expect("a response");
+        assert_eq!(&response, b"a frame\n");
         let server = Server::start(Mode::Require, files, Certificates::Required).await;
         assert_eq!(request_over(&net, &server.address).await, "node");
     });
@@ -314,7 +314,7 @@ fn changed_files_apply_to_new_connections_and_bad_ones_not_at_all() {
         let server = Server::start(Mode::Require, files, Certificates::NotAsked).await;
         let net = secured(authority.files(None));
         let mut old = net.connect(&server.address).await.expect("connects");
-        assert_eq!(request(&mut old).await.expect("answers"), "nobody");
+        assert_eq!(request(&mut old).await.expect("responds"), "nobody");
         let before = server.acceptor.expiring()[0].not_after;
 
         authority.issue("node", "127.0.0.1", Days { from: -1, to: 5 });
@@ -372,7 +372,7 @@ fn a_revocation_ends_the_idle_connections_of_that_certificate_on_request_and_no_
         let nets = [secured(authority.files(Some(&ann))), secured(files(&bob))];
         let mut of_ann = nets[0].connect(&server.address).await.expect("connects");
         let mut of_bob = nets[1].connect(&server.address).await.expect("connects");
-        assert_eq!(request(&mut of_ann).await.expect("answers"), "ann");
+        assert_eq!(request(&mut of_ann).await.expect("responds"), "ann");
 
         authority.authority.revoke(&[&ann.certificate]).expect("a list");
         reload_now();

@@ -76,7 +76,7 @@ fn drain(detector: &mut FailureDetector, now: Duration) -> Result<(), TestCaseEr
             return Ok(());
         }
     }
-    Err(TestCaseError::fail("the same is told again and again"))
+    Err(TestCaseError::fail("the same is reported again and again"))
 }
 
 proptest! {
@@ -130,7 +130,7 @@ proptest! {
             for reading in detector.readings(now) {
                 prop_assert!(sound(&reading), "{:?}", reading);
                 let reported = reported.get(&reading.peer).copied();
-                prop_assert!(Some(reading.level) >= reported, "{reported:?} was told: {:?}", reading);
+                prop_assert!(Some(reading.level) >= reported, "{reported:?} was reported: {:?}", reading);
                 if let (true, Some(deadlines)) = (observed, detector.deadlines(reading.peer)) {
                     prop_assert!(deadlines.suspect_at <= deadlines.failed_at);
                     // The detector's clock is capped at half of the range of `u64`.

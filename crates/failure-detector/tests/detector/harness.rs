@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use mainstay_failure_detector::{
-    Change, Deadlines, FailureDetector, Heard, Heartbeat, Ignored, Level, Reading, Settings,
+    AcceptedHeartbeat, Change, Deadlines, FailureDetector, Heartbeat, Ignored, Level, Reading,
+    Settings,
 };
 
 /// The sender.
@@ -81,7 +82,7 @@ impl Harness {
     }
 
     /// Delivers the next heartbeat now.
-    pub(crate) fn beat(&mut self) -> Result<Heard, Ignored> {
+    pub(crate) fn beat(&mut self) -> Result<AcceptedHeartbeat, Ignored> {
         self.sent.sequence += 1;
         self.detector.heartbeat(PEER, &self.sent, self.now)
     }

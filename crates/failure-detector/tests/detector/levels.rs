@@ -25,7 +25,7 @@ fn a_silent_peer_is_suspected_and_fails_at_the_predicted_deadlines() {
         assert_eq!(change.peer, PEER);
         assert_eq!(change.threshold, Some(threshold));
         let phi = change.phi.expect("the peer was heard");
-        assert!((phi - threshold).abs() < 1e-5, "phi was {phi} when {threshold} was told");
+        assert!((phi - threshold).abs() < 1e-5, "phi was {phi} when {threshold} was reported");
     }
 }
 
@@ -61,7 +61,7 @@ fn a_heartbeat_ends_a_suspicion_which_counts_as_a_mistake() {
     assert_eq!((heard.was, heard.silence), (Level::Suspect, PERIOD * 5));
     assert_eq!(pair.level(), Level::Alive);
     assert_eq!(pair.reading().mistakes, 1);
-    assert_eq!(pair.pass(PERIOD), [], "a heartbeat's own answer tells that the peer is back");
+    assert_eq!(pair.pass(PERIOD), [], "a heartbeat's own result shows that the peer is back");
 }
 
 #[test]

@@ -34,7 +34,7 @@ const SLAB_LEN: usize = 1 << 13;
 
 /// A node of the trie: a leaf with a key's newest version, or a branch.
 #[derive(Clone, Copy)]
-pub(crate) struct Node(u64);
+pub(crate) struct TrieNode(u64);
 
 /// A node where keys differ.
 #[derive(Clone, Copy)]
@@ -51,13 +51,13 @@ pub(crate) struct Branch {
 #[derive(Default)]
 pub(crate) struct NodeArena {
     /// Only the last slab grows, until the next branch does not fit.
-    slabs: Vec<Vec<Node>>,
+    slabs: Vec<Vec<TrieNode>>,
     /// Free lists by number of nodes: the first free slot of that length, which holds the next
     /// one. A list ends with the root's slot, which is never free.
     free_lists: [u32; SYMBOLS_BITS as usize + 1],
 }
 
-impl Node {
+impl TrieNode {
     pub(crate) const fn leaf(newest: VersionRef) -> Self {
         Self(newest.bits() << 1)
     }
@@ -84,7 +84,7 @@ impl Node {
     }
 }
 
-impl From<Branch> for Node {
+impl From<Branch> for TrieNode {
     fn from(branch: Branch) -> Self {
         let Branch { at, symbols, first } = branch;
         debug_assert!(
@@ -124,16 +124,16 @@ impl Branch {
 }
 
 impl Index<u32> for NodeArena {
-    type Output = Node;
+    type Output = TrieNode;
 
-    fn index(&self, slot: u32) -> &Node {
+    fn index(&self, slot: u32) -> &TrieNode {
         let (slab, at) = in_slab(slot);
         &self.slabs[slab][at]
     }
 }
 
 impl IndexMut<u32> for NodeArena {
-    fn index_mut(&mut self, slot: u32) -> &mut Node {
+    fn index_mut(&mut self, slot: u32) -> &mut TrieNode {
         let (slab, at) = in_slab(slot);
         &mut self.slabs[slab][at]
     }
@@ -149,29 +149,29 @@ impl NodeArena {
     pub(crate) const ROOT: u32 = 0;
 
     /// The root as a slice of one node; empty while there is no key.
-    pub(crate) fn root(&self) -> &[Node] {
+    pub(crate) fn root(&self) -> &[TrieNode] {
         self.slabs.first().map_or(&[], |slab| &slab[..1])
     }
 
     /// Adds the first key, which becomes the root.
-    pub(crate) fn insert_root(&mut self, leaf: Node) {
+    pub(crate) fn insert_root(&mut self, leaf: TrieNode) {
         assert!(self.slabs.is_empty(), "there is one root");
         self.add(&[leaf]);
     }
 
     /// The children of a branch.
-    pub(crate) fn of(&self, branch: Branch) -> &[Node] {
+    pub(crate) fn of(&self, branch: Branch) -> &[TrieNode] {
         let (slab, at) = in_slab(branch.first);
         &self.slabs[slab][at..][..branch.len()]
     }
 
     /// Makes a branch of two nodes, the one with the lower symbol first.
-    pub(crate) fn fork(&mut self, at: u32, symbols: u32, nodes: [Node; 2]) -> Branch {
+    pub(crate) fn fork(&mut self, at: u32, symbols: u32, nodes: [TrieNode; 2]) -> Branch {
         Branch { at, symbols, first: self.add(&nodes) }
     }
 
     /// The branch with one more node.
-    pub(crate) fn grown(&mut self, branch: Branch, symbol: u32, node: Node) -> Branch {
+    pub(crate) fn grown(&mut self, branch: Branch, symbol: u32, node: TrieNode) -> Branch {
         let (before, after) = self.of(branch).split_at(branch.before(symbol));
         let nodes = [before, &[node], after].concat();
         self.release(branch);
@@ -179,7 +179,7 @@ impl NodeArena {
     }
 
     /// The branch without one of its nodes; if only one is left, that node.
-    pub(crate) fn pruned(&mut self, branch: Branch, symbol: u32) -> Node {
+    pub(crate) fn pruned(&mut self, branch: Branch, symbol: u32) -> TrieNode {
         let (before, after) = self.of(branch).split_at(branch.before(symbol));
         let nodes = [before, &after[1..]].concat();
         self.release(branch);
@@ -191,11 +191,11 @@ impl NodeArena {
 
     fn release(&mut self, branch: Branch) {
         let next = std::mem::replace(&mut self.free_lists[branch.len()], branch.first);
-        self[branch.first] = Node(u64::from(next));
+        self[branch.first] = TrieNode(u64::from(next));
     }
 
     /// Stores nodes side by side and returns the slot of the first.
-    fn add(&mut self, nodes: &[Node]) -> u32 {
+    fn add(&mut self, nodes: &[TrieNode]) -> u32 {
         let first = self.free_lists[nodes.len()];
         if first != Self::ROOT {
             self.free_lists[nodes.len()] = self[first].part(0, SLOT_BITS);

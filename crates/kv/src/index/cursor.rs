@@ -3,7 +3,7 @@
 use crate::{
     index::{
         KeyTrie,
-        arena::{Branch, Node},
+        arena::{Branch, TrieNode},
     },
     version_log::version::VersionRef,
 };
@@ -45,7 +45,7 @@ impl DoubleEndedIterator for LeafIter<'_> {
 /// contains the root.
 pub(super) struct TrieCursor<'a> {
     trie: &'a KeyTrie,
-    path: Vec<(&'a [Node], usize)>,
+    path: Vec<(&'a [TrieNode], usize)>,
 }
 
 impl<'a> TrieCursor<'a> {
@@ -66,17 +66,17 @@ impl<'a> TrieCursor<'a> {
     }
 
     /// The node that the path ends at; `None` past the last node of a branch.
-    fn node(&self) -> Option<Node> {
+    fn node(&self) -> Option<TrieNode> {
         self.path.last().and_then(|(nodes, at)| nodes.get(*at)).copied()
     }
 
     pub(super) fn branch(&self) -> Option<Branch> {
-        self.node().and_then(Node::branch)
+        self.node().and_then(TrieNode::branch)
     }
 
     /// The leaf after the cursor.
     fn leaf(&self) -> Option<VersionRef> {
-        self.node().and_then(Node::newest)
+        self.node().and_then(TrieNode::newest)
     }
 
     /// Extends the path below the branch that it ends at.

@@ -77,7 +77,7 @@ enum ConnectionStage {
     /// Plain text.
     Plain(PeekedStream),
     /// The reason for the refusal is being sent to the client.
-    Refusal(Box<Refusal>),
+    Refusal(Box<PendingRefusal>),
     /// The connection failed.
     Failed,
 }
@@ -88,7 +88,7 @@ struct Handshake {
     deadline: Pin<Box<Sleep>>,
 }
 
-struct Refusal {
+struct PendingRefusal {
     stream: PeekedStream,
     unsent: &'static [u8],
     deadline: Pin<Box<Sleep>>,
@@ -182,7 +182,7 @@ impl AcceptedStream {
         self.state.log_refusal(self.from, &error);
         let deadline = Box::pin(mainstay_world::sleep(REFUSAL_MAX));
         self.stage =
-            ConnectionStage::Refusal(Box::new(Refusal { stream, unsent, deadline, error }));
+            ConnectionStage::Refusal(Box::new(PendingRefusal { stream, unsent, deadline, error }));
     }
 }
 
@@ -206,7 +206,7 @@ impl Handshake {
     }
 }
 
-impl Refusal {
+impl PendingRefusal {
     /// Sends the rest of the response, and reads until the client closes the connection: closing it
     /// earlier would discard the response together with what the client has sent.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {

@@ -15,7 +15,7 @@ fn der(name: &str) -> CertificateDer<'static> {
     CertificateDer::from_pem_file(path(&format!("{name}.crt"))).expect("a certificate")
 }
 
-/// What is said about a client with the certificate `name`, in the year 2100.
+/// The verdict on a client with the certificate `name`, in the year 2100.
 fn verdict(name: &str, trusted: &[&str], allowed: AllowedNames) -> String {
     let trusted = trusted.iter().map(|name| der(name)).collect();
     let verifier = CertificateVerifier::new(trusted, Arc::default(), allowed).expect("authorities");
@@ -38,16 +38,16 @@ fn a_certificate_that_is_not_supported_gets_its_cause_and_a_command() {
         ("by-rsa1024", &all, "authority with an RSA key of under 2048"),
         ("good", &["good"], "list its authority"),
     ] {
-        let said = verdict(name, trusted, AllowedNames::default());
-        assert!(said.contains(cause) && said.contains("`openssl "), "{name}: {said}");
+        let message = verdict(name, trusted, AllowedNames::default());
+        assert!(message.contains(cause) && message.contains("`openssl "), "{name}: {message}");
     }
 }
 
 #[test]
 fn an_authority_that_has_expired_certifies_nobody() {
     for trusted in [&["ca-of-a-day"][..], &["ca", "ca-of-a-day"]] {
-        let said = verdict("by-of-a-day", trusted, AllowedNames::default());
-        assert!(said.contains("an authority that expired on"), "{said}");
+        let message = verdict("by-of-a-day", trusted, AllowedNames::default());
+        assert!(message.contains("an authority that expired on"), "{message}");
     }
     assert_eq!(verdict("good", &["ca", "ca-of-a-day"], AllowedNames::default()), "accepted");
 }
@@ -72,9 +72,9 @@ fn one_allowed_name_suffices_and_each_kind_is_compared_with_its_own_field() {
     ] {
         let allowed =
             AllowedNames { common_names: vec![common_name.into()], hosts: vec![host.into()] };
-        let said = verdict(name, &["ca"], allowed);
+        let message = verdict(name, &["ca"], allowed);
         let wanted = if is_accepted { "accepted" } else { "no name that peer_cert_allowed_cn" };
-        assert!(said.contains(wanted), "{common_name}, {host}: {said}");
+        assert!(message.contains(wanted), "{common_name}, {host}: {message}");
     }
 }
 
@@ -111,8 +111,8 @@ fn own_files_that_are_not_supported_get_their_cause_and_a_command() {
         std::fs::write(&key, text).expect("written");
         let (certificate, key) = (Some(path(certificate)), Some(key.clone()));
         let files = Files { certificate, key, ..Files::default() };
-        let said = files.identity(&files.read().expect("reads")).expect_err(cause).to_string();
-        assert!(said.contains(cause) && said.contains("`openssl "), "{said}");
+        let message = files.identity(&files.read().expect("reads")).expect_err(cause).to_string();
+        assert!(message.contains(cause) && message.contains("`openssl "), "{message}");
     }
 }
 
@@ -121,8 +121,8 @@ fn a_revocation_list_of_version_1_is_named_and_a_truncated_one_refused() {
     let pem = std::fs::read(path("version-1.crl")).expect("reads");
     let der = rustls::pki_types::CertificateRevocationListDer::from_pem_slice(&pem).expect("PEM");
     for file in [&pem[..], &der] {
-        let said = RevocationLists::read(file).expect_err("is refused");
-        assert!(said.contains("version 1") && said.contains("crlnumber"), "{said}");
+        let message = RevocationLists::read(file).expect_err("is refused");
+        assert!(message.contains("version 1") && message.contains("crlnumber"), "{message}");
     }
     assert!((0..der.len()).all(|len| RevocationLists::read(&der[..len]).is_err()));
 }

@@ -90,18 +90,18 @@ mod tests {
         let client = async {
             let mut stream = RealNet.connect(&address).await.expect("connects");
             stream.write_all(b"ping").await.expect("writes");
-            let mut answer = [0; 4];
-            stream.read_exact(&mut answer).await.expect("reads");
-            answer
+            let mut response = [0; 4];
+            stream.read_exact(&mut response).await.expect("reads");
+            response
         };
         let server = async {
             let (mut stream, _peer) = listener.accept().await.expect("accepts");
-            let mut question = [0; 4];
-            stream.read_exact(&mut question).await.expect("reads");
+            let mut request = [0; 4];
+            stream.read_exact(&mut request).await.expect("reads");
             stream.write_all(b"pong").await.expect("writes");
-            question
+            request
         };
-        let (answer, question) = tokio::join!(client, server);
-        assert_eq!((&question, &answer), (b"ping", b"pong"));
+        let (response, request) = tokio::join!(client, server);
+        assert_eq!((&request, &response), (b"ping", b"pong"));
     }
 }
