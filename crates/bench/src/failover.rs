@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use mainstay_process::{Signal, send_signal};
-use mainstay_world::{Instant, sleep};
+use mainstay_world::{Instant, Rng, random_u64, sleep};
 use serde_json::{Value, json};
 
 use crate::{
     plan::Plan,
-    request::Random,
     sender::{Operation, RETRY_DELAY, Sender},
 };
 
@@ -45,12 +44,12 @@ pub async fn first_write(plan: &Plan) -> anyhow::Result<Value> {
 /// A client that writes, and changes to the next endpoint when a write fails.
 pub(crate) struct FailoverWriter {
     sender: Sender,
-    random: Random,
+    random: Rng,
 }
 
 impl FailoverWriter {
     pub(crate) fn new(plan: &Plan) -> Self {
-        Self { sender: Sender::new(plan, 0, None), random: Random::new() }
+        Self { sender: Sender::new(plan, 0, None), random: Rng::new(random_u64()) }
     }
 
     /// Retries until a write is acknowledged. Returns the number of attempts.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use mainstay_process::{cpu_time, on_one_thread};
-use mainstay_world::{Instant, sleep, sleep_until, spawn, whole_ms};
+use mainstay_world::{Instant, Rng, random_u64, sleep, sleep_until, spawn, whole_ms};
 use tokio::{
     signal::ctrl_c,
     task::{JoinHandle, spawn_blocking},
@@ -21,7 +21,6 @@ use crate::{
     plan::{Mode, Plan},
     progress::progress_bar,
     report::{LoadCounters, Report},
-    request::Random,
     sender::{Operation, OperationResult, RETRY_DELAY, Sender},
 };
 
@@ -168,7 +167,7 @@ fn on_a_thread(thread: usize, shared: Arc<LoadState>) -> JoinHandle<anyhow::Resu
 /// Sends operations until the load ends.
 async fn client(shared: Arc<LoadState>, index: usize, connection: Option<Kv>) {
     let plan = &shared.plan;
-    let (mut sender, mut random) = (Sender::new(plan, index, connection), Random::new());
+    let (mut sender, mut random) = (Sender::new(plan, index, connection), Rng::new(random_u64()));
     let mut pace = Pacer::new(plan.rate, index, plan.clients, shared.start);
     while !shared.is_over() {
         let due = pace.next().await;

@@ -4,35 +4,12 @@
 
 use std::io::Write;
 
-use mainstay_world::random_u64;
+use mainstay_world::{Rng, random_u64};
 
 /// The prefix of all keys of a benchmark.
 pub const PREFIX: &str = "bench/";
 /// The number of digits in a key.
 const DIGITS: usize = 8;
-
-/// A fast random number generator, good enough to pick keys: SplitMix64 (Steele, Lea, Flood 2014).
-#[derive(Debug)]
-pub(crate) struct Random(u64);
-
-impl Random {
-    pub(crate) fn new() -> Self {
-        Self(random_u64())
-    }
-
-    pub(crate) const fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// A number below `end`.
-    pub(crate) const fn below(&mut self, end: u64) -> u64 {
-        // The modulo bias is negligible for so few keys.
-        self.next() % end
-    }
-}
 
 /// One request as bytes. `common` stands for the header lines of [`Plan::headers`](crate::Plan).
 #[derive(Debug, Clone)]
@@ -86,7 +63,7 @@ pub(crate) fn key(number: u64) -> String {
 
 /// A value of this size, of random letters, which do not compress well.
 pub(crate) fn value(size: usize) -> Vec<u8> {
-    let mut random = Random::new();
+    let mut random = Rng::new(random_u64());
     (0..size).map(|_| b'a' + u8::try_from(random.below(26)).expect("below 26")).collect()
 }
 
@@ -120,7 +97,7 @@ mod tests {
     fn keys_and_values_are_as_asked_for() {
         assert_eq!(key(7), "bench/00000007");
         assert_eq!(value(300).len(), 300);
-        let mut random = Random::new();
+        let mut random = Rng::new(random_u64());
         assert!((0..1_000).all(|_| random.below(10) < 10));
     }
 }

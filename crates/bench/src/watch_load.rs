@@ -13,16 +13,19 @@ use std::{
 };
 
 use anyhow::Context;
-use futures_util::{StreamExt as _, stream, stream::BoxStream};
+use futures_util::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
 use mainstay_client::{Client, WatchMessage, WatchRequest};
-use mainstay_world::{Instant, sleep, spawn, timeout};
+use mainstay_world::{Instant, Rng, random_u64, sleep, spawn, timeout};
 
 use crate::{
     etcd::{self, Kv},
     load::{LoadState, Pacer},
     plan::{Api, Plan},
     report::Report,
-    request::{PREFIX, Random, value},
+    request::{PREFIX, value},
     sender::{Operation, RETRY_DELAY, Sender},
 };
 
@@ -153,7 +156,7 @@ fn stamp(value: &[u8]) -> Option<u64> {
 /// Writes until the load ends. Returns the number of acknowledged writes.
 async fn write(shared: Arc<LoadState>, index: usize, connection: Option<Kv>) -> u64 {
     let plan = &shared.plan;
-    let (mut sender, mut random) = (Sender::new(plan, index, connection), Random::new());
+    let (mut sender, mut random) = (Sender::new(plan, index, connection), Rng::new(random_u64()));
     let mut pace = Pacer::new(plan.rate, index, plan.watches.writers, shared.start);
     let mut content = value(plan.value_size.max(STAMP_DIGITS));
     let mut written = 0;

@@ -2,12 +2,13 @@
 //!
 //! A treap (Seidel and Aragon 1996) ordered by the ranges' starts, each node knowing the furthest
 //! end below it, so that a key is answered in O(log n) and the number of answers, however many
-//! ranges lie elsewhere. Equal ranges share one node. Priorities come from a counter through
-//! SplitMix64: the tree is balanced in expectation, and the same in every run.
+//! ranges lie elsewhere. Equal ranges share one node. Priorities come from a generator with
+//! a fixed seed: the tree is balanced in expectation, and the same in every run.
 
 use std::{cmp::Ordering, collections::BTreeSet};
 
 use bytes::Bytes;
+use mainstay_world::Rng;
 
 /// An exclusive end of a range; `None` is the end of all keys.
 type End = Option<Bytes>;
@@ -16,7 +17,7 @@ type End = Option<Bytes>;
 #[derive(Debug, Default)]
 pub(crate) struct RangeTree {
     root: Link,
-    nodes_made: u64,
+    priorities: Rng,
 }
 
 type Link = Option<Box<Node>>;
@@ -40,13 +41,12 @@ impl RangeTree {
             node.ids.insert(id);
             return;
         }
-        self.nodes_made += 1;
         let node = Box::new(Node {
             start: start.clone(),
             end: end.clone(),
             end_max: end.clone(),
             ids: BTreeSet::from([id]),
-            priority: scramble(self.nodes_made),
+            priority: self.priorities.next_u64(),
             left: None,
             right: None,
         });
@@ -166,14 +166,6 @@ fn order_ends(left: &End, right: &End) -> Ordering {
 
 fn before(key: &[u8], end: &End) -> bool {
     end.as_ref().is_none_or(|end| *key < end[..])
-}
-
-/// SplitMix64's finisher (Steele, Lea, Flood 2014).
-const fn scramble(count: u64) -> u64 {
-    let z = count.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }
 
 #[cfg(test)]

@@ -5,8 +5,8 @@
 
 use std::ops::RangeInclusive;
 
-/// A sequence of random numbers, determined by its seed.
-#[derive(Debug, Clone)]
+/// A sequence of random numbers, determined by its seed; the default seed is 0.
+#[derive(Debug, Clone, Default)]
 pub struct Rng {
     state: u64,
 }
