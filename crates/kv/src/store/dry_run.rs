@@ -5,7 +5,7 @@ use crate::{
     outcome::{KeepAlive, Outcome, Refusal},
     store::{
         Store,
-        txn::{foresee, foresee_delete, foresee_put},
+        txn::{preview_delete, preview_put, preview_txn},
     },
 };
 
@@ -23,15 +23,15 @@ impl Store {
         Ok(match command {
             Command::Put(put) => {
                 self.check().put(put)?;
-                Outcome::Put(foresee_put(&self.keyspace, put))
+                Outcome::Put(preview_put(&self.keyspace, put))
             }
             Command::Delete(delete) => {
                 self.check().delete(delete)?;
-                Outcome::Deleted(foresee_delete(&self.keyspace, delete))
+                Outcome::Deleted(preview_delete(&self.keyspace, delete))
             }
             Command::Txn(txn) => {
                 let choices = self.check().txn(txn)?;
-                Outcome::Txn(foresee(&self.keyspace, txn, &mut choices.into_iter()))
+                Outcome::Txn(preview_txn(&self.keyspace, txn, &mut choices.into_iter()))
             }
             &Command::Compact { revision } => {
                 self.keyspace.check_compact(revision)?;

@@ -10,7 +10,7 @@ use crate::{
     mvcc::changes::{Changes, UnfinishedRevision},
     outcome::{Refusal, TxnOutcome},
     query::{PartialCount, QueryError, RangeAnswer, RangeQuery},
-    store::{Store, txn::foresee},
+    store::{Store, txn::preview_txn},
 };
 
 impl Store {
@@ -66,7 +66,7 @@ impl Store {
             return Err(Refusal::Unsupported);
         }
         let choices = self.check().txn(txn)?;
-        Ok(foresee(&self.keyspace, txn, &mut choices.into_iter()))
+        Ok(preview_txn(&self.keyspace, txn, &mut choices.into_iter()))
     }
 
     /// The lease with this id, if it exists.

@@ -248,7 +248,7 @@ impl TxnExecutor<'_> {
 }
 
 /// The outcome of a transaction along its checked path, without running its writes.
-pub(crate) fn foresee(
+pub(crate) fn preview_txn(
     keyspace: &Keyspace,
     txn: &Txn,
     choices: &mut impl Iterator<Item = bool>,
@@ -257,20 +257,20 @@ pub(crate) fn foresee(
     let branch = if succeeded { &txn.success } else { &txn.failure };
     let outcome = |operation: &Operation| match operation {
         Operation::Range(query) => OperationOutcome::Range(read(keyspace, query)),
-        Operation::Txn(nested) => OperationOutcome::Txn(foresee(keyspace, nested, choices)),
-        Operation::Put(put) => OperationOutcome::Put(foresee_put(keyspace, put)),
-        Operation::Delete(delete) => OperationOutcome::Deleted(foresee_delete(keyspace, delete)),
+        Operation::Txn(nested) => OperationOutcome::Txn(preview_txn(keyspace, nested, choices)),
+        Operation::Put(put) => OperationOutcome::Put(preview_put(keyspace, put)),
+        Operation::Delete(delete) => OperationOutcome::Deleted(preview_delete(keyspace, delete)),
     };
     TxnOutcome { succeeded, operations: branch.iter().map(outcome).collect() }
 }
 
-pub(crate) fn foresee_put(keyspace: &Keyspace, put: &Put) -> PutOutcome {
+pub(crate) fn preview_put(keyspace: &Keyspace, put: &Put) -> PutOutcome {
     let present = keyspace.get(&put.key);
     let previous = present.filter(|_| put.want_previous).map(|present| Box::new(present.pair()));
     PutOutcome { created: present.is_none(), previous }
 }
 
-pub(crate) fn foresee_delete(keyspace: &Keyspace, delete: &Delete) -> DeleteOutcome {
+pub(crate) fn preview_delete(keyspace: &Keyspace, delete: &Delete) -> DeleteOutcome {
     let present = || keyspace.present(&delete.range);
     let previous = delete.want_previous.then(|| present().map(Version::pair).collect());
     DeleteOutcome { deleted: present().count() as u64, previous: previous.unwrap_or_default() }

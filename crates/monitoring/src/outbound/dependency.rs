@@ -11,7 +11,7 @@ use mainstay_api::CircuitBreaker;
 use mainstay_resilience::{
     Breaker, Bulkhead,
     breaker::{BreakerSettings, Permit, State},
-    bulkhead::Place,
+    bulkhead::BulkheadPermit,
 };
 use mainstay_world::Instant;
 use tracing::{info, warn};
@@ -78,7 +78,7 @@ pub(crate) struct Call<'a> {
     permit: Option<Permit>,
     is_probe: bool,
     started: Instant,
-    _place: Place<'a>,
+    _bulkhead_permit: BulkheadPermit<'a>,
 }
 
 impl Dependency {
@@ -131,7 +131,7 @@ impl Dependency {
                 permit: Some(permit),
                 is_probe: state == State::HalfOpen,
                 started: Instant::now(),
-                _place: place,
+                _bulkhead_permit: place,
             }),
             (Err(_rejected), State::ForcedOpen) => {
                 Err(CallRejection::ForcedOpen(self.name.clone()))
