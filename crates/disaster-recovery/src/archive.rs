@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The time limit for the put of a small object.
-const PUT_DEADLINE: Duration = Duration::from_secs(10);
+pub(crate) const PUT_DEADLINE: Duration = Duration::from_secs(10);
 
 /// A put may take a second longer for each of this many bytes: half a megabit a second.
 const SLOW_BYTES_PER_SECOND: usize = 64 * 1024;
@@ -199,6 +199,12 @@ impl Archive {
             });
             found.map_err(|source| ArchiveError::Object { name: object, source })
         })
+    }
+
+    /// The description of the newest base; `None` if there is no base, or that one cannot be read.
+    pub(crate) async fn newest_base(&self) -> Result<Option<Base>, ArchiveError> {
+        let Some(name) = self.bases().await?.pop() else { return Ok(None) };
+        Ok(self.base(&name).await.ok())
     }
 
     /// Reads the content of a base.

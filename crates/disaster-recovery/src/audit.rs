@@ -76,10 +76,7 @@ impl Audit {
         mut self,
         archive: &Archive,
     ) -> Result<Self, ArchiveError> {
-        let newest = match archive.bases().await?.last() {
-            Some(name) => archive.base(name).await.ok(),
-            None => None,
-        };
+        let newest = archive.newest_base().await?;
         self.bases = self.bases.map(|(oldest, _before)| oldest).zip(newest);
         Ok(self)
     }

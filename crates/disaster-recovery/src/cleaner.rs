@@ -232,7 +232,7 @@ mod tests {
     async fn a_base_after_the_end_does_not_count() {
         let (_store, archive) = chain(3).await;
         add_base(&archive, 4, 9).await;
-        assert_eq!(archive.bases_before_end().await.expect("lists").len(), 3);
+        assert_eq!(archive.usable_bases().await.expect("lists").len(), 3);
     }
 
     #[tokio::test]

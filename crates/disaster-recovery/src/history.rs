@@ -1,45 +1,15 @@
-//! A history: a chain, and the chains that continue it after failovers and switchovers.
-//!
-//! For commands that read a whole archive. How a chain names the next one is in `lineage`.
+//! What commands report of a whole archive: the time that it covers, and the lists of lost writes.
 
 use bytes::Bytes;
-use mainstay_kv::Chain;
+
 use mainstay_world::BoxFuture;
 
-use crate::{Archive, ArchiveError, lineage::chain_after, names::BaseName};
+use crate::{Archive, ArchiveError};
 
 /// The largest report of lost writes. Its entries have a few MiB, and escaping multiplies them.
 const REPORT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 impl Archive {
-    /// This chain and all that continue it, the oldest first. The last one may have no object yet.
-    ///
-    /// # Errors
-    /// [`ArchiveError`].
-    pub fn history(&self) -> BoxFuture<'_, Result<Vec<Self>, ArchiveError>> {
-        Box::pin(async move {
-            let (mut chains, mut last, mut epoch) = (Vec::new(), self.clone(), 0);
-            // Epochs rise, so ends that name each other do not make a loop.
-            while let Some((end, _at)) = last.end().await?
-                && end.successor_epoch > epoch
-            {
-                epoch = end.successor_epoch;
-                let next = self.sibling(chain_after(Chain::default(), &end).id);
-                chains.push(std::mem::replace(&mut last, next));
-            }
-            chains.push(last);
-            Ok(chains)
-        })
-    }
-
-    /// The bases of this chain from which a restore may start, the oldest first.
-    ///
-    /// # Errors
-    /// [`ArchiveError`].
-    pub fn usable_bases(&self) -> BoxFuture<'_, Result<Vec<BaseName>, ArchiveError>> {
-        Box::pin(self.bases_before_end())
-    }
-
     /// The times of the oldest base and of the newest write in the history, in milliseconds since
     /// 1970; `None` if it has no base.
     ///

@@ -272,7 +272,7 @@ async fn chains_before(archive: &Archive, ids: &[u64]) -> Result<Vec<Archive>, A
     let mut chains: Vec<Archive> = Vec::new();
     for id in ids {
         if chains.iter().all(|chain| chain.cluster_id() != *id) {
-            chains.extend(archive.sibling(*id).with_later_chains().await?);
+            chains.extend(archive.sibling(*id).history().await?);
         }
     }
     chains.retain(|chain| chain.cluster_id() != archive.cluster_id());

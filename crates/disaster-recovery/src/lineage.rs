@@ -9,7 +9,7 @@ use mainstay_kv::{Chain, Reached, Site};
 use mainstay_storage::Identity;
 use mainstay_world::{BoxFuture, ObjectStore};
 
-use crate::{Archive, ArchiveError, Target, names::BaseName, point::Point, segment::End};
+use crate::{Archive, ArchiveError, names::BaseName, point::Point, segment::End};
 
 /// More commands than a cluster applies in a millisecond.
 const COMMANDS_PER_MS_MAX: u64 = 1_000;
@@ -79,43 +79,41 @@ impl Archive {
         })
     }
 
-    /// This chain, or the later one that contains `target`. A chain that has no base yet is
-    /// skipped.
+    /// This chain and all that continue it, the oldest first. The last one may have no object yet.
     ///
     /// # Errors
     /// [`ArchiveError`].
-    pub fn chain_with(&self, target: Target) -> BoxFuture<'_, Result<Self, ArchiveError>> {
-        Box::pin(async move { Ok(self.chains_towards(target).await?.0) })
+    pub fn history(&self) -> BoxFuture<'_, Result<Vec<Self>, ArchiveError>> {
+        Box::pin(async move {
+            let (mut chains, mut epoch) = (vec![self.clone()], 0);
+            // Epochs rise, so ends that name each other do not make a loop.
+            while let Some((end, _at)) = chains[chains.len() - 1].end().await?
+                && end.successor_epoch > epoch
+            {
+                epoch = end.successor_epoch;
+                chains.push(self.sibling(next_id(&end)));
+            }
+            Ok(chains)
+        })
     }
 
-    /// The last chain with a base on the way to `target`, and the last one of all.
-    pub(crate) async fn chains_towards(
+    /// Follows each END at a point for which `passes` holds. Returns the last chain on that way that
+    /// has a base, and the last one of all.
+    pub(crate) async fn follow_ends(
         &self,
-        target: Target,
+        passes: impl Fn(&Point) -> bool,
     ) -> Result<(Self, Self), ArchiveError> {
         let (mut found, mut chain, mut epoch) = (self.clone(), self.clone(), 0);
         while let Some((end, at)) = chain.end().await?
             && end.successor_epoch > epoch
-            && target.lies_after(&at)
+            && passes(&at)
         {
             (chain, epoch) = (self.sibling(next_id(&end)), end.successor_epoch);
-            if !chain.bases_before_end().await?.is_empty() {
+            if !chain.usable_bases().await?.is_empty() {
                 found = chain.clone();
             }
         }
         Ok((found, chain))
-    }
-
-    /// This chain and those that continue it, in order.
-    pub(crate) async fn with_later_chains(&self) -> Result<Vec<Self>, ArchiveError> {
-        let (mut chains, mut epoch) = (vec![self.clone()], 0);
-        while let Some((end, _at)) = chains[chains.len() - 1].end().await?
-            && end.successor_epoch > epoch
-        {
-            epoch = end.successor_epoch;
-            chains.push(self.sibling(next_id(&end)));
-        }
-        Ok(chains)
     }
 
     /// The END of this chain and its point; `None` if the newest segment is not an END, or is
@@ -128,12 +126,18 @@ impl Archive {
         }
     }
 
-    /// The bases, without those that a replaced primary wrote of a state after END.
-    pub(crate) async fn bases_before_end(&self) -> Result<Vec<BaseName>, ArchiveError> {
-        let mut bases = self.bases().await?;
-        if let Some((_end, at)) = self.end().await? {
-            bases.retain(|base| base.index <= at.position.index);
-        }
-        Ok(bases)
+    /// The bases from which a restore may start, the oldest first: not those that a replaced primary
+    /// wrote of a state after END.
+    ///
+    /// # Errors
+    /// [`ArchiveError`].
+    pub fn usable_bases(&self) -> BoxFuture<'_, Result<Vec<BaseName>, ArchiveError>> {
+        Box::pin(async move {
+            let mut bases = self.bases().await?;
+            if let Some((_end, at)) = self.end().await? {
+                bases.retain(|base| base.index <= at.position.index);
+            }
+            Ok(bases)
+        })
     }
 }

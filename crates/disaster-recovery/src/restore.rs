@@ -97,11 +97,7 @@ pub fn restore<'a>(
 ) -> BoxFuture<'a, Result<Restored, RestoreFailure>> {
     Box::pin(async move {
         let target = timeline::locate(archive, target).await?;
-        let chains = archive.chains_towards(target).await.map_err(|error| RestoreFailure {
-            failure: Box::new(error.into()),
-            nearest: Nearest::default(),
-        });
-        let (archive, last) = &chains?;
+        let (archive, last) = &archive.follow_ends(|end| target.lies_after(end)).await?;
         let mut bases = Bases::before(archive, target).await?;
         let mut of_bases = None;
         while let Some(base) = bases.next().await {

@@ -1,44 +1,17 @@
 //! The planted bugs of the archive, which show that a simulation detects them. In production, they
 //! change nothing.
 
-use mainstay_storage::LogEntry;
 use mainstay_world::{Buggify, Instant};
 
-use crate::{
-    digest::Digest,
-    offered::counted,
-    point::Point,
-    segment::{End, EndKind, Segment},
-};
-
-/// `archive-uncommitted`: a segment ends with the last entry that was read, even beyond `applied`.
-/// Otherwise `None`.
-pub(crate) fn end_of_segment(
-    buggify: &Buggify,
-    entries: &[LogEntry],
-    from: &Point,
-    applied: u64,
-) -> Option<Point> {
-    let is_ahead = entries.last().is_some_and(|last| last.index > applied);
-    if is_ahead && buggify.is_planted("archive-uncommitted") {
-        counted(entries, from)
-    } else {
-        None
-    }
+/// `archive-uncommitted`: a segment ends with the last entry that was read, even if that is not
+/// applied yet.
+pub(crate) fn archives_uncommitted(buggify: &Buggify) -> bool {
+    buggify.is_planted("archive-uncommitted")
 }
 
 /// `archive-exists-is-success`: a segment whose number is taken counts as written.
-pub(crate) fn written<E>(
-    buggify: &Buggify,
-    written: Result<Option<Digest>, E>,
-    segment: &Segment,
-) -> Result<Option<Digest>, E> {
-    match written {
-        Ok(None) if buggify.is_planted("archive-exists-is-success") => {
-            Ok(Some(segment.to_bytes().1))
-        }
-        written => written,
-    }
+pub(crate) fn trusts_taken_number(buggify: &Buggify) -> bool {
+    buggify.is_planted("archive-exists-is-success")
 }
 
 /// `archive-delete-needed-base`: the oldest base is deleted whatever its age.
@@ -67,8 +40,8 @@ pub(crate) fn jumps(buggify: &Buggify) -> bool {
 }
 
 /// `failover-not-resumed`: a failover that was interrupted after its END stays unfinished.
-pub(crate) fn forgets_own_end(buggify: &Buggify, end: &End) -> bool {
-    end.kind == EndKind::Failover && buggify.is_planted("failover-not-resumed")
+pub(crate) fn forgets_own_end(buggify: &Buggify) -> bool {
+    buggify.is_planted("failover-not-resumed")
 }
 
 /// `trust-listing`: the last listed segment counts as the end of the chain.

@@ -112,10 +112,7 @@ impl Keeper {
     async fn search(&mut self, archive: &Archive) -> Result<(), Failure> {
         // The signs are read first, so that the chain cannot have been shorter than they say.
         let mut used = self.chain.number_used.max(self.reported_number());
-        let base = match archive.bases().await?.last() {
-            Some(name) => archive.base(name).await.ok(),
-            None => None,
-        };
+        let base = archive.newest_base().await?;
         used = used.max(base.as_ref().map_or(0, |base| base.next_segment - 1));
         let had_segments = used > 0 || base.is_some() && self.record().exists(archive).await?;
         let newest = archive.newest_segment(used.saturating_sub(1)).await?;

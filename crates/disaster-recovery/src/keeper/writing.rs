@@ -11,8 +11,9 @@ use tracing::warn;
 
 use crate::{
     Archive, ArchiveError,
+    archive::PUT_DEADLINE,
     keeper::{Failure, Keeper, PAUSE_MIN, TURN_MAX, store_change::Registration},
-    offered::{are_only_ticks, cut},
+    offered::{are_only_ticks, counted, cut},
     point::Point,
     sabotage,
     segment::{End, EndKind, Segment},
@@ -24,9 +25,6 @@ const SEGMENT_BYTES: usize = 4 * 1024 * 1024;
 
 /// How long entries that only advance the store's clock wait to be archived with other entries.
 const TICKS_INTERVAL: Duration = Duration::from_secs(60);
-
-/// The time limit for the put of a small segment. After it, the segment may still be created.
-const PUT_DEADLINE: Duration = Duration::from_secs(10);
 
 /// How long the known end of the chain may be trusted for writing the next segment. Retention
 /// deletes only segments that are days old, so a number that was taken meanwhile cannot be free
@@ -95,7 +93,11 @@ impl Keeper {
             Err(AppliedLogError::Purged { .. }) => return Ok(Duration::ZERO),
             Err(error) => return Err(Failure::Log(error)),
         };
-        let to = sabotage::end_of_segment(&self.shared.task.buggify, &entries, &from, applied)
+        let is_planted = entries.last().is_some_and(|last| last.index > applied)
+            && sabotage::archives_uncommitted(&self.shared.task.buggify);
+        let to = is_planted
+            .then(|| counted(&entries, &from))
+            .flatten()
             .or(closed_at
                 .filter(|at| entries.last().is_some_and(|last| last.position() == at.position)))
             .or_else(|| cut(&mut entries, &from, &self.marks));
@@ -156,7 +158,13 @@ impl Keeper {
             self.note_record_gone();
             return Ok(());
         }
-        let failure = match sabotage::written(&self.shared.task.buggify, written, segment) {
+        let written = match written {
+            Ok(None) if sabotage::trusts_taken_number(&self.shared.task.buggify) => {
+                Ok(Some(segment.to_bytes().1))
+            }
+            written => written,
+        };
+        let failure = match written {
             Ok(Some(digest)) if started.elapsed() < TRUST => {
                 self.note_look(started);
                 self.adopt(Tail::of(segment, digest));
@@ -197,10 +205,7 @@ impl Keeper {
         let archived = tail.map(|tail| tail.to.position);
         let next = self.chain.restart.or(tail.map(|tail| tail.number + 1)).unwrap_or(1);
         // Another leader may have written the base, and no segment after it.
-        let newest = match archive.bases().await?.last() {
-            Some(name) => archive.base(name).await.ok(),
-            None => None,
-        };
+        let newest = archive.newest_base().await?;
         let applied = self.consensus.standing().applied;
         let usable = newest.filter(|base| {
             let index = Some(base.at.position.index);

@@ -36,7 +36,7 @@ impl<'a> Bases<'a> {
     ) -> Result<Self, RestoreFailure> {
         let alone =
             |failure| RestoreFailure { failure: Box::new(failure), nearest: Nearest::default() };
-        let names = archive.bases_before_end().await.map_err(|error| alone(error.into()))?;
+        let names = archive.usable_bases().await.map_err(|error| alone(error.into()))?;
         if names.is_empty() {
             return Err(alone(Failure::Empty { place: archive.place().to_owned() }));
         }
@@ -102,9 +102,7 @@ impl<'a> Bases<'a> {
             match self.archive.base(&self.names[middle]).await {
                 Ok(base) if is_early(&base.at) => low = middle + 1,
                 Ok(_later) => high = middle,
-                Err(ArchiveError::Store { place, source }) => {
-                    return Err(ArchiveError::Store { place, source }.into());
-                }
+                Err(error @ ArchiveError::Store { .. }) => return Err(error.into()),
                 Err(_damaged) => {
                     self.names.remove(middle);
                     high -= 1;

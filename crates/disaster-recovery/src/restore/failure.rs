@@ -151,11 +151,8 @@ impl std::fmt::Display for Nearest {
         };
         match (&self.before, &self.after) {
             (None, None) => formatter.write_str("nothing can be restored from it now"),
-            (Some(before), None) => {
-                write!(formatter, "the nearest point that can be restored is {}", text(before))
-            }
-            (None, Some(after)) => {
-                write!(formatter, "the nearest point that can be restored is {}", text(after))
+            (Some(point), None) | (None, Some(point)) => {
+                write!(formatter, "the nearest point that can be restored is {}", text(point))
             }
             (Some(before), Some(after)) => write!(
                 formatter,

@@ -53,9 +53,7 @@ impl Newest {
                 Ok(Some((newest, _digest))) => {
                     return Ok(Self { point: newest.to, epoch: newest.written_by.epoch });
                 }
-                Err(ArchiveError::Store { place, source }) => {
-                    return Err(ArchiveError::Store { place, source }.into());
-                }
+                Err(error @ ArchiveError::Store { .. }) => return Err(error.into()),
                 Ok(None) => {
                     failure.get_or_insert(Failure::MissingSegment { segment: number });
                 }

@@ -53,8 +53,7 @@ struct Timeline {
 /// returned as they are.
 pub(super) async fn locate(archive: &Archive, target: Target) -> Result<Target, RestoreFailure> {
     let Target::Time(wall_ms) = target else { return Ok(target) };
-    let mut timeline =
-        Timeline { chains: archive.with_later_chains().await?, samples: BTreeMap::new() };
+    let mut timeline = Timeline { chains: archive.history().await?, samples: BTreeMap::new() };
     let mut places = timeline.spread().await?;
     // Every round halves the distances between the segments that matter.
     loop {
@@ -82,7 +81,7 @@ pub(super) async fn above_later_chains(
     archive: &Archive,
     mut restored: Restored,
 ) -> Result<Restored, RestoreFailure> {
-    for chain in archive.with_later_chains().await?.iter().skip(1).rev() {
+    for chain in archive.history().await?.iter().skip(1).rev() {
         let mut points = Vec::new();
         if let Some(name) = chain.bases().await?.last() {
             points.extend(readable(chain.base(name).await)?.map(|base| base.at));

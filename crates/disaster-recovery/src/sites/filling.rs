@@ -28,7 +28,7 @@ pub(super) async fn fill(sites: &Sites, now: &Moment) -> Result<(), StepError> {
         progress
             .is_some_and(|(base, _bytes)| (base.index, base.upload) == (name.index, name.upload))
     };
-    let names = archive.bases_before_end().await?;
+    let names = archive.usable_bases().await?;
     let Some(name) = names.iter().find(is_begun).or(names.last()) else {
         return Err(StepError::Blocked("the primary has not archived a base yet".to_owned()));
     };

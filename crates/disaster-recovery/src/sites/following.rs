@@ -238,7 +238,7 @@ async fn apply(sites: &Sites, now: &Moment, segment: &Segment) -> Result<(), Ste
 async fn skip_to_base(sites: &Sites, now: &Moment, why: &str) -> Result<Duration, StepError> {
     let (archive, sequence) =
         (sites.archive(now.chain.id), sites.consensus().read(Store::sequence));
-    if let Some(name) = archive.bases_before_end().await?.pop() {
+    if let Some(name) = archive.usable_bases().await?.pop() {
         let base = archive.base(&name).await?;
         let is_new =
             now.site.base.is_none_or(|old| (old.index, old.upload) != (name.index, name.upload));

@@ -8,7 +8,7 @@
 //! the other site that what the chain holds is not kept.
 
 use mainstay_kv::{Chain, Reached, SiteChange, SiteEvent, SiteEventKind};
-use mainstay_storage::{Identity, LogPosition};
+use mainstay_storage::LogPosition;
 use mainstay_world as world;
 
 use crate::{
@@ -86,8 +86,8 @@ pub(super) async fn step(sites: &Sites, now: &Moment) -> Result<(), StepError> {
     let nothing = LogPosition { index: 0, term: 0 };
     let nothing = Point { position: nothing, sequence: 0, wall_ms: 0, state: None };
     let at = tail.as_ref().map_or(nothing, |tail| tail.to);
-    let written_by = Identity { cluster_id: now.chain.id, epoch: now.chain.epoch, ..now.identity };
-    let segment = Tail::end(tail.as_ref(), written_by, at, end);
+
+    let segment = Tail::end(tail.as_ref(), takeover::written_by(now), at, end);
     // The next step finds it, or whatever has taken its number.
     archive.create_segment(segment.into(), takeover::END_DEADLINE).await?;
     Ok(())

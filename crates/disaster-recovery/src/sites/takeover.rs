@@ -80,7 +80,7 @@ pub(super) async fn resume(
     end: &End,
     follower: &mut Follower,
 ) -> Result<(), StepError> {
-    if sabotage::forgets_own_end(&sites.task.buggify, end) {
+    if end.kind == EndKind::Failover && sabotage::forgets_own_end(&sites.task.buggify) {
         return Err(StepError::Blocked("the chain has ended".to_owned()));
     }
     let needs_permit = end.kind == EndKind::Failover && sites.task.witness.is_some();
@@ -185,7 +185,8 @@ fn end(now: &Moment) -> End {
     }
 }
 
-const fn written_by(now: &Moment) -> Identity {
+/// The writer of an END: this node, in the chain that it ends.
+pub(super) const fn written_by(now: &Moment) -> Identity {
     Identity { cluster_id: now.chain.id, epoch: now.chain.epoch, ..now.identity }
 }
 
