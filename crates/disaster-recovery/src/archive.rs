@@ -4,6 +4,24 @@
 //! returned only if it is undamaged, of this cluster, and what its name says. An object counts as
 //! written after a success or after it was read back, never because its name is said to be taken.
 
+pub(crate) mod audit;
+pub(crate) mod base;
+pub(crate) mod cleanup;
+pub(crate) mod compression;
+pub(crate) mod create_only_check;
+pub(crate) mod digest;
+pub(crate) mod hedging;
+pub(crate) mod lineage;
+pub(crate) mod listing;
+pub(crate) mod object_frame;
+pub(crate) mod object_names;
+pub(crate) mod point;
+pub(crate) mod reports;
+pub(crate) mod retention;
+pub(crate) mod segment;
+pub(crate) mod site_record;
+pub(crate) mod tail;
+
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -12,16 +30,16 @@ use mainstay_world::{
     self as world, BoxFuture, Buggify, Instant, ObjectError, ObjectErrorKind, ObjectStore,
 };
 
-use crate::{
+use self::{
     base::{BASE_BYTES_MAX, Base, PART_BYTES_MAX},
     digest::Digest,
     hedging::{HEDGE_AFTER, Hedging},
-    names::{BaseName, ChainNames},
-    sabotage,
-    sealed_object::ObjectFault,
+    object_frame::ObjectFault,
+    object_names::{BaseName, ChainNames},
     segment::{SEGMENT_BYTES_MAX, Segment},
     tail::Tail,
 };
+use crate::sabotage;
 
 /// The time limit for the put of a small object.
 pub(crate) const PUT_DEADLINE: Duration = Duration::from_secs(10);

@@ -3,6 +3,15 @@
 //! Every node does it: [`Keeper`] is the task, this is the handle for the rest of the node. The
 //! handle measures the lag itself, so a task that has stopped without an error is noticed, too.
 
+pub(crate) mod base_writer;
+pub(crate) mod checkpoints;
+pub(crate) mod main_loop;
+pub(crate) mod maintenance;
+pub(crate) mod segment_builder;
+pub(crate) mod shared_state;
+pub(crate) mod status;
+pub(crate) mod writer_identity;
+
 use std::{sync::Arc, time::Duration};
 
 use mainstay_kv::Store;
@@ -10,14 +19,14 @@ use mainstay_world::{self as world, BoxFuture, Instant, ObjectStore};
 use tokio::sync::watch;
 use tracing::warn;
 
-use crate::{
-    archiver_state::{ArchiverTask, FORK, Shared, State},
-    base::Base,
+use self::{
     base_writer::{BaseError, BaseWriter},
-    keeper::{Keeper, LAST_DEADLINE},
+    main_loop::{Keeper, LAST_DEADLINE},
+    shared_state::{ArchiverTask, FORK, Shared, State},
     status::ArchiveStatus,
-    writer::writer,
+    writer_identity::writer,
 };
+use crate::archive::base::Base;
 
 /// The usual time between two segments.
 pub const ARCHIVE_INTERVAL_DEFAULT: Duration = Duration::from_secs(1);

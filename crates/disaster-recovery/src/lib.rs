@@ -37,57 +37,33 @@
 
 mod archive;
 mod archiver;
-mod archiver_state;
-mod audit;
-mod base;
-mod base_writer;
-mod cleaner;
-mod create_only;
-mod digest;
 mod encryption;
-mod hedging;
-mod history;
-mod housekeeping;
-mod keeper;
-mod lineage;
-mod listing;
-mod marks;
-mod names;
-mod offered;
-mod packing;
-mod point;
 mod restore;
-mod retention;
 mod sabotage;
-mod sealed_object;
-mod segment;
-mod site_record;
 mod sites;
 mod snapshot_file;
-mod status;
-mod tail;
-mod verification;
-mod writer;
 
+pub use archive::base::{Base, BasePart};
+pub use archive::digest::Digest;
+pub use archive::lineage::reachable_in;
+pub use archive::object_frame::ObjectFault;
+pub use archive::object_names::BaseName;
+pub use archive::point::{Point, StoreState, elapsed_at_most};
+pub use archive::retention::{RetentionRule, Surplus};
+pub use archive::segment::{Content, End, EndKind, SEGMENT_BYTES_MAX, Segment};
 pub use archive::{Archive, ArchiveError, BaseReader};
+pub use archiver::base_writer::BaseError;
+pub use archiver::shared_state::ArchiverTask;
+pub use archiver::status::ArchiveStatus;
 pub use archiver::{ARCHIVE_INTERVAL_DEFAULT, Archiver};
-pub use archiver_state::ArchiverTask;
-pub use base::{Base, BasePart};
-pub use base_writer::BaseError;
-pub use digest::Digest;
 pub use encryption::{
     CLEAR_ENTRY, DecryptError, Decryptor, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC,
     EncryptedStore, Encryptor, KeyId, Keys, KeysError,
 };
-pub use lineage::reachable_in;
-pub use names::BaseName;
-pub use point::{Point, StoreState, elapsed_at_most};
+pub use restore::verification::{Verification, verify};
 pub use restore::{
     Failure, Nearest, OnProgress, Progress, RestoreFailure, Restored, Target, restore,
 };
-pub use retention::{RetentionRule, Surplus};
-pub use sealed_object::ObjectFault;
-pub use segment::{Content, End, EndKind, SEGMENT_BYTES_MAX, Segment};
 pub use sites::{
     FailoverMode, Findings, Order, OrderError, PERMIT_TTL_DEFAULT, Permit, PermitChange, Plan,
     SiteReport, Sites, SitesTask, Witness, WitnessError, WitnessState,
@@ -96,5 +72,3 @@ pub use snapshot_file::{
     SNAPSHOT_FILE_FORMAT, SNAPSHOT_FILE_MAGIC, SnapshotFileFault, SnapshotFileHead,
     SnapshotFilePart, SnapshotFileReader, SnapshotFileWriter,
 };
-pub use status::ArchiveStatus;
-pub use verification::{Verification, verify};

@@ -18,29 +18,26 @@
 //! The result is a store in memory, with the highest numbers that the archive has seen. How it is
 //! used (a new cluster, a comparison, nothing) is the caller's concern.
 
-mod bases;
+mod base_selection;
+mod clock_skew;
 mod failure;
-mod incoming;
-mod readings;
+mod read_ahead;
 mod replay;
 mod target;
-mod timeline;
+mod time_search;
+pub(crate) mod verification;
 
 use mainstay_consensus::Versions;
 use mainstay_kv::{Reached, Store, StoreRestore};
 use mainstay_storage::LogPosition;
 use mainstay_world::BoxFuture;
 
-use crate::{
-    archive::{Archive, ArchiveError},
-    base::Base,
-    point::Point,
-};
+use crate::archive::{Archive, ArchiveError, base::Base, point::Point};
 
 pub use failure::{Failure, Nearest, RestoreFailure};
 pub use target::Target;
 
-use bases::Bases;
+use self::base_selection::Bases;
 pub(crate) use replay::Replay;
 
 /// How far a restore has come.
@@ -96,7 +93,7 @@ pub fn restore<'a>(
     on_progress: OnProgress<'a>,
 ) -> BoxFuture<'a, Result<Restored, RestoreFailure>> {
     Box::pin(async move {
-        let target = timeline::locate(archive, target).await?;
+        let target = time_search::locate(archive, target).await?;
         let (archive, last) = &archive.follow_ends(|end| target.lies_after(end)).await?;
         let mut bases = Bases::before(archive, target).await?;
         let mut of_bases = None;
@@ -111,7 +108,7 @@ pub fn restore<'a>(
                     let failure = Failure::NoBaseAfterEnd { wanted: target };
                     return Err(bases.explain(failure, Some(restored.newest)).await);
                 }
-                Ok(restored) => return timeline::above_later_chains(archive, restored).await,
+                Ok(restored) => return time_search::above_later_chains(archive, restored).await,
                 Err(Stopped { failure, last: None }) if !is_of_the_store(&failure) => {
                     tracing::warn!(%failure, "a base cannot be used; trying the one before it");
                     of_bases.get_or_insert(failure);

@@ -19,16 +19,16 @@
 //! orders        what operators ask for, and when that is refused
 //! ```
 
-mod driver;
+mod commands;
+mod failover;
 mod fencing;
-mod filling;
-mod following;
 mod lost_writes;
-mod orders;
-mod permit;
-mod proof;
-mod replacement;
-mod takeover;
+mod primary_lease;
+mod primary_replacement;
+mod reconciler;
+mod replication;
+mod seeding;
+mod shared_store_proof;
 mod witness;
 
 use std::{sync::Arc, time::Duration};
@@ -43,10 +43,12 @@ use mainstay_world::{self as world, BoxFuture, Buggify, Instant};
 use tokio::sync::{Notify, watch};
 
 use crate::{
-    Archive, ArchiveError, Archiver, lineage::chain_of, site_record::fingerprint, writer::identity,
+    Archive, ArchiveError, Archiver,
+    archive::{lineage::chain_of, site_record::fingerprint},
+    archiver::writer_identity::identity,
 };
 
-pub use orders::{Order, OrderError, Plan};
+pub use self::commands::{Order, OrderError, Plan};
 pub use witness::{
     PERMIT_TTL_DEFAULT, Permit, PermitChange, SiteReport, Witness, WitnessError, WitnessState,
 };
@@ -167,11 +169,11 @@ impl Sites {
         sites
             .fence(sites.task.witness.is_some() || !sites.consensus().own_record().site.is_empty());
         let of_task = sites.clone();
-        world::spawn_restarted("site", move || driver::run(of_task.clone()));
+        world::spawn_restarted("site", move || reconciler::run(of_task.clone()));
         if let Some(witness) = sites.task.witness.clone() {
             let sites = sites.clone();
             world::spawn_restarted("permit", move || {
-                permit::run(sites.clone(), Arc::clone(&witness))
+                primary_lease::run(sites.clone(), Arc::clone(&witness))
             });
         }
         sites

@@ -17,7 +17,7 @@ use mainstay_codec::{CIPHER_CLEAR, FILE_HEADER_LEN, FileHeader, FileHeaderError,
 use mainstay_storage::{Identity, LogPosition, SNAPSHOT_CHUNK_BYTES_MAX};
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::digest::Digest;
+use crate::archive::digest::Digest;
 
 /// The newest format that this program reads, and the one that it writes.
 pub const SNAPSHOT_FILE_FORMAT: u16 = 1;

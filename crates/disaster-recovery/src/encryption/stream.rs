@@ -261,7 +261,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::digest::Digest;
+    use crate::archive::digest::Digest;
 
     const STORED_CHUNK_LEN: usize = CHUNK_LEN + TAG_LEN;
 

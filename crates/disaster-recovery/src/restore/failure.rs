@@ -5,7 +5,10 @@ use mainstay_consensus::UnknownRules;
 use mainstay_kv::{EnvelopeError, RestoreError};
 use mainstay_storage::LogPosition;
 
-use crate::{archive::ArchiveError, names::BaseName, point::Point, restore::Target};
+use crate::{
+    archive::{ArchiveError, object_names::BaseName, point::Point},
+    restore::Target,
+};
 
 /// Why a point cannot be restored, with the nearest points that can.
 #[derive(Debug, thiserror::Error)]
@@ -177,7 +180,7 @@ pub(crate) fn time_text(wall_ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::point::StoreState;
+    use crate::archive::point::StoreState;
 
     #[test]
     fn a_failure_is_one_sentence_with_the_nearest_points() {

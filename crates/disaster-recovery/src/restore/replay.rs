@@ -5,16 +5,18 @@ use mainstay_kv::{Command, Envelope, Proposal, Reached, Store};
 use mainstay_storage::LogPosition;
 
 use crate::{
-    archive::{Archive, ArchiveError},
-    base::Base,
-    point::{Point, StoreState},
+    archive::{
+        Archive, ArchiveError,
+        base::Base,
+        point::{Point, StoreState},
+        site_record::SiteRecord,
+    },
     restore::{
         Failure, OnProgress, Progress, Restored, Target,
-        incoming::{Incoming, IncomingEntry, IncomingSegment},
+        read_ahead::{Incoming, IncomingEntry, IncomingSegment},
         target::Step,
     },
     sabotage,
-    site_record::SiteRecord,
 };
 
 /// How many of the last segments may be damaged.

@@ -9,8 +9,8 @@ use std::fmt;
 use mainstay_kv::{Envelope, Store};
 
 use crate::{
-    point::Point,
-    restore::{failure::time_text, readings::Clocks},
+    archive::point::Point,
+    restore::{clock_skew::Clocks, failure::time_text},
 };
 
 /// A point in the history of a cluster.

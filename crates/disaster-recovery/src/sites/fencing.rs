@@ -11,9 +11,8 @@ use futures_util::{StreamExt as _, TryStreamExt as _, future::select_ok, stream}
 use mainstay_world::{self as world, BoxFuture, Instant};
 
 use crate::{
-    names::cluster_of,
+    archive::{object_names::cluster_of, site_record::SiteRecord},
     sabotage,
-    site_record::SiteRecord,
     sites::{Moment, PROPOSAL_DEADLINE, Sites, StepError, WitnessState},
 };
 

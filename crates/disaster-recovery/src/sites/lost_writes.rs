@@ -10,7 +10,7 @@ use mainstay_consensus::ArchiveAck;
 use mainstay_kv::{Command, Envelope, KeyRange, Operation, Proposal, Put, RangeEnd, Txn};
 
 use crate::{
-    point::Point,
+    archive::point::Point,
     sites::{Moment, Sites, StepError},
 };
 

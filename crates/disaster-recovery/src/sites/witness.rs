@@ -11,7 +11,7 @@ use std::time::Duration;
 use mainstay_world::{BoxFuture, whole_ms};
 use serde::{Deserialize, Serialize};
 
-use crate::digest::Digest;
+use crate::archive::digest::Digest;
 
 /// The usual time to live of the permit's lease, and the only one of earlier versions.
 pub const PERMIT_TTL_DEFAULT: Duration = Duration::from_secs(10);

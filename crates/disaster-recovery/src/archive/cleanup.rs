@@ -1,0 +1,255 @@
+//! Deletes the objects that the retention rule does not keep.
+//!
+//! An object is deleted before those that it refers to, so that an interruption leaves objects that
+//! nothing refers to, which the next run finds, and never a base without its content.
+
+use tracing::info;
+
+use crate::{
+    Archive, ArchiveError,
+    archive::{
+        object_names::BaseName,
+        retention::{RetentionRule, Surplus, age_ms},
+    },
+};
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// The parts of a base without a list may belong to an upload that is still running, on any node.
+/// No upload takes longer than this.
+const UPLOAD_DAYS_MAX: u64 = 2;
+
+/// What was deleted.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct CleanUp {
+    /// Segments.
+    pub(crate) segments: u64,
+    /// Bases.
+    pub(crate) bases: u64,
+}
+
+/// Deletes the objects that `rule` does not keep at `now_ms`. `newest` is the number of a segment
+/// that is known to exist; none from there on is deleted.
+pub(crate) async fn clean_up(
+    archive: &Archive,
+    rule: RetentionRule,
+    now_ms: u64,
+    newest: u64,
+) -> Result<CleanUp, ArchiveError> {
+    let bases = archive.bases().await?;
+    let Surplus { bases: surplus, oldest_needed } = rule.surplus(&bases, now_ms);
+    let mut done = CleanUp::default();
+    for base in &surplus {
+        delete_base(archive, base).await?;
+        done.bases += 1;
+    }
+    if let Some(needed) = oldest_needed {
+        let end = archive.base(&needed).await?.next_segment.min(newest);
+        done.segments = delete_segments(archive, end).await?;
+    }
+    delete_unfinished(archive, &bases, now_ms).await?;
+    Ok(done)
+}
+
+/// Cleans up a chain that has ended. Once its end is older than the retention of daily bases, only
+/// END and the report of lost writes are left. `later` are the bases of the chains after it, by which
+/// its age is told; its own are put before them.
+pub(crate) async fn clean_up_ended(
+    archive: &Archive,
+    rule: RetentionRule,
+    now_ms: u64,
+    later: &mut Vec<BaseName>,
+) -> Result<(), ArchiveError> {
+    let (age_days, bases) = (age_ms(later, now_ms) / DAY_MS, archive.bases().await?);
+    later.splice(..0, bases.iter().copied());
+    if archive.segments_after(0).await?.len() <= 1 && bases.is_empty() {
+        return Ok(());
+    }
+    let ended = archive.end().await?.zip(archive.newest_segment(0).await?);
+    let Some((_end, newest)) = ended else { return Ok(()) };
+    clean_up(archive, rule, now_ms, newest).await?;
+    if age_days >= rule.every_point_days {
+        delete_segments(archive, newest).await?;
+    }
+    if age_days >= rule.every_point_days.max(rule.daily_base_days) {
+        for base in archive.bases().await? {
+            delete_base(archive, &base).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn delete_base(archive: &Archive, base: &BaseName) -> Result<(), ArchiveError> {
+    info!(%base, "a base of the archive has reached its age and is deleted");
+    archive.delete(&archive.names().base(base)).await?;
+    delete_parts(archive, base).await
+}
+
+/// Deletes the segments before `end`.
+async fn delete_segments(archive: &Archive, end: u64) -> Result<u64, ArchiveError> {
+    let (mut deleted, mut after) = (0, 0);
+    loop {
+        let mut page = archive.segments_after(after).await?;
+        page.retain(|number| *number < end);
+        let (Some(first), Some(last)) = (page.first(), page.last()) else { return Ok(deleted) };
+        for number in &page {
+            archive.delete(&archive.names().segment(*number)).await?;
+            deleted += 1;
+        }
+        info!(first, last, "segments of the archive have reached their age and are deleted");
+        after = *last;
+    }
+}
+
+async fn delete_parts(archive: &Archive, base: &BaseName) -> Result<(), ArchiveError> {
+    for part in archive.list_all(&archive.names().parts(base)).await? {
+        archive.delete(&part).await?;
+    }
+    Ok(())
+}
+
+/// Deletes the parts of bases whose upload was given up long ago.
+async fn delete_unfinished(
+    archive: &Archive,
+    complete: &[BaseName],
+    now_ms: u64,
+) -> Result<(), ArchiveError> {
+    for base in archive.bases_with_parts().await? {
+        let Err(at) = complete.binary_search(&base) else { continue };
+        // The listing may have missed a complete base.
+        if age_ms(&[&[base], &complete[at..]].concat(), now_ms) > UPLOAD_DAYS_MAX * DAY_MS
+            && matches!(archive.base(&base).await, Err(ArchiveError::Missing { .. }))
+        {
+            info!(%base, "an unfinished base of the archive is deleted");
+            delete_parts(archive, &base).await?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::Arc, time::Duration};
+
+    use bytes::Bytes;
+    use mainstay_storage::{Identity, LogEntry, LogPosition};
+    use mainstay_world::MemoryObjects;
+
+    use super::*;
+    use crate::archive::{
+        base::{Base, BasePart},
+        point::{Point, StoreState},
+        segment::{Content, End, Segment},
+        tail::Tail,
+    };
+
+    const WRITTEN_BY: Identity = Identity { cluster_id: 1, node_id: 2, epoch: 1 };
+
+    fn point(index: u64, day: u64) -> Point {
+        let state = Some(StoreState { revision: index, hash: 1 });
+        let position = LogPosition { index, term: 1 };
+        Point { position, sequence: index, wall_ms: day * DAY_MS, state }
+    }
+
+    async fn add_base(archive: &Archive, day: u64, next_segment: u64) {
+        let at = point(next_segment, day);
+        let name = BaseName { index: at.position.index, wall_ms: at.wall_ms, upload: 7 };
+        let (part, bytes) = BasePart::pack(b"content");
+        let base = Base { written_by: WRITTEN_BY, name, at, next_segment, parts: vec![part] };
+        let deadline = Duration::from_secs(1);
+        archive.create(&archive.names().part(&name, 0), bytes, deadline).await.expect("is new");
+        let object = archive.names().base(&name);
+        archive.create(&object, base.to_bytes(), deadline).await.expect("is new");
+    }
+
+    /// A chain with a segment and a base a day, and an end.
+    async fn chain(days: u64) -> (Arc<MemoryObjects>, Archive) {
+        let store = Arc::new(MemoryObjects::default());
+        let archive = Archive::new(Arc::clone(&store) as _, 1);
+        let mut tail: Option<Tail> = None;
+        for day in 1..=days {
+            add_base(&archive, day, day).await;
+            let entry = LogEntry { index: day + 1, term: 1, payload: Bytes::from_static(b"x") };
+            let (from, to) = (point(day, day), point(day + 1, day));
+            let mut segment = Tail::next(tail.as_ref(), WRITTEN_BY, from, to, vec![entry]);
+            if day == days {
+                let end = End {
+                    successor: 2,
+                    successor_epoch: 2,
+                    wall_ms: day * DAY_MS,
+                    kind: crate::EndKind::Failover,
+                };
+                segment = Segment { from: to, to, content: Content::End(end), ..segment };
+            }
+            let written =
+                archive.create_segment(segment.clone().into(), Duration::from_secs(1)).await;
+            let digest = written.expect("it is written").expect("its number is free");
+            tail = Some(Tail::of(&segment, digest));
+        }
+        (store, archive)
+    }
+
+    #[tokio::test]
+    async fn retained_points_can_be_restored_and_the_end_is_kept() {
+        let (store, archive) = chain(50).await;
+        let rule = RetentionRule { every_point_days: 7, daily_base_days: 30 };
+        let now = 50 * DAY_MS;
+        let done = clean_up(&archive, rule, now, 50).await.expect("it cleans up");
+        // Base 43 and everything since; of the days before, the bases from 20 on.
+        assert_eq!(done, CleanUp { segments: 42, bases: 19 });
+        let days: Vec<u64> = archive
+            .bases()
+            .await
+            .expect("lists")
+            .iter()
+            .map(|base| base.wall_ms / DAY_MS)
+            .collect();
+        assert_eq!(days, (20..=50).collect::<Vec<_>>());
+        assert_eq!(archive.segments_after(0).await.expect("lists"), (43..=50).collect::<Vec<_>>());
+        let before = store.names();
+        let again = clean_up(&archive, rule, now, 50).await.expect("it cleans up");
+        assert_eq!((again, store.names()), (CleanUp::default(), before));
+        // Years later without a write.
+        clean_up(&archive, rule, now * 100, 50).await.expect("it cleans up");
+        let (last, _digest) = archive.segment(50).await.expect("reads").expect("it is kept");
+        assert!(last.end().is_some());
+    }
+
+    #[tokio::test]
+    async fn a_chain_that_has_ended_ages_until_only_its_end_is_left() {
+        let (store, archive) = chain(3).await;
+        // Three segments, and three bases of two objects each.
+        for (day, objects) in [(7, 9), (10, 7), (33, 1)] {
+            let base = |day| BaseName { index: day, wall_ms: day * DAY_MS, upload: 7 };
+            let mut later = (3..=day).map(base).collect();
+            clean_up_ended(&archive, RetentionRule::default(), day * DAY_MS, &mut later)
+                .await
+                .expect("it cleans up");
+            assert_eq!(store.names().len(), objects, "on day {day}");
+        }
+        assert!(archive.end().await.expect("reads").is_some());
+    }
+
+    #[tokio::test]
+    async fn a_base_after_the_end_does_not_count() {
+        let (_store, archive) = chain(3).await;
+        add_base(&archive, 4, 9).await;
+        assert_eq!(archive.usable_bases().await.expect("lists").len(), 3);
+    }
+
+    #[tokio::test]
+    async fn parts_of_an_unfinished_base_are_deleted_once_nobody_can_be_writing_it() {
+        let (store, archive) = chain(3).await;
+        let unfinished = BaseName { index: 9, wall_ms: 3 * DAY_MS, upload: 8 };
+        let part = archive.names().part(&unfinished, 0);
+        store.overwrite(&part, Bytes::from_static(b"content"));
+        let rule = RetentionRule::default();
+        clean_up(&archive, rule, 60 * DAY_MS, 3).await.expect("a wrong clock");
+        add_base(&archive, 4, 10).await;
+        clean_up(&archive, rule, 5 * DAY_MS, 3).await.expect("it cleans up");
+        assert!(store.names().contains(&part));
+        clean_up(&archive, rule, 5 * DAY_MS + 1, 3).await.expect("it cleans up");
+        assert!(!store.names().contains(&part));
+        assert_eq!(archive.bases().await.expect("lists").len(), 4);
+    }
+}

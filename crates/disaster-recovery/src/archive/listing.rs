@@ -1,0 +1,215 @@
+//! Finds the objects of a chain by listing them.
+//!
+//! A listing is only a hint. A page may be short, out of order, stale, or full of foreign names, so
+//! only an empty one ends a listing, and the end of a chain is proven by reading the next number.
+
+use std::sync::Arc;
+
+use mainstay_world::{BoxFuture, OBJECT_PAGE_MAX, ObjectStore};
+
+use crate::{
+    Archive, ArchiveError,
+    archive::object_names::{BaseName, SEGMENT_NUMBER_MAX, cluster_of, is_of_a_pair},
+    sabotage,
+};
+
+const PAGE: u64 = OBJECT_PAGE_MAX as u64;
+
+impl Archive {
+    /// The clusters that have a chain in `store`, by id.
+    ///
+    /// # Errors
+    /// [`ArchiveError`].
+    pub fn clusters(
+        store: Arc<dyn ObjectStore>,
+    ) -> BoxFuture<'static, Result<Vec<u64>, ArchiveError>> {
+        Box::pin(async move {
+            let names = Self::new(store, 0).first_of_each_directory("").await?;
+            // The objects of a pair sort after those of a chain.
+            let of_chains = names.iter().filter(|name| !is_of_a_pair(name));
+            Ok(of_chains.filter_map(|name| cluster_of(name)).collect())
+        })
+    }
+
+    /// The number of the newest segment after `known`; `None` if there is none.
+    ///
+    /// This takes a few calls, however many segments there are.
+    ///
+    /// # Errors
+    /// [`ArchiveError`].
+    pub fn newest_segment(&self, known: u64) -> BoxFuture<'_, Result<Option<u64>, ArchiveError>> {
+        Box::pin(async move {
+            let mut newest = self.newest_listed(known).await?;
+            let mut step = 1;
+            while newest < SEGMENT_NUMBER_MAX && !sabotage::trusts_listing(self.buggify()) {
+                if self.fetch_segment(SEGMENT_NUMBER_MAX.min(newest + step)).await?.is_some() {
+                    (newest, step) = (SEGMENT_NUMBER_MAX.min(newest + step), 2 * step);
+                } else if step == 1 {
+                    break;
+                } else {
+                    step = 1;
+                }
+            }
+            Ok((newest > known).then_some(newest))
+        })
+    }
+
+    /// The highest listed number, at least `known`: an exponential, then a binary search.
+    async fn newest_listed(&self, known: u64) -> Result<u64, ArchiveError> {
+        let (mut low, mut probe, mut step) = (known, known, PAGE);
+        // No listed number is higher.
+        let mut high = None;
+        loop {
+            let page = self.segments_after(probe).await?;
+            match page.last() {
+                Some(last) => low = *last,
+                None if probe == low => return Ok(low),
+                None => high = Some(probe),
+            }
+            step = step.saturating_mul(4);
+            probe = match high {
+                // A short page is probably the last one.
+                _ if (1..OBJECT_PAGE_MAX / 2).contains(&page.len()) => low,
+                None => low.saturating_add(step).min(SEGMENT_NUMBER_MAX),
+                Some(high) if high > low + PAGE => low.midpoint(high),
+                Some(_near) => low,
+            };
+        }
+    }
+
+    /// The next listed numbers after `number`, ascending; empty if there are none.
+    ///
+    /// # Errors
+    /// [`ArchiveError`].
+    pub fn segments_after(&self, number: u64) -> BoxFuture<'_, Result<Vec<u64>, ArchiveError>> {
+        Box::pin(async move {
+            let names = self.names();
+            let mut after = names.segment(number.min(SEGMENT_NUMBER_MAX));
+            loop {
+                let mut page = self.list(&names.segments(), &after).await?;
+                let numbers: Vec<u64> =
+                    page.iter().filter_map(|name| names.segment_number(name)).collect();
+                match page.pop() {
+                    Some(foreign) if numbers.is_empty() => after = foreign,
+                    _ => return Ok(numbers),
+                }
+            }
+        })
+    }
+
+    /// The names of all complete bases, the oldest first.
+    ///
+    /// # Errors
+    /// [`ArchiveError`].
+    pub fn bases(&self) -> BoxFuture<'_, Result<Vec<BaseName>, ArchiveError>> {
+        Box::pin(async move {
+            let names = self.list_all(&self.names().bases()).await?;
+            Ok(names.iter().filter_map(|name| self.names().base_name(name)).collect())
+        })
+    }
+
+    /// The bases that have parts, complete or not.
+    pub(crate) async fn bases_with_parts(&self) -> Result<Vec<BaseName>, ArchiveError> {
+        let names = self.first_of_each_directory(&self.names().all_parts()).await?;
+        Ok(names.iter().filter_map(|name| self.names().base_of_part(name)).collect())
+    }
+
+    /// The first name in each directory below `prefix`.
+    pub(crate) async fn first_of_each_directory(
+        &self,
+        prefix: &str,
+    ) -> Result<Vec<String>, ArchiveError> {
+        let (mut found, mut after) = (Vec::new(), String::new());
+        loop {
+            let mut page = self.list(prefix, &after).await?;
+            let directory =
+                |name: &String| Some(name[prefix.len()..].split_once('/')?.0.to_owned());
+            if let Some((name, directory)) =
+                page.iter().find_map(|name| Some((name, directory(name)?)))
+            {
+                found.push(name.clone());
+                // The first name that sorts after everything in this directory.
+                after = format!("{prefix}{directory}0");
+            } else if let Some(foreign) = page.pop() {
+                after = foreign;
+            } else {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// The names of all objects in a directory; only for those with few objects.
+    pub(crate) async fn list_all(&self, directory: &str) -> Result<Vec<String>, ArchiveError> {
+        let mut all: Vec<String> = Vec::new();
+        loop {
+            let page = self.list(directory, all.last().map_or("", String::as_str)).await?;
+            if page.is_empty() {
+                return Ok(all);
+            }
+            all.extend(page);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use mainstay_world::MemoryObjects;
+
+    use super::*;
+    use crate::archive::object_names::ChainNames;
+
+    /// An archive that has objects with these numbers, and nothing in them.
+    fn numbered(numbers: impl Iterator<Item = u64>) -> (Arc<MemoryObjects>, Archive) {
+        let store = Arc::new(MemoryObjects::default());
+        let archive = Archive::new(Arc::clone(&store) as _, 1);
+        for number in numbers {
+            store.overwrite(&archive.names().segment(number), Bytes::new());
+        }
+        (store, archive)
+    }
+
+    #[tokio::test]
+    async fn the_newest_segment_is_found_however_many_there_are() {
+        for newest in [1, 999, 1_000, 1_001, 2_000, 4_999, 12_345, 30_000] {
+            // Retention has deleted the first ones, and a late put has brought one back.
+            for first in [1, newest / 2 + 1, newest] {
+                let (_store, archive) = numbered((first..=newest).chain([first.min(3)]));
+                for known in [0, first - 1, newest - 1] {
+                    let found = archive.newest_segment(known).await.expect("it lists");
+                    assert_eq!(found, Some(newest), "{first}..={newest} after {known}");
+                }
+                assert_eq!(archive.newest_segment(newest).await.expect("it lists"), None);
+            }
+        }
+        let (_store, empty) = numbered(std::iter::empty());
+        assert_eq!(empty.newest_segment(0).await.expect("it lists"), None);
+    }
+
+    #[tokio::test]
+    async fn foreign_names_hide_no_segment_even_if_they_fill_a_page() {
+        // After a gap, only a listing leads on.
+        let (store, archive) = numbered((1..=600).chain(5_000..=5_100));
+        for copy in 0..2_500 {
+            store.overwrite(&format!("{}.{copy}", archive.names().segment(500)), Bytes::new());
+        }
+        assert_eq!(archive.newest_segment(0).await.expect("it lists"), Some(5_100));
+    }
+
+    #[tokio::test]
+    async fn every_cluster_in_a_store_is_found() {
+        let store = Arc::new(MemoryObjects::default());
+        for cluster in [7, 0xc0_ffee, u64::MAX] {
+            for number in [1, 2] {
+                store.overwrite(&ChainNames::new(cluster).segment(number), Bytes::new());
+            }
+        }
+        // The second name is the beginning of a cluster's directory.
+        for foreign in ["readme", "000000000000000"] {
+            store.overwrite(foreign, Bytes::new());
+        }
+        store.overwrite(&ChainNames::new(9).proof(1), Bytes::new());
+        let found = Archive::clusters(store).await.expect("it lists");
+        assert_eq!(found, [7, 0xc0_ffee, u64::MAX]);
+    }
+}

@@ -1,0 +1,317 @@
+//! A segment of the chain: the entries after the previous one, or the mark END.
+//!
+//! A segment says between which points of the history its entries are. Usually it begins where the
+//! previous one ended. If it begins later, the entries between are lost to the archive (because the
+//! log was purged before they could be archived), and a restore needs a base from after the gap.
+//!
+//! The body is the codec's list of (term, envelope) of the entries, compressed. Entries of Raft's
+//! own (memberships and blank ones) have an empty envelope: they mean nothing in another cluster.
+
+use bytes::Bytes;
+use mainstay_codec::FileKind;
+use mainstay_storage::{Identity, LogEntry, LogPosition};
+use serde::{Deserialize, Serialize};
+
+use crate::archive::{
+    compression::{pack, unpack},
+    digest::Digest,
+    object_frame::{ObjectFault, open, seal},
+    point::Point,
+};
+
+/// The newest format of segments that this program reads, and the one that it writes.
+const SEGMENT_FORMAT: u16 = 1;
+
+/// The largest segment in bytes, compressed or not. An archiver ends a segment much earlier, but
+/// never in the middle of an entry.
+pub const SEGMENT_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// A segment; see the module comment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Segment {
+    /// The node that wrote it, its cluster and its epoch.
+    pub written_by: Identity,
+    /// Its place in the chain, from 1.
+    pub number: u64,
+    /// The digest of the segment before it; zeros in the first.
+    pub previous: Digest,
+    /// The first segment of the unbroken run that ends with this one: from there on, each begins
+    /// where the previous one ended.
+    pub unbroken_since: u64,
+    /// The point before its first entry.
+    pub from: Point,
+    /// The point after its last entry.
+    pub to: Point,
+    /// What happened between.
+    pub content: Content,
+}
+
+/// What a segment contains.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Content {
+    /// The entries after `from`, up to and including `to`. The payload is an
+    /// [`Envelope`](mainstay_kv::Envelope), or empty.
+    Entries(Vec<LogEntry>),
+    /// The last segment of this chain.
+    End(End),
+}
+
+/// The end of a chain: its cluster must not acknowledge any further write.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct End {
+    /// The cluster that goes on from here, and has a chain of its own.
+    pub successor: u64,
+    /// The successor's epoch.
+    pub successor_epoch: u64,
+    /// When it was written, in milliseconds since 1970 by the writer's clock.
+    pub wall_ms: u64,
+    /// Why the chain ended.
+    pub kind: EndKind,
+}
+
+/// Why a chain ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EndKind {
+    /// The successor ended it; its cluster may have applied further entries.
+    Failover,
+    /// Its cluster ended it after its last entry.
+    Switchover,
+    /// A switchover after which the successor is to switch back.
+    Drill,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Head {
+    number: u64,
+    previous: Digest,
+    unbroken_since: u64,
+    from: Point,
+    to: Point,
+    end: Option<End>,
+}
+
+impl Segment {
+    /// The bytes of the object, and its digest.
+    #[must_use]
+    pub fn to_bytes(&self) -> (Bytes, Digest) {
+        let (body, end) = match &self.content {
+            Content::Entries(entries) => {
+                let rows: Vec<(u64, &Bytes)> =
+                    entries.iter().map(|entry| (entry.term, &entry.payload)).collect();
+                // Sized first: the page faults of a growing buffer cost more than the compression.
+                let len = mainstay_codec::encoded_len(&rows).expect("a list has a length");
+                let mut content = Vec::with_capacity(len);
+                mainstay_codec::encode_into(&rows, &mut content).expect("a list has a length");
+                (pack(&content), None)
+            }
+            Content::End(end) => (Vec::new(), Some(end.clone())),
+        };
+        let Self { number, previous, unbroken_since, from, to, .. } = *self;
+        let head = Head { number, previous, unbroken_since, from, to, end };
+        seal(FileKind::ArchiveSegment, SEGMENT_FORMAT, self.written_by, &head, &body)
+    }
+
+    /// Reads a segment and verifies it, and returns its digest, too.
+    ///
+    /// # Errors
+    /// [`ObjectFault`]; it never panics, whatever the bytes are.
+    pub fn from_bytes(bytes: &[u8]) -> Result<(Self, Digest), ObjectFault> {
+        let opened = open::<Head>(bytes, FileKind::ArchiveSegment, SEGMENT_FORMAT)?;
+        let Head { number, previous, unbroken_since, from, to, end } = opened.head;
+        let content = match end {
+            Some(end) if opened.body.is_empty() && from == to => Content::End(end),
+            Some(_end) => return Err(ObjectFault::Content("has entries and an end")),
+            None => Content::Entries(read_entries(opened.body, &from, &to)?),
+        };
+        if number == 0 || unbroken_since == 0 || unbroken_since > number {
+            return Err(ObjectFault::Content("has an impossible number"));
+        }
+        let written_by = opened.written_by;
+        let segment = Self { written_by, number, previous, unbroken_since, from, to, content };
+        Ok((segment, opened.digest))
+    }
+
+    /// Its entries; none in an end.
+    #[must_use]
+    pub fn entries(&self) -> &[LogEntry] {
+        match &self.content {
+            Content::Entries(entries) => entries,
+            Content::End(_end) => &[],
+        }
+    }
+
+    /// The end of the chain, if this is it.
+    #[must_use]
+    pub const fn end(&self) -> Option<&End> {
+        match &self.content {
+            Content::Entries(_entries) => None,
+            Content::End(end) => Some(end),
+        }
+    }
+}
+
+/// Reads the entries between two points, and checks that they match these points.
+fn read_entries(body: &[u8], from: &Point, to: &Point) -> Result<Vec<LogEntry>, ObjectFault> {
+    let rows = unpack(body, SEGMENT_BYTES_MAX)?;
+    let rows: Vec<(u64, Bytes)> = mainstay_codec::decode(&rows, SEGMENT_BYTES_MAX)
+        .map_err(|_malformed| ObjectFault::Content("has malformed entries"))?;
+    let mut last = from.position;
+    let mut sequence = from.sequence;
+    let mut entries = Vec::with_capacity(rows.len());
+    for (term, payload) in rows {
+        if term < last.term {
+            return Err(ObjectFault::Content(
+                "has an entry of an earlier term than the one before",
+            ));
+        }
+        last = LogPosition { index: last.index.saturating_add(1), term };
+        sequence = sequence.saturating_add(u64::from(!payload.is_empty()));
+        entries.push(LogEntry { index: last.index, term, payload });
+    }
+    if entries.is_empty() || last != to.position || sequence != to.sequence {
+        return Err(ObjectFault::Content("has other entries than its head says"));
+    }
+    Ok(entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+    use crate::archive::point::StoreState;
+
+    const WRITTEN_BY: Identity = Identity { cluster_id: 0x0102, node_id: 3, epoch: 1 };
+
+    fn point(index: u64, term: u64, sequence: u64) -> Point {
+        let state = Some(StoreState { revision: 5, hash: 6 });
+        Point { position: LogPosition { index, term }, sequence, wall_ms: 100 + index, state }
+    }
+
+    fn segment(payloads: &[&'static [u8]]) -> Segment {
+        let entry = |(at, payload): (usize, &&'static [u8])| LogEntry {
+            index: 10 + at as u64,
+            term: 2,
+            payload: Bytes::from_static(payload),
+        };
+        let entries: Vec<_> = payloads.iter().enumerate().map(entry).collect();
+        let commands = payloads.iter().filter(|payload| !payload.is_empty()).count() as u64;
+        Segment {
+            written_by: WRITTEN_BY,
+            number: 7,
+            previous: Digest::from_bytes([9; Digest::LEN]),
+            unbroken_since: 4,
+            from: point(9, 1, 8),
+            to: point(9 + entries.len() as u64, 2, 8 + commands),
+            content: Content::Entries(entries),
+        }
+    }
+
+    fn end() -> Segment {
+        let end =
+            End { successor: 0x0304, successor_epoch: 2, wall_ms: 200, kind: EndKind::Failover };
+        let at = point(9, 1, 8);
+        Segment { from: at, to: at, content: Content::End(end), ..segment(&[]) }
+    }
+
+    #[test]
+    fn golden_bytes_of_a_segment_and_of_an_end() {
+        let head = [
+            &[7][..],
+            &[9; 16],
+            &[4],
+            // Index, term, sequence, wall time, revision and hash of both points.
+            &[9, 1, 8, 109, 1, 5, 6],
+            &[11, 2, 9, 111, 1, 5, 6],
+        ]
+        .concat();
+        let entries = [
+            &[0][..],
+            // Plain, 7 bytes: two entries of term 2, the second one of Raft's own.
+            &[0, 7, 0, 0, 0],
+            &[2, 2, 2, b'a', b'b', 2, 0],
+        ]
+        .concat();
+        let (bytes, digest) = segment(&[b"ab", b""]).to_bytes();
+        assert_eq!(&bytes[..16], b"MAINSTAYASEG\x01\x00\x00\x00");
+        let head_len = u32::try_from(head.len() + 1).expect("it is short");
+        assert_eq!(bytes[64..68], head_len.to_le_bytes());
+        assert_eq!(bytes[68..bytes.len() - 16], [head, entries].concat());
+        assert_eq!(bytes[bytes.len() - 16..], *digest.as_bytes());
+        assert_eq!(digest, Digest::of(&bytes[..bytes.len() - 16]));
+
+        let (bytes, _digest) = end().to_bytes();
+        let same = [9, 1, 8, 109, 1, 5, 6];
+        let head = [&[7][..], &[9; 16], &[4], &same, &same, &[1, 251, 4, 3, 2, 200, 0]].concat();
+        assert_eq!(bytes[68..bytes.len() - 16], head);
+    }
+
+    #[test]
+    fn every_flipped_bit_is_found() {
+        let (bytes, _digest) = segment(&[b"abcdefgh", b"abcdefgh", b""]).to_bytes();
+        for bit in 0..bytes.len() * 8 {
+            let mut damaged = bytes.to_vec();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert!(Segment::from_bytes(&damaged).is_err(), "bit {bit} was not noticed");
+        }
+    }
+
+    #[test]
+    fn entries_that_do_not_match_the_head_are_refused() {
+        let sound = segment(&[b"a", b"", b"b"]);
+        assert!(Segment::from_bytes(&sound.to_bytes().0).is_ok());
+        let wrong: [fn(&mut Segment); 6] = [
+            |segment| segment.to.position.index += 1,
+            |segment| segment.to.position.term += 1,
+            |segment| segment.to.sequence += 1,
+            |segment| segment.from.position.term = 3,
+            |segment| segment.number = 0,
+            |segment| segment.unbroken_since = 8,
+        ];
+        for spoil in wrong {
+            let mut segment = sound.clone();
+            spoil(&mut segment);
+            assert!(Segment::from_bytes(&segment.to_bytes().0).is_err(), "{segment:?}");
+        }
+        let with_entries = Segment { content: end().content, ..sound };
+        assert!(Segment::from_bytes(&with_entries.to_bytes().0).is_err());
+    }
+
+    proptest! {
+        #[test]
+        fn a_segment_round_trips(
+            payloads in vec(vec(any::<u8>(), 0..200), 1..50),
+            number in 1..u64::MAX,
+            wall_ms in any::<u64>(),
+            hash in any::<u128>(),
+        ) {
+            let entry = |(at, payload): (usize, Vec<u8>)| LogEntry {
+                index: 10 + at as u64,
+                term: 2 + at as u64 / 3,
+                payload: payload.into(),
+            };
+            let entries: Vec<_> = payloads.into_iter().enumerate().map(entry).collect();
+            let commands = entries.iter().filter(|entry| !entry.payload.is_empty()).count() as u64;
+            let last = entries.last().expect("there is one").position();
+            let state = Some(StoreState { revision: number, hash });
+            let segment = Segment {
+                number,
+                unbroken_since: number,
+                to: Point { position: last, sequence: 8 + commands, wall_ms, state },
+                content: Content::Entries(entries),
+                ..segment(&[])
+            };
+            let (bytes, digest) = segment.to_bytes();
+            prop_assert_eq!(Segment::from_bytes(&bytes), Ok((segment, digest)));
+        }
+
+        #[test]
+        fn any_bytes_are_read_without_a_panic(bytes in vec(any::<u8>(), 0..300)) {
+            let _refused = Segment::from_bytes(&bytes);
+            // Also inside an object with a valid header and digest.
+            let head = (1_u8, bytes.as_slice());
+            let forged = seal(FileKind::ArchiveSegment, SEGMENT_FORMAT, WRITTEN_BY, &head, &bytes);
+            let _refused = Segment::from_bytes(&forged.0);
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The record by which a cluster says in the archive which site of which pair it is.
+//!
+//! It serves three checks. A new cluster finds its site's name taken. A leader without its record
+//! knows that the store is another one than before, or was emptied. A restore knows that the chain
+//! had segments. Everything is in the object's name; the content is a sentence for people.
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{Archive, ArchiveError, archive::object_names::ChainNames};
+
+/// See the module comment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SiteRecord {
+    /// The pair, or the cluster itself.
+    pub(crate) home: u64,
+    pub(crate) cluster_id: u64,
+    /// The [`fingerprint`] of the site's name.
+    pub(crate) site: u64,
+    /// The [`fingerprint`] of the archive's URL.
+    pub(crate) store: u64,
+    /// Whether the cluster knows that it is one of a pair: it has a witness, or had another role.
+    pub(crate) is_paired: bool,
+}
+
+/// Identifies a text in a name or a report.
+pub(crate) fn fingerprint(text: &str) -> u64 {
+    xxh3_64(text.as_bytes())
+}
+
+impl SiteRecord {
+    fn name(&self) -> String {
+        let Self { cluster_id, site, store, .. } = self;
+        let kind = if self.is_paired { "paired" } else { "single" };
+        let directory = ChainNames::new(self.home).site_records();
+        format!("{directory}{cluster_id:016x}-{site:016x}-{store:016x}-{kind}")
+    }
+
+    fn parse(home: u64, name: &str) -> Option<Self> {
+        let mut fields = name.rsplit('/').next()?.split('-');
+        let mut number = || u64::from_str_radix(fields.next()?, 16).ok();
+        let (cluster_id, site, store) = (number()?, number()?, number()?);
+        let record = Self { home, cluster_id, site, store, is_paired: name.ends_with("paired") };
+        (record.name() == name).then_some(record)
+    }
+
+    /// Whether the store of `archive` has this record.
+    pub(crate) async fn exists(&self, archive: &Archive) -> Result<bool, ArchiveError> {
+        archive.has_marker(&self.name()).await
+    }
+
+    /// Creates it, unless it exists.
+    pub(crate) async fn write(&self, archive: &Archive) -> Result<(), ArchiveError> {
+        let Self { home, cluster_id, .. } = self;
+        let text = format!("cluster {cluster_id} archives the history of cluster {home} here\n");
+        archive.create_once(&self.name(), text.into()).await
+    }
+
+    /// The records of the pair `home`.
+    pub(crate) async fn list(archive: &Archive, home: u64) -> Result<Vec<Self>, ArchiveError> {
+        let names = archive.list_all(&ChainNames::new(home).site_records()).await?;
+        Ok(names.iter().filter_map(|name| Self::parse(home, name)).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn golden_name_of_a_record() {
+        let site = fingerprint("a");
+        let record = SiteRecord { home: 1, cluster_id: 2, site, store: 4, is_paired: true };
+        assert_eq!(
+            record.name(),
+            "0000000000000001/sites/0000000000000002-e6c632b61e964e1f-0000000000000004-paired"
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn only_the_exact_name_of_a_record_is_read(
+            (home, cluster_id, site, store, is_paired) in any::<(u64, u64, u64, u64, bool)>(),
+            suffix in ".{1,20}",
+        ) {
+            let record = SiteRecord { home, cluster_id, site, store, is_paired };
+            prop_assert_eq!(SiteRecord::parse(home, &record.name()), Some(record));
+            prop_assert_eq!(SiteRecord::parse(home, &(record.name() + &suffix)), None);
+            prop_assert_eq!(SiteRecord::parse(home, &suffix), None);
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Writes bases: takes a snapshot of this node's store and uploads it in parts.
+//!
+//! Any node can do it. Memory is bounded by a few parts, whatever the size of the store.
+
+use std::{io, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use mainstay_consensus::Consensus;
+use mainstay_kv::{RestoreError, StatedPosition, StoreRestore};
+use mainstay_resilience::Backoff;
+use mainstay_storage::{Identity, LogPosition, SnapshotReadError, SnapshotReader};
+use mainstay_world::{self as world, BoxFuture, Instant};
+use tokio::sync::Mutex;
+use tracing::info;
+
+use crate::{
+    Archive, ArchiveError,
+    archive::{
+        base::{Base, BasePart, PartBuffer},
+        object_names::BaseName,
+        point::{Point, StoreState},
+    },
+    archiver::writer_identity::writer,
+};
+
+/// How long a part is tried again while the store cannot take it.
+const PATIENCE: Duration = Duration::from_secs(10 * 60);
+
+/// How long this node may take to apply what is archived already.
+const CATCH_UP_DEADLINE: Duration = Duration::from_secs(60);
+
+/// Why no base was written.
+#[derive(Debug, thiserror::Error)]
+pub enum BaseError {
+    /// The archive cannot be written.
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    /// There is no snapshot to upload.
+    #[error("no snapshot could be taken")]
+    Snapshot(#[source] io::Error),
+    /// The snapshot cannot be read.
+    #[error("the snapshot cannot be read")]
+    Read(#[from] SnapshotReadError),
+    /// The snapshot does not contain a valid store.
+    #[error("the snapshot cannot be used")]
+    Content(#[from] RestoreError),
+    /// This node is behind the archive.
+    #[error("this node has not applied what is archived already; ask the leader")]
+    Behind,
+    /// It is not known where the chain ends.
+    #[error("the archive has no segment yet; see mainstay backup status")]
+    NoSegment,
+    /// The site does not write this chain.
+    #[error("this site is not the primary; ask the one that is")]
+    NotPrimary,
+}
+
+/// Writes one base at a time.
+#[derive(Clone)]
+pub(crate) struct BaseWriter {
+    consensus: Consensus,
+    turn: Arc<Mutex<()>>,
+}
+
+impl BaseWriter {
+    pub(crate) fn new(consensus: Consensus) -> Self {
+        Self { consensus, turn: Arc::default() }
+    }
+
+    /// Writes a base of the present state. `next_segment` is a number that was free when the chain
+    /// ended with the entry `archived`.
+    pub(crate) fn write(
+        &self,
+        archive: Archive,
+        written_by: Identity,
+        next_segment: u64,
+        archived: Option<LogPosition>,
+    ) -> BoxFuture<'static, Result<Base, BaseError>> {
+        let own = self.clone();
+        Box::pin(async move {
+            let _turn = own.turn.lock().await;
+            if let Some(archived) = archived {
+                own.catch_up(archived).await?;
+            }
+            let started = Instant::now();
+            own.check_chain(written_by)?;
+            let reader = own.snapshot().await?;
+            own.check_chain(written_by)?;
+            let last = reader.info().last.ok_or(BaseError::Behind)?;
+            let wall_ms = own.consensus.read(mainstay_kv::Store::wall_ms);
+            let upload = Upload { archive, reader, last, wall_ms };
+            let base = upload.run(written_by, next_segment).await?;
+            info!(
+                base = %base.name,
+                bytes = base.bytes(),
+                seconds = started.elapsed().as_secs(),
+                "a base was archived"
+            );
+            Ok(base)
+        })
+    }
+
+    /// Waits until this node has applied `position`. Segments after the tail then begin at or
+    /// before the state that the base will have.
+    async fn catch_up(&self, position: LogPosition) -> Result<(), BaseError> {
+        let started = Instant::now();
+        while self.consensus.standing().applied < Some(position.index) {
+            if started.elapsed() > CATCH_UP_DEADLINE {
+                return Err(BaseError::Behind);
+            }
+            world::sleep(Duration::from_millis(100)).await;
+        }
+        Ok(())
+    }
+
+    /// Checks that this node's state belongs to the chain that the base will be written to.
+    fn check_chain(&self, written_by: Identity) -> Result<(), BaseError> {
+        let site = self.consensus.site();
+        let facts = self.consensus.gate().facts(site.chain.epoch);
+        let is_own = self.consensus.gate().rules().is_primary(&site)
+            && !facts.is_fenced
+            && !facts.is_forked
+            && writer(&self.consensus, &site) == Some(written_by);
+        if is_own { Ok(()) } else { Err(BaseError::NotPrimary) }
+    }
+
+    async fn snapshot(&self) -> Result<SnapshotReader, BaseError> {
+        self.consensus.take_snapshot().await.map_err(BaseError::Snapshot)?;
+        let storage = self.consensus.storage().ok_or(BaseError::Behind)?;
+        storage.snapshot_reader().await?.ok_or(BaseError::Behind)
+    }
+}
+
+/// The upload of one base.
+struct Upload {
+    archive: Archive,
+    reader: SnapshotReader,
+    last: LogPosition,
+    /// The time of the newest entry after the snapshot, which states only the highest time.
+    wall_ms: u64,
+}
+
+impl Upload {
+    async fn run(mut self, written_by: Identity, next_segment: u64) -> Result<Base, BaseError> {
+        let first = self.reader.next().await?.unwrap_or_default();
+        let stated = stated(&first)?;
+        let at = Point {
+            position: self.last,
+            sequence: stated.sequence,
+            wall_ms: stated.wall_ms.min(self.wall_ms),
+            state: Some(StoreState { revision: stated.revision, hash: stated.hash }),
+        };
+        let upload = u32::try_from(world::random_u64() >> 32).unwrap_or_default();
+        let name = BaseName { index: at.position.index, wall_ms: at.wall_ms, upload };
+        let mut parts = Vec::new();
+        let mut buffer = PartBuffer::default();
+        let mut chunk = Some(first);
+        while let Some(present) = chunk {
+            if let Some(content) = buffer.push(&present) {
+                parts.push(self.write_part(&name, parts.len(), content).await?);
+            }
+            chunk = self.reader.next().await?;
+        }
+        if let Some(content) = buffer.finish() {
+            parts.push(self.write_part(&name, parts.len(), content).await?);
+        }
+        let base = Base { written_by, name, at, next_segment, parts };
+        self.write(&self.archive.names().base(&name), &base.to_bytes()).await?;
+        Ok(base)
+    }
+
+    async fn write_part(
+        &self,
+        name: &BaseName,
+        number: usize,
+        content: Bytes,
+    ) -> Result<BasePart, BaseError> {
+        let (part, bytes) = world::offload(move || BasePart::pack(&content)).await;
+        self.write(&self.archive.names().part(name, number), &bytes).await?;
+        Ok(part)
+    }
+
+    /// Writes an object under a name that only this upload uses.
+    async fn write(&self, name: &str, bytes: &Bytes) -> Result<(), ArchiveError> {
+        let started = Instant::now();
+        let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
+        loop {
+            match self.archive.create_once(name, bytes.clone()).await {
+                Err(ArchiveError::Store { source, .. })
+                    if source.may_pass() && started.elapsed() < PATIENCE =>
+                {
+                    world::sleep(backoff.wait(world::random_u64())).await;
+                }
+                written => return written,
+            }
+        }
+    }
+}
+
+/// The position of the state, as the first chunk of a snapshot declares it.
+fn stated(first: &[u8]) -> Result<StatedPosition, BaseError> {
+    let mut restore = StoreRestore::new();
+    restore.push(first)?;
+    restore.stated().ok_or(BaseError::Behind)
+}

@@ -1,0 +1,363 @@
+//! Keeps a cluster's archive up to date.
+//!
+//! Every node runs it. The leader writes a segment a second, with the entries that were applied
+//! since the last one. The other nodes poll the end of the chain every few seconds: they keep their
+//! log from there on, and continue after it when they become leader.
+//!
+//! A segment is written with a create-only put. If its number is taken, by another node or by an
+//! earlier put of this node whose answer was lost, that segment is read and the next one continues
+//! after it. So the chain is correct even if a deposed leader still writes; whatever it writes is
+//! committed.
+//!
+//! Between two segments nothing may be missing. The leader may lack the next entries, because it
+//! was sent a snapshot instead, so a follower writes them when the chain stalls. If no node has
+//! them, a new base closes the gap.
+//!
+//! The write gate learns from here what the chain holds, and that it has no END. While an
+//! acknowledgement waits for that, segments follow each other at once. At a standby, all nodes only
+//! read the chain.
+//!
+//! ```text
+//! reading        finds the end of the chain, and checks that it belongs to this node's log
+//! store_change   notices another or an emptied store, and tells the witness before it goes on
+//! writing        writes the next segment
+//! ```
+
+mod find_tail;
+mod store_change;
+mod write_segment;
+
+use std::{sync::Arc, time::Duration};
+
+use mainstay_consensus::{AppliedLogError, Consensus, GateFacts, Role};
+use mainstay_kv::{Site, SiteRole};
+use mainstay_resilience::Backoff;
+use mainstay_storage::Identity;
+use mainstay_world::{self as world, Instant, with_causes};
+use tracing::{info, warn};
+
+use self::store_change::Registration;
+use crate::{
+    Archive, ArchiveError,
+    archive::{point::Point, tail::Tail},
+    archiver::{
+        base_writer::BaseError,
+        checkpoints::Marks,
+        maintenance::{Housekeeping, Turn},
+        shared_state::{Inputs, Shared, State},
+        status::ArchiveStatus,
+        writer_identity::writer,
+    },
+};
+
+/// The longest time between two turns, each of which checks for newly applied entries.
+const TURN_MAX: Duration = Duration::from_secs(1);
+
+/// The shortest time between two turns, which bounds the number of segments.
+const TURN_MIN: Duration = Duration::from_millis(5);
+
+/// The first pause after a failure, and the pause while something else is under way.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+
+/// The longest pause between attempts while the archive cannot be used.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// The time to archive the last entries when the node stops.
+pub(crate) const LAST_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Why nothing was archived; the next attempt follows soon.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    #[error("no base can be archived")]
+    Base(#[from] BaseError),
+    #[error("the log cannot be archived")]
+    Log(#[source] AppliedLogError),
+    #[error("segment {number} of the archive is not of this cluster's log")]
+    Fork { number: u64 },
+    #[error("another node is writing segment {number} at this moment")]
+    Conflict { number: u64 },
+    #[error(
+        "the archive is new or has lost objects, and is not used before the witness knows that; \
+         bring the witness back"
+    )]
+    Unreported,
+    /// Not a fault of the archive, and not reported as one.
+    #[error("the end of the archive cannot be compared with the log without a quorum")]
+    NoQuorum,
+}
+
+/// The state of the task.
+pub(crate) struct Keeper {
+    shared: Arc<Shared>,
+    consensus: Consensus,
+    marks: Marks,
+    /// The site and the inputs as of the beginning of this turn.
+    site: Arc<Site>,
+    inputs: Inputs,
+    /// Whether this node led the site that writes the chain then.
+    leads: bool,
+    /// Whether the store is known to support create-only puts.
+    is_checked: bool,
+    chain: ChainState,
+}
+
+/// What the task knows of one chain.
+struct ChainState {
+    id: u64,
+    /// The end of the chain, as far as it is known.
+    tail: Option<Tail>,
+    /// When it was last read; `None` if it has to be searched for.
+    looked_at: Option<Instant>,
+    /// The highest number that is known to have been used.
+    number_used: u64,
+    /// The number at which the chain begins again, after its end was lost.
+    restart: Option<u64>,
+    registration: Registration,
+    /// The base from which the next segment continues, if it cannot continue from the tail.
+    base: Option<Point>,
+    /// The number of the newest segment, and since when the chain has stalled there with writes
+    /// waiting.
+    stalled: Option<(u64, Instant)>,
+    /// Whether this node archives in place of the leader, until the chain has caught up.
+    stands_in: bool,
+    /// When this node last wrote a segment, and whether that left entries waiting.
+    written: Option<(Instant, bool)>,
+    /// When the tail last changed.
+    moved_at: Instant,
+    /// On a follower: a point that it had applied at that time, and has not seen archived yet.
+    awaited: Option<(Point, Instant)>,
+    housekeeping: Housekeeping,
+}
+
+impl ChainState {
+    fn new(shared: &Arc<Shared>, id: u64, base: Option<Point>) -> Self {
+        Self {
+            id,
+            tail: None,
+            looked_at: None,
+            number_used: 0,
+            restart: None,
+            registration: Registration::Unchecked,
+            base,
+            stalled: None,
+            stands_in: false,
+            written: None,
+            moved_at: Instant::now(),
+            awaited: None,
+            housekeeping: Housekeeping::new(Arc::clone(shared)),
+        }
+    }
+}
+
+impl Keeper {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        let consensus = shared.task.consensus.clone();
+        Self {
+            marks: Marks::new(consensus.follow()),
+            consensus,
+            site: Arc::default(),
+            inputs: Inputs::default(),
+            leads: false,
+            is_checked: false,
+            chain: ChainState::new(&shared, 0, None),
+            shared,
+        }
+    }
+
+    /// Archives until it is told to stop.
+    pub(crate) async fn run(mut self) {
+        let (mut backoff, mut inputs) = (None, self.shared.inputs.subscribe());
+        while !inputs.borrow_and_update().is_stopping {
+            let (started, mut leader) = (Instant::now(), self.consensus.status_changes());
+            let pause = match Box::pin(self.turn()).await {
+                Ok(pause) => {
+                    backoff = None;
+                    self.note_success();
+                    let is_busy = self.chain.tail.is_some() && self.chain.housekeeping.is_busy();
+                    pause.min(if is_busy { PAUSE_MIN } else { TURN_MAX })
+                }
+                Err(Failure::NoQuorum) => {
+                    backoff.insert(Backoff::new(PAUSE_MIN, PAUSE_MAX)).wait(0)
+                }
+                Err(failure) => {
+                    (self.chain.stalled, self.chain.stands_in) = (None, false);
+                    self.note_failure(&failure);
+                    let backoff = backoff.get_or_insert_with(|| Backoff::new(PAUSE_MIN, PAUSE_MAX));
+                    backoff.wait(world::random_u64())
+                }
+            };
+            if !pause.is_zero() {
+                tokio::select! {
+                    biased;
+                    _changed = inputs.changed() => {}
+                    true = leader.changed() => {}
+                    () = self.wanted(), if backoff.is_none() => {}
+                    () = world::sleep(pause) => {}
+                }
+            }
+            if started.elapsed() < TURN_MIN {
+                world::sleep_until(started + TURN_MIN).await;
+            }
+        }
+        let last =
+            async { while matches!(Box::pin(self.turn()).await, Ok(pause) if pause.is_zero()) {} };
+        // The remaining entries are archived by the next leader, or after the next start.
+        let _complete = world::timeout(LAST_DEADLINE, last).await;
+        self.publish(|state| state.has_stopped = true);
+    }
+
+    /// Returns when the role of the site has changed, or an acknowledgement waits for this node.
+    async fn wanted(&self) {
+        let (mut site, mut gate) = (self.consensus.site_changes(), self.consensus.gate().changes());
+        let can_write = self.leads && self.chain.registration.allows_writing();
+        tokio::select! {
+            biased;
+            _changed = site.wait_for(|site| site.changes != self.site.changes) => {}
+            _awaited = gate.wait_for(GateFacts::is_awaited), if can_write => {}
+        }
+    }
+
+    /// Whether the chain is this site's, and not that of its primary or of one that it replaces.
+    fn is_own_chain(&self) -> bool {
+        matches!(self.site.role, SiteRole::Primary | SiteRole::Closed(_))
+            && self.site.takeover.is_none()
+    }
+
+    /// Collects the newly applied points, and resets the state if the site has another chain.
+    /// Returns the identity to write into the chain's objects; `None` while there is no chain.
+    fn catch_up(&mut self) -> Option<Identity> {
+        self.marks.collect();
+        // Read the site after the marks, so that it reflects every site change that precedes a
+        // mark.
+        self.site = self.consensus.site();
+        let awaits_chain =
+            self.site.is_primary() && !self.consensus.gate().rules().is_primary(&self.site);
+        let identity = writer(&self.consensus, &self.site).filter(|_own| !awaits_chain)?;
+        let chain = identity.cluster_id;
+        if self.chain.id != chain {
+            self.chain = ChainState::new(&self.shared, chain, self.site.opened_at.map(Point::from));
+            self.publish(|state| {
+                let ArchiveStatus { failures, gaps, .. } = state.status;
+                // After a restart of this task, the writes that wait have still waited.
+                let is_same = state.status.chain == chain;
+                let complete = state.complete.filter(|_at| is_same).or(Some((0, Instant::now())));
+                let status = ArchiveStatus { chain, failures, gaps, ..ArchiveStatus::default() };
+                *state = State { status, complete, ..State::default() };
+            });
+        }
+        if let Some(newest) = self.marks.newest().filter(|_newest| !self.is_own_chain()) {
+            self.shared.task.floor.note_archived(newest.position.index);
+        }
+        let leads = self.consensus.standing().role == Role::Leader && self.is_own_chain();
+        let inputs = *self.shared.inputs.borrow();
+        if leads != self.leads {
+            // A new leader searches for the end of the chain, and a deposed one stops writing.
+            self.forget_look();
+            if self.chain.restart.take().is_some() {
+                self.chain.base = None;
+            }
+        } else if inputs.audits != self.inputs.audits {
+            self.chain.housekeeping.audit_soon();
+        }
+        (self.leads, self.inputs) = (leads, inputs);
+        self.publish(|state| state.status.archives = leads);
+        Some(identity)
+    }
+
+    fn facts(&self) -> GateFacts {
+        self.consensus.gate().facts(self.site.chain.epoch)
+    }
+
+    fn tell_gate(&self, change: impl FnOnce(&mut GateFacts)) {
+        self.consensus.gate().note(self.site.chain.epoch, change);
+    }
+
+    fn publish(&self, change: impl FnOnce(&mut State)) {
+        self.shared.state.send_modify(change);
+    }
+
+    /// Does what is due; returns the time until the next turn.
+    async fn turn(&mut self) -> Result<Duration, Failure> {
+        let (started, audits) = (Instant::now(), self.inputs.audits);
+        let Some(identity) = self.catch_up() else { return Ok(PAUSE_MIN) };
+        self.tell_gate(|facts| facts.stalled_since = facts.stalled_since.or(Some(started)));
+        // A failed call is retried in the next turn.
+        let archive = self.shared.archive(identity.cluster_id).without_patience();
+        if self.facts().is_forked && self.is_own_chain() && !self.has_ended() {
+            return self.look_for_end(&archive).await.map(|()| TURN_MAX);
+        }
+        let is_asked = self.inputs.audits != audits;
+        if is_asked || self.is_look_due() {
+            self.look(&archive).await?;
+            self.note_look(started);
+        }
+        self.keep_house(&archive, identity).await?;
+        let is_admitted = self.site.chain.id != 0 || self.inputs.is_admitted;
+        if self.has_ended() || !self.is_own_chain() || !is_admitted || !self.has_turn_to_write() {
+            return Ok(TURN_MAX);
+        }
+        if self.marks.newest().is_none_or(|newest| newest.sequence == 0) {
+            // A new cluster has nothing to take a snapshot of before its settings are applied.
+            return Ok(PAUSE_MIN);
+        }
+        if !self.is_checked {
+            archive.check_create_only().await?;
+            self.is_checked = true;
+        }
+        if !self.register(&archive).await? {
+            return Ok(PAUSE_MIN);
+        }
+        self.archive_next(&archive, identity, started).await
+    }
+
+    fn has_ended(&self) -> bool {
+        self.chain.tail.as_ref().is_some_and(|tail| tail.end.is_some())
+    }
+
+    /// Acts on the result of an audit, and starts the housekeeping that is due.
+    async fn keep_house(&mut self, archive: &Archive, written_by: Identity) -> Result<(), Failure> {
+        if let Some(audit) = self.chain.housekeeping.collect().await {
+            if audit.lacks_tail {
+                self.chain.looked_at = None;
+            }
+            self.check_record(archive).await?;
+        }
+        let may_write = self.leads
+            && self.site.is_primary()
+            && !self.has_ended()
+            && self.chain.registration.allows_writing();
+        if let Some(tail) = &self.chain.tail {
+            let (earlier_chains, idle) = (&self.site.earlier_chains, self.chain.moved_at.elapsed());
+            self.chain.housekeeping.start(&Turn {
+                written_by,
+                may_write,
+                tail,
+                earlier_chains,
+                idle,
+            });
+        } else if let Some(at) = self.chain.looked_at {
+            self.publish(|state| state.attempted_at = Some(at));
+        }
+        Ok(())
+    }
+
+    fn note_success(&self) {
+        self.tell_gate(|facts| facts.stalled_since = None);
+        if self.shared.state.send_if_modified(|state| state.status.trouble.take().is_some()) {
+            info!(archive = self.shared.task.store.place(), "the archive can be used again");
+        }
+    }
+
+    fn note_failure(&self, failure: &Failure) {
+        let why = with_causes(failure);
+        self.publish(|state| {
+            if state.status.trouble.is_none() {
+                warn!(%why, "the archive falls behind; the log is kept and archived later");
+            }
+            state.status.failures += 1;
+            (state.status.trouble, state.has_tried) = (Some(why), true);
+        });
+    }
+}

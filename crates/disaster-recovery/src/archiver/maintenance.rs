@@ -1,0 +1,293 @@
+//! The work beside the chain: audits, bases and the deletion of expired objects, each in a task of
+//! its own so that none delays segments or another.
+//!
+//! The leader audits often enough to notice a lost object within a minute, and answers it with a new
+//! base. The other nodes audit when they are asked for their status.
+
+use std::{sync::Arc, time::Duration};
+
+use mainstay_storage::Identity;
+use mainstay_world::{self as world, Instant, JoinHandle, with_causes};
+use tracing::warn;
+
+use crate::{
+    Archive, ArchiveError,
+    archive::{
+        audit::Audit,
+        base::Base,
+        cleanup::{clean_up, clean_up_ended},
+        object_names::BaseName,
+        point::Point,
+        tail::Tail,
+    },
+    archiver::{base_writer::BaseError, shared_state::Shared},
+    sabotage,
+};
+
+/// The time between two audits of the leader.
+const AUDIT_INTERVAL: Duration = Duration::from_secs(45);
+
+/// The time until the next attempt after a failed one, and between audits that find no way to
+/// restore the newest point.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The time between two full audits of a node, and between two deletions.
+const ROUND_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
+
+/// The age at which a base is followed by another one, if anything was written.
+const BASE_AGE_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// The number of commands after which a base is followed by another one: a restore applies them in
+/// less than 30 s.
+const BASE_COMMANDS: u64 = 10_000_000;
+
+/// The same for segments, from a store that takes 30 ms for a call.
+const BASE_SEGMENTS: u64 = 20_000;
+
+/// The segments that fit into one listing, with a margin.
+const FEW_SEGMENTS: u64 = 900;
+
+/// After this time without a segment, a base is written if that makes audits cheaper.
+const IDLE_AFTER: Duration = Duration::from_secs(60 * 60);
+
+/// The restorable points of the earlier chains, if they were audited.
+type Earlier = Option<Vec<[Point; 2]>>;
+
+type Auditing = JoinHandle<Result<(Audit, Earlier), ArchiveError>>;
+
+/// The chain as the keeper knows it in one turn.
+pub(crate) struct Turn<'a> {
+    pub(crate) written_by: Identity,
+    /// Whether this node changes the archive.
+    pub(crate) may_write: bool,
+    pub(crate) tail: &'a Tail,
+    pub(crate) earlier_chains: &'a [u64],
+    /// The time since the tail was written.
+    pub(crate) idle: Duration,
+}
+
+/// The housekeeping of one chain.
+pub(crate) struct Housekeeping {
+    shared: Arc<Shared>,
+    auditing: Option<(Instant, Auditing)>,
+    writing: Option<JoinHandle<Result<Base, BaseError>>>,
+    cleaning: Option<JoinHandle<()>>,
+    audit: Option<Audit>,
+    /// When each is due; `None` for at once.
+    audit_at: Option<Instant>,
+    full_audit_at: Option<Instant>,
+    base_at: Option<Instant>,
+    cleaning_at: Option<Instant>,
+    /// Whether the next audit is to look for other bases than those that it knows.
+    lists_bases: bool,
+    /// Whether the segments after the newest base do not continue each other.
+    is_broken: bool,
+}
+
+fn is_due(at: Option<Instant>) -> bool {
+    at.is_none_or(|at| Instant::now() >= at)
+}
+
+/// The result of a task, if it has ended. A panic in it is one of the caller.
+async fn finished<T>(task: JoinHandle<T>) -> Option<T> {
+    match task.await {
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        result => result.ok(),
+    }
+}
+
+impl Housekeeping {
+    pub(crate) const fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            shared,
+            auditing: None,
+            writing: None,
+            cleaning: None,
+            audit: None,
+            audit_at: None,
+            full_audit_at: None,
+            base_at: None,
+            cleaning_at: None,
+            lists_bases: false,
+            is_broken: false,
+        }
+    }
+
+    /// Makes an audit due that also finds new bases.
+    pub(crate) const fn audit_soon(&mut self) {
+        (self.audit_at, self.lists_bases) = (None, true);
+    }
+
+    /// Makes a base due, for damage that no listing shows.
+    pub(crate) const fn note_broken(&mut self) {
+        self.is_broken = true;
+    }
+
+    /// Whether an audit or a base is under way or due at once.
+    pub(crate) const fn is_busy(&self) -> bool {
+        self.auditing.is_some() || self.writing.is_some() || self.audit_at.is_none()
+    }
+
+    /// Publishes the results of tasks that have ended; returns an audit that is new.
+    pub(crate) async fn collect(&mut self) -> Option<&Audit> {
+        if let Some(task) = self.cleaning.take_if(|task| task.is_finished()) {
+            finished(task).await;
+        }
+        if let Some(task) = self.writing.take_if(|task| task.is_finished()) {
+            match finished(task).await? {
+                Ok(_base) => self.is_broken = false,
+                Err(error) => self.note_failure(&error),
+            }
+            // The next base waits for an audit that knows this one.
+            (self.auditing, self.base_at) = (None, Some(Instant::now() + RETRY_INTERVAL));
+            self.audit_soon();
+        }
+        let (began, task) = self.auditing.take_if(|(_began, task)| task.is_finished())?;
+        match finished(task).await? {
+            Ok((audit, earlier)) => {
+                self.publish(&audit, earlier, began);
+                Some(self.audit.insert(audit))
+            }
+            Err(error) => {
+                self.note_failure(&error);
+                self.shared.state.send_modify(|state| state.attempted_at = Some(began));
+                (self.audit_at, self.lists_bases) = (Some(Instant::now() + RETRY_INTERVAL), true);
+                None
+            }
+        }
+    }
+
+    fn publish(&mut self, audit: &Audit, earlier: Earlier, began: Instant) {
+        if earlier.is_some() {
+            self.full_audit_at = Some(began + ROUND_INTERVAL);
+        }
+        if audit.bases.is_none() {
+            self.audit_at = self.audit_at.min(Some(began + RETRY_INTERVAL));
+        }
+        self.shared.state.send_modify(|state| {
+            let was_restorable = state.status.oldest.is_some() || state.damage.is_some();
+            let why = match (&audit.bases, &audit.damage) {
+                (None, Some(damage)) => Some(with_causes(damage)),
+                (None, None) if was_restorable => Some("its bases are gone".to_owned()),
+                _ => None,
+            };
+            state.note_damage(why);
+            state.status.oldest = audit.bases.as_ref().map(|(oldest, _newest)| oldest.at);
+            state.status.newest_base = audit.bases.as_ref().map(|(_oldest, newest)| newest.at);
+            if let Some(earlier) = earlier {
+                state.status.earlier = earlier;
+            }
+            // While a base is wanted, the failure of the last one still matters.
+            state.upkeep_failure.take_if(|_why| audit.bases.is_some() && is_due(self.base_at));
+            (state.attempted_at, state.status.audited_at) = (Some(began), Some(began));
+        });
+    }
+
+    fn note_failure(&self, error: &dyn std::error::Error) {
+        let why = with_causes(error);
+        self.shared.state.send_modify(|state| {
+            if state.upkeep_failure.is_none() {
+                warn!(%why, "the archive cannot be checked or given a base; this is tried again");
+            }
+            state.status.failures += 1;
+            state.upkeep_failure = Some(why);
+        });
+    }
+
+    /// Starts what is due.
+    pub(crate) fn start(&mut self, turn: &Turn<'_>) {
+        let is_skipped = self.audit.is_some()
+            && !self.lists_bases
+            && sabotage::audits_once(&self.shared.task.buggify);
+        if is_due(self.audit_at) && self.auditing.is_none() && !is_skipped {
+            self.start_audit(turn);
+        }
+        let Some(audit) = self.audit.as_ref().filter(|_audit| turn.may_write) else { return };
+        let is_current = self.auditing.is_none() && !self.lists_bases && self.writing.is_none();
+        if is_current && is_due(self.base_at) && (self.is_broken || needs_base(audit, turn)) {
+            self.writing = Some(world::spawn(self.shared.write_base(turn.written_by, turn.tail)));
+        } else if let Some(oldest) = audit.bases.as_ref().map(|(oldest, _newest)| oldest.name)
+            && is_due(self.cleaning_at)
+            && self.cleaning.is_none()
+        {
+            self.cleaning_at = Some(Instant::now() + ROUND_INTERVAL);
+            self.start_cleaning(turn, oldest);
+        }
+    }
+
+    fn start_audit(&mut self, turn: &Turn<'_>) {
+        let (began, tail) = (Instant::now(), turn.tail.clone());
+        self.audit_at = Some(began + if turn.may_write { AUDIT_INTERVAL } else { ROUND_INTERVAL });
+        let archive = self.shared.archive(turn.written_by.cluster_id).without_patience();
+        let earlier_chains = is_due(self.full_audit_at).then(|| turn.earlier_chains.to_vec());
+        let lists_bases = std::mem::take(&mut self.lists_bases);
+        let last = self.audit.clone().filter(|_last| earlier_chains.is_none());
+        let auditing = async move {
+            let audit = match last {
+                Some(last) if !lists_bases => last.repeat(&archive, &tail).await?,
+                Some(last) if tail.number - tail.unbroken_since > FEW_SEGMENTS => {
+                    last.with_newest_base(&archive).await?.repeat(&archive, &tail).await?
+                }
+                _ => Audit::full(&archive, &tail).await?,
+            };
+            let Some(ids) = earlier_chains else { return Ok((audit, None)) };
+            let mut earlier = Vec::new();
+            for chain in chains_before(&archive, &ids).await? {
+                earlier.extend(Audit::of_ended(&chain).await?);
+            }
+            Ok((audit, Some(earlier)))
+        };
+        self.auditing = Some((began, world::spawn(auditing)));
+    }
+
+    fn start_cleaning(&mut self, turn: &Turn<'_>, oldest: BaseName) {
+        let (shared, tail) = (Arc::clone(&self.shared), turn.tail.clone());
+        let archive = shared.archive(turn.written_by.cluster_id);
+        let earlier_chains = turn.earlier_chains.to_vec();
+        let cleaning = async move {
+            let rule = shared.task.retention;
+            // A wrong clock must not delete anything: the archive's own time counts, too.
+            let now_ms = world::wall_clock_ms().min(tail.to.wall_ms);
+            if sabotage::deletes_needed_base(&shared.task.buggify) {
+                archive.delete(&archive.names().base(&oldest)).await?;
+            }
+            clean_up(&archive, rule, now_ms, tail.number).await?;
+            let mut later = archive.bases().await?;
+            for chain in chains_before(&archive, &earlier_chains).await?.iter().rev() {
+                clean_up_ended(chain, rule, now_ms, &mut later).await?;
+            }
+            Ok::<(), ArchiveError>(())
+        };
+        self.cleaning = Some(world::spawn(async move {
+            if let Err(error) = cleaning.await {
+                let why = with_causes(&error);
+                warn!(%why, "expired objects of the archive were not deleted; archiving goes on");
+            }
+        }));
+    }
+}
+
+/// The chains before that of `archive`, the oldest first. A site remembers their `ids`, except for
+/// those that ended before it replaced a primary.
+async fn chains_before(archive: &Archive, ids: &[u64]) -> Result<Vec<Archive>, ArchiveError> {
+    let mut chains: Vec<Archive> = Vec::new();
+    for id in ids {
+        if chains.iter().all(|chain| chain.cluster_id() != *id) {
+            chains.extend(archive.sibling(*id).history().await?);
+        }
+    }
+    chains.retain(|chain| chain.cluster_id() != archive.cluster_id());
+    Ok(chains)
+}
+
+fn needs_base(audit: &Audit, turn: &Turn<'_>) -> bool {
+    let (Some((_oldest, base)), None) = (&audit.bases, &audit.damage) else { return true };
+    let Tail { to, number, .. } = turn.tail;
+    let commands = to.sequence.saturating_sub(base.at.sequence);
+    let segments = number.saturating_sub(base.next_segment);
+    let is_old = to.wall_ms.abs_diff(base.at.wall_ms) >= BASE_AGE_MS;
+    is_old && commands > 0
+        || commands > BASE_COMMANDS
+        || segments > BASE_SEGMENTS
+        || segments > FEW_SEGMENTS && turn.idle > IDLE_AFTER
+}

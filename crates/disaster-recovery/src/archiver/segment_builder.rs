@@ -1,0 +1,104 @@
+//! Selects the entries of the next segment, and the point at which it ends.
+
+use mainstay_kv::{Command, Envelope};
+use mainstay_storage::LogEntry;
+
+use crate::{archive::point::Point, archiver::checkpoints::Marks};
+
+/// An entry of a clock tick is shorter than this.
+const TICK_BYTES_MAX: usize = 128;
+
+/// Cuts `entries`, which follow `from`, where `marks` know the state of the store, and returns the
+/// point there. If it is not known anywhere among them, all stay and the point has no state.
+pub(crate) fn cut(entries: &mut Vec<LogEntry>, from: &Point, marks: &Marks) -> Option<Point> {
+    let last = entries.last()?.position();
+    if let Some(mark) = marks.last_within(from.position.index, last.index) {
+        entries.truncate(usize::try_from(mark.position.index - from.position.index).ok()?);
+        return Some(mark);
+    }
+    counted(entries, from)
+}
+
+/// The point after `entries`, which follow `from`, as far as it can be computed without the store.
+pub(crate) fn counted(entries: &[LogEntry], from: &Point) -> Option<Point> {
+    let last = entries.last()?.position();
+    let envelopes = entries.iter().filter(|entry| !entry.payload.is_empty());
+    let times = envelopes.clone().rev().find_map(|entry| Envelope::times_in(&entry.payload));
+    Some(Point {
+        position: last,
+        sequence: from.sequence + envelopes.count() as u64,
+        wall_ms: times.map_or(from.wall_ms, |(_stamp, wall_ms)| wall_ms),
+        state: None,
+    })
+}
+
+/// Whether the entries change nothing but the clock of the store.
+pub(crate) fn are_only_ticks(entries: &[LogEntry]) -> bool {
+    entries.iter().all(|entry| {
+        entry.payload.is_empty()
+            || entry.payload.len() < TICK_BYTES_MAX
+                && Envelope::from_bytes(&entry.payload)
+                    .is_ok_and(|envelope| envelope.proposal.command == Command::Tick)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use mainstay_consensus::{AppliedTurn, Feed};
+    use mainstay_kv::{Proposal, Stamp};
+    use mainstay_storage::LogPosition;
+
+    use super::*;
+
+    fn envelope(command: Command, wall_ms: u64) -> Bytes {
+        let proposal = Proposal::unattributed(command).to_bytes().expect("encodes");
+        Envelope::stamp_bytes(1, Stamp { term: 1, time_ms: 1 }, wall_ms, &proposal)
+    }
+
+    fn entries(payloads: Vec<Bytes>) -> Vec<LogEntry> {
+        let entry = |(payload, index)| LogEntry { index, term: 1, payload };
+        payloads.into_iter().zip(11..).map(entry).collect()
+    }
+
+    const FROM: Point = Point {
+        position: LogPosition { index: 10, term: 1 },
+        sequence: 8,
+        wall_ms: 100,
+        state: None,
+    };
+
+    fn unknown() -> Marks {
+        Marks::new(Feed::default().follow())
+    }
+
+    #[test]
+    fn a_segment_ends_where_the_state_is_known() {
+        let feed = Feed::default();
+        let mut marks = Marks::new(feed.follow());
+        let turn = AppliedTurn { index: 12, sequence: 10, revision: 3, ..AppliedTurn::default() };
+        feed.publish(turn);
+        marks.collect();
+        let mut offered = entries(vec![envelope(Command::Tick, 150); 4]);
+        let to = cut(&mut offered, &FROM, &marks).expect("there are entries");
+        assert_eq!((to.position.index, to.sequence, offered.len()), (12, 10, 2));
+        assert!(to.state.is_some());
+    }
+
+    #[test]
+    fn without_a_known_state_the_point_is_counted() {
+        let tick = envelope(Command::Tick, 150);
+        let mut offered = entries(vec![envelope(Command::Tick, 9_000), tick, Bytes::new()]);
+        let to = cut(&mut offered, &FROM, &unknown()).expect("there are entries");
+        assert_eq!((to.position.index, to.sequence, to.wall_ms), (13, 10, 150));
+        assert_eq!((to.state, offered.len()), (None, 3));
+        assert_eq!(cut(&mut Vec::new(), &FROM, &unknown()), None);
+    }
+
+    #[test]
+    fn ticks_are_distinguished_from_other_entries() {
+        let tick = envelope(Command::Tick, 1);
+        assert!(are_only_ticks(&entries(vec![tick.clone(), Bytes::new()])));
+        assert!(!are_only_ticks(&entries(vec![tick, envelope(Command::SessionOpen, 1)])));
+    }
+}

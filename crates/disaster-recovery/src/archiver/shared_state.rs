@@ -1,0 +1,149 @@
+//! What the archiver's task, its handle and the tasks of the site share.
+
+use std::{sync::Arc, time::Duration};
+
+use mainstay_consensus::{ArchiveFloor, Consensus};
+use mainstay_kv::Site;
+use mainstay_storage::Identity;
+use mainstay_world::{BoxFuture, Buggify, Instant, ObjectStore};
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+use crate::{
+    Archive,
+    archive::{
+        base::Base,
+        lineage::chain_of,
+        retention::RetentionRule,
+        site_record::{SiteRecord, fingerprint},
+        tail::Tail,
+    },
+    archiver::{
+        base_writer::{BaseError, BaseWriter},
+        status::ArchiveStatus,
+    },
+};
+
+/// The alarm of a cluster whose log does not continue its chain.
+pub(crate) const FORK: &str = "this cluster has lost entries that it had committed: its disks were \
+    put back to an earlier state, or a copy of it is running. Nothing more is archived. Stop a copy; \
+    let the standby take over (mainstay dr failover), or go on from the archive (mainstay restore), \
+    or keep this state as a new cluster (mainstay recover --force); see \
+    docs/runbook/forked-cluster.md";
+
+/// The dependencies and settings of an archiver.
+pub struct ArchiverTask {
+    /// The node's consensus handle.
+    pub consensus: Consensus,
+    /// Where the archive is.
+    pub store: Arc<dyn ObjectStore>,
+    /// The floor that `consensus` was started with.
+    pub floor: ArchiveFloor,
+    /// How long archived objects are kept.
+    pub retention: RetentionRule,
+    /// The time between two segments for which no acknowledgement waits.
+    pub interval: Duration,
+    /// Planted bugs; empty in production.
+    pub buggify: Buggify,
+}
+
+/// What the task publishes.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct State {
+    /// Without `lag` and `alarm`.
+    pub(crate) status: ArchiveStatus,
+    pub(crate) tail: Option<Tail>,
+    /// When the end of the chain was last read.
+    pub(crate) looked_at: Option<Instant>,
+    /// Whether the chain was read, or that has failed, so that a fork has had its chance to show.
+    pub(crate) has_tried: bool,
+    /// Identifies a change of the store that the witness must learn before the chain goes on; it
+    /// stays until the chain has.
+    pub(crate) store_change: Option<u64>,
+    /// A sequence and a time up to which the archive is known to have every write.
+    pub(crate) complete: Option<(u64, Instant)>,
+    /// Why the newest point cannot be restored.
+    pub(crate) damage: Option<String>,
+    /// Why the last audit or base failed.
+    pub(crate) upkeep_failure: Option<String>,
+    /// When the last audit began, whatever came of it.
+    pub(crate) attempted_at: Option<Instant>,
+    pub(crate) has_stopped: bool,
+}
+
+impl State {
+    /// Raises or ends the alarm that the newest point cannot be restored.
+    pub(crate) fn note_damage(&mut self, why: Option<String>) {
+        match (&self.damage, &why) {
+            (None, Some(why)) => {
+                warn!(%why, "the archive has lost objects; its newest point needs a new base");
+                self.status.gaps += 1;
+            }
+            (Some(_before), None) => info!("the newest point of the archive can be restored again"),
+            _ => {}
+        }
+        self.status.oldest.take_if(|_oldest| why.is_some());
+        self.damage = why.map(|why| {
+            format!(
+                "the newest state cannot be restored until the leader has written a new base: \
+                 {why}; look for a lifecycle rule, a missing mount or whatever else deletes there"
+            )
+        });
+    }
+}
+
+/// What the rest of the node tells the task.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Inputs {
+    /// The cluster may write a first chain: no other one holds the name of its site.
+    pub(crate) is_admitted: bool,
+    /// The witness was asked once, whatever came of it.
+    pub(crate) has_asked_witness: bool,
+    /// It knows this cluster with an archive at another URL.
+    pub(crate) is_other_store: bool,
+    /// The last [`State::store_change`] that the witness has learnt.
+    pub(crate) reported_change: Option<u64>,
+    /// The number of audits that were asked for.
+    pub(crate) audits: u64,
+    pub(crate) is_stopping: bool,
+}
+
+/// What the task and its handles share.
+pub(crate) struct Shared {
+    pub(crate) task: ArchiverTask,
+    pub(crate) bases: BaseWriter,
+    pub(crate) state: watch::Sender<State>,
+    pub(crate) inputs: watch::Sender<Inputs>,
+    /// A chain, and the number of its newest segment as the witness has it.
+    pub(crate) reported_segment: watch::Sender<(u64, u64)>,
+    pub(crate) started: Instant,
+}
+
+impl Shared {
+    /// The objects of a chain, with retries.
+    pub(crate) fn archive(&self, chain_id: u64) -> Archive {
+        Archive::new(Arc::clone(&self.task.store), chain_id).with_buggify(self.task.buggify.clone())
+    }
+
+    /// Writes a base that the segments after `tail` continue.
+    pub(crate) fn write_base(
+        &self,
+        written_by: Identity,
+        tail: &Tail,
+    ) -> BoxFuture<'static, Result<Base, BaseError>> {
+        let archive = self.archive(written_by.cluster_id);
+        self.bases.write(archive, written_by, tail.number + 1, Some(tail.to.position))
+    }
+
+    /// The record of the cluster `own` in this store.
+    pub(crate) fn site_record(&self, site: &Site, own: Identity) -> SiteRecord {
+        let ArchiverTask { consensus, store, .. } = &self.task;
+        SiteRecord {
+            home: chain_of(site, own).home,
+            cluster_id: own.cluster_id,
+            site: fingerprint(&consensus.own_record().site),
+            store: fingerprint(store.place()),
+            is_paired: site.chain.id != 0 || consensus.gate().rules().has_witness,
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Reads and decodes the next segments while the previous ones are applied.
+//!
+//! An archive has one segment for each second, and an object store answers after tens of
+//! milliseconds, so many are read at once. How many depends on their size. They wait compressed:
+//! decoded entries take many times the memory.
+
+use std::{collections::VecDeque, panic::resume_unwind};
+
+use bytes::Bytes;
+use mainstay_kv::Envelope;
+use mainstay_storage::LogPosition;
+use mainstay_world::{self as world, JoinHandle};
+
+use crate::{
+    archive::{Archive, ArchiveError, digest::Digest, point::Point},
+    restore::Failure,
+};
+
+/// Stored bytes that are read ahead.
+const AHEAD_BYTES: usize = 16 * 1024 * 1024;
+
+/// The most segments that are read at once.
+const AHEAD_MAX: usize = 64;
+
+/// The segments that are read at once while their size is unknown.
+const AHEAD_FIRST: usize = 4;
+
+/// The segments that are decoded at the same time, including the one that is being applied.
+const DECODED_MAX: usize = 2;
+
+type Fetch = JoinHandle<Result<Option<Bytes>, ArchiveError>>;
+
+/// A segment with decoded entries.
+pub(super) struct IncomingSegment {
+    pub(super) number: u64,
+    pub(super) from: Point,
+    pub(super) to: Point,
+    pub(super) entries: Vec<IncomingEntry>,
+}
+
+/// An entry; `None` for one of Raft's own.
+pub(super) struct IncomingEntry {
+    pub(super) position: LogPosition,
+    pub(super) envelope: Option<Envelope>,
+}
+
+/// A segment as it was read.
+struct Read {
+    segment: IncomingSegment,
+    previous: Digest,
+    digest: Digest,
+    bytes: usize,
+}
+
+/// The segments of a chain, in order.
+pub(super) struct Incoming {
+    archive: Archive,
+    fetching: VecDeque<(u64, Fetch)>,
+    decoding: VecDeque<JoinHandle<Result<Read, Failure>>>,
+    ahead: usize,
+    /// The next one to read.
+    next: u64,
+    last: u64,
+    /// The digest of the one before.
+    previous: Option<Digest>,
+}
+
+impl Incoming {
+    /// Reads the segments from `first` to `last`, both included.
+    pub(super) fn begin(archive: &Archive, first: u64, last: u64) -> Self {
+        Self {
+            archive: archive.clone(),
+            fetching: VecDeque::new(),
+            decoding: VecDeque::new(),
+            ahead: AHEAD_FIRST,
+            next: first,
+            last,
+            previous: None,
+        }
+    }
+
+    /// The next segment; `None` after the last.
+    pub(super) async fn next(&mut self) -> Result<Option<IncomingSegment>, Failure> {
+        while self.fetching.len() < self.ahead && self.next <= self.last {
+            let (archive, number) = (self.archive.clone(), self.next);
+            let fetch = world::spawn(async move { archive.fetch_segment(number).await });
+            self.fetching.push_back((number, fetch));
+            self.next += 1;
+        }
+        while self.decoding.len() < DECODED_MAX
+            && let Some((number, fetch)) = self.fetching.pop_front()
+        {
+            self.decoding.push_back(world::spawn(decode(self.archive.clone(), number, fetch)));
+        }
+        let Some(decoding) = self.decoding.pop_front() else { return Ok(None) };
+        let Read { segment, previous, digest, bytes } = joined(decoding).await?;
+        if self.previous.is_some_and(|digest| digest != previous) {
+            return Err(Failure::OtherChain { segment: segment.number });
+        }
+        self.previous = Some(digest);
+        self.ahead = next_ahead(self.ahead, bytes);
+        Ok(Some(segment))
+    }
+}
+
+/// The segments to fetch at once after one of `bytes`. It grows by one at most, because a busy
+/// cluster writes a small segment between full ones.
+fn next_ahead(ahead: usize, bytes: usize) -> usize {
+    (AHEAD_BYTES / bytes.max(1)).clamp(1, AHEAD_MAX).min(ahead + 1)
+}
+
+async fn joined<T>(task: JoinHandle<T>) -> T {
+    task.await.unwrap_or_else(|error| resume_unwind(error.into_panic()))
+}
+
+async fn decode(archive: Archive, number: u64, fetch: Fetch) -> Result<Read, Failure> {
+    let stored = joined(fetch).await?.ok_or(Failure::MissingSegment { segment: number })?;
+    let (bytes, (segment, digest)) = (stored.len(), archive.open_segment(number, &stored)?);
+    let entries = segment.entries().iter().map(|entry| {
+        let envelope = if entry.payload.is_empty() {
+            None
+        } else {
+            let decoded = Envelope::from_bytes(&entry.payload);
+            Some(decoded.map_err(|source| Failure::Entry { segment: number, source })?)
+        };
+        Ok(IncomingEntry { position: entry.position(), envelope })
+    });
+    let entries = entries.collect::<Result<_, Failure>>()?;
+    let (from, to, previous) = (segment.from, segment.to, segment.previous);
+    Ok(Read { segment: IncomingSegment { number, from, to, entries }, previous, digest, bytes })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_run_of_small_segments_widens_the_read_ahead() {
+        let after = |sizes: &[usize]| sizes.iter().copied().fold(AHEAD_FIRST, next_ahead);
+        assert_eq!(after(&[4 << 20, 4 << 20, 300]), 5);
+        assert_eq!(after(&[300; 70]), AHEAD_MAX);
+        assert_eq!(next_ahead(AHEAD_MAX, 4 << 20), 4);
+    }
+}

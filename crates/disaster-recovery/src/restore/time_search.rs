@@ -1,0 +1,196 @@
+//! Searches all chains of a history for a time, before anything is restored.
+//!
+//! Wall times can jump, so neither the names of bases nor the first later entry tell where a time
+//! is. Segments are sampled evenly instead, and then bisected wherever the verdict on their
+//! readings is open: at the wanted time, and at each step of the clock. That reads about 50 segments
+//! however long the archive is, and 15 more for each step.
+//!
+//! Missing and damaged segments are left out here; the replay reports those that it needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::try_join_all;
+use mainstay_kv::{Envelope, Reached};
+use mainstay_world as world;
+
+use crate::{
+    archive::{Archive, ArchiveError, point::Point, segment::Segment},
+    restore::{
+        Failure, Nearest, RestoreFailure, Restored, Target,
+        clock_skew::{Clocks, Reading, Verdict, judge},
+        target::LocatedTime,
+    },
+};
+
+/// The number of evenly spaced segments that are read first.
+const SAMPLES: u64 = 32;
+
+/// The number of segments after which only the wanted time is searched for, and no further steps.
+const STEPS_READ_MAX: usize = 1_000;
+
+/// The segments that are read at once.
+const READS_AT_ONCE: usize = 8;
+
+/// The place of a chain in the history, and the number of a segment in it.
+type Place = (usize, u64);
+
+/// What is kept of a segment.
+struct Sample {
+    from: Point,
+    to: Point,
+    readings: Vec<Reading>,
+}
+
+struct Timeline {
+    chains: Vec<Archive>,
+    /// `None` for a segment that is missing or damaged.
+    samples: BTreeMap<Place, Option<Sample>>,
+}
+
+/// Finds a time among the entries of `archive` and the chains that continue it. Other targets are
+/// returned as they are.
+pub(super) async fn locate(archive: &Archive, target: Target) -> Result<Target, RestoreFailure> {
+    let Target::Time(wall_ms) = target else { return Ok(target) };
+    let mut timeline = Timeline { chains: archive.history().await?, samples: BTreeMap::new() };
+    let mut places = timeline.spread().await?;
+    // Every round halves the distances between the segments that matter.
+    loop {
+        timeline.read(&places).await?;
+        let readings: Vec<Reading> =
+            timeline.read_samples().flat_map(|sample| sample.readings.iter().copied()).collect();
+        let verdict = judge(&readings, wall_ms, world::wall_clock_ms());
+        places = timeline.middles(&verdict);
+        if !places.is_empty() {
+            continue;
+        }
+        let last_before = readings[..verdict.before].last().map_or(0, |reading| reading.last);
+        let first_after = readings.get(verdict.after).map(|reading| reading.first);
+        if verdict.is_certain {
+            return Ok(Target::Located(LocatedTime { wall_ms, last_before, first_after }));
+        }
+        let failure = Box::new(Failure::UnknownTime { wanted: target });
+        return Err(RestoreFailure { failure, nearest: timeline.around(last_before, first_after) });
+    }
+}
+
+/// Raises the highest numbers of a state from `archive` to those of the chains that continue it. How
+/// far their revisions jumped depended on clocks, so it cannot be estimated from the time.
+pub(super) async fn above_later_chains(
+    archive: &Archive,
+    mut restored: Restored,
+) -> Result<Restored, RestoreFailure> {
+    for chain in archive.history().await?.iter().skip(1).rev() {
+        let mut points = Vec::new();
+        if let Some(name) = chain.bases().await?.last() {
+            points.extend(readable(chain.base(name).await)?.map(|base| base.at));
+        }
+        if let Some(number) = chain.newest_segment(0).await? {
+            let newest = readable(chain.segment(number).await)?.flatten();
+            points.extend(newest.map(|(segment, _digest)| segment.to));
+        }
+        for point in &points {
+            let revision = point.state.map_or(0, |state| state.revision);
+            restored.reached = restored.reached.max(Reached { sequence: point.sequence, revision });
+        }
+        if points.iter().any(|point| point.state.is_some()) {
+            break;
+        }
+    }
+    Ok(restored)
+}
+
+/// `None` for a missing or damaged object; an error only if the store itself fails.
+fn readable<T>(read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError> {
+    match read {
+        Err(error @ ArchiveError::Store { .. }) => Err(error),
+        read => Ok(read.ok()),
+    }
+}
+
+impl Timeline {
+    /// The first and the last segment of each chain, and evenly spaced ones between.
+    async fn spread(&self) -> Result<Vec<Place>, ArchiveError> {
+        let mut ranges = Vec::new();
+        for (at, chain) in self.chains.iter().enumerate() {
+            let Some(last) = chain.newest_segment(0).await? else { continue };
+            let first = chain.segments_after(0).await?.into_iter().min().unwrap_or(1);
+            ranges.push((at, first.min(last), last));
+        }
+        let count: u64 = ranges.iter().map(|(_at, first, last)| last - first + 1).sum();
+        let stride = usize::try_from(count.div_ceil(SAMPLES)).unwrap_or(usize::MAX);
+        let places = ranges.into_iter().flat_map(|(at, first, last)| {
+            (first..last).step_by(stride).chain([last]).map(move |number| (at, number))
+        });
+        Ok(places.collect())
+    }
+
+    async fn read(&mut self, places: &[Place]) -> Result<(), ArchiveError> {
+        for places in places.chunks(READS_AT_ONCE) {
+            let reads: Vec<_> = places
+                .iter()
+                .map(|(at, number)| Sample::read(&self.chains[*at], *number))
+                .collect();
+            let samples = try_join_all(reads).await?;
+            self.samples.extend(places.iter().copied().zip(samples));
+        }
+        Ok(())
+    }
+
+    fn read_samples(&self) -> impl Iterator<Item = &Sample> {
+        self.samples.values().flatten()
+    }
+
+    /// The segments in the middle of the unread ones that could change `verdict`.
+    fn middles(&self, verdict: &Verdict) -> Vec<Place> {
+        let open: BTreeSet<usize> = if self.samples.len() < STEPS_READ_MAX {
+            verdict.open.iter().copied().collect()
+        } else {
+            [verdict.before, verdict.after].into()
+        };
+        let (mut middles, mut readings) = (Vec::new(), 0);
+        let neighbours = self.samples.iter().zip(self.samples.iter().skip(1));
+        for ((&(chain, low), left), (&(next_chain, high), right)) in neighbours {
+            readings += left.as_ref().map_or(0, |sample| sample.readings.len());
+            let is_in_a_hole = left.is_none() && right.is_none();
+            if chain == next_chain && high - low > 1 && !is_in_a_hole && open.contains(&readings) {
+                middles.push((chain, low.midpoint(high)));
+            }
+        }
+        middles
+    }
+
+    /// The nearest ends of segments outside two sequences.
+    fn around(&self, last_before: u64, first_after: Option<u64>) -> Nearest {
+        let points: Vec<Point> =
+            self.read_samples().flat_map(|sample| [sample.from, sample.to]).collect();
+        let before = points.iter().rfind(|point| point.sequence <= last_before).or(points.first());
+        let is_after = |point: &&Point| first_after.is_some_and(|first| point.sequence >= first);
+        let after = points.iter().find(is_after).or(points.last());
+        Nearest { before: before.copied(), after: after.copied() }
+    }
+}
+
+impl Sample {
+    async fn read(chain: &Archive, number: u64) -> Result<Option<Self>, ArchiveError> {
+        let found = readable(chain.segment(number).await)?.flatten();
+        Ok(found.map(|(segment, _digest)| Self::of(&segment)))
+    }
+
+    fn of(segment: &Segment) -> Self {
+        let mut readings: Vec<Reading> = Vec::new();
+        let mut sequence = segment.from.sequence;
+        for entry in segment.entries().iter().filter(|entry| !entry.payload.is_empty()) {
+            sequence = sequence.saturating_add(1);
+            let Some((stamp, wall_ms)) = Envelope::times_in(&entry.payload) else { continue };
+            let (term, clocks) = (stamp.term, Clocks { wall_ms, replicated_ms: stamp.time_ms });
+            match readings.last_mut() {
+                Some(same) if (same.term, same.clocks) == (term, clocks) => same.last = sequence,
+                _other => readings.push(Reading { first: sequence, last: sequence, term, clocks }),
+            }
+        }
+        Self { from: segment.from, to: segment.to, readings }
+    }
+}
+
+#[cfg(test)]
+mod tests;

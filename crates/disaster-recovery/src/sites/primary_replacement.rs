@@ -1,0 +1,127 @@
+//! A fenced cluster takes the place of its pair's primary, by force.
+//!
+//! It has no entry of the pair's chain, only a state of its own. It closes, names that chain, and
+//! reports a higher epoch at the witness, which closes the primary for good. When the permit has
+//! expired, it ends the chain and opens as in a failover; the other site is filled from it.
+//!
+//! The epoch rises by two. That outranks a standby that is taking over at the same time, and tells
+//! the other site that what the chain holds is not kept.
+
+use mainstay_kv::{Chain, Reached, SiteChange, SiteEvent, SiteEventKind};
+use mainstay_storage::LogPosition;
+use mainstay_world as world;
+
+use crate::{
+    archive::{
+        lineage::{chain_after, open_chains},
+        point::Point,
+        segment::{End, EndKind},
+        tail::Tail,
+    },
+    sites::{Moment, PermitChange, SiteReport, Sites, StepError, failover},
+};
+
+/// By how much a replacement raises the epoch.
+pub(super) const EPOCH_STEP: u64 = 2;
+
+/// The chain that the pair `home` writes now, as far as witness and archive know.
+pub(super) async fn newest_chain(
+    sites: &Sites,
+    now: &Moment,
+    home: u64,
+) -> Result<Chain, StepError> {
+    let state = match &sites.task.witness {
+        Some(witness) => witness.read(home).await.ok(),
+        None => None,
+    };
+    let last = state.and_then(|state| state.primary).map(|last| match last.replaces {
+        Some(before) => *before,
+        None => last,
+    });
+    let mut id = last.as_ref().and_then(|last| last.chain).unwrap_or(home);
+    if last.is_none()
+        && sites.archive(id).tail(0).await?.is_none()
+        && let [only] = open_chains(&sites.task.archiver.store()).await?[..]
+    {
+        // The archive was moved after the first chain had ended.
+        id = only;
+    }
+    let archive = sites.archive(id);
+    let epoch = match archive.segments_after(0).await?.first() {
+        Some(first) => archive.segment(*first).await?.map(|(first, _)| first.written_by.epoch),
+        None => None,
+    };
+    let epoch = epoch.or(last.map(|last| last.epoch)).unwrap_or(now.identity.epoch);
+    let mut chain = Chain { id, epoch, home };
+    while let Some((end, _at)) = sites.archive(chain.id).end().await?
+        && end.successor_epoch > chain.epoch
+    {
+        chain = chain_after(chain, &end);
+    }
+    Ok(chain)
+}
+
+/// The next step of a closed site that has named the chain that it replaces.
+pub(super) async fn step(sites: &Sites, now: &Moment) -> Result<(), StepError> {
+    let archive = sites.archive(now.chain.id);
+    let tail = archive.tail(0).await?;
+    match tail.as_ref().and_then(|tail| Some((tail.end.as_ref()?, tail.to))) {
+        Some((end, at)) if end.successor == now.identity.cluster_id => {
+            return open(sites, now, end, at).await;
+        }
+        Some((end, _at)) => {
+            let chain = chain_after(now.chain, end);
+            return sites.change(SiteChange { chain, ..now.site.change() }).await;
+        }
+        None => {}
+    }
+    let end = End {
+        successor: now.identity.cluster_id,
+        successor_epoch: now.chain.epoch + EPOCH_STEP,
+        wall_ms: world::wall_clock_ms(),
+        kind: EndKind::Failover,
+    };
+    if !outlast_permit(sites, now, &end).await? {
+        return Ok(());
+    }
+    sites.task.archiver.shared.site_record(&now.site, now.identity).write(&archive).await?;
+    let nothing = LogPosition { index: 0, term: 0 };
+    let nothing = Point { position: nothing, sequence: 0, wall_ms: 0, state: None };
+    let at = tail.as_ref().map_or(nothing, |tail| tail.to);
+
+    let segment = Tail::end(tail.as_ref(), failover::written_by(now), at, end);
+    // The next step finds it, or whatever has taken its number.
+    archive.create_segment(segment.into(), failover::END_DEADLINE).await?;
+    Ok(())
+}
+
+/// Reports the new epoch, and returns whether no other site holds the permit. A witness that does
+/// not answer is not waited for, as in any forced failover.
+async fn outlast_permit(sites: &Sites, now: &Moment, end: &End) -> Result<bool, StepError> {
+    let Some(witness) = &sites.task.witness else { return Ok(true) };
+    let Ok(state) = witness.read(now.chain.home).await else { return Ok(true) };
+    let Chain { id, epoch, home } = chain_after(now.chain, end);
+    if state.report_of(end.successor, epoch).is_some() {
+        return Ok(state.permit.is_none());
+    }
+    let (last, own) = (state.primary.unwrap_or_default(), sites.report(now));
+    if last.epoch >= epoch {
+        let chain = newest_chain(sites, now, home).await?;
+        let chain = Chain { epoch: chain.epoch.max(last.epoch), ..chain };
+        sites.change(SiteChange { chain, ..now.site.change() }).await?;
+        return Ok(false);
+    }
+    // The revision is kept for the jump.
+    let revision = own.revision.max(last.revision);
+    let report = SiteReport { epoch, chain: Some(id), revision, ..own };
+    witness.report_primary(home, state.version, report, PermitChange::Keep).await?;
+    Ok(false)
+}
+
+async fn open(sites: &Sites, now: &Moment, end: &End, at: Point) -> Result<(), StepError> {
+    let reported = sites.findings().witness.primary.map_or(0, |last| last.revision);
+    let revision = at.state.map_or(at.sequence, |state| state.revision).max(reported);
+    let detail = "replaced the primary by force, with a state of its own".to_owned();
+    let event = SiteEvent { revision: 0, ..sites.event(SiteEventKind::Failover, detail) };
+    failover::open_above(sites, now, end, Reached { sequence: at.sequence, revision }, event).await
+}

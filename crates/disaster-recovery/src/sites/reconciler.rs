@@ -1,0 +1,239 @@
+//! The leader's next step, by the role of its site.
+//!
+//! ```text
+//!            finds END, or switches over            END after a switchover
+//!  Primary ------------------------------> Closed --------------------------> Standby
+//!     ^                                      | END after a failover            ^   |
+//!     |                                      +-----------> Filling ------------+   |
+//!     +------------------------- END that names this site -------------------------+
+//! ```
+//!
+//! A fenced cluster that replaces the primary is `Closed` meanwhile, with a takeover.
+//!
+//! Every change names the state that it was derived from, so a deposed leader cannot do harm.
+
+use std::time::Duration;
+
+use mainstay_kv::{
+    Chain, Refusal, SITE_FORMAT, SiteChange, SiteCommand, SiteEvent, SiteEventKind, SiteRole, Store,
+};
+use mainstay_world::{Instant, with_causes};
+use tracing::{info, warn};
+
+use crate::{
+    archive::{
+        lineage::{chain_after, open_chains},
+        segment::EndKind,
+    },
+    sabotage,
+    sites::{
+        Moment, Order, PROPOSAL_DEADLINE, Sites, StepError, fencing, lost_writes,
+        primary_replacement, replication::Follower, seeding::fill,
+    },
+};
+
+/// The pause when there is nothing to do.
+const IDLE: Duration = Duration::from_millis(500);
+
+/// The pause while a closed site waits for the end of its chain.
+const ENDING: Duration = Duration::from_millis(50);
+
+/// The pause between two checks of a fenced cluster, each of which lists the archive.
+const FENCED: Duration = Duration::from_secs(10);
+
+/// Runs for as long as the node does.
+pub(super) async fn run(sites: Sites) {
+    let mut follower = Follower::default();
+    loop {
+        let now = sites.moment();
+        let stepped = match &now {
+            Some(now) if sites.awaits_admission(now) => {
+                Box::pin(fencing::check(&sites, now)).await.map(|()| IDLE)
+            }
+            Some(now) if now.leads => match Box::pin(step(&sites, now, &mut follower)).await {
+                Err(StepError::Blocked(why)) => Box::pin(skip_to_successor(&sites, now, why)).await,
+                stepped => stepped,
+            },
+            _ => Ok(IDLE),
+        };
+        let (pause, trouble) = match stepped {
+            Ok(pause) => (pause, None),
+            Err(StepError::Refused(Refusal::SiteChanged)) => (ENDING, None),
+            Err(error @ StepError::Fenced { .. }) => (FENCED, Some(error.to_string())),
+            Err(error) => (IDLE, Some(with_causes(&error))),
+        };
+        sites.findings.send_modify(|findings| {
+            let is_news =
+                findings.trouble.is_none() || pause == FENCED && findings.trouble != trouble;
+            if let Some(why) = trouble.as_ref().filter(|_why| is_news) {
+                warn!(%why, "disaster recovery is held up");
+            }
+            findings.trouble = trouble;
+        });
+        sites.rest(now.as_ref(), pause, sites.wake_driver.notified()).await;
+    }
+}
+
+/// Returns the time until the next step.
+async fn step(sites: &Sites, now: &Moment, follower: &mut Follower) -> Result<Duration, StepError> {
+    let consensus = sites.consensus();
+    match now.site.role {
+        SiteRole::Primary if consensus.settings().format < SITE_FORMAT => {}
+        SiteRole::Primary if consensus.primary_epoch().is_err() => enrol(sites, now).await?,
+        SiteRole::Primary => lead(sites, now).await?,
+        SiteRole::Closed(_) if now.site.takeover.is_some() => {
+            return primary_replacement::step(sites, now).await.map(|()| 4 * ENDING);
+        }
+        SiteRole::Closed(_) => return follow_successor(sites, now).await.map(|()| ENDING),
+        SiteRole::Filling => fill(sites, now).await?,
+        SiteRole::Standby => return follower.step(sites, now).await,
+    }
+    Ok(IDLE)
+}
+
+impl Sites {
+    /// Changes the site, and logs the event.
+    pub(super) async fn change(&self, change: SiteChange) -> Result<(), StepError> {
+        let event = change.event.clone();
+        self.run(SiteCommand::Change(change)).await?;
+        if let Some(SiteEvent { kind, epoch, revision, detail, .. }) = event {
+            info!(event = kind.as_str(), epoch, revision, detail, "the site has changed");
+        }
+        Ok(())
+    }
+}
+
+/// Makes a new cluster the standby of a chain.
+async fn enrol(sites: &Sites, now: &Moment) -> Result<(), StepError> {
+    let blocked = |why: String| Err(StepError::Blocked(why));
+    if sites.consensus().read_index(Instant::now() + PROPOSAL_DEADLINE).await.is_err() {
+        return Ok(());
+    }
+    if sites.consensus().read(|store| store.revision() > 1) {
+        return blocked(
+            "this cluster has data of its own, which a standby would lose; nothing was changed. \
+             Start it with empty data directories, or with --archive instead of --standby-of. If it \
+             was restored to replace the primary, run mainstay dr failover --force with its \
+             endpoints only"
+                .to_owned(),
+        );
+    }
+    let place = sites.task.archiver.place();
+    let id = match sites.task.first_chain {
+        Some(id) => id,
+        None => match open_chains(&sites.task.archiver.store()).await?[..] {
+            [only] => only,
+            [] => {
+                return blocked(format!(
+                    "no cluster archives to {place} yet; give the primary this --archive"
+                ));
+            }
+            ref several => {
+                return blocked(format!(
+                    "several clusters archive to {place}: {several:?}; name one with --standby-cluster"
+                ));
+            }
+        },
+    };
+    let archive = sites.archive(id);
+    let Some(name) = archive.bases().await?.pop() else {
+        return blocked(format!("there is no base of cluster {id} at {place} yet"));
+    };
+    // The home of the pair is taken from the base once that has arrived.
+    let chain = Chain { id, epoch: archive.base(&name).await?.written_by.epoch, home: 0 };
+    let event = sites.event(SiteEventKind::Fill, format!("became the standby of {place}"));
+    let event = Some(SiteEvent { epoch: chain.epoch, ..event });
+    sites.change(SiteChange { role: SiteRole::Filling, chain, event, ..now.site.change() }).await
+}
+
+async fn lead(sites: &Sites, now: &Moment) -> Result<(), StepError> {
+    let (consensus, epoch) = (sites.consensus(), now.site.chain.epoch);
+    let is_drill =
+        |event: &SiteEvent| (event.kind, event.epoch) == (SiteEventKind::SwitchoverDrill, epoch);
+    let has_successor = sites.findings().witness.successor_of(now.chain.epoch).is_some()
+        && !sabotage::forgets_higher_epoch(&sites.task.buggify);
+    if consensus.gate().facts(epoch).has_ended || has_successor {
+        sites.change(SiteChange { role: SiteRole::Closed(None), ..now.site.change() }).await?;
+    } else if now.site.opened_at.is_some_and(|at| at.sequence == consensus.read(Store::sequence)) {
+        // A new chain gets its first base after its first segment, which needs an entry.
+        let _retried = consensus.barrier(epoch, Instant::now() + PROPOSAL_DEADLINE).await;
+    } else if now.site.history.iter().any(is_drill) {
+        let blocked = |why| StepError::Blocked(format!("the drill cannot switch back yet: {why}"));
+        sites.change(sites.plan(Order::Switchover).await.map_err(blocked)?.change).await?;
+    }
+    Ok(())
+}
+
+/// Makes a closed site the standby of its successor, once its own chain has ended.
+async fn follow_successor(sites: &Sites, now: &Moment) -> Result<(), StepError> {
+    let status = sites.task.archiver.status();
+    let ended = status.end.zip(status.newest).filter(|_ended| status.chain == now.chain.id);
+    let Some((end, at)) = ended else {
+        let why = match (status.trouble, now.site.role) {
+            (None, SiteRole::Closed(None)) => Some("this site has closed for good".to_owned()),
+            (trouble, _role) => trouble,
+        };
+        return why.map_or(Ok(()), |why| Err(StepError::Blocked(why)));
+    };
+    let successor = end.successor;
+    // After a rollback of its disks, a site may find the END of a switchover that it does not know.
+    let is_own_end = now.site.closed_at.is_some_and(|closed| at.is_same_entry(&closed.into()));
+    let (role, event) = if end.kind == EndKind::Failover || !is_own_end {
+        let lost = lost_writes::report(sites, now, &at).await?;
+        let (detail, rpo_ms) = if end.successor_epoch
+            >= now.chain.epoch + primary_replacement::EPOCH_STEP
+        {
+            let detail = "replaced this site with a state of its own; earlier writes are only in \
+                          the archive";
+            (format!("cluster {successor} {detail}; after them, {lost}"), None)
+        } else {
+            (format!("cluster {successor} took over; {lost}"), lost.span_ms())
+        };
+        let revision = at.state.map_or(0, |state| state.revision);
+        let event = sites.event(SiteEventKind::Deposed, detail);
+        (SiteRole::Filling, SiteEvent { revision, rpo_ms, ..event })
+    } else {
+        let detail = format!("handed over to cluster {successor}");
+        (
+            SiteRole::Standby,
+            SiteEvent { rpo_ms: Some(0), ..sites.event(SiteEventKind::HandedOver, detail) },
+        )
+    };
+    let chain = chain_after(now.chain, &end);
+    let event = Some(SiteEvent { epoch: chain.epoch, ..event });
+    sites.change(SiteChange { role, chain, event, ..now.site.change() }).await
+}
+
+/// Goes on with the chain of the primary that the witness names, if a step is blocked for the reason
+/// `why` and this store has no END that leads there.
+async fn skip_to_successor(
+    sites: &Sites,
+    now: &Moment,
+    why: String,
+) -> Result<Duration, StepError> {
+    let witness = sites.findings().witness;
+    let successor = witness
+        .successor_of(now.chain.epoch)
+        .filter(|last| last.cluster_id != now.identity.cluster_id && !now.site.is_primary());
+    let Some((successor, id)) = successor.and_then(|last| Some((last, last.chain?))) else {
+        return Err(StepError::Blocked(why));
+    };
+    let (cluster_id, epoch) = (successor.cluster_id, successor.epoch);
+    // END is older than any base after it.
+    let has_base = !sites.archive(id).bases().await?.is_empty();
+    if sites.archive(now.chain.id).end().await?.is_some() {
+        return Err(StepError::Blocked(why));
+    }
+    if !has_base {
+        return Err(StepError::Blocked(format!(
+            "cluster {cluster_id} is the primary in epoch {epoch}, but its chain is not at {}; give \
+             this site the archive of that one, and it becomes the standby",
+            sites.task.archiver.place()
+        )));
+    }
+    let detail = format!("cluster {cluster_id} took over; the archive does not say what it kept");
+    let event = Some(SiteEvent { epoch, ..sites.event(SiteEventKind::Deposed, detail) });
+    let (role, chain) = (SiteRole::Filling, Chain { id, epoch, ..now.chain });
+    sites.change(SiteChange { role, chain, takeover: None, event, ..now.site.change() }).await?;
+    Ok(Duration::ZERO)
+}

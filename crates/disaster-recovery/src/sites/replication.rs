@@ -1,0 +1,257 @@
+//! The leader of a standby reads the chain and proposes its entries.
+//!
+//! Each entry carries its sequence, so one that is proposed twice or out of order is refused, and a
+//! new leader simply reads the unfinished segment again. A checkpoint after each segment has every
+//! replica compare its hash with the primary's.
+
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use mainstay_kv::{
+    Command, Refusal, SiteChange, SiteCommand, SiteEventKind, SiteRole, Store, Takeover,
+};
+use mainstay_world::{self as world, Instant};
+use tracing::error;
+
+use crate::{
+    ArchiveError,
+    archive::{
+        lineage::chain_after,
+        segment::{End, EndKind, Segment},
+    },
+    sabotage,
+    sites::{
+        Moment, Sites, StepError, WitnessState, failover, shared_store_proof,
+        shared_store_proof::Proofs, witness::ReportedSegment,
+    },
+};
+
+/// How often the next segment is polled while the primary writes.
+const INTERVAL: Duration = Duration::from_millis(200);
+
+/// How often it is polled when none has come for [`IDLE_AFTER`]; each poll is charged for.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+
+/// How often a listing verifies that the next segment has not been written yet, rather than
+/// deleted, unless the witness tells.
+const LISTING_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How long a failover may make no progress before it is given up.
+const TAKEOVER_MAX: Duration = Duration::from_secs(10);
+
+/// The most segments that are read at once.
+const AHEAD_MAX: u64 = 16;
+
+/// The most entries that are proposed at once.
+const PROPOSALS_MAX: usize = 2048;
+
+/// The pause before a standby whose hash differed is filled again, which may not help.
+const PAUSE_AFTER_DIVERGENCE: Duration = Duration::from_secs(30);
+
+/// What the leader of a standby remembers between two steps.
+#[derive(Default)]
+pub(super) struct Follower {
+    /// How many segments the last step found, and when one was last found.
+    found: u64,
+    found_at: Option<Instant>,
+    listed_at: Option<Instant>,
+    /// The changes and the next segment of a site that is taking over, and since when it has them.
+    taking_over: Option<((u64, u64), Instant)>,
+    /// The chain whose END names this site; a failover is not given up then.
+    ended: Option<u64>,
+    pub(super) proofs: Proofs,
+    /// The version of the primary's report for which an expired permit was recorded.
+    pub(super) observed: u64,
+}
+
+impl Follower {
+    /// Returns the time until the next step.
+    pub(super) async fn step(
+        &mut self,
+        sites: &Sites,
+        now: &Moment,
+    ) -> Result<Duration, StepError> {
+        match now.site.takeover {
+            Some(Takeover::Forced) => match self.follow(sites, now).await {
+                Err(StepError::Blocked(_why)) => {
+                    failover::force(sites, now).await.map(|()| INTERVAL)
+                }
+                followed => followed,
+            },
+            Some(_takeover) if self.ended != Some(now.chain.id) => {
+                let progress = (now.site.changes, now.site.next_segment);
+                self.taking_over.take_if(|(before, _since)| *before != progress);
+                let since = self.taking_over.get_or_insert((progress, Instant::now())).1;
+                let left = TAKEOVER_MAX.saturating_sub(since.elapsed());
+                if !left.is_zero()
+                    && let Ok(followed) = world::timeout(left, self.follow(sites, now)).await
+                {
+                    return followed;
+                }
+                let why = sites.findings().trouble;
+                let why =
+                    why.unwrap_or_else(|| "the archive or the witness is too slow".to_owned());
+                failover::abandon(sites, now, why).await.map(|()| INTERVAL)
+            }
+            _ => self.follow(sites, now).await,
+        }
+    }
+
+    async fn follow(&mut self, sites: &Sites, now: &Moment) -> Result<Duration, StepError> {
+        let (archive, next) = (sites.archive(now.chain.id), now.site.next_segment);
+        // What the primary had reported before the next read must be in the store by then.
+        let state = sites.findings().witness;
+        let ahead = (2 * std::mem::take(&mut self.found)).clamp(1, AHEAD_MAX);
+        for read in join_all((next..next + ahead).map(|number| archive.segment(number))).await {
+            let (segment, digest) = match read {
+                Ok(Some(found)) => found,
+                Ok(None) => break,
+                Err(error @ ArchiveError::Store { .. }) => return Err(error.into()),
+                Err(damaged) => return skip_to_base(sites, now, &damaged.to_string()).await,
+            };
+            (self.found, self.found_at) = (self.found + 1, Some(Instant::now()));
+            if segment.from.sequence > sites.consensus().read(Store::sequence) {
+                let why = format!("entries are missing before segment {}", segment.number);
+                return skip_to_base(sites, now, &why).await;
+            }
+            match segment.end() {
+                Some(end) => return self.pass_end(sites, now, end).await,
+                None => apply(sites, now, &segment).await?,
+            }
+            self.proofs.note_reached(ReportedSegment { number: segment.number, digest });
+        }
+        sites.findings.send_modify(|findings| findings.followed_at = Some(Instant::now()));
+        if self.found > 0 {
+            if now.site.takeover.is_none() {
+                self.proofs.renew(sites, now, &state).await?;
+            }
+            return Ok(Duration::ZERO);
+        }
+        if let Some(why) = self.why_not_at_the_end(sites, now, &state).await? {
+            return skip_to_base(sites, now, &why).await;
+        }
+        failover::step(sites, now, self).await?;
+        if now.site.takeover.is_some() {
+            return Ok(INTERVAL);
+        }
+        self.proofs.renew(sites, now, &state).await?;
+        let is_idle = self.found_at.get_or_insert_with(Instant::now).elapsed() > IDLE_AFTER;
+        Ok(if is_idle { IDLE_INTERVAL } else { INTERVAL })
+    }
+
+    /// Why the next segment, which is not there, cannot be taken for one that is yet to be written.
+    async fn why_not_at_the_end(
+        &mut self,
+        sites: &Sites,
+        now: &Moment,
+        state: &WitnessState,
+    ) -> Result<Option<String>, StepError> {
+        let (archive, next) = (sites.archive(now.chain.id), now.site.next_segment);
+        if state
+            .successor_of(now.chain.epoch)
+            .is_some_and(|new| new.cluster_id != now.identity.cluster_id)
+        {
+            return Ok(Some("another site has become the primary".to_owned()));
+        }
+        if !sabotage::skips_proofs(&sites.task.buggify)
+            && !self.proofs.has_reached(sites, now, state).await?
+        {
+            self.proofs.withdraw(sites);
+            let number =
+                shared_store_proof::reported(state, now).map_or(0, |segment| segment.number);
+            return Ok(Some(format!(
+                "the primary has archived segment {number}, which this site cannot reach at {}, so \
+                 it will not take over; both sites need the same archive",
+                archive.place()
+            )));
+        }
+        let is_told = shared_store_proof::reported(state, now).is_some() && state.permit.is_some();
+        if !is_told && self.listed_at.is_none_or(|at| at.elapsed() > LISTING_INTERVAL) {
+            // A listing may miss a segment that is created while it runs.
+            if !archive.segments_after(next).await?.is_empty()
+                && archive.segment(next).await?.is_none()
+            {
+                return Ok(Some(format!("segment {next} is gone")));
+            }
+            self.listed_at = Some(Instant::now());
+        }
+        Ok(None)
+    }
+
+    /// Continues after the end of the chain: as the primary if it names this site, else in the next
+    /// chain.
+    async fn pass_end(
+        &mut self,
+        sites: &Sites,
+        now: &Moment,
+        end: &End,
+    ) -> Result<Duration, StepError> {
+        let chain = chain_after(now.chain, end);
+        let is_own = end.successor == now.identity.cluster_id;
+        // A site whose disks were put back may have been the primary of the next chain already.
+        if is_own && sites.archive(chain.id).segments_after(0).await?.is_empty() {
+            self.ended = Some(now.chain.id);
+            return failover::resume(sites, now, end, self).await.map(|()| INTERVAL);
+        }
+        // The revision jump of a failover is not recorded in any chain, so the standby needs a new
+        // base.
+        let needs_base = is_own || end.kind == EndKind::Failover;
+        let role = if needs_base { SiteRole::Filling } else { SiteRole::Standby };
+        sites.change(SiteChange { role, chain, takeover: None, ..now.site.change() }).await?;
+        Ok(Duration::ZERO)
+    }
+}
+
+async fn apply(sites: &Sites, now: &Moment, segment: &Segment) -> Result<(), StepError> {
+    let (epoch, applied) = (now.chain.epoch, sites.consensus().read(Store::sequence));
+    let envelopes = segment.entries().iter().filter(|entry| !entry.payload.is_empty());
+    let mut commands = Vec::new();
+    for (source_sequence, entry) in (segment.from.sequence + 1..).zip(envelopes) {
+        if source_sequence > applied {
+            let (source_term, envelope) = (entry.term, entry.payload.clone());
+            let command =
+                Command::Replicated { source_epoch: epoch, source_sequence, source_term, envelope };
+            sites.consensus().versions().check_command(&command, || false)?;
+            commands.push(command);
+        }
+    }
+    let (number, hash) = (segment.number, segment.to.state.map(|state| state.hash));
+    let checkpoint =
+        SiteCommand::Checkpoint { epoch, segment: number, sequence: segment.to.sequence, hash };
+    commands.push(Command::Site(Box::new(checkpoint)));
+    for commands in commands.chunks(PROPOSALS_MAX) {
+        let proposed =
+            try_join_all(commands.iter().map(|command| sites.propose(command.clone()))).await;
+        if matches!(proposed, Err(StepError::Refused(Refusal::Diverged))) {
+            let detail =
+                format!("the state hash differs from the primary's after segment {number}");
+            error!(detail, "the standby cannot take over until it is filled again");
+            sites.record(sites.event(SiteEventKind::Fill, detail)).await;
+            world::sleep(PAUSE_AFTER_DIVERGENCE).await;
+        }
+        proposed?;
+    }
+    Ok(())
+}
+
+/// Skips entries that cannot be read, if there is a base after them.
+async fn skip_to_base(sites: &Sites, now: &Moment, why: &str) -> Result<Duration, StepError> {
+    let (archive, sequence) =
+        (sites.archive(now.chain.id), sites.consensus().read(Store::sequence));
+    if let Some(name) = archive.usable_bases().await?.pop() {
+        let base = archive.base(&name).await?;
+        let is_new =
+            now.site.base.is_none_or(|old| (old.index, old.upload) != (name.index, name.upload));
+        if is_new && (base.at.sequence > sequence || base.next_segment > now.site.next_segment) {
+            let event = Some(sites.event(SiteEventKind::Fill, why.to_owned()));
+            let takeover = now.site.takeover.filter(|takeover| *takeover == Takeover::Forced);
+            let role = SiteRole::Filling;
+            sites.change(SiteChange { role, takeover, event, ..now.site.change() }).await?;
+            return Ok(Duration::ZERO);
+        }
+    }
+    Err(StepError::Blocked(format!(
+        "{why}; if objects were lost, run mainstay backup now at the primary"
+    )))
+}

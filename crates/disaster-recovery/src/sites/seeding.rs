@@ -1,0 +1,72 @@
+//! The leader of a standby proposes a base of the chain, in pieces; a new leader continues with the
+//! next piece.
+
+use bytes::{BufMut as _, BytesMut};
+use mainstay_consensus::UnknownRules;
+use mainstay_kv::{SiteChange, SiteCommand, SourceBase, Store, StoreRestore};
+
+use crate::{
+    archive::{lineage::chain_after, object_names::BaseName},
+    sites::{Moment, Sites, StepError},
+};
+
+/// Bytes of a base in one entry: a few milliseconds of applying.
+const PIECE_BYTES: usize = 512 * 1024;
+
+/// Fills the standby from the newest base of the newest chain.
+pub(super) async fn fill(sites: &Sites, now: &Moment) -> Result<(), StepError> {
+    let archive = sites.archive(now.chain.id);
+    if let Some((end, _at)) = archive.end().await?
+        && end.successor != now.identity.cluster_id
+    {
+        let chain = chain_after(now.chain, &end);
+        return sites.change(SiteChange { chain, takeover: None, ..now.site.change() }).await;
+    }
+    let progress = sites.consensus().read(Store::fill_progress);
+    let is_begun = |name: &&BaseName| {
+        progress
+            .is_some_and(|(base, _bytes)| (base.index, base.upload) == (name.index, name.upload))
+    };
+    let names = archive.usable_bases().await?;
+    let Some(name) = names.iter().find(is_begun).or(names.last()) else {
+        return Err(StepError::Blocked("the primary has not archived a base yet".to_owned()));
+    };
+    let archived = archive.base(name).await?;
+    let mut reader = archive.read_base(&archived);
+    let mut next = reader.next_chunk().await?;
+    let base = SourceBase {
+        index: name.index,
+        term: archived.at.position.term,
+        upload: name.upload,
+        next_segment: archived.next_segment,
+        format: format_of(sites, next.as_deref().unwrap_or_default())?,
+    };
+    let arrived =
+        progress.filter(|(begun, _bytes)| *begun == base).map_or(0, |(_base, bytes)| bytes);
+    let (mut offset, mut pending) = (0, BytesMut::new());
+    while let Some(chunk) = next {
+        pending.put_u32_le(u32::try_from(chunk.len()).expect("chunks are bounded by storage"));
+        pending.put(chunk);
+        next = reader.next_chunk().await?;
+        while pending.len() >= PIECE_BYTES || next.is_none() && !pending.is_empty() {
+            let bytes = pending.split_to(pending.len().min(PIECE_BYTES)).freeze();
+            let len = bytes.len() as u64;
+            if offset >= arrived {
+                sites
+                    .run(SiteCommand::Fill { epoch: now.chain.epoch, base, offset, bytes })
+                    .await?;
+            }
+            offset += len;
+        }
+    }
+    Ok(())
+}
+
+/// The replicated format that the first chunk of a snapshot states, if this program knows it.
+fn format_of(sites: &Sites, first: &[u8]) -> Result<u64, StepError> {
+    let mut restore = StoreRestore::new();
+    restore.push(first)?;
+    let format = restore.stated().map_or(0, |stated| stated.format);
+    let known = sites.consensus().versions().formats;
+    if format > known.1 { Err(UnknownRules { format, known }.into()) } else { Ok(format) }
+}

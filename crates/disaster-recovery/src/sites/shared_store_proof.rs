@@ -1,0 +1,163 @@
+//! The standby's half of the two proofs that both sites use one store.
+//!
+//! It writes an object with a random name, which the primary must read, and it reads the segment
+//! that the primary has reported. A moved archive, a missing mount or a replicated bucket fails at
+//! least one of them, and the standby then does not take over by itself.
+
+use std::{collections::VecDeque, time::Duration};
+
+use bytes::Bytes;
+use mainstay_kv::Store;
+use mainstay_world::{self as world, Instant};
+
+use crate::{
+    ArchiveError,
+    archive::{object_names::ChainNames, point::Point},
+    sites::{
+        Moment, Sites,
+        witness::{ReportedSegment, WitnessState},
+    },
+};
+
+/// How long an object that the primary has read serves as the proof.
+const RENEW_AFTER: Duration = Duration::from_secs(60);
+
+/// The same for one that it has not found.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// How long a write shows that a failover can write END.
+const WRITE_FRESH: Duration = Duration::from_secs(3);
+
+/// How many applied segments are remembered, so that a report of one needs no call.
+const REACHED_MAX: usize = 512;
+
+/// The proofs of a standby's leader.
+#[derive(Default)]
+pub(super) struct Proofs {
+    is_recorded: bool,
+    /// The newest object, and when it was written.
+    written: Option<(u64, Instant)>,
+    /// The object that the primary has last looked for.
+    checked: Option<u64>,
+    reached: VecDeque<ReportedSegment>,
+}
+
+impl Proofs {
+    /// Writes the site's record and a new object when they are due.
+    pub(super) async fn renew(
+        &mut self,
+        sites: &Sites,
+        now: &Moment,
+        state: &WitnessState,
+    ) -> Result<(), ArchiveError> {
+        let result = state.primary.as_ref().and_then(|primary| primary.proof);
+        let result = result.filter(|proof| proof.cluster_id == now.identity.cluster_id);
+        let is_due = self.written.is_none_or(|(token, at)| {
+            result.is_some_and(|proof| {
+                let wait = if proof.is_read { RENEW_AFTER } else { RETRY_AFTER };
+                proof.token == token && at.elapsed() > wait
+            })
+        });
+        if self
+            .written
+            .zip(result)
+            .is_some_and(|((token, _at), read)| read.is_read && read.token == token)
+        {
+            sites.findings.send_modify(|findings| findings.doubts_store = false);
+        }
+        let archive = sites.archive(now.chain.id);
+        let is_due = is_due && sites.task.witness.is_some();
+        if !self.is_recorded || is_due {
+            let record = sites.task.archiver.shared.site_record(&now.site, now.identity);
+            if !record.exists(&archive).await? {
+                record.write(&archive).await?;
+            }
+            self.is_recorded = true;
+        }
+        if is_due {
+            self.write(sites, now).await?;
+        }
+        if let Some(result) = result
+            && let Some(old) = self.checked.replace(result.token).filter(|old| *old != result.token)
+        {
+            discard(sites, now, old);
+        }
+        Ok(())
+    }
+
+    /// Writes to the store, unless that has just succeeded.
+    pub(super) async fn write(&mut self, sites: &Sites, now: &Moment) -> Result<(), ArchiveError> {
+        if self.written.is_some_and(|(_token, at)| at.elapsed() < WRITE_FRESH) {
+            return Ok(());
+        }
+        let token = world::random_u64();
+        let (name, text) =
+            (ChainNames::new(now.chain.home).proof(token), b"for the primary to read\n");
+        sites.archive(now.chain.id).create_once(&name, Bytes::from_static(text)).await?;
+        sites.findings.send_modify(|findings| findings.proof = Some(token));
+        let old = self.written.replace((token, Instant::now()));
+        if let Some((unread, _at)) = old.filter(|(old, _at)| Some(*old) != self.checked) {
+            discard(sites, now, unread);
+        }
+        Ok(())
+    }
+
+    /// Withdraws the proof, because a reported segment was not there: a replica that catches up
+    /// would pass the other check. The next one has to be read first.
+    pub(super) fn withdraw(&mut self, sites: &Sites) {
+        self.written = None;
+        sites.findings.send_modify(|findings| findings.doubts_store = true);
+    }
+
+    /// Notes a segment that this standby has applied.
+    pub(super) fn note_reached(&mut self, segment: ReportedSegment) {
+        if self.reached.len() == REACHED_MAX {
+            self.reached.pop_front();
+        }
+        self.reached.push_back(segment);
+    }
+
+    /// Whether this standby has everything up to the segment that the primary has reported.
+    pub(super) async fn has_reached(
+        &mut self,
+        sites: &Sites,
+        now: &Moment,
+        state: &WitnessState,
+    ) -> Result<bool, ArchiveError> {
+        let Some(reported) = reported(state, now).filter(|new| !self.reached.contains(new)) else {
+            return Ok(true);
+        };
+        let sequence = sites.consensus().read(Store::sequence);
+        let has_reached = reported.number < now.site.next_segment
+            && find(sites, now, reported).await?.is_some_and(|to| to.sequence <= sequence);
+        if has_reached {
+            self.note_reached(reported);
+        }
+        Ok(has_reached)
+    }
+}
+
+/// The newest segment of the site's chain, as the primary has reported it.
+pub(super) fn reported(state: &WitnessState, now: &Moment) -> Option<ReportedSegment> {
+    state.primary.as_ref().filter(|last| last.epoch == now.chain.epoch)?.newest
+}
+
+/// Where a reported segment ends, if this site's store has it.
+pub(super) async fn find(
+    sites: &Sites,
+    now: &Moment,
+    reported: ReportedSegment,
+) -> Result<Option<Point>, ArchiveError> {
+    match sites.archive(now.chain.id).segment(reported.number).await {
+        Ok(Some((segment, digest))) if digest == reported.digest => Ok(Some(segment.to)),
+        Err(error @ ArchiveError::Store { .. }) => Err(error),
+        _missing_or_other => Ok(None),
+    }
+}
+
+/// Deletes an object that has served; without the right to delete, it stays.
+fn discard(sites: &Sites, now: &Moment, token: u64) {
+    let (archive, name) =
+        (sites.archive(now.chain.id), ChainNames::new(now.chain.home).proof(token));
+    world::spawn(async move { drop(archive.delete(&name).await) });
+}
