@@ -1,7 +1,8 @@
 //! Authenticated encryption of archive objects and saved snapshots.
 //!
 //! ```text
-//! keys     the content of a key file: which key writes, and what is read
+//! key_file reads and creates a key file, and adds a key
+//! keys      the content of a key file: which key writes, and what is read
 //! stream   the format of an encrypted object or file
 //! store    an object store that encrypts what it is given
 //! ```
@@ -9,10 +10,12 @@
 //! The chain's code does not know of it. Names, lengths and times of objects are not hidden, and
 //! the deletion of an object is not detected here.
 
+mod key_file;
 mod keys;
 mod store;
 mod stream;
 
+pub use key_file::{KeyFile, KeyFileError};
 pub use keys::{CLEAR_ENTRY, KeyId, Keys, KeysError};
 pub use store::EncryptedStore;
 pub use stream::{

@@ -37,38 +37,56 @@
 
 mod archive;
 mod archiver;
+mod drills;
 mod encryption;
+mod offline;
+mod offline_check;
+pub mod quorum_loss;
 mod restore;
 mod sabotage;
 mod sites;
 mod snapshot_file;
 
-pub use archive::base::{Base, BasePart};
-pub use archive::digest::Digest;
-pub use archive::lineage::reachable_in;
-pub use archive::object_frame::ObjectFault;
-pub use archive::object_names::BaseName;
-pub use archive::point::{Point, StoreState, elapsed_at_most};
-pub use archive::retention::{RetentionRule, Surplus};
-pub use archive::segment::{Content, End, EndKind, SEGMENT_BYTES_MAX, Segment};
-pub use archive::{Archive, ArchiveError, BaseReader};
-pub use archiver::base_writer::BaseError;
-pub use archiver::shared_state::ArchiverTask;
-pub use archiver::status::ArchiveStatus;
-pub use archiver::{ARCHIVE_INTERVAL_DEFAULT, Archiver};
+pub use archive::{
+    Archive, ArchiveError, BaseReader,
+    base::{Base, BasePart},
+    digest::Digest,
+    object_frame::ObjectFault,
+    object_names::BaseName,
+    point::{Point, StoreState},
+    retention::RetentionRule,
+    segment::{Content, End, EndKind, Segment},
+};
+pub use archiver::{
+    ARCHIVE_INTERVAL_DEFAULT, Archiver, base_writer::BaseError, shared_state::ArchiverTask,
+    status::ArchiveStatus,
+};
+pub use drills::{DrillMonitor, RestoreDrills, run_switchover_drills};
 pub use encryption::{
     CLEAR_ENTRY, DecryptError, Decryptor, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC,
-    EncryptedStore, Encryptor, KeyId, Keys, KeysError,
+    EncryptedStore, Encryptor, KeyFile, KeyFileError, KeyId, Keys, KeysError,
 };
-pub use restore::verification::{Verification, verify};
+pub use mainstay_consensus::{MemberRecord, NewCluster};
+pub use offline::{
+    Progress,
+    new_cluster::{NewFolderError, check_place},
+};
+pub use offline_check::{Examination, ExaminationError};
 pub use restore::{
-    Failure, Nearest, OnProgress, Progress, RestoreFailure, Restored, Target, restore,
+    Failure, Nearest, OnProgress, RestoreFailure, RestoreProgress, Restored, Target, restore,
+    restored_cluster::{Restoration, SourceKind, Summary, verify_archive},
+    saved_file::{
+        ReadEtcdDatabase, SavedFileError, SavedFileKind, SavedState, SnapshotStatus,
+        snapshot_status,
+    },
+    source::{ClusterName, Source, SourceError},
+    verification::{Verification, verify},
 };
 pub use sites::{
     FailoverMode, Findings, Order, OrderError, PERMIT_TTL_DEFAULT, Permit, PermitChange, Plan,
-    SiteReport, Sites, SitesTask, Witness, WitnessError, WitnessState,
+    SiteReport, Sites, SitesTask, Witness, WitnessClient, WitnessError, WitnessState,
 };
 pub use snapshot_file::{
-    SNAPSHOT_FILE_FORMAT, SNAPSHOT_FILE_MAGIC, SnapshotFileFault, SnapshotFileHead,
-    SnapshotFilePart, SnapshotFileReader, SnapshotFileWriter,
+    SNAPSHOT_FILE_MAGIC, SnapshotFileFault, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,
+    SnapshotFileWriter,
 };

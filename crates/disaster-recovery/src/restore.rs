@@ -23,6 +23,9 @@ mod clock_skew;
 mod failure;
 mod read_ahead;
 mod replay;
+pub(crate) mod restored_cluster;
+pub(crate) mod saved_file;
+pub(crate) mod source;
 mod target;
 mod time_search;
 pub(crate) mod verification;
@@ -42,7 +45,7 @@ pub(crate) use replay::Replay;
 
 /// How far a restore has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Progress {
+pub enum RestoreProgress {
     /// This much of the base was read.
     Base {
         /// Bytes read.
@@ -60,7 +63,7 @@ pub enum Progress {
 }
 
 /// A callback for the progress of a restore.
-pub type OnProgress<'a> = &'a (dyn Fn(Progress) + Send + Sync);
+pub type OnProgress<'a> = &'a (dyn Fn(RestoreProgress) + Send + Sync);
 
 /// A restored state.
 #[derive(Debug)]
@@ -162,7 +165,7 @@ pub(crate) async fn read_base(
     while let Some(chunk) = reader.next_chunk().await.map_err(Failure::Base)? {
         restore.push(&chunk).map_err(unusable)?;
         bytes += chunk.len() as u64;
-        on_progress(Progress::Base { bytes: bytes.min(of), of });
+        on_progress(RestoreProgress::Base { bytes: bytes.min(of), of });
     }
     let mut store = restore.finish().map_err(unusable)?;
     store.set_wall_ms(base.at.wall_ms);

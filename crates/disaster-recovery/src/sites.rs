@@ -30,6 +30,7 @@ mod replication;
 mod seeding;
 mod shared_store_proof;
 mod witness;
+mod witness_client;
 
 use std::{sync::Arc, time::Duration};
 
@@ -52,6 +53,7 @@ pub use self::commands::{Order, OrderError, Plan};
 pub use witness::{
     PERMIT_TTL_DEFAULT, Permit, PermitChange, SiteReport, Witness, WitnessError, WitnessState,
 };
+pub use witness_client::WitnessClient;
 
 /// How long a command of this module may take to be applied.
 const PROPOSAL_DEADLINE: Duration = Duration::from_secs(5);

@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::archive::digest::Digest;
 
 /// The newest format that this program reads, and the one that it writes.
-pub const SNAPSHOT_FILE_FORMAT: u16 = 1;
+const SNAPSHOT_FILE_FORMAT: u16 = 1;
 
 const HEAD_LEN: usize = FILE_HEADER_LEN + 16;
 const LENGTH_LEN: usize = 4;

@@ -369,7 +369,11 @@ fn advertised_peer(
     }
 }
 
-pub(crate) fn check_name(option: &'static str, name: &str) -> Result<(), ConfigError> {
+/// Checks the name of a node, zone or site that `option` gives.
+///
+/// # Errors
+/// [`ConfigError::Invalid`].
+pub fn check_name(option: &'static str, name: &str) -> Result<(), ConfigError> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(allowed) {
         return Err(ConfigError::invalid(

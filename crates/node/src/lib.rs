@@ -14,24 +14,18 @@ mod archive;
 mod config;
 mod drills;
 mod each_second;
-mod examination;
 mod joining;
-pub mod key_file;
 mod life;
 mod listeners;
-mod new_folder;
-mod offline;
 mod quota;
 mod read_only;
-pub mod recovery;
 mod removed_folder;
-pub mod restoring;
 mod run_error;
 mod sites;
 mod supervisor;
-mod switchover_drills;
 mod tls;
 
+pub use config::check_name;
 pub use config::{
     ArchiveConfig, AuditDetail, AuditLog, CLIENT_ADDR_DEFAULT, CertAuth, Config, ConfigError,
     JOIN_TIMEOUT_DEFAULT, LogFormat, MetricsAccess, OptionFlags, Options, PEER_ADDR_DEFAULT,
@@ -39,7 +33,6 @@ pub use config::{
     SecurityOptions, SitesConfig, TlsMode, TlsOptions, UnknownChoice,
     WATCH_PROGRESS_INTERVAL_DEFAULT, parse_duration,
 };
-pub use examination::{Examination, ExaminationError};
 pub use joining::JoinError;
 pub use life::{ExitReason, Life, run, run_in, run_observed, runtime};
 pub use listeners::Listeners;

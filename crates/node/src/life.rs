@@ -43,7 +43,7 @@ use crate::{
     quota::default_quota_bytes,
     removed_folder::begin_anew_if_removed,
     run_error::RunError,
-    sites, supervisor, switchover_drills,
+    sites, supervisor,
     tls::{NodeTls, client_net},
 };
 
@@ -371,7 +371,7 @@ async fn run_loops(node: &AppState, console: &Console, config: &Config) -> Infal
     tokio::join!(
         biased;
         restarted("scaling-down", || scaling_down::look_after(consensus, &config.birth)),
-        restarted("switchover-drills", || switchover_drills::switch_on_schedule(node, config)),
+        restarted("switchover-drills", || drills::run_switchovers(config, node.sites.as_ref(), &node.reliability)),
         restarted("sampling", || each_second::look_after(node, console)),
         monitor::run(node.observed()),
     );

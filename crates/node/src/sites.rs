@@ -1,14 +1,11 @@
 //! Wires a node into its pair of sites: the client of the witness, drills, and the status for people.
 
-mod witness;
-
 use std::sync::Arc;
 
 use mainstay_client::Credentials;
 use mainstay_consensus::Consensus;
-use mainstay_disaster_recovery::{Archiver, PERMIT_TTL_DEFAULT, Sites, SitesTask};
+use mainstay_disaster_recovery::{Archiver, PERMIT_TTL_DEFAULT, Sites, SitesTask, WitnessClient};
 use mainstay_world::World;
-use witness::WitnessClient;
 
 use crate::{config::Config, joining::read_user, run_error::RunError};
 

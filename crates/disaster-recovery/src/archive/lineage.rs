@@ -36,8 +36,7 @@ fn next_id(end: &End) -> u64 {
 }
 
 /// The highest numbers that a cluster can have used `elapsed_ms` after it had `reached`.
-#[must_use]
-pub const fn reachable_in(reached: Reached, elapsed_ms: u64) -> Reached {
+pub(crate) const fn reachable_in(reached: Reached, elapsed_ms: u64) -> Reached {
     let more = elapsed_ms.saturating_mul(COMMANDS_PER_MS_MAX);
     Reached {
         sequence: reached.sequence.saturating_add(more),

@@ -5,7 +5,7 @@ use mainstay_storage::LogPosition;
 use serde::{Deserialize, Serialize};
 
 /// The least time that is assumed to have passed when the clocks cannot tell: a year.
-const UNKNOWN_ELAPSED_MS: u64 = 365 * 24 * 60 * 60 * 1_000;
+pub(crate) const UNKNOWN_ELAPSED_MS: u64 = 365 * 24 * 60 * 60 * 1_000;
 
 /// The store after an entry of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,8 +52,7 @@ impl Point {
 /// A write in the future means that one of the two clocks is wrong, and any time may have passed.
 /// The bound then still grows with `now_ms`, so that a later restore jumps further than an earlier
 /// one.
-#[must_use]
-pub fn elapsed_at_most(written_ms: u64, now_ms: u64) -> u64 {
+pub(crate) fn elapsed_at_most(written_ms: u64, now_ms: u64) -> u64 {
     match written_ms.saturating_sub(now_ms) {
         0..=WALL_SKEW_MS_MAX => now_ms.saturating_sub(written_ms),
         ahead_ms => UNKNOWN_ELAPSED_MS + UNKNOWN_ELAPSED_MS.saturating_sub(ahead_ms),

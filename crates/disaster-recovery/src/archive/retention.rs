@@ -37,19 +37,18 @@ impl Default for RetentionRule {
 
 /// The objects that can be deleted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Surplus {
+pub(crate) struct Surplus {
     /// Bases, the oldest first.
-    pub bases: Vec<BaseName>,
+    pub(crate) bases: Vec<BaseName>,
     /// The base from which the oldest wanted point is restored. The segments before its
     /// [`next_segment`](crate::Base::next_segment) are surplus, except the newest of all, which
     /// holds the place of the next number, and is the mark END if there is one.
-    pub oldest_needed: Option<BaseName>,
+    pub(crate) oldest_needed: Option<BaseName>,
 }
 
 impl RetentionRule {
     /// The objects that are not needed at the time `now_ms`; `bases` must be sorted.
-    #[must_use]
-    pub fn surplus(&self, bases: &[BaseName], now_ms: u64) -> Surplus {
+    pub(crate) fn surplus(&self, bases: &[BaseName], now_ms: u64) -> Surplus {
         let ages = ages_ms(bases, now_ms);
         let days = |days: u64| Some(days.saturating_mul(DAY_MS));
         // The newest base from before the window: its oldest points are restored from there.

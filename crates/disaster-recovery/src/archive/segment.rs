@@ -24,7 +24,7 @@ const SEGMENT_FORMAT: u16 = 1;
 
 /// The largest segment in bytes, compressed or not. An archiver ends a segment much earlier, but
 /// never in the middle of an entry.
-pub const SEGMENT_BYTES_MAX: usize = 32 * 1024 * 1024;
+pub(crate) const SEGMENT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// A segment; see the module comment.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use crate::{
         site_record::SiteRecord,
     },
     restore::{
-        Failure, OnProgress, Progress, Restored, Target,
+        Failure, OnProgress, RestoreProgress, Restored, Target,
         read_ahead::{Incoming, IncomingEntry, IncomingSegment},
         target::Step,
     },
@@ -161,7 +161,7 @@ impl Replay {
         while let Some(segment) = incoming.next().await? {
             let is_reached = self.segment(segment)?;
             count += 1;
-            on_progress(Progress::Segments { count, of });
+            on_progress(RestoreProgress::Segments { count, of });
             if is_reached {
                 return Ok(true);
             }

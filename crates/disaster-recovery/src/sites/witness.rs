@@ -41,7 +41,7 @@ pub trait Witness: Send + Sync + 'static {
     fn renew(&self, lease: u64) -> Called<'_, bool>;
 }
 
-type Called<'a, T> = BoxFuture<'a, Result<T, WitnessError>>;
+pub(super) type Called<'a, T> = BoxFuture<'a, Result<T, WitnessError>>;
 
 /// What a report does to the permit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

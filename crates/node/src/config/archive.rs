@@ -3,12 +3,11 @@
 use std::{ops::RangeInclusive, str::FromStr as _, time::Duration};
 
 use croner::Cron;
-use mainstay_disaster_recovery::{ARCHIVE_INTERVAL_DEFAULT, RetentionRule};
+use mainstay_disaster_recovery::{ARCHIVE_INTERVAL_DEFAULT, KeyFile, Keys, RetentionRule};
 use mainstay_http::ArchiveAccess;
 use mainstay_object_store::Location;
 
 use super::{ConfigError, Options};
-use crate::key_file::{KeyFile, Keys};
 
 /// The default bytes of log that are kept while they cannot be archived: an hour of a thousand
 /// writes a second with a kilobyte each.

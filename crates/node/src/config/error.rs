@@ -2,10 +2,9 @@
 
 use std::path::PathBuf;
 
+use mainstay_disaster_recovery::KeyFileError;
 use mainstay_object_store::LocationError;
 use mainstay_service::ProtectionError;
-
-use crate::key_file::KeyFileError;
 
 /// An invalid configuration. The node has not changed anything yet.
 #[derive(Debug, thiserror::Error)]

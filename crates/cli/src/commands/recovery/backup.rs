@@ -11,10 +11,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use mainstay_client::{Backup, BackupPoint, Client, Drill};
-use mainstay_node::{
-    recovery::Progress,
-    restoring::{Archive, ClusterName, Source, verify_archive},
-};
+use mainstay_disaster_recovery::{Archive, ClusterName, Progress, Source, verify_archive};
 use serde_json::json;
 
 use crate::{

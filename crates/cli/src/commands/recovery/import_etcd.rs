@@ -27,7 +27,7 @@ use anyhow::Context;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_client::{AuthChange, Client, Import, ImportedLease};
-use mainstay_node::restoring::SavedUsers;
+use mainstay_etcd::SavedUsers;
 use mainstay_tls::Protocol;
 
 use crate::{

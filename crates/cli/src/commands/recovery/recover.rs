@@ -4,7 +4,7 @@
 //! It works on the data folders of stopped nodes, and contacts members of the old cluster only to
 //! make sure that none is running. It first shows its findings, the possible data loss and its
 //! decisions, and then asks for confirmation, unless `--yes` was given. The recovery itself is in
-//! `mainstay_node::recovery`.
+//! `mainstay_disaster_recovery::quorum_loss`.
 
 mod findings;
 
@@ -20,7 +20,10 @@ use std::{
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_client::{Client, ClientOptions, Endpoint};
-use mainstay_node::recovery::{Answering, Findings, Progress, Survey};
+use mainstay_disaster_recovery::{
+    Progress,
+    quorum_loss::{Answering, Findings, Survey},
+};
 use mainstay_world::Net;
 
 use crate::{
@@ -101,6 +104,9 @@ pub(crate) async fn run(
         return Err(Refusal("the answer was not yes: nothing was done".to_owned()).into());
     }
     // Boxed, because the future contains a whole store.
+    if let Some(name) = &arguments.name {
+        mainstay_node::check_name("name", name)?;
+    }
     let new = Box::pin(survey.found(&into, arguments.name, &progress)).await?;
     match output {
         Output::Json => show_json(&findings::json(&findings, &into, Some(&new)))?,

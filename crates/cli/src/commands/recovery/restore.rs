@@ -2,17 +2,19 @@
 //!
 //! The state is restored in memory first. Then the command shows what it is and what the new cluster
 //! will be, asks for confirmation unless `--yes` was given, and writes it. The restore itself is in
-//! `mainstay_node::restoring`.
+//! `mainstay_disaster_recovery`.
 
+mod etcd_database;
 mod summary;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use clap::Args;
-use mainstay_node::{
-    recovery::Progress,
-    restoring::{ClusterName, Restoration, Source, Target, check_place},
-};
+use mainstay_disaster_recovery::{ClusterName, Progress, Restoration, Source, Target, check_place};
+use mainstay_node::check_name;
 
 use crate::{
     commands::recovery::{
@@ -26,6 +28,9 @@ use crate::{
         stdio::{Screen, line},
     },
 };
+
+/// The name of the first node if the folder's name cannot be one.
+const NAME_DEFAULT: &str = "n1";
 
 #[derive(Debug, Args)]
 #[command(
@@ -87,7 +92,9 @@ impl SourceArguments {
                     archive with --from";
                 Err(UsageError(why.to_owned()).into())
             }
-            Source::File(path) => Ok(Restoration::of_file(&path, &keys, progress)?),
+            Source::File(path) => {
+                Ok(Restoration::of_file(&path, &keys, etcd_database::read, progress)?)
+            }
         }
     }
 
@@ -129,7 +136,9 @@ pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::
     if !arguments.yes && !is_confirmed(&question)? {
         return Err(Refusal("the answer was not yes: nothing was done".to_owned()).into());
     }
-    let new = Box::pin(restoration.found(into, arguments.name, &progress)).await?;
+    let name = arguments.name.unwrap_or_else(|| name_for(into));
+    check_name("name", &name)?;
+    let new = Box::pin(restoration.found(into, name, &progress)).await?;
     match output {
         Output::Json => show_json(&summary::json(&restored, Some(into), Some(&new)))?,
         Output::Simple | Output::Table => line(summary::done(&restored, &new, into).trim_end())?,
@@ -137,8 +146,26 @@ pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::
     Ok(Exit::Done)
 }
 
+/// The name of a folder, if a node can have it.
+fn name_for(into: &Path) -> String {
+    let name = into.file_name().and_then(|name| name.to_str());
+    name.filter(|name| check_name("name", name).is_ok()).unwrap_or(NAME_DEFAULT).to_owned()
+}
+
 fn show_json(document: &serde_json::Value) -> anyhow::Result<()> {
     let mut screen = Screen::new();
     screen.json(document)?;
     screen.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_named_after_its_folder_if_that_is_a_valid_name() {
+        assert_eq!(name_for(Path::new("/var/lib/mainstay/n3")), "n3");
+        assert_eq!(name_for(Path::new("/data/my folder")), NAME_DEFAULT);
+        assert_eq!(name_for(Path::new("/")), NAME_DEFAULT);
+    }
 }

@@ -14,10 +14,7 @@ use mainstay_client::{
     command::KeyRange,
     difference::{Change, Difference, Outcome},
 };
-use mainstay_node::{
-    recovery::Progress,
-    restoring::{ClusterName, Restoration},
-};
+use mainstay_disaster_recovery::{ClusterName, Progress, Restoration};
 use serde_json::json;
 
 use crate::{

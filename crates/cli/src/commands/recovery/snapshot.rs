@@ -15,10 +15,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_client::{Client, Consistency};
-use mainstay_node::{
-    key_file::{Encryptor, Keys},
-    restoring::{SnapshotStatus, snapshot_status},
-};
+use mainstay_disaster_recovery::{Encryptor, Keys, SnapshotStatus, snapshot_status};
 use serde_json::json;
 
 use crate::{

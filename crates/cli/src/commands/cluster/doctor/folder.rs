@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use mainstay_client::doctor::Finding;
-use mainstay_node::{Examination, recovery::Progress};
+use mainstay_disaster_recovery::{Examination, Progress};
 
 use crate::commands::recovery::recover::Bar;
 

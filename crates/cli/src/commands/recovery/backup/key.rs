@@ -3,7 +3,7 @@
 use std::{io::Write as _, path::PathBuf};
 
 use clap::{Args, Subcommand};
-use mainstay_node::key_file::{CLEAR_ENTRY, KeyFile, Keys};
+use mainstay_disaster_recovery::{CLEAR_ENTRY, KeyFile, Keys};
 use serde_json::json;
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use mainstay_node::restoring::Archive;
+use mainstay_disaster_recovery::Archive;
 use serde_json::json;
 
 use crate::output::{

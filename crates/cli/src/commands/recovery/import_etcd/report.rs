@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use mainstay_node::restoring::SavedUsers;
+use mainstay_etcd::SavedUsers;
 use serde_json::{Value, json};
 
 use crate::{

@@ -7,6 +7,7 @@ use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
 
 use anyhow::Context as _;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use mainstay_etcd::{DatabaseSource, SavedRole, SavedUser, SavedUsers};
 use mainstay_etcd_protocol::{
     authpb::UserAddOptions,
     etcdserverpb::{
@@ -14,7 +15,6 @@ use mainstay_etcd_protocol::{
         AuthUserGrantRoleRequest,
     },
 };
-use mainstay_node::restoring::{DatabaseSource, SavedRole, SavedUser, SavedUsers};
 
 use crate::{
     commands::recovery::import_etcd::etcd::{Etcd, EtcdError},

@@ -3,10 +3,11 @@
 
 use std::{fmt::Write as _, path::Path};
 
-use mainstay_node::{
-    LogPosition,
-    recovery::{Findings, FolderFinding, MemberFinding, NewCluster},
+use mainstay_disaster_recovery::{
+    NewCluster,
+    quorum_loss::{Findings, FolderFinding, MemberFinding},
 };
+use mainstay_node::LogPosition;
 use serde_json::{Value, json};
 
 use crate::output::{format::count, table::Table};
@@ -213,8 +214,9 @@ fn place(position: Option<LogPosition>) -> String {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use mainstay_disaster_recovery::MemberRecord;
+
     use super::*;
-    use mainstay_node::recovery::MemberRecord;
 
     /// One of three nodes is left. Its log ends two entries after its saved commit index.
     pub(in super::super) fn findings() -> Findings {

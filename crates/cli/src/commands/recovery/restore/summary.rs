@@ -3,10 +3,7 @@
 
 use std::{fmt::Write as _, path::Path};
 
-use mainstay_node::{
-    recovery::NewCluster,
-    restoring::{SavedFileKind, SourceKind, Summary},
-};
+use mainstay_disaster_recovery::{NewCluster, SavedFileKind, SourceKind, Summary};
 use serde_json::{Value, json};
 
 use crate::{

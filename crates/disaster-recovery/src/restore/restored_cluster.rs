@@ -8,37 +8,32 @@
 //! may have been restored from the same point before; so the revision also jumps by more than any
 //! cluster can have written in the time since.
 
-mod saved_file;
-mod source;
-
 use std::{
     path::Path,
     sync::{Arc, Mutex, PoisonError},
 };
 
 use mainstay_consensus::{MemberRecord, NewCluster, Seed};
-use mainstay_disaster_recovery::{ArchiveError, Keys, Progress as Step, restore, verify};
 use mainstay_kv::{EPOCH_JUMP, Reached, Store};
 use mainstay_storage::LogPosition;
 use mainstay_world::{Scope, wall_clock_ms};
 
-use crate::{
-    config::{ConfigError, check_name},
-    new_folder::{self, NewFolderError},
-    offline::Progress,
+use super::{
+    RestoreFailure, RestoreProgress, Restored, Target, restore,
+    saved_file::{self, ReadEtcdDatabase, SavedFileError, SavedFileKind},
+    verification::{Verification, verify},
 };
-
-pub use mainstay_disaster_recovery::{Archive, RestoreFailure, Restored, Target, Verification};
-pub use mainstay_etcd::{DatabaseSource, SavedRole, SavedUser, SavedUsers};
-
-pub use saved_file::{SavedFileError, SavedFileKind, SnapshotStatus, snapshot_status};
-pub use source::{ClusterName, Source, SourceError};
-
-/// The age of a state that does not say when it was written: a year.
-const UNKNOWN_AGE_MS: u64 = 365 * 24 * 3_600 * 1_000;
-
-/// The name of the first node if the folder's name cannot be one.
-const NAME: &str = "n1";
+use crate::{
+    Archive, ArchiveError, Keys,
+    archive::{
+        lineage::reachable_in,
+        point::{UNKNOWN_ELAPSED_MS, elapsed_at_most},
+    },
+    offline::{
+        Progress,
+        new_cluster::{self, NewFolderError, check_place},
+    },
+};
 
 /// A restored state, from which a new cluster can be made.
 #[derive(Debug)]
@@ -95,25 +90,6 @@ pub enum SourceKind {
     File(SavedFileKind),
 }
 
-/// The new cluster cannot be made. Nothing is left of it.
-#[derive(Debug, thiserror::Error)]
-pub enum FoundError {
-    /// The name for the new node is invalid.
-    #[error(transparent)]
-    Name(#[from] ConfigError),
-    /// The folder cannot be written.
-    #[error(transparent)]
-    Folder(#[from] NewFolderError),
-}
-
-/// Checks that a new cluster can be made at `into`, before the work begins.
-///
-/// # Errors
-/// [`NewFolderError::Exists`] and others.
-pub fn check_place(into: &Path) -> Result<(), NewFolderError> {
-    new_folder::check_is_free_or_empty(into)
-}
-
 /// Reads all chains of an archive, and compares every state hash.
 ///
 /// # Errors
@@ -125,7 +101,7 @@ pub async fn verify_archive(
     let report = Report::new(progress);
     let on_progress = |step| report.step(step);
     let found = Scope::production().run(verify(archive, &on_progress)).await;
-    report.end();
+    progress.end();
     found
 }
 
@@ -142,7 +118,7 @@ impl Restoration {
         let report = Report::new(progress);
         let on_progress = |step| report.step(step);
         let restored = Scope::production().run(restore(archive, target, &on_progress)).await;
-        report.end();
+        progress.end();
         let Restored { store, last, epoch, reached, newest, entries, comparisons, .. } = restored?;
         let kind = SourceKind::Archive {
             newest_revision: newest.state.map_or(0, |state| state.revision),
@@ -163,9 +139,10 @@ impl Restoration {
     pub fn of_file(
         path: &Path,
         keys: &Keys,
+        read_etcd_database: ReadEtcdDatabase,
         progress: &Arc<dyn Progress>,
     ) -> Result<Self, SavedFileError> {
-        let saved = saved_file::read(path, keys, progress)?;
+        let saved = saved_file::read(path, keys, read_etcd_database, progress)?;
         let reached = reached_since(saved.store.reached(), saved.store.wall_ms());
         let from = path.display().to_string();
         let kind = SourceKind::File(saved.kind);
@@ -205,27 +182,23 @@ impl Restoration {
         &self.store
     }
 
-    /// Writes the new cluster into the folder `into`, which must not exist or be empty. The default
-    /// for the name of its node is that of the folder.
+    /// Writes the new cluster into the folder `into`, which must not exist or be empty. The caller
+    /// validates `name`, that of its node.
     ///
     /// # Errors
-    /// [`FoundError`]. Nothing is at `into` then that was not there before.
+    /// [`NewFolderError`]. Nothing is at `into` then that was not there before.
     pub async fn found(
         self,
         into: &Path,
-        name: Option<String>,
+        name: String,
         progress: &Arc<dyn Progress>,
-    ) -> Result<NewCluster, FoundError> {
+    ) -> Result<NewCluster, NewFolderError> {
         check_place(into)?;
-        let name = match name {
-            Some(name) => name,
-            None => name_for(into),
-        };
-        check_name("name", &name)?;
+
         let member = MemberRecord { name, ..MemberRecord::default() };
         let Self { store, last, term, reached, summary } = self;
         let seed = Seed { store, last, term, reached, epoch: summary.epoch, member };
-        Ok(new_folder::found(into, seed, progress).await?)
+        new_cluster::found(into, seed, progress).await
     }
 }
 
@@ -237,19 +210,13 @@ struct Old {
     epoch: u64,
 }
 
-/// The name of a folder, if a node can have it.
-fn name_for(into: &Path) -> String {
-    let name = into.file_name().and_then(|name| name.to_str()).map(str::to_owned);
-    name.filter(|name| check_name("name", name).is_ok()).unwrap_or_else(|| NAME.to_owned())
-}
-
 /// The highest numbers that any cluster that continued from this state can have used.
 fn reached_since(reached: Reached, wall_ms: u64) -> Reached {
     let age_ms = match wall_ms {
-        0 => UNKNOWN_AGE_MS,
-        wall_ms => mainstay_disaster_recovery::elapsed_at_most(wall_ms, wall_clock_ms()),
+        0 => UNKNOWN_ELAPSED_MS,
+        wall_ms => elapsed_at_most(wall_ms, wall_clock_ms()),
     };
-    mainstay_disaster_recovery::reachable_in(reached, age_ms)
+    reachable_in(reached, age_ms)
 }
 
 /// Turns the steps of a restore into progress of one task after the other.
@@ -264,11 +231,11 @@ impl<'a> Report<'a> {
         Self { progress, done: Mutex::new((0, 0)) }
     }
 
-    fn step(&self, step: Step) {
+    fn step(&self, step: RestoreProgress) {
         let mut done = self.done.lock().unwrap_or_else(PoisonError::into_inner);
         let (task, reached, of) = match step {
-            Step::Base { bytes, of } => (1, bytes, of),
-            Step::Segments { count, of } => (2, count, of),
+            RestoreProgress::Base { bytes, of } => (1, bytes, of),
+            RestoreProgress::Segments { count, of } => (2, count, of),
         };
         if done.0 != task || done.1 > reached {
             if done.0 != 0 {
@@ -283,22 +250,11 @@ impl<'a> Report<'a> {
         self.progress.advance(reached - done.1);
         done.1 = reached;
     }
-
-    fn end(&self) {
-        self.progress.end();
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_node_is_named_after_its_folder_if_that_is_a_valid_name() {
-        assert_eq!(name_for(Path::new("/var/lib/mainstay/n3")), "n3");
-        assert_eq!(name_for(Path::new("/data/my folder")), NAME);
-        assert_eq!(name_for(Path::new("/")), NAME);
-    }
 
     #[test]
     fn the_older_a_state_is_the_further_the_revision_jumps() {

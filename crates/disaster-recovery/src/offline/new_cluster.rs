@@ -17,7 +17,7 @@ use mainstay_consensus::{MemberRecord, NewCluster, NewClusterError, Seed, Surviv
 use mainstay_storage::{FolderReading, StorageOptions};
 use mainstay_world::{Buggify, Disk, FolderError, FolderLock, RealDisk, Scope, free_bytes};
 
-use crate::offline::{Progress, read_only, readable_bytes};
+use crate::offline::{Progress, read_only, readable_bytes, sync_parent};
 
 /// The suffix of the new folder's name until it is complete.
 const UNFINISHED: &str = ".unfinished";
@@ -124,8 +124,11 @@ pub(crate) fn check_is_free(into: &Path) -> Result<(), NewFolderError> {
     }
 }
 
-/// As [`check_is_free`]; an empty folder, which is replaced, is free, too.
-pub(crate) fn check_is_free_or_empty(into: &Path) -> Result<(), NewFolderError> {
+/// Checks that a restored cluster can be written to `into`: nothing is there, or an empty folder.
+///
+/// # Errors
+/// [`NewFolderError::Exists`] and others.
+pub fn check_place(into: &Path) -> Result<(), NewFolderError> {
     let is_empty = fs::read_dir(into).is_ok_and(|mut entries| entries.next().is_none());
     if is_empty { Ok(()) } else { check_is_free(into) }
 }
@@ -222,12 +225,6 @@ async fn check(
     Ok(())
 }
 
-/// Syncs the parent folder, which makes the rename durable.
-fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    fs::File::open(parent.unwrap_or_else(|| Path::new(".")))?.sync_all()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -236,11 +233,11 @@ mod tests {
     fn an_empty_folder_counts_as_free_and_any_other_as_taken() {
         let folder = tempfile::tempdir().expect("a folder");
         let into = folder.path().join("new");
-        assert!(check_is_free(&into).is_ok() && check_is_free_or_empty(&into).is_ok());
+        assert!(check_is_free(&into).is_ok() && check_place(&into).is_ok());
         fs::create_dir(&into).expect("is made");
         assert!(matches!(check_is_free(&into), Err(NewFolderError::Exists { .. })));
-        assert!(check_is_free_or_empty(&into).is_ok());
+        assert!(check_place(&into).is_ok());
         fs::write(into.join("thesis.txt"), b"").expect("is written");
-        assert!(matches!(check_is_free_or_empty(&into), Err(NewFolderError::Exists { .. })));
+        assert!(matches!(check_place(&into), Err(NewFolderError::Exists { .. })));
     }
 }

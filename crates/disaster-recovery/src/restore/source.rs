@@ -3,9 +3,10 @@
 use std::{fmt, fs, io, path::PathBuf, str::FromStr, sync::Arc};
 
 use chrono::DateTime;
-use mainstay_disaster_recovery::{Archive, ArchiveError, EncryptedStore, Keys};
 use mainstay_object_store::{Environment, Location, OpenError, open};
 use mainstay_world::ObjectStore;
+
+use crate::{Archive, ArchiveError, EncryptedStore, Keys};
 
 /// The most clusters that a message lists with their dates, each of which takes several calls.
 const DATED_MAX: usize = 20;

@@ -1,6 +1,11 @@
 //! The file with the keys that encrypt an archive and saved snapshots: reads it, creates it, and
 //! adds a key. Its content is defined by [`Keys`].
 
+#![expect(
+    clippy::disallowed_types,
+    reason = "key files are read before a node starts, and never in a simulation"
+)]
+
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Read as _, Write as _},
@@ -8,7 +13,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub use mainstay_disaster_recovery::{CLEAR_ENTRY, Encryptor, Keys, KeysError};
+use super::{CLEAR_ENTRY, Keys, KeysError};
+use crate::offline::sync_parent;
 
 /// Room for ten thousand keys.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -108,11 +114,11 @@ impl KeyFile {
         }
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
         let mut file = file.map_err(failed)?;
-        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+
         let written = file
             .write_all(text.as_bytes())
             .and_then(|()| file.sync_all())
-            .and_then(|()| File::open(directory.unwrap_or_else(|| Path::new(".")))?.sync_all());
+            .and_then(|()| sync_parent(path));
         if let Err(error) = written {
             let _gone = fs::remove_file(path);
             return Err(failed(error));

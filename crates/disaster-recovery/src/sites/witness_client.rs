@@ -8,17 +8,18 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use mainstay_client::{
     CallError, Client, ClientOptions, Credentials, Endpoint, PageRequest, PutRequest, TxnRequest,
 };
 use mainstay_consensus::Consensus;
-use mainstay_disaster_recovery::{
-    Permit, PermitChange, SiteReport, Witness, WitnessError, WitnessState,
-};
-use mainstay_http::json_writer::to_bytes;
 use mainstay_kv::{Compare, Delete, KeyRange, KeyValue, Operand, Operation, Put, Relation, Txn};
-use mainstay_world::{BoxFuture, Net, whole_ms, with_causes};
-use serde::de::DeserializeOwned;
+use mainstay_world::{Net, whole_ms, with_causes};
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::witness::{
+    Called, Permit, PermitChange, SiteReport, Witness, WitnessError, WitnessState,
+};
 
 /// The time limit of a call, and of one attempt at one node.
 const CALL_MAX: Duration = Duration::from_secs(2);
@@ -30,9 +31,8 @@ const REVISIONS_KEPT: u64 = 10_000;
 /// The most keys that are read of all pairs, each of which has three.
 const KEYS_MAX: u32 = 3_000;
 
-type Called<'a, T> = BoxFuture<'a, Result<T, WitnessError>>;
-
-pub(super) struct WitnessClient {
+/// Calls a witness cluster.
+pub struct WitnessClient {
     client: Client,
     consensus: Consensus,
     /// Whether the witness is known to be independent of this site.
@@ -41,7 +41,9 @@ pub(super) struct WitnessClient {
 }
 
 impl WitnessClient {
-    pub(super) fn new(
+    /// A client of the witness at `endpoints`, for the node of `consensus`.
+    #[must_use]
+    pub fn new(
         net: Arc<dyn Net>,
         endpoints: Vec<Endpoint>,
         credentials: Option<Credentials>,
@@ -143,14 +145,14 @@ impl Witness for WitnessClient {
                     want_previous: false,
                 })
             };
-            let mut success = vec![put("primary", to_bytes(&report), 0)];
+            let mut success = vec![put("primary", to_json(&report), 0)];
             match permit {
                 PermitChange::Keep => {}
                 PermitChange::Take(ttl) => {
                     let (SiteReport { cluster_id, epoch, .. }, ttl_ms) = (&report, whole_ms(ttl));
                     let lease = self.client.lease_grant(ttl_ms, 0).await.map_err(failed)?.value.id;
                     let permit = Permit { cluster_id: *cluster_id, epoch: *epoch, lease, ttl_ms };
-                    success.push(put("permit", to_bytes(&permit), lease));
+                    success.push(put("permit", to_json(&permit), lease));
                 }
                 PermitChange::Release => {
                     let range = KeyRange::key(key(home, "permit").into());
@@ -173,7 +175,7 @@ impl Witness for WitnessClient {
 
     fn report_standby(&self, home: u64, report: SiteReport) -> Called<'_, ()> {
         Box::pin(async move {
-            let put = PutRequest::new(key(home, "standby"), to_bytes(&report));
+            let put = PutRequest::new(key(home, "standby"), to_json(&report));
             self.client.put(put).await.map(drop).map_err(failed)
         })
     }
@@ -208,6 +210,10 @@ fn state_of(home: u64, pairs: &[KeyValue]) -> Result<WitnessState, WitnessError>
     })
 }
 
+fn to_json(value: &impl Serialize) -> Bytes {
+    serde_json::to_vec(value).expect("reports and permits have string keys").into()
+}
+
 fn parse<T: DeserializeOwned>(pair: &KeyValue) -> Result<T, WitnessError> {
     serde_json::from_slice(&pair.value).map_err(|_error| {
         WitnessError(format!(
@@ -223,9 +229,8 @@ fn failed(error: CallError) -> WitnessError {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
-
     use super::*;
+    use crate::PERMIT_TTL_DEFAULT;
 
     #[test]
     fn what_the_released_version_wrote_is_read_as_a_site_without_proofs() {

@@ -6,13 +6,12 @@
 use std::convert::Infallible;
 
 use mainstay_consensus::Role;
-use mainstay_disaster_recovery::{Order, Sites};
-use mainstay_http::AppState;
 use mainstay_kv::SiteEventKind;
 use mainstay_world::wall_clock_ms;
 use tracing::warn;
 
-use crate::{config::Config, drills::next_time};
+use super::schedule::next_time;
+use crate::{Order, Sites};
 
 /// The share of the error budget that must be left for a switchover drill, in per cent.
 const BUDGET_LEFT_MIN: f64 = 25.0;
@@ -21,18 +20,15 @@ const BUDGET_LEFT_MIN: f64 = 25.0;
 /// it the primary may only be due at this moment.
 const SETTLING_MS: u64 = 30_000;
 
-/// Switches over and back on schedule, whenever this node leads the primary.
-pub(crate) async fn switch_on_schedule(node: &AppState, config: &Config) -> Infallible {
-    let Some(sites) = &node.sites else { return std::future::pending().await };
-    let budget_left = || {
-        let budgets = node.reliability.error_budgets();
-        budgets
-            .iter()
-            .find(|budget| budget.name == "availability")
-            .map_or(100.0, |budget| budget.remaining_percent)
-    };
+/// Switches over and back on `schedule`, whenever this node leads the primary. `budget_left` returns
+/// what is left of the error budget, in per cent.
+pub async fn run_switchover_drills(
+    sites: &Sites,
+    schedule: Option<&str>,
+    budget_left: impl Fn() -> f64,
+) -> Infallible {
     loop {
-        next_time(config.sites.drills.as_deref()).await;
+        next_time(schedule).await;
         let site = sites.consensus().site();
         let is_settled =
             site.opened_at.is_none_or(|at| wall_clock_ms().abs_diff(at.wall_ms) > SETTLING_MS);

@@ -3,33 +3,34 @@
 //!
 //! [`Survey::of`] reads the folders and picks the one with the most complete log. The operator
 //! reviews what may be lost ([`Survey::findings`]) and decides. [`Survey::found`] writes the new
-//! cluster (`new_folder`). The given folders are only read.
+//! cluster. The given folders are only read.
 //!
 //! [`Survey::answering`] checks whether members of the old cluster are still running. The caller
 //! decides what to do about them, and asks the operator.
 
+mod error;
+mod report;
+
 use std::{
     collections::BTreeSet,
-    io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
-use mainstay_consensus::{PeerAnswer, Seed, Survivor, SurvivorError, ask_peer, completeness};
-use mainstay_kv::{EPOCH_JUMP, Reached};
-use mainstay_storage::{FolderReading, FolderReadingError, LogPosition};
-use mainstay_world::{FolderError, FolderLock, Net};
-
-use crate::{
-    config::{ConfigError, check_name},
-    new_folder,
-    offline::{read_only, readable_bytes},
+use mainstay_consensus::{
+    MemberRecord, NewCluster, PeerAnswer, Seed, Survivor, ask_peer, completeness,
 };
+use mainstay_kv::{EPOCH_JUMP, Reached};
+use mainstay_storage::FolderReading;
+use mainstay_world::{FolderLock, Net};
 
-pub use mainstay_consensus::{MemberRecord, NewCluster};
+use crate::offline::{Progress, new_cluster, read_only, readable_bytes};
 
-pub use crate::{new_folder::NewFolderError, offline::Progress};
+pub use self::{
+    error::RecoveryError,
+    report::{Answering, Findings, FolderFinding, MemberFinding},
+};
 
 /// The timeout for the answer of a member.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
@@ -49,162 +50,6 @@ struct SurveyedFolder {
     reading: FolderReading,
     /// Held until the survey is dropped; `None` if the folder has no lock file.
     _lock: Option<FolderLock>,
-}
-
-/// The result of a survey, for the operator to decide on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Findings {
-    /// The id of the old cluster.
-    pub cluster_id: u64,
-    /// The epoch of the old cluster.
-    pub epoch: u64,
-    /// The given folders.
-    pub folders: Vec<FolderFinding>,
-    /// The index of the folder with the most complete log.
-    pub best: usize,
-    /// The members of the old cluster.
-    pub members: Vec<MemberFinding>,
-    /// Whether the given folders are those of a quorum of the voters. Then no acknowledged write is
-    /// missing, and the nodes can simply be started.
-    pub is_quorum: bool,
-    /// The number of entries after the saved commit index of the best folder. The recovery keeps
-    /// them, whether they were acknowledged or not.
-    pub undecided: u64,
-    /// The number of keys in the store.
-    pub keys: u64,
-    /// The store's revision.
-    pub revision: u64,
-    /// The minimum revision at which the new cluster starts.
-    pub revision_new: u64,
-    /// The wall clock at the last write, in milliseconds since 1970; 0 if there was none.
-    pub wall_ms: u64,
-}
-
-/// One of the given folders.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FolderFinding {
-    /// Its path.
-    pub path: PathBuf,
-    /// The id of its node.
-    pub node_id: u64,
-    /// The name of its node.
-    pub name: String,
-    /// The last entry of its log.
-    pub last: Option<LogPosition>,
-    /// The saved commit index.
-    pub committed: Option<LogPosition>,
-    /// Whether the last write was torn by a power loss or is damaged. It is ignored.
-    pub torn: bool,
-    /// Whether the node was removed from its cluster.
-    pub removed: bool,
-}
-
-/// A member of the old cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberFinding {
-    /// The node id.
-    pub id: u64,
-    /// Its member record.
-    pub record: MemberRecord,
-    /// Whether it is a voter.
-    pub voter: bool,
-    /// Whether its folder is among the given ones.
-    pub is_given: bool,
-}
-
-/// A member of the old cluster whose peer address still answers.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answering {
-    /// Its name.
-    pub name: String,
-    /// The peer address.
-    pub address: String,
-    /// Whether the node identified itself. If not, something accepts connections at the address
-    /// without answering.
-    pub is_certain: bool,
-}
-
-/// The recovery was refused or failed. The given folders are unchanged.
-#[derive(Debug, thiserror::Error)]
-pub enum RecoveryError {
-    /// A folder is in use or cannot be read.
-    #[error(transparent)]
-    Folder(#[from] FolderError),
-    /// The OS could not start a thread for reading or writing a folder.
-    #[error("cannot read {}", path.display())]
-    Thread {
-        /// The folder.
-        path: PathBuf,
-        /// The error of the OS.
-        #[source]
-        source: io::Error,
-    },
-    /// A folder is damaged, empty, or has a newer format.
-    #[error("{} cannot be recovered from; nothing was changed", path.display())]
-    Unreadable {
-        /// The folder.
-        path: PathBuf,
-        /// The reason.
-        #[source]
-        source: FolderReadingError,
-    },
-    /// The entries of a folder cannot be applied to a store.
-    #[error("{} cannot be recovered from; nothing was changed", path.display())]
-    Unusable {
-        /// The folder.
-        path: PathBuf,
-        /// The reason.
-        #[source]
-        source: SurvivorError,
-    },
-    /// The node of a folder was never in a cluster.
-    #[error(
-        "{} never was in a cluster, so there is nothing to recover; leave it out",
-        path.display()
-    )]
-    NoCluster {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// The folders belong to different clusters, or to different epochs of one cluster.
-    #[error(
-        "{} is of cluster {first_cluster} in epoch {first_epoch}, {} of cluster \
-         {other_cluster} in epoch {other_epoch}; give folders of one cluster only",
-        first.display(), other.display()
-    )]
-    OtherCluster {
-        /// The first folder.
-        first: PathBuf,
-        /// Its cluster.
-        first_cluster: u64,
-        /// Its epoch.
-        first_epoch: u64,
-        /// The folder that does not match the first one.
-        other: PathBuf,
-        /// Its cluster.
-        other_cluster: u64,
-        /// Its epoch.
-        other_epoch: u64,
-    },
-    /// Two folders belong to the same node.
-    #[error(
-        "{} and {} are of the same node {name}; give one of them",
-        first.display(), other.display()
-    )]
-    SameNode {
-        /// One folder.
-        first: PathBuf,
-        /// The other.
-        other: PathBuf,
-        /// The node's name.
-        name: String,
-    },
-    /// The name for the new node is invalid.
-    #[error(transparent)]
-    Name(#[from] ConfigError),
-    /// The new cluster cannot be written.
-    #[error(transparent)]
-    NewFolder(#[from] NewFolderError),
 }
 
 impl Survey {
@@ -291,7 +136,7 @@ impl Survey {
     }
 
     /// Writes the new cluster into the folder `into`, which must not exist. The default for `name`
-    /// is the node name of the best folder.
+    /// is the node name of the best folder; the caller validates another one.
     ///
     /// # Errors
     /// [`RecoveryError`]. The folder `into` does not exist then.
@@ -301,7 +146,7 @@ impl Survey {
         name: Option<String>,
         progress: &Arc<dyn Progress>,
     ) -> Result<NewCluster, RecoveryError> {
-        new_folder::check_is_free(into)?;
+        new_cluster::check_is_free(into)?;
         let best = &self.folders[self.best];
         let folder = best.reading.folder();
         let term = best.reading.vote().map_or(0, |vote| vote.term);
@@ -309,11 +154,11 @@ impl Survey {
         store.note_origin(folder.cluster_id);
         let record = members.get(&folder.node_id).cloned().unwrap_or_default();
         let name = name.unwrap_or_else(|| folder.name.clone());
-        check_name("name", &name)?;
+
         let member = MemberRecord { name, ..record };
         let reached = Reached::default();
         let seed = Seed { store, last, term, reached, epoch: folder.epoch, member };
-        Ok(new_folder::found(into, seed, progress).await?)
+        Ok(new_cluster::found(into, seed, progress).await?)
     }
 }
 

@@ -1,4 +1,7 @@
-//! Reads data folders without a running node, and reports the progress.
+//! What commands need that work on data folders without a running node: reading one, writing that of
+//! a new cluster, and reporting the progress.
+
+pub(crate) mod new_cluster;
 
 use std::{fs, io, path::Path, sync::Arc};
 
@@ -28,4 +31,11 @@ pub(crate) fn readable_bytes(path: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(path) else { return 0 };
     let files = entries.flatten().filter_map(|entry| entry.metadata().ok());
     files.filter(fs::Metadata::is_file).map(|file| file.len()).sum()
+}
+
+/// Syncs the folder around `path`, which makes its creation or renaming durable.
+#[expect(clippy::disallowed_types, reason = "offline commands are never simulated")]
+pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    fs::File::open(parent.unwrap_or_else(|| Path::new(".")))?.sync_all()
 }

@@ -12,7 +12,7 @@ use mainstay_world::{FolderError, FolderLock};
 
 use crate::{
     offline::{Progress, readable_bytes},
-    recovery::{FolderFinding, RecoveryError, finding_of, open_folder},
+    quorum_loss::{FolderFinding, RecoveryError, finding_of, open_folder},
 };
 
 /// The result of the check of a valid data folder.

@@ -2,12 +2,13 @@
 //! newest point in isolation, with the result recorded in the history of the site.
 
 use mainstay_api::Drill;
-use mainstay_disaster_recovery::Sites;
 use mainstay_kv::{SiteEvent, SiteEventKind, SiteRole};
+
+use crate::Sites;
 
 /// Records a restore of the newest point as a promotion drill, if this is a standby. `lag_ms` is its
 /// lag when the drill began.
-pub(crate) async fn record_promotion(sites: &Sites, drill: &Drill, lag_ms: Option<u64>) {
+pub(super) async fn record_promotion(sites: &Sites, drill: &Drill, lag_ms: Option<u64>) {
     if sites.consensus().site().role != SiteRole::Standby {
         return;
     }

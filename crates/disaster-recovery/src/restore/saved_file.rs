@@ -1,24 +1,24 @@
 //! Reads a snapshot that was saved to a file: one of this program, clear or encrypted, or a
 //! database file of etcd.
 
+#![expect(clippy::disallowed_types, reason = "offline commands are never simulated")]
+
 use std::{
     fs::File,
     io::{self, Read as _, Seek as _},
-    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use mainstay_consensus::{UnknownRules, Versions};
-use mainstay_disaster_recovery::{
-    DecryptError, Decryptor, Digest, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC, KeyId, Keys,
-    SNAPSHOT_FILE_MAGIC, SnapshotFileFault, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,
-};
-use mainstay_etcd::{DatabaseSource, SavedDatabase, SavedDatabaseError};
 use mainstay_kv::{RestoreError, StatedPosition, Store, StoreRestore};
 use mainstay_storage::LogPosition;
 
-use crate::offline::Progress;
+use crate::{
+    DecryptError, Decryptor, Digest, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC, KeyId, Keys,
+    SNAPSHOT_FILE_MAGIC, SnapshotFileFault, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,
+    offline::Progress,
+};
 
 /// The file is read in pieces of this size.
 const PIECE_BYTES: usize = 1024 * 1024;
@@ -116,7 +116,7 @@ pub enum SavedFileError {
         path: PathBuf,
         /// What is wrong with it.
         #[source]
-        fault: SavedDatabaseError,
+        fault: Box<dyn std::error::Error + Send + Sync>,
     },
 }
 
@@ -136,15 +136,25 @@ pub struct SnapshotStatus {
 }
 
 /// The content of a saved file.
-pub(super) struct Saved {
-    pub(super) store: Store,
-    pub(super) last: LogPosition,
-    pub(super) kind: SavedFileKind,
-    pub(super) cluster_id: u64,
-    pub(super) epoch: u64,
+pub struct SavedState {
+    /// The store.
+    pub store: Store,
+    /// The last entry in it.
+    pub last: LogPosition,
+    /// Which program wrote the file.
+    pub kind: SavedFileKind,
+    /// The cluster that it is of; 0 if that is unknown.
+    pub cluster_id: u64,
+    /// Its epoch; 0 if that is unknown.
+    pub epoch: u64,
     /// What the file has and the store does not, as clauses.
-    pub(super) omitted: Vec<String>,
+    pub omitted: Vec<String>,
 }
+
+/// Reads an open file of the given length as a database of etcd, whose format this crate does not
+/// know.
+pub type ReadEtcdDatabase =
+    fn(&Path, File, u64, &Arc<dyn Progress>) -> Result<SavedState, SavedFileError>;
 
 /// An open file, and what its first bytes say.
 struct Opened {
@@ -179,14 +189,15 @@ impl Opened {
 pub(super) fn read(
     path: &Path,
     keys: &Keys,
+    read_etcd_database: ReadEtcdDatabase,
     progress: &Arc<dyn Progress>,
-) -> Result<Saved, SavedFileError> {
+) -> Result<SavedState, SavedFileError> {
     let opened = Opened::at(path, keys)?;
     progress.begin(format!("reading {}", path.display()), opened.len);
     let read = if opened.is_ours {
         read_snapshot(path, opened, progress)
     } else {
-        read_database(path, opened.file, opened.len, progress)
+        read_etcd_database(path, opened.file, opened.len, progress)
     };
     progress.end();
     read
@@ -260,7 +271,7 @@ fn read_snapshot(
     path: &Path,
     opened: Opened,
     progress: &Arc<dyn Progress>,
-) -> Result<Saved, SavedFileError> {
+) -> Result<SavedState, SavedFileError> {
     let mut restore = StoreRestore::new();
     let on_read = |len| progress.advance(len);
     let (head, _digest) = read_parts(path, opened, |chunk| restore.push(chunk), on_read)?;
@@ -270,7 +281,7 @@ fn read_snapshot(
     Versions::default()
         .check_store(&store)
         .map_err(|rules| SavedFileError::Rules { path: path.to_path_buf(), rules })?;
-    Ok(Saved {
+    Ok(SavedState {
         store,
         last: head.last,
         kind: SavedFileKind::Mainstay,
@@ -278,46 +289,4 @@ fn read_snapshot(
         epoch: head.written_by.epoch,
         omitted: Vec::new(),
     })
-}
-
-fn read_database(
-    path: &Path,
-    file: File,
-    len: u64,
-    progress: &Arc<dyn Progress>,
-) -> Result<Saved, SavedFileError> {
-    let source = DatabaseFile { file, progress: Arc::clone(progress) };
-    let (database, omitted) = SavedDatabase::read_with_omissions(source, len).map_err(|fault| {
-        let path = path.to_path_buf();
-        if fault.is_of_another_file() {
-            SavedFileError::Foreign { path }
-        } else {
-            SavedFileError::Etcd { path, fault }
-        }
-    })?;
-    let SavedDatabase { store, index, term, had_authentication, had_hash } = database;
-    Ok(Saved {
-        store,
-        last: LogPosition { index, term },
-        kind: SavedFileKind::Etcd { had_hash, had_authentication },
-        cluster_id: 0,
-        epoch: 0,
-        omitted,
-    })
-}
-
-/// A database file that reports the progress of reading it.
-struct DatabaseFile {
-    file: File,
-    progress: Arc<dyn Progress>,
-}
-
-impl DatabaseSource for DatabaseFile {
-    type Error = io::Error;
-
-    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.file.read_exact_at(buffer, offset)?;
-        self.progress.advance(buffer.len() as u64);
-        Ok(())
-    }
 }

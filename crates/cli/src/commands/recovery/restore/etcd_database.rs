@@ -1,0 +1,49 @@
+//! Reads a database file of etcd as the state to restore.
+
+use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path, sync::Arc};
+
+use mainstay_disaster_recovery::{Progress, SavedFileError, SavedFileKind, SavedState};
+use mainstay_etcd::{DatabaseSource, SavedDatabase};
+use mainstay_node::LogPosition;
+
+pub(super) fn read(
+    path: &Path,
+    file: File,
+    len: u64,
+    progress: &Arc<dyn Progress>,
+) -> Result<SavedState, SavedFileError> {
+    let source = DatabaseFile { file, progress: Arc::clone(progress) };
+    let (database, omitted) = SavedDatabase::read_with_omissions(source, len).map_err(|fault| {
+        let path = path.to_path_buf();
+        if fault.is_of_another_file() {
+            SavedFileError::Foreign { path }
+        } else {
+            SavedFileError::Etcd { path, fault: fault.into() }
+        }
+    })?;
+    let SavedDatabase { store, index, term, had_authentication, had_hash } = database;
+    Ok(SavedState {
+        store,
+        last: LogPosition { index, term },
+        kind: SavedFileKind::Etcd { had_hash, had_authentication },
+        cluster_id: 0,
+        epoch: 0,
+        omitted,
+    })
+}
+
+/// A database file that reports the progress of reading it.
+struct DatabaseFile {
+    file: File,
+    progress: Arc<dyn Progress>,
+}
+
+impl DatabaseSource for DatabaseFile {
+    type Error = io::Error;
+
+    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.file.read_exact_at(buffer, offset)?;
+        self.progress.advance(buffer.len() as u64);
+        Ok(())
+    }
+}

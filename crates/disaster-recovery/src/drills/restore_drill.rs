@@ -1,0 +1,183 @@
+//! Restore drills: regularly restores the archive into a scratch folder, and records the result.
+//!
+//! Each drill restores the newest point and a random one. The restore is a process of its own, the
+//! same `mainstay restore` that an operator would run. So a drill tests exactly that, its memory is
+//! returned when it ends, a crash does not affect the node, and it gets only otherwise idle CPU
+//! time. It does not start if memory or disk could become scarce for the node.
+//!
+//! Of the nodes of a cluster, one that does not lead does the drill. Which one is decided by each
+//! node on its own; if they disagree for a moment, two drills or none take place.
+
+use std::{convert::Infallible, path::PathBuf, sync::Arc};
+
+use mainstay_api::Drill;
+use mainstay_consensus::Status;
+use mainstay_world::{
+    BoxFuture, free_bytes, memory_bytes_max, random_u64, wall_clock_ms, whole_ms,
+};
+use tracing::{info, warn};
+
+use super::{promotion_drill::record_promotion, restore_process::Trial, schedule::next_time};
+use crate::{Point, Sites};
+
+/// Memory that a restore needs beside the state.
+const MEMORY_BESIDE: u64 = 256 * 1024 * 1024;
+
+/// What restore drills need of the node's monitoring.
+pub trait DrillMonitor: Send + Sync {
+    /// Returns when an operator has requested a drill.
+    fn requested(&self) -> BoxFuture<'_, ()>;
+    /// Publishes whether a drill is running.
+    fn set_running(&self, is_running: bool);
+    /// Stores the result of a drill.
+    fn record(&self, drill: &Drill);
+    /// The memory that this process uses, if that is known.
+    fn resident_bytes(&self) -> Option<u64>;
+}
+
+/// The restore drills of a node.
+pub struct RestoreDrills {
+    /// The program, which has the command `restore`.
+    pub program: PathBuf,
+    /// Where the archive is, as for `restore --from`.
+    pub from: String,
+    /// The keys of the archive, if it is encrypted.
+    pub key_file: Option<PathBuf>,
+    /// When to do drills, in cron's syntax; `None` for only on request.
+    pub schedule: Option<String>,
+    /// The folder for the restored state; removed after each drill.
+    pub scratch: PathBuf,
+    /// The node's site, with its archiver.
+    pub sites: Sites,
+    /// Where requests come from, and results go.
+    pub monitor: Box<dyn DrillMonitor>,
+}
+
+impl RestoreDrills {
+    /// Starts the task. Call inside the node's [`Scope`](mainstay_world::Scope).
+    pub fn start(self) {
+        let drills = Arc::new(self);
+        mainstay_world::spawn_restarted("restore-drills", move || {
+            let drills = Arc::clone(&drills);
+            async move { match drills.run().await {} }
+        });
+    }
+
+    /// Does drills on schedule and on request.
+    async fn run(&self) -> Infallible {
+        // A killed node or a panic may have interrupted a drill.
+        self.monitor.set_running(false);
+        self.clean_up();
+        loop {
+            let due = tokio::select! {
+                biased;
+                () = self.monitor.requested() => true,
+                () = next_time(self.schedule.as_deref()) => is_ours(&self.sites.consensus().status()),
+            };
+            if due {
+                self.drill().await;
+            }
+        }
+    }
+
+    /// Restores the newest point and a random one.
+    async fn drill(&self) {
+        self.monitor.set_running(true);
+        self.sites.archiver().audit().await;
+        for (point, revision) in [("newest", None), ("random", self.random_revision())] {
+            if point == "random" && revision.is_none() {
+                continue;
+            }
+            let lag_ms = self.standby_lag_ms();
+            let started_ms = wall_clock_ms();
+            let drill = Drill { started_ms, point: point.to_owned(), ..Drill::default() };
+            let drill = match self.obstacle() {
+                Some(why) => Drill { error: Some(why), ..drill },
+                None => self.trial(drill, revision).await,
+            };
+            match &drill.error {
+                None => info!(
+                    point,
+                    revision = drill.revision,
+                    restore_ms = drill.restore_ms,
+                    lost_ms = drill.lost_ms,
+                    "a restore drill succeeded"
+                ),
+                Some(error) => warn!(point, %error, "a restore drill failed"),
+            }
+            self.monitor.record(&drill);
+            if revision.is_none() {
+                record_promotion(&self.sites, &drill, lag_ms).await;
+            }
+            self.clean_up();
+        }
+        self.monitor.set_running(false);
+    }
+
+    /// How far this site is behind its primary; `None` at the primary itself.
+    fn standby_lag_ms(&self) -> Option<u64> {
+        let consensus = self.sites.consensus();
+        let is_primary = consensus.gate().rules().is_primary(&consensus.site());
+        consensus.staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms)
+    }
+
+    async fn trial(&self, drill: Drill, revision: Option<u64>) -> Drill {
+        let written = self.sites.consensus().read(|store| (store.revision(), store.wall_ms()));
+        let trial = Trial {
+            program: &self.program,
+            from: &self.from,
+            key_file: self.key_file.as_deref(),
+            cluster_id: self.sites.archiver().status().chain,
+            revision,
+            scratch: &self.scratch,
+        };
+        trial.run(drill, written).await
+    }
+
+    /// Why a restore would take memory or disk space from the node.
+    fn obstacle(&self) -> Option<String> {
+        let bytes = self.sites.consensus().read(|store| store.space().bytes);
+        let memory = memory_bytes_max().zip(self.monitor.resident_bytes());
+        let memory = memory.map(|(most, own)| most.saturating_sub(own));
+        let needed = bytes + bytes / 4 + MEMORY_BESIDE;
+        if let Some(left) = memory.filter(|left| *left < needed) {
+            return Some(format!(
+                "the restore needs {} MiB of memory and {} MiB are left beside this node",
+                needed >> 20,
+                left >> 20
+            ));
+        }
+        let folder = self.scratch.parent().unwrap_or(&self.scratch);
+        let free = free_bytes(folder).ok().filter(|free| *free < bytes.saturating_mul(3));
+        free.map(|free| {
+            format!("{} MiB are free on the disk, which the node itself may need", free >> 20)
+        })
+    }
+
+    /// A revision that the archive can restore, before the newest; `None` if there is none, or this
+    /// node does not know it yet.
+    fn random_revision(&self) -> Option<u64> {
+        let status = self.sites.archiver().status();
+        let revision = |point: Option<Point>| Some(point?.state?.revision);
+        let (from, to) = (revision(status.oldest)?, revision(status.newest)?);
+        let span = to.checked_sub(from).filter(|span| *span > 0)?;
+        Some(from + random_u64() % span)
+    }
+
+    fn clean_up(&self) {
+        if let Err(error) = std::fs::remove_dir_all(&self.scratch)
+            && error.kind() != std::io::ErrorKind::NotFound
+        {
+            warn!(%error, folder = %self.scratch.display(),
+                "the scratch folder of a drill cannot be removed");
+        }
+    }
+}
+
+/// Whether this node is the one that does the drills: the healthy member with the lowest id that
+/// does not lead, or the leader if it is alone.
+fn is_ours(status: &Status) -> bool {
+    let healthy = status.members.values().filter(|member| member.healthy).map(|member| member.id);
+    let chosen = healthy.filter(|id| Some(*id) != status.leader).min();
+    chosen.or(status.leader) == Some(status.node_id)
+}

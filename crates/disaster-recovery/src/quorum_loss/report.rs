@@ -1,0 +1,79 @@
+//! What the surviving data folders show, for the operator to decide on a recovery.
+
+use std::path::PathBuf;
+
+use mainstay_consensus::MemberRecord;
+use mainstay_storage::LogPosition;
+
+/// The result of a survey, for the operator to decide on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Findings {
+    /// The id of the old cluster.
+    pub cluster_id: u64,
+    /// The epoch of the old cluster.
+    pub epoch: u64,
+    /// The given folders.
+    pub folders: Vec<FolderFinding>,
+    /// The index of the folder with the most complete log.
+    pub best: usize,
+    /// The members of the old cluster.
+    pub members: Vec<MemberFinding>,
+    /// Whether the given folders are those of a quorum of the voters. Then no acknowledged write is
+    /// missing, and the nodes can simply be started.
+    pub is_quorum: bool,
+    /// The number of entries after the saved commit index of the best folder. The recovery keeps
+    /// them, whether they were acknowledged or not.
+    pub undecided: u64,
+    /// The number of keys in the store.
+    pub keys: u64,
+    /// The store's revision.
+    pub revision: u64,
+    /// The minimum revision at which the new cluster starts.
+    pub revision_new: u64,
+    /// The wall clock at the last write, in milliseconds since 1970; 0 if there was none.
+    pub wall_ms: u64,
+}
+
+/// One of the given folders.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FolderFinding {
+    /// Its path.
+    pub path: PathBuf,
+    /// The id of its node.
+    pub node_id: u64,
+    /// The name of its node.
+    pub name: String,
+    /// The last entry of its log.
+    pub last: Option<LogPosition>,
+    /// The saved commit index.
+    pub committed: Option<LogPosition>,
+    /// Whether the last write was torn by a power loss or is damaged. It is ignored.
+    pub torn: bool,
+    /// Whether the node was removed from its cluster.
+    pub removed: bool,
+}
+
+/// A member of the old cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberFinding {
+    /// The node id.
+    pub id: u64,
+    /// Its member record.
+    pub record: MemberRecord,
+    /// Whether it is a voter.
+    pub voter: bool,
+    /// Whether its folder is among the given ones.
+    pub is_given: bool,
+}
+
+/// A member of the old cluster whose peer address still answers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Answering {
+    /// Its name.
+    pub name: String,
+    /// The peer address.
+    pub address: String,
+    /// Whether the node identified itself. If not, something accepts connections at the address
+    /// without answering.
+    pub is_certain: bool,
+}
