@@ -3,6 +3,20 @@
 //! Read-only calls are retried after temporary errors. Every read is verified: an object is
 //! returned only if it is undamaged, of this cluster, and what its name says. An object counts as
 //! written after a success or after it was read back, never because its name is said to be taken.
+//!
+//! ```text
+//! segment, base      the formats of the two kinds of objects
+//! object_frame       the header and checksum around both, with `digest` and `compression`
+//! object_names       their names in the store
+//! point, tail        a position in the history, and the newest segment
+//! listing            finds objects
+//! lineage            how chains follow each other; `reports` summarizes them
+//! audit              whether the objects are there that a restore needs
+//! retention          which objects have expired; `cleanup` deletes them
+//! site_record        which cluster archives here as which site
+//! hedging            repeats a slow call
+//! create_only_check  whether the store refuses to overwrite
+//! ```
 
 pub(crate) mod audit;
 pub(crate) mod base;
@@ -33,25 +47,25 @@ use mainstay_world::{
 use self::{
     base::{BASE_BYTES_MAX, Base, PART_BYTES_MAX},
     digest::Digest,
-    hedging::{HEDGE_AFTER, Hedging},
-    object_frame::ObjectFault,
-    object_names::{BaseName, ChainNames},
+    hedging::{HEDGE_AFTER, Hedger},
+    object_frame::InvalidObject,
+    object_names::{BaseName, ObjectNames},
     segment::{SEGMENT_BYTES_MAX, Segment},
-    tail::Tail,
+    tail::ChainTail,
 };
 use crate::sabotage;
 
 /// The time limit for the put of a small object.
-pub(crate) const PUT_DEADLINE: Duration = Duration::from_secs(10);
+pub(crate) const PUT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A put may take a second longer for each of this many bytes: half a megabit a second.
 const SLOW_BYTES_PER_SECOND: usize = 64 * 1024;
 
 /// How long one call to the store may take.
-const CALL_DEADLINE: Duration = Duration::from_secs(30);
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a call is retried while the store cannot serve it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RETRY_FOR: Duration = Duration::from_secs(60);
 
 /// Objects may be longer than their content by this many bytes.
 const FRAME_BYTES_MAX: usize = 64 * 1024;
@@ -61,9 +75,9 @@ const FRAME_BYTES_MAX: usize = 64 * 1024;
 pub struct Archive {
     store: Arc<dyn ObjectStore>,
     cluster_id: u64,
-    names: ChainNames,
-    patience: Duration,
-    hedging: Hedging,
+    names: ObjectNames,
+    retry_for: Duration,
+    hedging: Hedger,
     buggify: Buggify,
 }
 
@@ -71,10 +85,10 @@ pub struct Archive {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ArchiveError {
     /// The object store did not serve a call.
-    #[error("the archive at {place} cannot be used")]
+    #[error("the archive at {location} cannot be used")]
     Store {
         /// Where the archive is.
-        place: String,
+        location: String,
         /// The store's error.
         #[source]
         source: ObjectError,
@@ -86,7 +100,7 @@ pub enum ArchiveError {
         name: String,
         /// What is wrong with it.
         #[source]
-        source: ObjectFault,
+        source: InvalidObject,
     },
     /// A required object is missing.
     #[error("the object {name} of the archive is missing")]
@@ -100,8 +114,8 @@ impl Archive {
     /// The chain of the cluster `cluster_id` in `store`.
     #[must_use]
     pub fn new(store: Arc<dyn ObjectStore>, cluster_id: u64) -> Self {
-        let (names, hedging) = (ChainNames::new(cluster_id), Hedging::default());
-        Self { store, cluster_id, names, patience: PATIENCE, hedging, buggify: Buggify::none() }
+        let (names, hedging) = (ObjectNames::new(cluster_id), Hedger::default());
+        Self { store, cluster_id, names, retry_for: RETRY_FOR, hedging, buggify: Buggify::none() }
     }
 
     /// The same chain, with the planted bugs of a simulation.
@@ -113,13 +127,13 @@ impl Archive {
     /// The same chain, whose calls fail at once if the store cannot serve them.
     #[must_use]
     pub fn without_patience(mut self) -> Self {
-        self.patience = Duration::ZERO;
+        self.retry_for = Duration::ZERO;
         self
     }
 
     /// Another chain in the same store.
     pub(crate) fn sibling(&self, id: u64) -> Self {
-        Self { cluster_id: id, names: ChainNames::new(id), ..self.clone() }
+        Self { cluster_id: id, names: ObjectNames::new(id), ..self.clone() }
     }
 
     /// The cluster whose chain this is.
@@ -153,7 +167,7 @@ impl Archive {
         self.get(&self.names.segment(number), SEGMENT_BYTES_MAX + FRAME_BYTES_MAX).await
     }
 
-    /// Decodes a segment, and verifies that it belongs at this place of the chain.
+    /// Decodes a segment, and verifies that it belongs at this position of the chain.
     pub(crate) fn open_segment(
         &self,
         number: u64,
@@ -161,7 +175,7 @@ impl Archive {
     ) -> Result<(Segment, Digest), ArchiveError> {
         let found = Segment::from_bytes(bytes).and_then(|(segment, digest)| {
             if segment.number != number {
-                return Err(ObjectFault::Content("is that of another segment"));
+                return Err(InvalidObject::Content("is that of another segment"));
             }
             self.check_cluster(segment.written_by.cluster_id)?;
             Ok((segment, digest))
@@ -186,15 +200,15 @@ impl Archive {
             match self.create(&name, bytes, deadline).await {
                 Ok(()) => Ok(Some(digest)),
                 Err(error) if error.kind == ObjectErrorKind::AlreadyExists => Ok(None),
-                Err(source) => Err(self.failed(source)),
+                Err(source) => Err(self.store_error(source)),
             }
         })
     }
 
     /// The end of the chain, if it has a segment after `known`.
-    pub(crate) async fn tail(&self, known: u64) -> Result<Option<Tail>, ArchiveError> {
+    pub(crate) async fn tail(&self, known: u64) -> Result<Option<ChainTail>, ArchiveError> {
         let Some(newest) = self.newest_segment(known).await? else { return Ok(None) };
-        Ok(self.segment(newest).await?.map(|(segment, digest)| Tail::of(&segment, digest)))
+        Ok(self.segment(newest).await?.map(|(segment, digest)| ChainTail::of(&segment, digest)))
     }
 
     /// Reads the description of a base: its point and its list of parts.
@@ -212,7 +226,7 @@ impl Archive {
                 if base.name == *name {
                     Ok(base)
                 } else {
-                    Err(ObjectFault::Content("is that of another base"))
+                    Err(InvalidObject::Content("is that of another base"))
                 }
             });
             found.map_err(|source| ArchiveError::Object { name: object, source })
@@ -231,11 +245,11 @@ impl Archive {
         BaseReader { archive: self.clone(), base: base.clone(), next: 0, chunks: VecDeque::new() }
     }
 
-    fn check_cluster(&self, found: u64) -> Result<(), ObjectFault> {
+    fn check_cluster(&self, found: u64) -> Result<(), InvalidObject> {
         if found == self.cluster_id {
             Ok(())
         } else {
-            Err(ObjectFault::Content("is that of another cluster"))
+            Err(InvalidObject::Content("is that of another cluster"))
         }
     }
 
@@ -245,14 +259,14 @@ impl Archive {
         name: &str,
         bytes_max: usize,
     ) -> Result<Option<Bytes>, ArchiveError> {
-        match self.repeat(|| self.store.get(name, bytes_max)).await {
+        match self.retry(|| self.store.get(name, bytes_max)).await {
             Ok(bytes) => Ok(Some(bytes)),
             Err(error) if error.kind == ObjectErrorKind::NotFound => Ok(None),
             Err(ObjectError { kind: ObjectErrorKind::Damaged, why }) => {
-                let source = ObjectFault::Authentication(why);
+                let source = InvalidObject::Authentication(why);
                 Err(ArchiveError::Object { name: name.to_owned(), source })
             }
-            Err(source) => Err(self.failed(source)),
+            Err(source) => Err(self.store_error(source)),
         }
     }
 
@@ -272,8 +286,8 @@ impl Archive {
         prefix: &str,
         after: &str,
     ) -> Result<Vec<String>, ArchiveError> {
-        let listed = self.repeat(|| self.store.list(prefix, after)).await;
-        let names = listed.map_err(|source| self.failed(source))?.into_iter();
+        let listed = self.retry(|| self.store.list(prefix, after)).await;
+        let names = listed.map_err(|source| self.store_error(source))?.into_iter();
         let mut names: Vec<String> = names.map(|entry| entry.name).collect();
         names.retain(|name| name.starts_with(prefix) && name.as_str() > after);
         names.sort_unstable();
@@ -289,9 +303,9 @@ impl Archive {
     ) -> Result<(), ObjectError> {
         let upload = Duration::from_secs((bytes.len() / SLOW_BYTES_PER_SECOND) as u64);
         let (delay, deadline) = (HEDGE_AFTER + upload / 16, deadline + upload);
-        let created = self.call(delay, deadline, || self.store.create(name, bytes.clone())).await;
+        let created = self.hedged(delay, deadline, || self.store.create(name, bytes.clone())).await;
         created.unwrap_or_else(|| {
-            Err(ObjectError::new(ObjectErrorKind::OutcomeUnknown, no_answer(deadline)))
+            Err(ObjectError::new(ObjectErrorKind::OutcomeUnknown, no_response(deadline)))
         })
     }
 
@@ -299,7 +313,7 @@ impl Archive {
     /// is as good.
     pub(crate) async fn create_once(&self, name: &str, bytes: Bytes) -> Result<(), ArchiveError> {
         let bytes_max = bytes.len() + FRAME_BYTES_MAX;
-        match self.create(name, bytes, PUT_DEADLINE).await {
+        match self.create(name, bytes, PUT_TIMEOUT).await {
             Err(error) if error.kind == ObjectErrorKind::AlreadyExists => {
                 if sabotage::trusts_conflict(&self.buggify)
                     || self.get(name, bytes_max).await?.is_some()
@@ -307,18 +321,18 @@ impl Archive {
                     return Ok(());
                 }
                 let why = format!("it reports a conflict for {name}, which does not exist");
-                Err(self.failed(ObjectError::new(ObjectErrorKind::Temporary, why)))
+                Err(self.store_error(ObjectError::new(ObjectErrorKind::Temporary, why)))
             }
-            created => created.map_err(|source| self.failed(source)),
+            created => created.map_err(|source| self.store_error(source)),
         }
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<(), ArchiveError> {
-        let deleted = self.repeat(|| self.store.delete(name)).await;
-        deleted.map_err(|source| self.failed(source))
+        let deleted = self.retry(|| self.store.delete(name)).await;
+        deleted.map_err(|source| self.store_error(source))
     }
 
-    pub(crate) const fn names(&self) -> &ChainNames {
+    pub(crate) const fn names(&self) -> &ObjectNames {
         &self.names
     }
 
@@ -326,8 +340,8 @@ impl Archive {
         &self.buggify
     }
 
-    /// One hedged call; `None` if it has no answer within `deadline`.
-    async fn call<'a, T: Send>(
+    /// One hedged call; `None` if it has no response within `deadline`.
+    async fn hedged<'a, T: Send>(
         &self,
         delay: Duration,
         deadline: Duration,
@@ -337,32 +351,33 @@ impl Archive {
         Box::pin(self.hedging.call(delay, deadline, attempt)).await
     }
 
-    pub(crate) fn failed(&self, source: ObjectError) -> ArchiveError {
-        ArchiveError::Store { place: self.place().to_owned(), source }
+    pub(crate) fn store_error(&self, source: ObjectError) -> ArchiveError {
+        ArchiveError::Store { location: self.place().to_owned(), source }
     }
 
     /// Retries an idempotent call for as long as a retry may succeed.
-    async fn repeat<'a, T: Send>(
+    async fn retry<'a, T: Send>(
         &self,
         call: impl Fn() -> BoxFuture<'a, Result<T, ObjectError>> + Send + Sync,
     ) -> Result<T, ObjectError> {
         let started = Instant::now();
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
         loop {
-            let answer = self.call(HEDGE_AFTER, CALL_DEADLINE, &call).await.unwrap_or_else(|| {
-                Err(ObjectError::new(ObjectErrorKind::Temporary, no_answer(CALL_DEADLINE)))
-            });
-            match answer {
-                Err(error) if error.may_pass() && started.elapsed() < self.patience => {
+            let response =
+                self.hedged(HEDGE_AFTER, CALL_TIMEOUT, &call).await.unwrap_or_else(|| {
+                    Err(ObjectError::new(ObjectErrorKind::Temporary, no_response(CALL_TIMEOUT)))
+                });
+            match response {
+                Err(error) if error.may_pass() && started.elapsed() < self.retry_for => {
                     world::sleep(backoff.wait(world::random_u64())).await;
                 }
-                answer => return answer,
+                response => return response,
             }
         }
     }
 }
 
-fn no_answer(deadline: Duration) -> String {
+fn no_response(deadline: Duration) -> String {
     format!("there was no answer within {} s", deadline.as_secs())
 }
 
@@ -370,7 +385,7 @@ impl std::fmt::Debug for Archive {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter
             .debug_struct("Archive")
-            .field("place", &self.place())
+            .field("location", &self.place())
             .field("cluster_id", &self.cluster_id)
             .finish_non_exhaustive()
     }

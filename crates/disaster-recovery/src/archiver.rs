@@ -1,7 +1,17 @@
 //! Archives a cluster for as long as its node runs.
 //!
-//! Every node does it: [`Keeper`] is the task, this is the handle for the rest of the node. The
+//! Every node does it: [`ArchiverLoop`] is the task, this is the handle for the rest of the node. The
 //! handle measures the lag itself, so a task that has stopped without an error is noticed, too.
+//!
+//! ```text
+//! main_loop        follows the end of the chain, and writes the next segment
+//! segment_builder  selects its entries, up to one of the `checkpoints`
+//! maintenance      schedules audits, bases and deletions
+//! base_writer      uploads a snapshot as a base
+//! shared_state     what the task, its handle and the site's tasks share
+//! status           what the handle reports
+//! writer_identity  the identity in the objects that this node writes
+//! ```
 
 pub(crate) mod base_writer;
 pub(crate) mod checkpoints;
@@ -20,11 +30,11 @@ use tokio::sync::watch;
 use tracing::warn;
 
 use self::{
-    base_writer::{BaseError, BaseWriter},
-    main_loop::{Keeper, LAST_DEADLINE},
-    shared_state::{ArchiverTask, FORK, Shared, State},
+    base_writer::{BaseWriteError, BaseWriter},
+    main_loop::{ArchiverLoop, FINAL_FLUSH_TIMEOUT},
+    shared_state::{ArchiverOptions, ArchiverShared, FORK_ALARM, PublishedState},
     status::ArchiveStatus,
-    writer_identity::writer,
+    writer_identity::chain_writer,
 };
 use crate::archive::base::Base;
 
@@ -43,32 +53,32 @@ const FIRST_SEGMENT_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Archives for as long as the node runs; cheap to clone.
 #[derive(Clone)]
 pub struct Archiver {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<ArchiverShared>,
 }
 
 impl Archiver {
     /// Starts archiving. Call inside the node's [`world::Scope`]. A first chain is written only
     /// after [`Sites`](crate::Sites) has admitted the cluster.
     #[must_use]
-    pub fn start(task: ArchiverTask) -> Self {
-        let shared = Arc::new(Shared {
-            bases: BaseWriter::new(task.consensus.clone()),
-            task,
+    pub fn start(options: ArchiverOptions) -> Self {
+        let shared = Arc::new(ArchiverShared {
+            bases: BaseWriter::new(options.consensus.clone()),
+            options,
             state: watch::Sender::default(),
             inputs: watch::Sender::default(),
             reported_segment: watch::Sender::default(),
             started: Instant::now(),
         });
-        let of_task = Arc::clone(&shared);
-        world::spawn_restarted("archiver", move || Keeper::new(Arc::clone(&of_task)).run());
+        let for_task = Arc::clone(&shared);
+        world::spawn_restarted("archiver", move || ArchiverLoop::new(Arc::clone(&for_task)).run());
         Self { shared }
     }
 
     /// What this node knows of the archive.
     #[must_use]
     pub fn status(&self) -> ArchiveStatus {
-        let ArchiverTask { consensus, interval, .. } = &self.shared.task;
-        let State { mut status, complete, damage, upkeep_failure, .. } =
+        let ArchiverOptions { consensus, interval, .. } = &self.shared.options;
+        let PublishedState { mut status, complete, damage, maintenance_error, .. } =
             self.shared.state.borrow().clone();
         let site = consensus.site();
         let facts = consensus.gate().facts(site.chain.epoch);
@@ -78,13 +88,13 @@ impl Archiver {
             && status.end.is_none()
             && consensus.read(Store::sequence) > sequence;
         let lag = if is_waiting { since.elapsed() } else { Duration::ZERO };
-        let failure = status.trouble.take().or(upkeep_failure);
+        let failure = status.trouble.take().or(maintenance_error);
         let late = (lag > LAG_MAX + *interval).then(|| {
             let why = failure.as_deref().unwrap_or("the archiver makes no progress");
             format!("writes have not been archived for {} s: {why}", lag.as_secs())
         });
         status.lag = if status.archives || late.is_some() { lag } else { Duration::ZERO };
-        let fork = (facts.is_forked && site.is_primary()).then(|| FORK.to_owned());
+        let fork = (facts.is_forked && site.is_primary()).then(|| FORK_ALARM.to_owned());
         status.alarm = fork.or(late).or(damage);
         status.trouble = status.alarm.clone().or(failure);
         status
@@ -93,32 +103,32 @@ impl Archiver {
     /// Waits a moment for an audit that begins now, unless the archive is known to fail.
     pub fn audit(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let (asked, mut state) = (Instant::now(), self.shared.state.subscribe());
+            let (requested_at, mut state) = (Instant::now(), self.shared.state.subscribe());
             self.shared.inputs.send_modify(|inputs| inputs.audits += 1);
-            let is_answered = |state: &State| {
-                state.attempted_at >= Some(asked)
+            let is_done = |state: &PublishedState| {
+                state.audit_attempted_at >= Some(requested_at)
                     || state.status.trouble.is_some()
                     || state.status.chain == 0
             };
-            let _slow = world::timeout(AUDIT_WAIT_MAX, state.wait_for(is_answered)).await;
+            let _slow = world::timeout(AUDIT_WAIT_MAX, state.wait_for(is_done)).await;
         })
     }
 
     /// The location of the archive, for messages.
     #[must_use]
     pub fn place(&self) -> &str {
-        self.shared.task.store.place()
+        self.shared.options.store.place()
     }
 
     pub(crate) fn store(&self) -> Arc<dyn ObjectStore> {
-        Arc::clone(&self.shared.task.store)
+        Arc::clone(&self.shared.options.store)
     }
 
     /// The bytes of log that are not archived yet, as far as this node knows; 0 at a standby.
     #[must_use]
     pub fn unarchived_bytes(&self) -> u64 {
         let (consensus, newest) =
-            (&self.shared.task.consensus, self.shared.state.borrow().status.newest);
+            (&self.shared.options.consensus, self.shared.state.borrow().status.newest);
         let storage = consensus.storage().filter(|_storage| consensus.site().is_primary());
         storage.map_or(0, |storage| storage.bytes_since(newest.map_or(0, |at| at.position.index)))
     }
@@ -126,27 +136,29 @@ impl Archiver {
     /// The bytes of log that are kept while they cannot be archived.
     #[must_use]
     pub fn log_bytes_max(&self) -> u64 {
-        self.shared.task.floor.bytes_max()
+        self.shared.options.floor.bytes_max()
     }
 
     /// Archives a base of the present state. Any node can do it.
     ///
     /// # Errors
-    /// [`BaseError`]; the archive is as it was.
-    pub fn write_base(&self) -> BoxFuture<'_, Result<Base, BaseError>> {
+    /// [`BaseWriteError`]; the archive is as it was.
+    pub fn write_base(&self) -> BoxFuture<'_, Result<Base, BaseWriteError>> {
         Box::pin(async move {
-            let Shared { task: ArchiverTask { consensus, .. }, state, .. } = &*self.shared;
-            let identity = writer(consensus, &consensus.site()).ok_or(BaseError::Behind)?;
+            let ArchiverShared { options: ArchiverOptions { consensus, .. }, state, .. } =
+                &*self.shared;
+            let identity =
+                chain_writer(consensus, &consensus.site()).ok_or(BaseWriteError::Behind)?;
             if consensus.primary_epoch().is_err() {
-                return Err(BaseError::NotPrimary);
+                return Err(BaseWriteError::NotPrimary);
             }
-            let tail_of = |state: &State| {
+            let tail_of = |state: &PublishedState| {
                 state.tail.clone().filter(|_tail| state.status.chain == identity.cluster_id)
             };
             let mut changes = state.subscribe();
             let has_tail = async { drop(changes.wait_for(|state| tail_of(state).is_some()).await) };
             let _checked_below = world::timeout(FIRST_SEGMENT_WAIT_MAX, has_tail).await;
-            let tail = tail_of(&state.borrow()).ok_or(BaseError::NoSegment)?;
+            let tail = tail_of(&state.borrow()).ok_or(BaseWriteError::NoSegment)?;
             let base = self.shared.write_base(identity, &tail).await?;
             self.audit().await;
             Ok(base)
@@ -159,7 +171,7 @@ impl Archiver {
             self.shared.inputs.send_modify(|inputs| inputs.is_stopping = true);
             let mut state = self.shared.state.subscribe();
             let ended = async { drop(state.wait_for(|state| state.has_stopped).await) };
-            if world::timeout(2 * LAST_DEADLINE, ended).await.is_err() {
+            if world::timeout(2 * FINAL_FLUSH_TIMEOUT, ended).await.is_err() {
                 warn!(
                     "the archive did not answer, so its last entries follow after the next start"
                 );

@@ -1,7 +1,7 @@
-//! The continuous archive of a cluster in an object store: the *chain*.
+//! Disaster recovery: archive, restore, recovery of a lost quorum, standby sites and drills.
 //!
-//! Backup, point-in-time restore, replication to another site and fencing all build on it. A chain
-//! belongs to one cluster in one epoch and consists of:
+//! Backup, point-in-time restore, replication to another site and fencing all build on the *chain*,
+//! the continuous archive of one cluster in one epoch in an object store. It consists of:
 //!
 //! - *segments*, numbered from 1 without gaps, each with the committed entries that follow the
 //!   previous one, or with the mark END, after which the cluster must not write any more
@@ -13,27 +13,22 @@
 //! takes effect long after its sender has given up.
 //!
 //! ```text
+//! archive        the objects of a chain: formats, names, listing, audit, retention
+//! archiver       the task that writes the chain on the leader, and follows it on other nodes
+//! restore        the state at any point of an archive or of a saved file, as a new cluster
+//! quorum_loss    a new cluster from the data folders that are left of a lost majority
 //! sites          a standby site, failover and switchover
-//! lineage        how chains follow each other
-//! keeper         writes segments on the leader, follows the chain on the other nodes
-//! housekeeping   writes bases and deletes what is not needed any more
-//! retention      decides what that is
-//! audit          whether the objects are there that a restore needs
-//! site_record    which cluster archives here as which site
-//! archive        reads and writes the objects of one chain
-//! listing        finds them
-//! restore        the state at any point, checked against the recorded hashes
-//! verification   whether everything in an archive can be restored
-//! history        all chains of a cluster, for commands that read them
-//! encryption     encrypts objects and saved snapshots
+//! drills         scheduled restores and switchovers
+//! offline_check  verifies the data folder of a stopped node
+//! offline        reads and creates data folders for these offline commands
+//! encryption     encrypts objects and saved snapshots; key files
 //! snapshot_file  the whole state in one file
-//! segment, base  the formats of the objects
-//! names          their names
+//! sabotage       the hooks of the simulator's planted bugs
 //! ```
 //!
 //! The crate serves no requests.
 //!
-//! Start reading at [`Archive`] and [`Segment`].
+//! Start reading at [`Archive`] and [`Segment`], then [`Archiver`] and [`Sites`].
 
 mod archive;
 mod archiver;
@@ -51,20 +46,20 @@ pub use archive::{
     Archive, ArchiveError, BaseReader,
     base::{Base, BasePart},
     digest::Digest,
-    object_frame::ObjectFault,
+    object_frame::InvalidObject,
     object_names::BaseName,
     point::{Point, StoreState},
     retention::RetentionRule,
-    segment::{Content, End, EndKind, Segment},
+    segment::{ChainEndKind, Content, End, Segment},
 };
 pub use archiver::{
-    ARCHIVE_INTERVAL_DEFAULT, Archiver, base_writer::BaseError, shared_state::ArchiverTask,
+    ARCHIVE_INTERVAL_DEFAULT, Archiver, base_writer::BaseWriteError, shared_state::ArchiverOptions,
     status::ArchiveStatus,
 };
 pub use drills::{DrillMonitor, RestoreDrills, run_switchover_drills};
 pub use encryption::{
     CLEAR_ENTRY, DecryptError, Decryptor, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC,
-    EncryptedStore, Encryptor, KeyFile, KeyFileError, KeyId, Keys, KeysError,
+    EncryptedStore, Encryptor, KeyFile, KeyFileError, KeyId, KeyParseError, Keys,
 };
 pub use mainstay_consensus::{MemberRecord, NewCluster};
 pub use offline::{
@@ -73,20 +68,21 @@ pub use offline::{
 };
 pub use offline_check::{Examination, ExaminationError};
 pub use restore::{
-    Failure, Nearest, OnProgress, RestoreFailure, RestoreProgress, Restored, Target, restore,
+    Failure, NearestPoints, ProgressCallback, RestoreFailure, RestoreProgress, Restored, Target,
+    restore,
     restored_cluster::{Restoration, SourceKind, Summary, verify_archive},
     saved_file::{
         ReadEtcdDatabase, SavedFileError, SavedFileKind, SavedState, SnapshotStatus,
         snapshot_status,
     },
     source::{ClusterName, Source, SourceError},
-    verification::{Verification, verify},
+    verification::{ArchiveVerification, verify},
 };
 pub use sites::{
     FailoverMode, Findings, Order, OrderError, PERMIT_TTL_DEFAULT, Permit, PermitChange, Plan,
-    SiteReport, Sites, SitesTask, Witness, WitnessClient, WitnessError, WitnessState,
+    SiteReport, Sites, SitesOptions, Witness, WitnessClient, WitnessError, WitnessState,
 };
 pub use snapshot_file::{
-    SNAPSHOT_FILE_MAGIC, SnapshotFileFault, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,
+    SNAPSHOT_FILE_MAGIC, SnapshotFileError, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,
     SnapshotFileWriter,
 };

@@ -32,20 +32,20 @@ pub use self::{
     report::{Answering, Findings, FolderFinding, MemberFinding},
 };
 
-/// The timeout for the answer of a member.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
+/// The timeout for the response of a member.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The data folders of stopped nodes, and the state of the cluster according to the most complete
 /// one.
 #[derive(Debug)]
 pub struct Survey {
-    folders: Vec<SurveyedFolder>,
+    folders: Vec<OpenFolder>,
     best: usize,
     survivor: Survivor,
 }
 
 #[derive(Debug)]
-struct SurveyedFolder {
+struct OpenFolder {
     path: PathBuf,
     reading: FolderReading,
     /// Held until the survey is dropped; `None` if the folder has no lock file.
@@ -64,18 +64,18 @@ impl Survey {
         folders: &[PathBuf],
         progress: &Arc<dyn Progress>,
     ) -> Result<Self, RecoveryError> {
-        let mut surveyed: Vec<SurveyedFolder> = Vec::new();
+        let mut surveyed: Vec<OpenFolder> = Vec::new();
         for path in folders {
             let folder = read_folder(path, progress).await?;
             for other in &surveyed {
-                check_they_go_together(other, &folder)?;
+                check_same_cluster(other, &folder)?;
             }
             surveyed.push(folder);
         }
         let best = (0..surveyed.len())
             .max_by_key(|at| completeness(surveyed[*at].reading.last()))
             .expect("a survey is of at least one folder");
-        let SurveyedFolder { path, reading, .. } = &surveyed[best];
+        let OpenFolder { path, reading, .. } = &surveyed[best];
         progress.begin(format!("applying {}", path.display()), readable_bytes(path));
         let survivor = Survivor::of(reading).await;
         progress.end();
@@ -116,13 +116,13 @@ impl Survey {
         }
     }
 
-    /// The members of the old cluster whose peer addresses still answer.
+    /// The members of the old cluster whose peer addresses still respond.
     pub async fn answering(&self, net: &Arc<dyn Net>) -> Vec<Answering> {
         let cluster_id = self.folders[self.best].reading.folder().cluster_id;
         let mut answering = Vec::new();
         for record in self.survivor.members.values() {
             let address = &record.peer_address;
-            let is_certain = match ask_peer(net, address, ANSWER_DEADLINE).await {
+            let is_certain = match ask_peer(net, address, PROBE_TIMEOUT).await {
                 PeerAnswer::Nobody => continue,
                 // A node of another cluster, or of none, now uses the member's address.
                 PeerAnswer::Node { cluster_id: found, .. } if found != cluster_id => continue,
@@ -158,7 +158,7 @@ impl Survey {
         let member = MemberRecord { name, ..record };
         let reached = Reached::default();
         let seed = Seed { store, last, term, reached, epoch: folder.epoch, member };
-        Ok(new_cluster::found(into, seed, progress).await?)
+        Ok(new_cluster::create(into, seed, progress).await?)
     }
 }
 
@@ -179,20 +179,17 @@ pub(crate) fn finding_of(path: &Path, reading: &FolderReading) -> FolderFinding 
 async fn read_folder(
     path: &Path,
     progress: &Arc<dyn Progress>,
-) -> Result<SurveyedFolder, RecoveryError> {
+) -> Result<OpenFolder, RecoveryError> {
     let lock = FolderLock::take_existing(path)?;
     progress.begin(format!("reading {}", path.display()), readable_bytes(path));
     let reading = open_folder(path, progress).await?;
     if reading.folder().cluster_id == 0 {
         return Err(RecoveryError::NoCluster { path: path.to_path_buf() });
     }
-    Ok(SurveyedFolder { path: path.to_path_buf(), reading, _lock: lock })
+    Ok(OpenFolder { path: path.to_path_buf(), reading, _lock: lock })
 }
 
-fn check_they_go_together(
-    first: &SurveyedFolder,
-    other: &SurveyedFolder,
-) -> Result<(), RecoveryError> {
+fn check_same_cluster(first: &OpenFolder, other: &OpenFolder) -> Result<(), RecoveryError> {
     let (one, two) = (first.reading.folder(), other.reading.folder());
     if (one.cluster_id, one.epoch) != (two.cluster_id, two.epoch) {
         return Err(RecoveryError::OtherCluster {

@@ -1,18 +1,22 @@
 //! Restores the state of a cluster at any point of its archive.
 //!
-//! The newest base before the wanted point is read, and the entries after it are applied with the
+//! The newest base before the target is read, and the entries after it are applied with the
 //! ordinary [`Store::apply`]. At every segment that has a state hash, the store must have the same
 //! one, so a restored state is the state that the cluster had. If a base is damaged, the one before
 //! it is used, which only takes longer.
 //!
 //! ```text
-//! timeline    finds a time among the entries
-//! readings    judges their wall times, some of which may be wrong
-//! bases       which base to start from
-//! target      where to stop: never behind the wanted point
-//! replay      applies the entries behind the base, and compares the state hashes
-//! incoming    reads and decodes the next segments meanwhile
-//! failure     why a point cannot be restored, and which ones can
+//! source            which archive or saved file a URL or path denotes
+//! target            where to stop: never after the requested point
+//! time_search       finds a time among the entries
+//! clock_skew        decides which of their wall times can be trusted
+//! base_selection    which base to start from
+//! replay            applies the entries after the base, and compares the state hashes
+//! read_ahead        fetches and decodes the next segments meanwhile
+//! failure           why a point cannot be restored, and which ones can
+//! saved_file        reads a saved snapshot in place of an archive
+//! restored_cluster  writes the restored state as a new cluster
+//! verification      whether everything in an archive can be restored
 //! ```
 //!
 //! The result is a store in memory, with the highest numbers that the archive has seen. How it is
@@ -37,10 +41,10 @@ use mainstay_world::BoxFuture;
 
 use crate::archive::{Archive, ArchiveError, base::Base, point::Point};
 
-pub use failure::{Failure, Nearest, RestoreFailure};
+pub use failure::{Failure, NearestPoints, RestoreFailure};
 pub use target::Target;
 
-use self::base_selection::Bases;
+use self::base_selection::BaseCandidates;
 pub(crate) use replay::Replay;
 
 /// How far a restore has come.
@@ -57,13 +61,13 @@ pub enum RestoreProgress {
     Segments {
         /// Segments applied.
         count: u64,
-        /// The segments up to the end of the archive; the wanted point may come earlier.
+        /// The segments up to the end of the archive; the target may come earlier.
         of: u64,
     },
 }
 
 /// A callback for the progress of a restore.
-pub type OnProgress<'a> = &'a (dyn Fn(RestoreProgress) + Send + Sync);
+pub type ProgressCallback<'a> = &'a (dyn Fn(RestoreProgress) + Send + Sync);
 
 /// A restored state.
 #[derive(Debug)]
@@ -93,17 +97,17 @@ pub struct Restored {
 pub fn restore<'a>(
     archive: &'a Archive,
     target: Target,
-    on_progress: OnProgress<'a>,
+    on_progress: ProgressCallback<'a>,
 ) -> BoxFuture<'a, Result<Restored, RestoreFailure>> {
     Box::pin(async move {
         let target = time_search::locate(archive, target).await?;
         let (archive, last) = &archive.follow_ends(|end| target.lies_after(end)).await?;
-        let mut bases = Bases::before(archive, target).await?;
-        let mut of_bases = None;
+        let mut bases = BaseCandidates::before(archive, target).await?;
+        let mut base_failure = None;
         while let Some(base) = bases.next().await {
             let attempt = match base {
                 Ok(base) => from_base(archive, &base, target, on_progress).await,
-                Err(failure) => Err(Stopped { failure, last: None }),
+                Err(failure) => Err(FailedAttempt { failure, last: None }),
             };
             match attempt {
                 // What was written after the change of roles cannot be restored.
@@ -112,28 +116,30 @@ pub fn restore<'a>(
                     return Err(bases.explain(failure, Some(restored.newest)).await);
                 }
                 Ok(restored) => return time_search::above_later_chains(archive, restored).await,
-                Err(Stopped { failure, last: None }) if !is_of_the_store(&failure) => {
+                Err(FailedAttempt { failure, last: None }) if !is_store_failure(&failure) => {
                     tracing::warn!(%failure, "a base cannot be used; trying the one before it");
-                    of_bases.get_or_insert(failure);
+                    base_failure.get_or_insert(failure);
                 }
                 // A restore from an earlier base would fail in the same way.
-                Err(Stopped { failure, last }) => return Err(bases.explain(failure, last).await),
+                Err(FailedAttempt { failure, last }) => {
+                    return Err(bases.explain(failure, last).await);
+                }
             }
         }
-        let failure = of_bases.unwrap_or(Failure::NothingBefore { wanted: target });
+        let failure = base_failure.unwrap_or(Failure::NothingBefore { wanted: target });
         Err(bases.explain(failure, None).await)
     })
 }
 
-/// A restore that did not reach the wanted point.
-struct Stopped {
+/// A restore that did not reach the target.
+struct FailedAttempt {
     failure: Failure,
     /// The last point that it reached; `None` if the base could not be used.
     last: Option<Point>,
 }
 
 /// Whether the object store itself failed, as opposed to an object being damaged or missing.
-const fn is_of_the_store(failure: &Failure) -> bool {
+const fn is_store_failure(failure: &Failure) -> bool {
     matches!(failure, Failure::Base(ArchiveError::Store { .. }))
 }
 
@@ -141,21 +147,21 @@ async fn from_base(
     archive: &Archive,
     base: &Base,
     target: Target,
-    on_progress: OnProgress<'_>,
-) -> Result<Restored, Stopped> {
+    on_progress: ProgressCallback<'_>,
+) -> Result<Restored, FailedAttempt> {
     let store = read_base(archive, base, on_progress).await;
-    let store = store.map_err(|failure| Stopped { failure, last: None })?;
+    let store = store.map_err(|failure| FailedAttempt { failure, last: None })?;
     let mut replay = Replay::begin(store, base, target);
     match replay.run(archive, base.next_segment, on_progress).await {
         Ok(newest) => Ok(replay.finish(base.at, newest)),
-        Err(failure) => Err(Stopped { failure, last: Some(replay.point()) }),
+        Err(failure) => Err(FailedAttempt { failure, last: Some(replay.point()) }),
     }
 }
 
 pub(crate) async fn read_base(
     archive: &Archive,
     base: &Base,
-    on_progress: OnProgress<'_>,
+    on_progress: ProgressCallback<'_>,
 ) -> Result<Store, Failure> {
     let of = base.bytes();
     let mut bytes = 0;

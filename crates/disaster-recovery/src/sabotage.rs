@@ -19,7 +19,7 @@ pub(crate) fn deletes_needed_base(buggify: &Buggify) -> bool {
     buggify.is_planted("archive-delete-needed-base")
 }
 
-/// `permit-from-answer`: the permit counts from the answer to a renewal, not from when it was `sent`.
+/// `permit-from-response`: the permit counts from the response to a renewal, not from when it was `sent`.
 pub(crate) fn permit_begins(buggify: &Buggify, sent: Instant) -> Instant {
     if buggify.is_planted("permit-from-answer") { Instant::now() } else { sent }
 }
@@ -84,7 +84,7 @@ pub(crate) fn skips_proofs(buggify: &Buggify) -> bool {
     buggify.is_planted("takeover-unproven")
 }
 
-/// `second-primary`: a new cluster does not look whether its site's name is taken.
+/// `second-primary`: a new cluster does not check whether its site's name is taken.
 pub(crate) fn ignores_taken_name(buggify: &Buggify) -> bool {
     buggify.is_planted("second-primary")
 }

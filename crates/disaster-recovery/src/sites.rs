@@ -6,17 +6,17 @@
 //! next leader.
 //!
 //! ```text
-//! witness       what the sites keep at the witness
-//! permit        every node renews the permit, or watches it
-//! driver        the leader's next step in each role
-//! fencing       a new cluster looks whether its site's name is taken
-//! following     a standby applies the chain
-//! proof         it shows that it uses the primary's store
-//! filling       it gets a base
-//! takeover      it ends the chain and becomes the primary
-//! replacement   a fenced cluster does so by force
-//! lost_writes   a former primary reports what the chain lacks
-//! orders        what operators ask for, and when that is refused
+//! commands             the changes of roles that operators request, and when they are refused
+//! reconciler           the leader's next step in each role
+//! witness              what the sites keep at the witness; `witness_client` calls it
+//! primary_lease        every node renews the permit, or watches it
+//! fencing              a new cluster checks whether its site's name is taken
+//! seeding              a standby loads a base
+//! replication          it applies the chain
+//! shared_store_proof   it shows that it uses the primary's store
+//! failover             it ends the chain and becomes the primary
+//! primary_replacement  a fenced cluster does so by force
+//! lost_writes          a former primary reports what the chain lacks
 //! ```
 
 mod commands;
@@ -56,7 +56,7 @@ pub use witness::{
 pub use witness_client::WitnessClient;
 
 /// How long a command of this module may take to be applied.
-const PROPOSAL_DEADLINE: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a standby does when the primary's permit has expired.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -71,7 +71,7 @@ pub enum FailoverMode {
 }
 
 /// The dependencies and settings of a site's tasks.
-pub struct SitesTask {
+pub struct SitesOptions {
     /// The node's consensus handle.
     pub consensus: Consensus,
     /// The archive that both sites use.
@@ -91,7 +91,7 @@ pub struct SitesTask {
 /// A node's latest observations of the sites.
 #[derive(Debug, Clone, Default)]
 pub struct Findings {
-    /// The last answer of the witness.
+    /// The last response of the witness.
     pub witness: WitnessState,
     /// Why the last call to the witness failed.
     pub witness_trouble: Option<String>,
@@ -111,25 +111,25 @@ pub struct Findings {
 /// A node's handle to its pair of sites; cheap to clone.
 #[derive(Clone)]
 pub struct Sites {
-    task: Arc<SitesTask>,
+    options: Arc<SitesOptions>,
     findings: Arc<watch::Sender<Findings>>,
-    /// Signals news of the witness to the driver.
-    wake_driver: Arc<Notify>,
+    /// Signals news of the witness to the reconciler.
+    wake_reconciler: Arc<Notify>,
 }
 
 /// A node and its site at one moment.
-struct Moment {
+struct SiteView {
     identity: Identity,
     site: Arc<Site>,
     /// The chain of `site`, also if it is the first one.
     chain: Chain,
-    leads: bool,
+    is_leader: bool,
     term: u64,
 }
 
 /// Why a step failed; it is tried again.
 #[derive(Debug, thiserror::Error)]
-enum StepError {
+enum SiteStepError {
     #[error(transparent)]
     Archive(#[from] ArchiveError),
     #[error(transparent)]
@@ -164,15 +164,19 @@ enum StepError {
 impl Sites {
     /// Starts the tasks. Call inside the node's [`world::Scope`].
     #[must_use]
-    pub fn start(task: SitesTask) -> Self {
-        let sites =
-            Self { task: Arc::new(task), findings: Arc::default(), wake_driver: Arc::default() };
+    pub fn start(options: SitesOptions) -> Self {
+        let sites = Self {
+            options: Arc::new(options),
+            findings: Arc::default(),
+            wake_reconciler: Arc::default(),
+        };
         // A cluster without a witness or a name is hardly a site, and does not wait for the check.
-        sites
-            .fence(sites.task.witness.is_some() || !sites.consensus().own_record().site.is_empty());
-        let of_task = sites.clone();
-        world::spawn_restarted("site", move || reconciler::run(of_task.clone()));
-        if let Some(witness) = sites.task.witness.clone() {
+        sites.fence(
+            sites.options.witness.is_some() || !sites.consensus().own_record().site.is_empty(),
+        );
+        let for_task = sites.clone();
+        world::spawn_restarted("site", move || reconciler::run(for_task.clone()));
+        if let Some(witness) = sites.options.witness.clone() {
             let sites = sites.clone();
             world::spawn_restarted("permit", move || {
                 primary_lease::run(sites.clone(), Arc::clone(&witness))
@@ -191,14 +195,14 @@ impl Sites {
     /// `None` unless there is a standby for which that was checked.
     #[must_use]
     pub fn loss_ms_max(&self) -> Option<u64> {
-        let (now, findings) = (self.moment()?, self.findings.borrow());
+        let (view, findings) = (self.view()?, self.findings.borrow());
         let last =
-            findings.witness.primary.as_ref().filter(|last| last.epoch == now.chain.epoch)?;
-        let is_checked = if now.site.is_primary() {
+            findings.witness.primary.as_ref().filter(|last| last.epoch == view.chain.epoch)?;
+        let is_checked = if view.site.is_primary() {
             findings.witness.shares_store() == Some(true)
         } else {
-            now.site.role == SiteRole::Standby
-                && last.has_read(now.identity.cluster_id, Some(self.store()))
+            view.site.role == SiteRole::Standby
+                && last.has_read(view.identity.cluster_id, Some(self.store()))
                 && findings.trouble.is_none()
                 && !findings.lags_report
                 && !findings.doubts_store
@@ -209,19 +213,19 @@ impl Sites {
     /// Whether a standby takes over by itself.
     #[must_use]
     pub fn failover_mode(&self) -> FailoverMode {
-        self.task.failover
+        self.options.failover
     }
 
     /// The node's consensus handle.
     #[must_use]
     pub fn consensus(&self) -> &Consensus {
-        &self.task.consensus
+        &self.options.consensus
     }
 
     /// The archive that both sites use.
     #[must_use]
     pub fn archiver(&self) -> &Archiver {
-        &self.task.archiver
+        &self.options.archiver
     }
 
     /// An event of this moment, without measurements.
@@ -230,7 +234,7 @@ impl Sites {
         SiteEvent {
             wall_ms: world::wall_clock_ms(),
             kind,
-            epoch: self.moment().map_or(0, |now| now.chain.epoch),
+            epoch: self.view().map_or(0, |view| view.chain.epoch),
             revision: self.consensus().read(Store::revision),
             rto_ms: None,
             rpo_ms: None,
@@ -244,26 +248,26 @@ impl Sites {
     }
 
     /// `None` before the node is in a cluster.
-    fn moment(&self) -> Option<Moment> {
+    fn view(&self) -> Option<SiteView> {
         let identity = identity(self.consensus())?;
         let (site, standing) = (self.consensus().site(), self.consensus().standing());
         let chain = chain_of(&site, identity);
-        Some(Moment {
+        Some(SiteView {
             identity,
             site,
             chain,
-            leads: standing.role == Role::Leader,
+            is_leader: standing.role == Role::Leader,
             term: standing.term,
         })
     }
 
     /// Waits for `pause`, or until the leader or the role of the site differs from that at `since`,
-    /// or until the task is `wanted`.
-    async fn rest(
+    /// or until the task is `woken`.
+    async fn wait(
         &self,
-        since: Option<&Moment>,
+        since: Option<&SiteView>,
         pause: Duration,
-        wanted: impl Future<Output = ()>,
+        woken: impl Future<Output = ()>,
     ) {
         let (mut leader, mut site) =
             (self.consensus().status_changes(), self.consensus().site_changes());
@@ -273,45 +277,45 @@ impl Sites {
             biased;
             true = leader.changed() => {}
             true = async { site.wait_for(has_changed).await.is_ok() } => {}
-            () = wanted => {}
+            () = woken => {}
             () = world::sleep(pause) => {}
         }
     }
 
     /// The archive of a chain, without retries: a failed call is retried in the next step.
     fn archive(&self, chain_id: u64) -> Archive {
-        self.task.archiver.shared.archive(chain_id).without_patience()
+        self.options.archiver.shared.archive(chain_id).without_patience()
     }
 
     /// The fingerprint of the archive's URL.
     fn store(&self) -> u64 {
-        fingerprint(self.task.archiver.place())
+        fingerprint(self.options.archiver.place())
     }
 
-    async fn run(&self, command: SiteCommand) -> Result<(), StepError> {
+    async fn run(&self, command: SiteCommand) -> Result<(), SiteStepError> {
         self.propose(Command::Site(Box::new(command))).await
     }
 
-    async fn propose(&self, command: Command) -> Result<(), StepError> {
-        let deadline = Instant::now() + PROPOSAL_DEADLINE;
+    async fn propose(&self, command: Command) -> Result<(), SiteStepError> {
+        let deadline = Instant::now() + PROPOSAL_TIMEOUT;
         self.consensus().propose(&Proposal::by_system(command), deadline).await?.result?;
         Ok(())
     }
 
     /// This site's report for the other site.
-    fn report(&self, now: &Moment) -> SiteReport {
+    fn report(&self, view: &SiteView) -> SiteReport {
         let (reached, status) =
             (self.consensus().read(Store::reached), self.consensus().own_record());
         SiteReport {
-            cluster_id: now.identity.cluster_id,
+            cluster_id: view.identity.cluster_id,
             site: status.site,
             endpoint: status.client_urls.into_iter().next().unwrap_or_default(),
-            epoch: now.chain.epoch,
-            term: now.term,
+            epoch: view.chain.epoch,
+            term: view.term,
             revision: reached.revision,
             wall_ms: world::wall_clock_ms(),
             store: Some(self.store()),
-            chain: Some(now.chain.id),
+            chain: Some(view.chain.id),
             ..SiteReport::default()
         }
     }

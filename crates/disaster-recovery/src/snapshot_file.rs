@@ -50,7 +50,7 @@ pub enum SnapshotFilePart {
 
 /// Bytes that are not a snapshot file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum SnapshotFileFault {
+pub enum SnapshotFileError {
     /// Another kind of file, or one of a newer version.
     #[error(transparent)]
     Header(#[from] FileHeaderError),
@@ -142,11 +142,11 @@ pub struct SnapshotFileReader {
     digest: Xxh3,
     /// All bytes so far.
     bytes: u64,
-    stage: Stage,
+    state: ReaderState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum ReaderState {
     Head,
     Chunks,
     Digest,
@@ -157,7 +157,7 @@ impl SnapshotFileReader {
     /// A reader that expects the first byte.
     #[must_use]
     pub fn new() -> Self {
-        Self { rest: BytesMut::new(), digest: Xxh3::new(), bytes: 0, stage: Stage::Head }
+        Self { rest: BytesMut::new(), digest: Xxh3::new(), bytes: 0, state: ReaderState::Head }
     }
 
     /// Adds the next bytes. Call [`Self::next`] until it returns `None` before adding more.
@@ -169,31 +169,31 @@ impl SnapshotFileReader {
     /// The next part; `None` if more bytes are needed, or after the end.
     ///
     /// # Errors
-    /// [`SnapshotFileFault`]; nothing of the file may be used then.
+    /// [`SnapshotFileError`]; nothing of the file may be used then.
     #[expect(clippy::should_implement_trait, reason = "more may follow after `None`")]
-    pub fn next(&mut self) -> Result<Option<SnapshotFilePart>, SnapshotFileFault> {
-        match self.stage {
-            Stage::Head => self.head(),
-            Stage::Chunks => self.chunk(),
-            Stage::Digest => self.end(),
-            Stage::Ended if self.rest.is_empty() => Ok(None),
-            Stage::Ended => Err(SnapshotFileFault::Surplus),
+    pub fn next(&mut self) -> Result<Option<SnapshotFilePart>, SnapshotFileError> {
+        match self.state {
+            ReaderState::Head => self.head(),
+            ReaderState::Chunks => self.chunk(),
+            ReaderState::Digest => self.end(),
+            ReaderState::Ended if self.rest.is_empty() => Ok(None),
+            ReaderState::Ended => Err(SnapshotFileError::Surplus),
         }
     }
 
     /// Checks that the end was reached.
     ///
     /// # Errors
-    /// [`SnapshotFileFault`].
-    pub fn finish(self) -> Result<(), SnapshotFileFault> {
-        match self.stage {
-            Stage::Ended if self.rest.is_empty() => Ok(()),
-            Stage::Ended => Err(SnapshotFileFault::Surplus),
-            _unfinished => Err(SnapshotFileFault::CutShort { bytes: self.bytes }),
+    /// [`SnapshotFileError`].
+    pub fn finish(self) -> Result<(), SnapshotFileError> {
+        match self.state {
+            ReaderState::Ended if self.rest.is_empty() => Ok(()),
+            ReaderState::Ended => Err(SnapshotFileError::Surplus),
+            _unfinished => Err(SnapshotFileError::CutShort { bytes: self.bytes }),
         }
     }
 
-    fn head(&mut self) -> Result<Option<SnapshotFilePart>, SnapshotFileFault> {
+    fn head(&mut self) -> Result<Option<SnapshotFilePart>, SnapshotFileError> {
         let Some(bytes) = self.rest.first_chunk::<HEAD_LEN>() else { return Ok(None) };
         let header = FileHeader::from_bytes(bytes, FileKind::SavedState, SNAPSHOT_FILE_FORMAT)?;
         let word = |at: usize| {
@@ -205,20 +205,20 @@ impl SnapshotFileReader {
         let FileHeader { cluster_id, node_id, epoch, .. } = header;
         let written_by = Identity { cluster_id, node_id, epoch };
         self.take(HEAD_LEN);
-        self.stage = Stage::Chunks;
+        self.state = ReaderState::Chunks;
         Ok(Some(SnapshotFilePart::Head(SnapshotFileHead { written_by, last })))
     }
 
-    fn chunk(&mut self) -> Result<Option<SnapshotFilePart>, SnapshotFileFault> {
+    fn chunk(&mut self) -> Result<Option<SnapshotFilePart>, SnapshotFileError> {
         let Some(len) = self.rest.first_chunk::<LENGTH_LEN>() else { return Ok(None) };
         let len = u32::from_le_bytes(*len) as usize;
         if len == 0 {
             self.take(LENGTH_LEN);
-            self.stage = Stage::Digest;
+            self.state = ReaderState::Digest;
             return self.end();
         }
         if len > SNAPSHOT_CHUNK_BYTES_MAX {
-            return Err(SnapshotFileFault::Length { len });
+            return Err(SnapshotFileError::Length { len });
         }
         if self.rest.len() < LENGTH_LEN + len {
             return Ok(None);
@@ -227,14 +227,14 @@ impl SnapshotFileReader {
         Ok(Some(SnapshotFilePart::Chunk(chunk)))
     }
 
-    fn end(&mut self) -> Result<Option<SnapshotFilePart>, SnapshotFileFault> {
+    fn end(&mut self) -> Result<Option<SnapshotFilePart>, SnapshotFileError> {
         let Some(stated) = self.rest.first_chunk::<{ Digest::LEN }>() else { return Ok(None) };
         let (stated, computed) = (Digest::from_bytes(*stated), digest_of(&self.digest));
         if stated != computed {
-            return Err(SnapshotFileFault::Digest { stated, computed });
+            return Err(SnapshotFileError::Digest { stated, computed });
         }
         let _read = self.rest.split_to(Digest::LEN);
-        self.stage = Stage::Ended;
+        self.state = ReaderState::Ended;
         Ok(Some(SnapshotFilePart::End(computed)))
     }
 
@@ -276,7 +276,7 @@ mod tests {
     }
 
     /// The parts of a file that arrives in pieces of `step` bytes.
-    fn read(file: &[u8], step: usize) -> Result<Vec<SnapshotFilePart>, SnapshotFileFault> {
+    fn read(file: &[u8], step: usize) -> Result<Vec<SnapshotFilePart>, SnapshotFileError> {
         let mut reader = SnapshotFileReader::new();
         let mut parts = Vec::new();
         for piece in file.chunks(step.max(1)) {
@@ -313,10 +313,10 @@ mod tests {
         }
         for len in 0..file.len() {
             let bytes = len as u64;
-            assert_eq!(read(&file[..len], 5), Err(SnapshotFileFault::CutShort { bytes }));
+            assert_eq!(read(&file[..len], 5), Err(SnapshotFileError::CutShort { bytes }));
         }
         let surplus = [&file[..], b"x"].concat();
-        assert_eq!(read(&surplus, 1_000), Err(SnapshotFileFault::Surplus));
+        assert_eq!(read(&surplus, 1_000), Err(SnapshotFileError::Surplus));
     }
 
     proptest! {

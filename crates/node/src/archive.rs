@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mainstay_consensus::{ArchiveFloor, Consensus};
-use mainstay_disaster_recovery::{Archiver, ArchiverTask, EncryptedStore};
+use mainstay_disaster_recovery::{Archiver, ArchiverOptions, EncryptedStore};
 use mainstay_object_store::{Environment, OpenError, open};
 use mainstay_world::{ObjectStore, World};
 use tracing::info;
@@ -35,7 +35,7 @@ pub(crate) fn start(
 ) -> Option<Archiver> {
     let (archive, store) = (config.archive.as_ref()?, world.archive.clone()?);
     info!(archive = store.place(), "every change is archived");
-    Some(Archiver::start(ArchiverTask {
+    Some(Archiver::start(ArchiverOptions {
         consensus: consensus.clone(),
         store,
         floor,

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use mainstay_client::Credentials;
 use mainstay_consensus::Consensus;
-use mainstay_disaster_recovery::{Archiver, PERMIT_TTL_DEFAULT, Sites, SitesTask, WitnessClient};
+use mainstay_disaster_recovery::{
+    Archiver, PERMIT_TTL_DEFAULT, Sites, SitesOptions, WitnessClient,
+};
 use mainstay_world::World;
 
 use crate::{config::Config, joining::read_user, run_error::RunError};
@@ -29,7 +31,7 @@ pub(crate) fn start(
         let net = Arc::clone(&world.net);
         Arc::new(WitnessClient::new(net, endpoints, witness_user, consensus.clone())) as _
     });
-    Sites::start(SitesTask {
+    Sites::start(SitesOptions {
         consensus: consensus.clone(),
         archiver,
         witness,

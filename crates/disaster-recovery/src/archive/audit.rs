@@ -1,22 +1,22 @@
 //! Checks that the objects are there that a restore needs, and so which points can be restored.
 //!
 //! It lists names and reads the descriptions of bases; contents are read by drills and by
-//! [`verify`](crate::verify). An object that a listing lacks is asked for before it counts as
+//! [`verify`](crate::verify). An object that a listing lacks is fetched before it counts as
 //! missing.
 
 use std::collections::BTreeSet;
 
 use crate::{
     Archive, ArchiveError,
-    archive::{base::Base, object_names::BaseName, point::Point, tail::Tail},
+    archive::{base::Base, object_names::BaseName, point::Point, tail::ChainTail},
 };
 
-/// The most objects that are asked for because a listing lacks them; more count as missing.
+/// The most objects that are fetched because a listing lacks them; more count as missing.
 const UNLISTED_MAX: usize = 1_000;
 
 /// The result of an audit.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Audit {
+pub(crate) struct ChainAudit {
     /// The oldest and the newest base from which the tail can be restored.
     pub(crate) bases: Option<(Base, Base)>,
     /// Why the tail cannot be restored from the newest base; `None` also without any base.
@@ -25,9 +25,9 @@ pub(crate) struct Audit {
     pub(crate) lacks_tail: bool,
 }
 
-impl Audit {
+impl ChainAudit {
     /// Checks all bases and segments of the run that ends with `tail`.
-    pub(crate) async fn full(archive: &Archive, tail: &Tail) -> Result<Self, ArchiveError> {
+    pub(crate) async fn full(archive: &Archive, tail: &ChainTail) -> Result<Self, ArchiveError> {
         let hole = last_missing(archive, tail.unbroken_since, tail.number).await?;
         let first = hole.map_or(tail.unbroken_since, |hole| hole + 1);
         let mut names = archive.bases().await?;
@@ -61,7 +61,11 @@ impl Audit {
 
     /// Checks only what `tail` needs and that the oldest base is still there, in two listings if
     /// few segments follow the newest base. Anything amiss leads to a full audit.
-    pub(crate) async fn repeat(self, archive: &Archive, tail: &Tail) -> Result<Self, ArchiveError> {
+    pub(crate) async fn repeat(
+        self,
+        archive: &Archive,
+        tail: &ChainTail,
+    ) -> Result<Self, ArchiveError> {
         if let (Some((oldest, newest)), None) = (&self.bases, &self.damage)
             && archive.base(&oldest.name).await.is_ok()
             && usable(archive, &newest.name, tail.unbroken_since).await.is_ok()
@@ -132,8 +136,8 @@ async fn last_missing(
             next = number + 1;
         }
     }
-    for (asked, number) in unlisted.into_iter().flatten().rev().enumerate() {
-        if asked == UNLISTED_MAX || archive.fetch_segment(number).await?.is_none() {
+    for (fetched, number) in unlisted.into_iter().flatten().rev().enumerate() {
+        if fetched == UNLISTED_MAX || archive.fetch_segment(number).await?.is_none() {
             return Ok(Some(number));
         }
     }

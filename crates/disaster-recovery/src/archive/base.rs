@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::archive::{
     compression::{pack, unpack},
     digest::Digest,
-    object_frame::{ObjectFault, open, seal},
+    object_frame::{InvalidObject, open, seal},
     object_names::BaseName,
     point::Point,
 };
@@ -57,7 +57,7 @@ pub struct BasePart {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct BaseHeader {
     upload: u32,
     at: Point,
     next_segment: u64,
@@ -69,19 +69,19 @@ impl Base {
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         let Self { name, at, next_segment, .. } = *self;
-        let head = Head { upload: name.upload, at, next_segment, parts: self.parts.clone() };
+        let head = BaseHeader { upload: name.upload, at, next_segment, parts: self.parts.clone() };
         seal(FileKind::ArchiveBase, BASE_FORMAT, self.written_by, &head, &[]).0
     }
 
     /// Reads and verifies the description of a base.
     ///
     /// # Errors
-    /// [`ObjectFault`]; it never panics, whatever the bytes are.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, ObjectFault> {
-        let opened = open::<Head>(bytes, FileKind::ArchiveBase, BASE_FORMAT)?;
-        let Head { upload, at, next_segment, parts } = opened.head;
+    /// [`InvalidObject`]; it never panics, whatever the bytes are.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidObject> {
+        let opened = open::<BaseHeader>(bytes, FileKind::ArchiveBase, BASE_FORMAT)?;
+        let BaseHeader { upload, at, next_segment, parts } = opened.head;
         if at.state.is_none() || !opened.body.is_empty() || next_segment == 0 || parts.is_empty() {
-            return Err(ObjectFault::Content("is not a base"));
+            return Err(InvalidObject::Content("is not a base"));
         }
         let name = BaseName { index: at.position.index, wall_ms: at.wall_ms, upload };
         Ok(Self { written_by: opened.written_by, name, at, next_segment, parts })
@@ -127,10 +127,10 @@ impl BasePart {
     }
 
     /// The chunks in the object of this part.
-    pub(crate) fn chunks(&self, object: &[u8]) -> Result<Vec<Bytes>, ObjectFault> {
+    pub(crate) fn chunks(&self, object: &[u8]) -> Result<Vec<Bytes>, InvalidObject> {
         let computed = Digest::of(object);
         if computed != self.digest {
-            return Err(ObjectFault::Digest { found: self.digest, computed });
+            return Err(InvalidObject::Digest { found: self.digest, computed });
         }
         let mut content = Bytes::from(unpack(object, PART_BYTES_MAX)?);
         let mut chunks = Vec::new();
@@ -142,7 +142,7 @@ impl BasePart {
             let mut chunk = content.split_to(4 + len);
             chunks.push(chunk.split_off(4));
         }
-        if content.is_empty() { Ok(chunks) } else { Err(ObjectFault::Content("is cut short")) }
+        if content.is_empty() { Ok(chunks) } else { Err(InvalidObject::Content("is cut short")) }
     }
 }
 

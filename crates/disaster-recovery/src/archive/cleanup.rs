@@ -9,7 +9,7 @@ use crate::{
     Archive, ArchiveError,
     archive::{
         object_names::BaseName,
-        retention::{RetentionRule, Surplus, age_ms},
+        retention::{Expired, RetentionRule, age_ms},
     },
 };
 
@@ -21,7 +21,7 @@ const UPLOAD_DAYS_MAX: u64 = 2;
 
 /// What was deleted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct CleanUp {
+pub(crate) struct DeletedCounts {
     /// Segments.
     pub(crate) segments: u64,
     /// Bases.
@@ -35,11 +35,11 @@ pub(crate) async fn clean_up(
     rule: RetentionRule,
     now_ms: u64,
     newest: u64,
-) -> Result<CleanUp, ArchiveError> {
+) -> Result<DeletedCounts, ArchiveError> {
     let bases = archive.bases().await?;
-    let Surplus { bases: surplus, oldest_needed } = rule.surplus(&bases, now_ms);
-    let mut done = CleanUp::default();
-    for base in &surplus {
+    let Expired { bases: expired, oldest_needed } = rule.expired(&bases, now_ms);
+    let mut done = DeletedCounts::default();
+    for base in &expired {
         delete_base(archive, base).await?;
         done.bases += 1;
     }
@@ -52,8 +52,8 @@ pub(crate) async fn clean_up(
 }
 
 /// Cleans up a chain that has ended. Once its end is older than the retention of daily bases, only
-/// END and the report of lost writes are left. `later` are the bases of the chains after it, by which
-/// its age is told; its own are put before them.
+/// END and the report of lost writes are left. `later` are the bases of the chains after it, which
+/// give its age; its own are inserted before them.
 pub(crate) async fn clean_up_ended(
     archive: &Archive,
     rule: RetentionRule,
@@ -140,7 +140,7 @@ mod tests {
         base::{Base, BasePart},
         point::{Point, StoreState},
         segment::{Content, End, Segment},
-        tail::Tail,
+        tail::ChainTail,
     };
 
     const WRITTEN_BY: Identity = Identity { cluster_id: 1, node_id: 2, epoch: 1 };
@@ -166,25 +166,25 @@ mod tests {
     async fn chain(days: u64) -> (Arc<MemoryObjects>, Archive) {
         let store = Arc::new(MemoryObjects::default());
         let archive = Archive::new(Arc::clone(&store) as _, 1);
-        let mut tail: Option<Tail> = None;
+        let mut tail: Option<ChainTail> = None;
         for day in 1..=days {
             add_base(&archive, day, day).await;
             let entry = LogEntry { index: day + 1, term: 1, payload: Bytes::from_static(b"x") };
             let (from, to) = (point(day, day), point(day + 1, day));
-            let mut segment = Tail::next(tail.as_ref(), WRITTEN_BY, from, to, vec![entry]);
+            let mut segment = ChainTail::next(tail.as_ref(), WRITTEN_BY, from, to, vec![entry]);
             if day == days {
                 let end = End {
                     successor: 2,
                     successor_epoch: 2,
                     wall_ms: day * DAY_MS,
-                    kind: crate::EndKind::Failover,
+                    kind: crate::ChainEndKind::Failover,
                 };
                 segment = Segment { from: to, to, content: Content::End(end), ..segment };
             }
             let written =
                 archive.create_segment(segment.clone().into(), Duration::from_secs(1)).await;
             let digest = written.expect("it is written").expect("its number is free");
-            tail = Some(Tail::of(&segment, digest));
+            tail = Some(ChainTail::of(&segment, digest));
         }
         (store, archive)
     }
@@ -196,7 +196,7 @@ mod tests {
         let now = 50 * DAY_MS;
         let done = clean_up(&archive, rule, now, 50).await.expect("it cleans up");
         // Base 43 and everything since; of the days before, the bases from 20 on.
-        assert_eq!(done, CleanUp { segments: 42, bases: 19 });
+        assert_eq!(done, DeletedCounts { segments: 42, bases: 19 });
         let days: Vec<u64> = archive
             .bases()
             .await
@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(archive.segments_after(0).await.expect("lists"), (43..=50).collect::<Vec<_>>());
         let before = store.names();
         let again = clean_up(&archive, rule, now, 50).await.expect("it cleans up");
-        assert_eq!((again, store.names()), (CleanUp::default(), before));
+        assert_eq!((again, store.names()), (DeletedCounts::default(), before));
         // Years later without a write.
         clean_up(&archive, rule, now * 100, 50).await.expect("it cleans up");
         let (last, _digest) = archive.segment(50).await.expect("reads").expect("it is kept");

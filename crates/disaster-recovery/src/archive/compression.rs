@@ -9,7 +9,7 @@
 //! LZ4 costs the leader a few milliseconds for a segment of 4 MiB; a better compression would cost
 //! it several percent of its throughput.
 
-use crate::archive::object_frame::ObjectFault;
+use crate::archive::object_frame::InvalidObject;
 
 const HEADER_LEN: usize = 5;
 const PLAIN: u8 = 0;
@@ -38,28 +38,28 @@ pub(crate) fn pack(content: &[u8]) -> Vec<u8> {
 }
 
 /// The content, which may have at most `bytes_max` bytes.
-pub(crate) fn unpack(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, ObjectFault> {
+pub(crate) fn unpack(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, InvalidObject> {
     let (header, body) =
-        packed.split_first_chunk::<HEADER_LEN>().ok_or(ObjectFault::Content("is cut short"))?;
+        packed.split_first_chunk::<HEADER_LEN>().ok_or(InvalidObject::Content("is cut short"))?;
     let len = u32::from_le_bytes([header[1], header[2], header[3], header[4]]) as usize;
     if len > bytes_max {
-        return Err(ObjectFault::Content("is larger than it may be"));
+        return Err(InvalidObject::Content("is larger than it may be"));
     }
     let content = match header[0] {
         PLAIN => body.to_vec(),
         LZ4 => {
             let mut content = vec![0; len];
             let written = lz4_flex::block::decompress_into(body, &mut content)
-                .map_err(|_malformed| ObjectFault::Content("cannot be decompressed"))?;
+                .map_err(|_malformed| InvalidObject::Content("cannot be decompressed"))?;
             content.truncate(written);
             content
         }
-        _ => return Err(ObjectFault::Content("is compressed in an unknown way")),
+        _ => return Err(InvalidObject::Content("is compressed in an unknown way")),
     };
     if content.len() == len {
         Ok(content)
     } else {
-        Err(ObjectFault::Content("has another length than it says"))
+        Err(InvalidObject::Content("has another length than it says"))
     }
 }
 

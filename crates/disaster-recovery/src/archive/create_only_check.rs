@@ -8,10 +8,10 @@ use tracing::warn;
 
 use crate::{Archive, ArchiveError};
 
-const DEADLINE: Duration = Duration::from_secs(30);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long archiving waits for the deletion of the probe.
-const DELETE_DEADLINE: Duration = Duration::from_secs(2);
+const DELETE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Archive {
     /// Creates an object until that is refused, at most twice. Some services that call themselves
@@ -31,7 +31,7 @@ impl Archive {
             }
             let is_refused = self.is_taken(&name).await;
             let once = self.clone().without_patience();
-            if let Ok(Err(error)) = world::timeout(DELETE_DEADLINE, once.delete(&name)).await {
+            if let Ok(Err(error)) = world::timeout(DELETE_TIMEOUT, once.delete(&name)).await {
                 let error = world::with_causes(&error);
                 warn!(%error, "a test object was not deleted; retention needs the right to delete");
             }
@@ -40,17 +40,17 @@ impl Archive {
             }
             let why = "it overwrites objects although it is told not to, which would lose \
                        archived entries; use a store that honours If-None-Match";
-            Err(self.failed(ObjectError::new(ObjectErrorKind::Refused, why)))
+            Err(self.store_error(ObjectError::new(ObjectErrorKind::Refused, why)))
         })
     }
 
     /// Tries to create the probe; returns whether the store refused because it exists.
     async fn is_taken(&self, name: &str) -> Result<bool, ArchiveError> {
         let content = Bytes::from_static(b"a check whether objects are overwritten");
-        match self.create(name, content, DEADLINE).await {
+        match self.create(name, content, PROBE_TIMEOUT).await {
             Ok(()) => Ok(false),
             Err(error) if error.kind == ObjectErrorKind::AlreadyExists => Ok(true),
-            Err(error) => Err(self.failed(error)),
+            Err(error) => Err(self.store_error(error)),
         }
     }
 }
@@ -65,12 +65,12 @@ mod tests {
 
     /// A store that refuses to delete.
     #[derive(Default)]
-    struct Undeleting {
+    struct NoDeleteStore {
         objects: MemoryObjects,
         overwrites: bool,
     }
 
-    impl ObjectStore for Undeleting {
+    impl ObjectStore for NoDeleteStore {
         fn place(&self) -> &'static str {
             "s3://careless"
         }
@@ -110,7 +110,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_store_that_overwrites_is_refused_and_a_sound_one_is_left_as_it_was() {
-        let careless = Undeleting { overwrites: true, ..Undeleting::default() };
+        let careless = NoDeleteStore { overwrites: true, ..NoDeleteStore::default() };
         let careless = Archive::new(Arc::new(careless), 1);
         careless.check_create_only().await.expect_err("it overwrites, and keeps the probe");
         let refusal = careless.check_create_only().await.expect_err("it overwrites");
@@ -123,7 +123,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_store_that_may_not_delete_passes_every_check_and_keeps_one_object() {
-        let store = Arc::new(Undeleting::default());
+        let store = Arc::new(NoDeleteStore::default());
         for _start in 0..3 {
             let archive = Archive::new(Arc::clone(&store) as _, 1);
             archive.check_create_only().await.expect("it does not overwrite");

@@ -17,15 +17,15 @@ const HEDGED_MAX: usize = 4;
 
 /// Makes hedged calls; clones share the limit.
 #[derive(Debug, Clone)]
-pub(crate) struct Hedging(Arc<Semaphore>);
+pub(crate) struct Hedger(Arc<Semaphore>);
 
-impl Default for Hedging {
+impl Default for Hedger {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(HEDGED_MAX)))
     }
 }
 
-impl Hedging {
+impl Hedger {
     /// The result of the first attempt, or an earlier definite one of a later attempt; `None` if
     /// there is neither within `deadline`.
     pub(crate) async fn call<'a, T>(
@@ -62,8 +62,8 @@ mod tests {
 
     use super::*;
 
-    /// The attempt that answered and the milliseconds until then, if attempts take these seconds.
-    async fn answered(seconds: &'static [u64]) -> Option<(usize, u128)> {
+    /// The attempt that responded and the milliseconds until then, if attempts take these seconds.
+    async fn responded(seconds: &'static [u64]) -> Option<(usize, u128)> {
         let (attempts, started) = (AtomicUsize::new(0), Instant::now());
         let attempt = || -> BoxFuture<'static, _> {
             let number = attempts.fetch_add(1, Relaxed);
@@ -72,16 +72,16 @@ mod tests {
                 Ok(number)
             })
         };
-        let result = Hedging::default().call(HEDGE_AFTER, Duration::from_secs(30), attempt).await;
+        let result = Hedger::default().call(HEDGE_AFTER, Duration::from_secs(30), attempt).await;
         Some((result?.ok()?, started.elapsed().as_millis()))
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_hanging_call_is_overtaken_and_a_slow_one_is_not_given_up() {
-        assert_eq!(answered(&[1]).await, Some((0, 1_000)));
-        assert_eq!(answered(&[999, 0]).await, Some((1, 1_500)));
-        assert_eq!(answered(&[999, 999, 0]).await, Some((2, 4_500)));
-        assert_eq!(answered(&[20]).await, Some((0, 20_000)));
-        assert_eq!(answered(&[]).await, None);
+        assert_eq!(responded(&[1]).await, Some((0, 1_000)));
+        assert_eq!(responded(&[999, 0]).await, Some((1, 1_500)));
+        assert_eq!(responded(&[999, 999, 0]).await, Some((2, 4_500)));
+        assert_eq!(responded(&[20]).await, Some((0, 20_000)));
+        assert_eq!(responded(&[]).await, None);
     }
 }

@@ -45,9 +45,9 @@ pub(crate) const fn reachable_in(reached: Reached, elapsed_ms: u64) -> Reached {
 }
 
 /// A chain, and its end if it has one.
-type Listed = (u64, Option<(End, Point)>);
+type ChainWithEnd = (u64, Option<(End, Point)>);
 
-async fn list(store: &Arc<dyn ObjectStore>) -> Result<Vec<Listed>, ArchiveError> {
+async fn list(store: &Arc<dyn ObjectStore>) -> Result<Vec<ChainWithEnd>, ArchiveError> {
     let mut chains = Vec::new();
     for id in Archive::clusters(Arc::clone(store)).await? {
         chains.push((id, Archive::new(Arc::clone(store), id).end().await?));

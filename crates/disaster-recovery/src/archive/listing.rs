@@ -9,7 +9,7 @@ use mainstay_world::{BoxFuture, OBJECT_PAGE_MAX, ObjectStore};
 
 use crate::{
     Archive, ArchiveError,
-    archive::object_names::{BaseName, SEGMENT_NUMBER_MAX, cluster_of, is_of_a_pair},
+    archive::object_names::{BaseName, SEGMENT_NUMBER_MAX, belongs_to_pair, cluster_of},
     sabotage,
 };
 
@@ -26,7 +26,7 @@ impl Archive {
         Box::pin(async move {
             let names = Self::new(store, 0).first_of_each_directory("").await?;
             // The objects of a pair sort after those of a chain.
-            let of_chains = names.iter().filter(|name| !is_of_a_pair(name));
+            let of_chains = names.iter().filter(|name| !belongs_to_pair(name));
             Ok(of_chains.filter_map(|name| cluster_of(name)).collect())
         })
     }
@@ -157,7 +157,7 @@ mod tests {
     use mainstay_world::MemoryObjects;
 
     use super::*;
-    use crate::archive::object_names::ChainNames;
+    use crate::archive::object_names::ObjectNames;
 
     /// An archive that has objects with these numbers, and nothing in them.
     fn numbered(numbers: impl Iterator<Item = u64>) -> (Arc<MemoryObjects>, Archive) {
@@ -201,14 +201,14 @@ mod tests {
         let store = Arc::new(MemoryObjects::default());
         for cluster in [7, 0xc0_ffee, u64::MAX] {
             for number in [1, 2] {
-                store.overwrite(&ChainNames::new(cluster).segment(number), Bytes::new());
+                store.overwrite(&ObjectNames::new(cluster).segment(number), Bytes::new());
             }
         }
         // The second name is the beginning of a cluster's directory.
         for foreign in ["readme", "000000000000000"] {
             store.overwrite(foreign, Bytes::new());
         }
-        store.overwrite(&ChainNames::new(9).proof(1), Bytes::new());
+        store.overwrite(&ObjectNames::new(9).proof(1), Bytes::new());
         let found = Archive::clusters(store).await.expect("it lists");
         assert_eq!(found, [7, 0xc0_ffee, u64::MAX]);
     }

@@ -22,7 +22,7 @@ const HEAD_AT: usize = FILE_HEADER_LEN + 4;
 
 /// Why the bytes of an object cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ObjectFault {
+pub enum InvalidObject {
     /// Not an object of this kind, or one of a newer version.
     #[error(transparent)]
     Header(#[from] FileHeaderError),
@@ -42,7 +42,7 @@ pub enum ObjectFault {
     Content(&'static str),
 }
 
-impl ObjectFault {
+impl InvalidObject {
     /// Whether no program can read the object, as opposed to a newer one, or one with its key.
     pub(crate) const fn is_damage(&self) -> bool {
         !matches!(
@@ -53,7 +53,7 @@ impl ObjectFault {
 }
 
 /// An object whose digest was verified.
-pub(crate) struct Opened<'a, H> {
+pub(crate) struct VerifiedObject<'a, H> {
     pub(crate) written_by: Identity,
     pub(crate) head: H,
     pub(crate) body: &'a [u8],
@@ -89,20 +89,20 @@ pub(crate) fn open<H: DeserializeOwned>(
     bytes: &[u8],
     kind: FileKind,
     newest_format: u16,
-) -> Result<Opened<'_, H>, ObjectFault> {
+) -> Result<VerifiedObject<'_, H>, InvalidObject> {
     let header = FileHeader::from_bytes(bytes, kind, newest_format)?;
-    let cut_short = || ObjectFault::Content("is cut short");
+    let cut_short = || InvalidObject::Content("is cut short");
     let (sealed, found) = bytes.split_last_chunk::<{ Digest::LEN }>().ok_or_else(cut_short)?;
     let computed = Digest::of(sealed);
     if found != computed.as_bytes() {
-        return Err(ObjectFault::Digest { found: Digest::from_bytes(*found), computed });
+        return Err(InvalidObject::Digest { found: Digest::from_bytes(*found), computed });
     }
     let lengths = sealed.get(FILE_HEADER_LEN..HEAD_AT).ok_or_else(cut_short)?;
     let head_len = u32::from_le_bytes([lengths[0], lengths[1], lengths[2], lengths[3]]) as usize;
     let (head, body) = sealed[HEAD_AT..].split_at_checked(head_len).ok_or_else(cut_short)?;
     let head = mainstay_codec::decode(head, HEAD_BYTES_MAX)
-        .map_err(|_malformed| ObjectFault::Content("has a malformed head"))?;
+        .map_err(|_malformed| InvalidObject::Content("has a malformed head"))?;
     let FileHeader { cluster_id, node_id, epoch, .. } = header;
     let written_by = Identity { cluster_id, node_id, epoch };
-    Ok(Opened { written_by, head, body, digest: computed })
+    Ok(VerifiedObject { written_by, head, body, digest: computed })
 }

@@ -57,11 +57,11 @@ impl BaseName {
 
 /// The names of one cluster's chain.
 #[derive(Debug, Clone)]
-pub(crate) struct ChainNames {
+pub(crate) struct ObjectNames {
     cluster: String,
 }
 
-impl ChainNames {
+impl ObjectNames {
     pub(crate) fn new(cluster_id: u64) -> Self {
         Self { cluster: format!("{cluster_id:016x}") }
     }
@@ -139,7 +139,7 @@ pub(crate) fn cluster_of(name: &str) -> Option<u64> {
 }
 
 /// Whether an object belongs to a pair of sites, and not to a chain.
-pub(crate) fn is_of_a_pair(name: &str) -> bool {
+pub(crate) fn belongs_to_pair(name: &str) -> bool {
     matches!(name.split('/').nth(1), Some("sites" | "standby"))
 }
 
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn names_are_read_as_they_are_written() {
-        let names = ChainNames::new(0xc0_ffee);
+        let names = ObjectNames::new(0xc0_ffee);
         assert_eq!(names.segment(123_456), "0000000000c0ffee/segments/00000012/3456");
         for number in [1, 9_999, 10_000, SEGMENT_NUMBER_MAX] {
             assert_eq!(names.segment_number(&names.segment(number)), Some(number));
@@ -167,14 +167,14 @@ mod tests {
 
     #[test]
     fn names_sort_as_their_numbers() {
-        let names = ChainNames::new(1);
+        let names = ObjectNames::new(1);
         let numbers = [1, 2, 9_999, 10_000, 10_001, 123_456, 99_999_999, SEGMENT_NUMBER_MAX];
         assert!(numbers.map(|number| names.segment(number)).is_sorted());
     }
 
     #[test]
     fn foreign_names_are_not_recognised() {
-        let names = ChainNames::new(1);
+        let names = ObjectNames::new(1);
         for name in ["", "x", "0000000000000001/segments/1/2", "0000000000000001/segments/00000000"]
         {
             assert_eq!(names.segment_number(name), None, "{name}");

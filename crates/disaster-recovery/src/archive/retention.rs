@@ -2,7 +2,7 @@
 //!
 //! Every point of the last days can be restored; before that, one base a day is kept. The decision
 //! depends only on what is listed and on the time, and keeps whatever the same decision at an
-//! earlier time, or on another node, would have kept for a point that is still wanted. So nodes may
+//! earlier time, or on another node, would have kept for a point that is still retained. So nodes may
 //! clean up at the same time.
 //!
 //! The times in the names, and the present time, may come from a wrong clock. So an age is not the
@@ -37,33 +37,33 @@ impl Default for RetentionRule {
 
 /// The objects that can be deleted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Surplus {
+pub(crate) struct Expired {
     /// Bases, the oldest first.
     pub(crate) bases: Vec<BaseName>,
-    /// The base from which the oldest wanted point is restored. The segments before its
-    /// [`next_segment`](crate::Base::next_segment) are surplus, except the newest of all, which
-    /// holds the place of the next number, and is the mark END if there is one.
+    /// The base from which the oldest retained point is restored. The segments before its
+    /// [`next_segment`](crate::Base::next_segment) are expired, except the newest of all, which
+    /// shows which number comes next, and is the mark END if there is one.
     pub(crate) oldest_needed: Option<BaseName>,
 }
 
 impl RetentionRule {
     /// The objects that are not needed at the time `now_ms`; `bases` must be sorted.
-    pub(crate) fn surplus(&self, bases: &[BaseName], now_ms: u64) -> Surplus {
+    pub(crate) fn expired(&self, bases: &[BaseName], now_ms: u64) -> Expired {
         let ages = ages_ms(bases, now_ms);
         let days = |days: u64| Some(days.saturating_mul(DAY_MS));
         // The newest base from before the window: its oldest points are restored from there.
         let Some(needed) = ages.iter().rposition(|age| *age >= days(self.every_point_days)) else {
-            return Surplus::default();
+            return Expired::default();
         };
         let daily_age_max = days(self.daily_base_days.max(self.every_point_days));
         let mut previous_day = None;
-        let surplus = bases[..needed].iter().zip(ages).filter(|(base, age)| {
+        let expired = bases[..needed].iter().zip(ages).filter(|(base, age)| {
             // The first base of a day stays the first, whatever is added or deleted later.
             let day = base.wall_ms / DAY_MS;
             previous_day.replace(day) == Some(day) || *age > daily_age_max
         });
-        let surplus = surplus.map(|(base, _age)| *base).collect();
-        Surplus { bases: surplus, oldest_needed: Some(bases[needed]) }
+        let expired = expired.map(|(base, _age)| *base).collect();
+        Expired { bases: expired, oldest_needed: Some(bases[needed]) }
     }
 }
 
@@ -117,11 +117,11 @@ mod tests {
     fn the_window_keeps_the_base_before_it_and_older_days_keep_one() {
         let rule = RetentionRule { every_point_days: 2, daily_base_days: 4 };
         let bases: Vec<_> = [1, 30, 40, 60, 70, 80, 100, 130].map(base).into();
-        let surplus = rule.surplus(&bases, 130 * DAY_MS / 24);
+        let expired = rule.expired(&bases, 130 * DAY_MS / 24);
         // The window begins at hour 82 and the daily bases at hour 34.
-        assert_eq!(surplus.oldest_needed, Some(base(80)));
-        assert_eq!(hours(&surplus.bases), [1, 30, 40, 70]);
-        assert_eq!(rule.surplus(&bases[5..], 0), Surplus::default());
+        assert_eq!(expired.oldest_needed, Some(base(80)));
+        assert_eq!(hours(&expired.bases), [1, 30, 40, 70]);
+        assert_eq!(rule.expired(&bases[5..], 0), Expired::default());
     }
 
     /// A base a day from day 100 on, named by a clock that is off by these numbers of days.
@@ -137,17 +137,17 @@ mod tests {
     fn retention_works_again_after_the_clock_was_wrong() {
         for error in [60, -60] {
             let bases = named_with(&[&[0, 0, error, error][..], &[0; 32]].concat());
-            let surplus = RetentionRule::default().surplus(&bases, 135 * DAY_MS);
-            assert_eq!(surplus.oldest_needed, Some(bases[28]));
-            assert_eq!(surplus.bases, bases[..5], "those with wrong names, too");
+            let expired = RetentionRule::default().expired(&bases, 135 * DAY_MS);
+            assert_eq!(expired.oldest_needed, Some(bases[28]));
+            assert_eq!(expired.bases, bases[..5], "those with wrong names, too");
         }
     }
 
     #[test]
     fn a_cluster_that_is_written_to_once_a_week_is_cleaned_up() {
         let bases: Vec<_> = (0..40).map(|week| base(week * 7 * 24)).collect();
-        let surplus = RetentionRule::default().surplus(&bases, bases[39].wall_ms);
-        assert_eq!((surplus.oldest_needed, &surplus.bases[..]), (Some(bases[30]), &bases[..7]));
+        let expired = RetentionRule::default().expired(&bases, bases[39].wall_ms);
+        assert_eq!((expired.oldest_needed, &expired.bases[..]), (Some(bases[30]), &bases[..7]));
     }
 
     proptest! {
@@ -160,9 +160,9 @@ mod tests {
             let mut bases = named_with(&errors);
             let now_ms = bases.pop().expect("there are two").wall_ms;
             let true_age = |base: &BaseName| 100 + bases.len() as u64 - base.index / 2_400;
-            let surplus = rule.surplus(&bases, now_ms);
-            prop_assert!(surplus.oldest_needed.iter().all(|base| true_age(base) >= 3));
-            prop_assert!(surplus.bases.iter().all(|base| true_age(base) > 10));
+            let expired = rule.expired(&bases, now_ms);
+            prop_assert!(expired.oldest_needed.iter().all(|base| true_age(base) >= 3));
+            prop_assert!(expired.bases.iter().all(|base| true_age(base) > 10));
         }
 
         #[test]
@@ -177,8 +177,8 @@ mod tests {
             let at = |hour: u64| hour * DAY_MS / 24;
             let (earlier, now) = (earlier.min(now), now);
             // Two nodes delete, one of them with an older listing and an older clock.
-            let first = rule.surplus(&bases, at(earlier));
-            let second = rule.surplus(&bases, at(now));
+            let first = rule.expired(&bases, at(earlier));
+            let second = rule.expired(&bases, at(now));
             let gone = |base: &BaseName| first.bases.contains(base) || second.bases.contains(base);
             let window = at(now).saturating_sub(3 * DAY_MS);
             let for_oldest = bases.iter().rfind(|base| base.wall_ms <= window);
@@ -187,7 +187,7 @@ mod tests {
             }
             // Cleaning up again finds nothing.
             let left: Vec<_> = bases.iter().filter(|base| !gone(base)).copied().collect();
-            prop_assert_eq!(rule.surplus(&left, at(now)).bases, []);
+            prop_assert_eq!(rule.expired(&left, at(now)).bases, []);
         }
     }
 }

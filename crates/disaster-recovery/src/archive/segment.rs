@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::archive::{
     compression::{pack, unpack},
     digest::Digest,
-    object_frame::{ObjectFault, open, seal},
+    object_frame::{InvalidObject, open, seal},
     point::Point,
 };
 
@@ -26,12 +26,12 @@ const SEGMENT_FORMAT: u16 = 1;
 /// never in the middle of an entry.
 pub(crate) const SEGMENT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// A segment; see the module comment.
+/// One numbered object of a chain: consecutive log entries, or END.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Segment {
     /// The node that wrote it, its cluster and its epoch.
     pub written_by: Identity,
-    /// Its place in the chain, from 1.
+    /// Its position in the chain, from 1.
     pub number: u64,
     /// The digest of the segment before it; zeros in the first.
     pub previous: Digest,
@@ -66,12 +66,12 @@ pub struct End {
     /// When it was written, in milliseconds since 1970 by the writer's clock.
     pub wall_ms: u64,
     /// Why the chain ended.
-    pub kind: EndKind,
+    pub kind: ChainEndKind,
 }
 
 /// Why a chain ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum EndKind {
+pub enum ChainEndKind {
     /// The successor ended it; its cluster may have applied further entries.
     Failover,
     /// Its cluster ended it after its last entry.
@@ -81,7 +81,7 @@ pub enum EndKind {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct SegmentHeader {
     number: u64,
     previous: Digest,
     unbroken_since: u64,
@@ -107,24 +107,24 @@ impl Segment {
             Content::End(end) => (Vec::new(), Some(end.clone())),
         };
         let Self { number, previous, unbroken_since, from, to, .. } = *self;
-        let head = Head { number, previous, unbroken_since, from, to, end };
+        let head = SegmentHeader { number, previous, unbroken_since, from, to, end };
         seal(FileKind::ArchiveSegment, SEGMENT_FORMAT, self.written_by, &head, &body)
     }
 
     /// Reads a segment and verifies it, and returns its digest, too.
     ///
     /// # Errors
-    /// [`ObjectFault`]; it never panics, whatever the bytes are.
-    pub fn from_bytes(bytes: &[u8]) -> Result<(Self, Digest), ObjectFault> {
-        let opened = open::<Head>(bytes, FileKind::ArchiveSegment, SEGMENT_FORMAT)?;
-        let Head { number, previous, unbroken_since, from, to, end } = opened.head;
+    /// [`InvalidObject`]; it never panics, whatever the bytes are.
+    pub fn from_bytes(bytes: &[u8]) -> Result<(Self, Digest), InvalidObject> {
+        let opened = open::<SegmentHeader>(bytes, FileKind::ArchiveSegment, SEGMENT_FORMAT)?;
+        let SegmentHeader { number, previous, unbroken_since, from, to, end } = opened.head;
         let content = match end {
             Some(end) if opened.body.is_empty() && from == to => Content::End(end),
-            Some(_end) => return Err(ObjectFault::Content("has entries and an end")),
+            Some(_end) => return Err(InvalidObject::Content("has entries and an end")),
             None => Content::Entries(read_entries(opened.body, &from, &to)?),
         };
         if number == 0 || unbroken_since == 0 || unbroken_since > number {
-            return Err(ObjectFault::Content("has an impossible number"));
+            return Err(InvalidObject::Content("has an impossible number"));
         }
         let written_by = opened.written_by;
         let segment = Self { written_by, number, previous, unbroken_since, from, to, content };
@@ -151,16 +151,16 @@ impl Segment {
 }
 
 /// Reads the entries between two points, and checks that they match these points.
-fn read_entries(body: &[u8], from: &Point, to: &Point) -> Result<Vec<LogEntry>, ObjectFault> {
+fn read_entries(body: &[u8], from: &Point, to: &Point) -> Result<Vec<LogEntry>, InvalidObject> {
     let rows = unpack(body, SEGMENT_BYTES_MAX)?;
     let rows: Vec<(u64, Bytes)> = mainstay_codec::decode(&rows, SEGMENT_BYTES_MAX)
-        .map_err(|_malformed| ObjectFault::Content("has malformed entries"))?;
+        .map_err(|_malformed| InvalidObject::Content("has malformed entries"))?;
     let mut last = from.position;
     let mut sequence = from.sequence;
     let mut entries = Vec::with_capacity(rows.len());
     for (term, payload) in rows {
         if term < last.term {
-            return Err(ObjectFault::Content(
+            return Err(InvalidObject::Content(
                 "has an entry of an earlier term than the one before",
             ));
         }
@@ -169,7 +169,7 @@ fn read_entries(body: &[u8], from: &Point, to: &Point) -> Result<Vec<LogEntry>, 
         entries.push(LogEntry { index: last.index, term, payload });
     }
     if entries.is_empty() || last != to.position || sequence != to.sequence {
-        return Err(ObjectFault::Content("has other entries than its head says"));
+        return Err(InvalidObject::Content("has other entries than its head says"));
     }
     Ok(entries)
 }
@@ -208,8 +208,12 @@ mod tests {
     }
 
     fn end() -> Segment {
-        let end =
-            End { successor: 0x0304, successor_epoch: 2, wall_ms: 200, kind: EndKind::Failover };
+        let end = End {
+            successor: 0x0304,
+            successor_epoch: 2,
+            wall_ms: 200,
+            kind: ChainEndKind::Failover,
+        };
         let at = point(9, 1, 8);
         Segment { from: at, to: at, content: Content::End(end), ..segment(&[]) }
     }

@@ -6,9 +6,9 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{Archive, ArchiveError, archive::object_names::ChainNames};
+use crate::{Archive, ArchiveError, archive::object_names::ObjectNames};
 
-/// See the module comment.
+/// An object whose name says which cluster archives here, as which site of which pair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SiteRecord {
     /// The pair, or the cluster itself.
@@ -31,7 +31,7 @@ impl SiteRecord {
     fn name(&self) -> String {
         let Self { cluster_id, site, store, .. } = self;
         let kind = if self.is_paired { "paired" } else { "single" };
-        let directory = ChainNames::new(self.home).site_records();
+        let directory = ObjectNames::new(self.home).site_records();
         format!("{directory}{cluster_id:016x}-{site:016x}-{store:016x}-{kind}")
     }
 
@@ -57,7 +57,7 @@ impl SiteRecord {
 
     /// The records of the pair `home`.
     pub(crate) async fn list(archive: &Archive, home: u64) -> Result<Vec<Self>, ArchiveError> {
-        let names = archive.list_all(&ChainNames::new(home).site_records()).await?;
+        let names = archive.list_all(&ObjectNames::new(home).site_records()).await?;
         Ok(names.iter().filter_map(|name| Self::parse(home, name)).collect())
     }
 }

@@ -10,7 +10,7 @@ use crate::archive::{
 
 /// The newest known segment; what the next one has to refer to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Tail {
+pub(crate) struct ChainTail {
     pub(crate) number: u64,
     pub(crate) digest: Digest,
     pub(crate) unbroken_since: u64,
@@ -18,7 +18,7 @@ pub(crate) struct Tail {
     pub(crate) end: Option<End>,
 }
 
-impl Tail {
+impl ChainTail {
     /// The end of a chain whose newest segment is this one.
     pub(crate) fn of(segment: &Segment, digest: Digest) -> Self {
         Self {
@@ -71,9 +71,9 @@ mod tests {
         Point { position: LogPosition { index, term: 1 }, sequence: index, wall_ms: 9, state: None }
     }
 
-    fn next(tail: Option<&Tail>, from: u64) -> Segment {
+    fn next(tail: Option<&ChainTail>, from: u64) -> Segment {
         let entry = LogEntry { index: from + 1, term: 1, payload: Bytes::from_static(b"x") };
-        Tail::next(tail, WRITTEN_BY, point(from), point(from + 1), vec![entry])
+        ChainTail::next(tail, WRITTEN_BY, point(from), point(from + 1), vec![entry])
     }
 
     #[test]
@@ -81,7 +81,7 @@ mod tests {
         let first = next(None, 5);
         assert_eq!((first.number, first.unbroken_since, first.previous), (1, 1, Digest::default()));
         let digest = first.to_bytes().1;
-        let tail = Tail::of(&first, digest);
+        let tail = ChainTail::of(&first, digest);
         let second = next(Some(&tail), 6);
         assert_eq!((second.number, second.unbroken_since, second.previous), (2, 1, digest));
         let after_gap = next(Some(&tail), 9);

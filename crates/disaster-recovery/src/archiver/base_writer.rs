@@ -20,18 +20,18 @@ use crate::{
         object_names::BaseName,
         point::{Point, StoreState},
     },
-    archiver::writer_identity::writer,
+    archiver::writer_identity::chain_writer,
 };
 
 /// How long a part is tried again while the store cannot take it.
-const PATIENCE: Duration = Duration::from_secs(10 * 60);
+const RETRY_FOR: Duration = Duration::from_secs(10 * 60);
 
 /// How long this node may take to apply what is archived already.
-const CATCH_UP_DEADLINE: Duration = Duration::from_secs(60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why no base was written.
 #[derive(Debug, thiserror::Error)]
-pub enum BaseError {
+pub enum BaseWriteError {
     /// The archive cannot be written.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
@@ -59,12 +59,12 @@ pub enum BaseError {
 #[derive(Clone)]
 pub(crate) struct BaseWriter {
     consensus: Consensus,
-    turn: Arc<Mutex<()>>,
+    lock: Arc<Mutex<()>>,
 }
 
 impl BaseWriter {
     pub(crate) fn new(consensus: Consensus) -> Self {
-        Self { consensus, turn: Arc::default() }
+        Self { consensus, lock: Arc::default() }
     }
 
     /// Writes a base of the present state. `next_segment` is a number that was free when the chain
@@ -75,10 +75,10 @@ impl BaseWriter {
         written_by: Identity,
         next_segment: u64,
         archived: Option<LogPosition>,
-    ) -> BoxFuture<'static, Result<Base, BaseError>> {
+    ) -> BoxFuture<'static, Result<Base, BaseWriteError>> {
         let own = self.clone();
         Box::pin(async move {
-            let _turn = own.turn.lock().await;
+            let _guard = own.lock.lock().await;
             if let Some(archived) = archived {
                 own.catch_up(archived).await?;
             }
@@ -86,9 +86,9 @@ impl BaseWriter {
             own.check_chain(written_by)?;
             let reader = own.snapshot().await?;
             own.check_chain(written_by)?;
-            let last = reader.info().last.ok_or(BaseError::Behind)?;
+            let last = reader.info().last.ok_or(BaseWriteError::Behind)?;
             let wall_ms = own.consensus.read(mainstay_kv::Store::wall_ms);
-            let upload = Upload { archive, reader, last, wall_ms };
+            let upload = BaseUpload { archive, reader, last, wall_ms };
             let base = upload.run(written_by, next_segment).await?;
             info!(
                 base = %base.name,
@@ -102,11 +102,11 @@ impl BaseWriter {
 
     /// Waits until this node has applied `position`. Segments after the tail then begin at or
     /// before the state that the base will have.
-    async fn catch_up(&self, position: LogPosition) -> Result<(), BaseError> {
+    async fn catch_up(&self, position: LogPosition) -> Result<(), BaseWriteError> {
         let started = Instant::now();
         while self.consensus.standing().applied < Some(position.index) {
-            if started.elapsed() > CATCH_UP_DEADLINE {
-                return Err(BaseError::Behind);
+            if started.elapsed() > CATCH_UP_TIMEOUT {
+                return Err(BaseWriteError::Behind);
             }
             world::sleep(Duration::from_millis(100)).await;
         }
@@ -114,25 +114,25 @@ impl BaseWriter {
     }
 
     /// Checks that this node's state belongs to the chain that the base will be written to.
-    fn check_chain(&self, written_by: Identity) -> Result<(), BaseError> {
+    fn check_chain(&self, written_by: Identity) -> Result<(), BaseWriteError> {
         let site = self.consensus.site();
         let facts = self.consensus.gate().facts(site.chain.epoch);
         let is_own = self.consensus.gate().rules().is_primary(&site)
             && !facts.is_fenced
             && !facts.is_forked
-            && writer(&self.consensus, &site) == Some(written_by);
-        if is_own { Ok(()) } else { Err(BaseError::NotPrimary) }
+            && chain_writer(&self.consensus, &site) == Some(written_by);
+        if is_own { Ok(()) } else { Err(BaseWriteError::NotPrimary) }
     }
 
-    async fn snapshot(&self) -> Result<SnapshotReader, BaseError> {
-        self.consensus.take_snapshot().await.map_err(BaseError::Snapshot)?;
-        let storage = self.consensus.storage().ok_or(BaseError::Behind)?;
-        storage.snapshot_reader().await?.ok_or(BaseError::Behind)
+    async fn snapshot(&self) -> Result<SnapshotReader, BaseWriteError> {
+        self.consensus.take_snapshot().await.map_err(BaseWriteError::Snapshot)?;
+        let storage = self.consensus.storage().ok_or(BaseWriteError::Behind)?;
+        storage.snapshot_reader().await?.ok_or(BaseWriteError::Behind)
     }
 }
 
 /// The upload of one base.
-struct Upload {
+struct BaseUpload {
     archive: Archive,
     reader: SnapshotReader,
     last: LogPosition,
@@ -140,8 +140,12 @@ struct Upload {
     wall_ms: u64,
 }
 
-impl Upload {
-    async fn run(mut self, written_by: Identity, next_segment: u64) -> Result<Base, BaseError> {
+impl BaseUpload {
+    async fn run(
+        mut self,
+        written_by: Identity,
+        next_segment: u64,
+    ) -> Result<Base, BaseWriteError> {
         let first = self.reader.next().await?.unwrap_or_default();
         let stated = stated(&first)?;
         let at = Point {
@@ -174,7 +178,7 @@ impl Upload {
         name: &BaseName,
         number: usize,
         content: Bytes,
-    ) -> Result<BasePart, BaseError> {
+    ) -> Result<BasePart, BaseWriteError> {
         let (part, bytes) = world::offload(move || BasePart::pack(&content)).await;
         self.write(&self.archive.names().part(name, number), &bytes).await?;
         Ok(part)
@@ -187,7 +191,7 @@ impl Upload {
         loop {
             match self.archive.create_once(name, bytes.clone()).await {
                 Err(ArchiveError::Store { source, .. })
-                    if source.may_pass() && started.elapsed() < PATIENCE =>
+                    if source.may_pass() && started.elapsed() < RETRY_FOR =>
                 {
                     world::sleep(backoff.wait(world::random_u64())).await;
                 }
@@ -198,8 +202,8 @@ impl Upload {
 }
 
 /// The position of the state, as the first chunk of a snapshot declares it.
-fn stated(first: &[u8]) -> Result<StatedPosition, BaseError> {
+fn stated(first: &[u8]) -> Result<StatedPosition, BaseWriteError> {
     let mut restore = StoreRestore::new();
     restore.push(first)?;
-    restore.stated().ok_or(BaseError::Behind)
+    restore.stated().ok_or(BaseWriteError::Behind)
 }

@@ -1,6 +1,6 @@
 //! Recent points whose state is known, at which a segment can end.
 //!
-//! The feed of applied entries publishes the store's position and hash after each turn. Some of
+//! The feed of applied entries publishes the store's position and hash after each batch. Some of
 //! them are kept, about two a second, so that an archiver that was cut off from the object store for
 //! minutes still knows the hashes of the points at which its segments end.
 
@@ -12,28 +12,28 @@ use mainstay_storage::LogPosition;
 use crate::archive::point::{Point, StoreState};
 
 /// The most points that are kept: more than an hour of them.
-const MARKS_MAX: usize = 8 * 1024;
+const CHECKPOINTS_MAX: usize = 8 * 1024;
 
 /// The minimum distance between two kept points, in time and in entries. Either one is enough.
 const DISTANCE_MS: u64 = 500;
 const DISTANCE_ENTRIES: u64 = 2 * 1024;
 
-/// See the module comment.
-pub(crate) struct Marks {
-    turns: AppliedTurns,
+/// Recently applied points with their state hashes, at which a segment can end.
+pub(crate) struct Checkpoints {
+    batches: AppliedTurns,
     /// Ascending; the last one is the newest of all.
     kept: VecDeque<Point>,
 }
 
-impl Marks {
-    pub(crate) const fn new(turns: AppliedTurns) -> Self {
-        Self { turns, kept: VecDeque::new() }
+impl Checkpoints {
+    pub(crate) const fn new(batches: AppliedTurns) -> Self {
+        Self { batches, kept: VecDeque::new() }
     }
 
     /// Collects the points that were applied since the last call.
     pub(crate) fn collect(&mut self) {
-        while let Some(turn) = self.turns.take() {
-            self.push(point(&turn));
+        while let Some(batch) = self.batches.take() {
+            self.push(point(&batch));
         }
     }
 
@@ -44,37 +44,37 @@ impl Marks {
 
     /// The last kept point after the entry `after`, up to and including the entry `upto`.
     pub(crate) fn last_within(&self, after: u64, upto: u64) -> Option<Point> {
-        let end = self.kept.partition_point(|mark| mark.position.index <= upto);
-        let mark = self.kept.get(end.checked_sub(1)?)?;
-        (mark.position.index > after).then_some(*mark)
+        let end = self.kept.partition_point(|checkpoint| checkpoint.position.index <= upto);
+        let checkpoint = self.kept.get(end.checked_sub(1)?)?;
+        (checkpoint.position.index > after).then_some(*checkpoint)
     }
 
-    fn push(&mut self, mark: Point) {
+    fn push(&mut self, checkpoint: Point) {
         let newest = self.kept.back().map_or(0, |newest| newest.position.index);
-        // A turn without entries adds no point.
-        if !self.kept.is_empty() && mark.position.index <= newest {
+        // A batch without entries adds no point.
+        if !self.kept.is_empty() && checkpoint.position.index <= newest {
             return;
         }
         let before = self.kept.len().checked_sub(2).and_then(|at| self.kept.get(at));
         let is_near = before.is_some_and(|before| {
-            mark.wall_ms.abs_diff(before.wall_ms) < DISTANCE_MS
-                && mark.position.index - before.position.index < DISTANCE_ENTRIES
+            checkpoint.wall_ms.abs_diff(before.wall_ms) < DISTANCE_MS
+                && checkpoint.position.index - before.position.index < DISTANCE_ENTRIES
         });
         if is_near {
             self.kept.pop_back();
-        } else if self.kept.len() == MARKS_MAX {
+        } else if self.kept.len() == CHECKPOINTS_MAX {
             self.kept.pop_front();
         }
-        self.kept.push_back(mark);
+        self.kept.push_back(checkpoint);
     }
 }
 
-fn point(turn: &AppliedTurn) -> Point {
+fn point(batch: &AppliedTurn) -> Point {
     Point {
-        position: LogPosition { index: turn.index, term: turn.term },
-        sequence: turn.sequence,
-        wall_ms: turn.wall_ms,
-        state: Some(StoreState { revision: turn.revision, hash: turn.hash }),
+        position: LogPosition { index: batch.index, term: batch.term },
+        sequence: batch.sequence,
+        wall_ms: batch.wall_ms,
+        state: Some(StoreState { revision: batch.revision, hash: batch.hash }),
     }
 }
 
@@ -84,31 +84,33 @@ mod tests {
 
     use super::*;
 
-    fn marks(turns: impl IntoIterator<Item = (u64, u64)>) -> Marks {
+    fn checkpoints(batches: impl IntoIterator<Item = (u64, u64)>) -> Checkpoints {
         let feed = Feed::default();
-        let mut marks = Marks::new(feed.follow());
-        for (index, wall_ms) in turns {
+        let mut checkpoints = Checkpoints::new(feed.follow());
+        for (index, wall_ms) in batches {
             feed.publish(AppliedTurn { index, wall_ms, revision: 1, ..AppliedTurn::default() });
-            marks.collect();
+            checkpoints.collect();
         }
-        marks
+        checkpoints
     }
 
-    fn indexes(marks: &Marks) -> Vec<u64> {
-        marks.kept.iter().map(|mark| mark.position.index).collect()
+    fn indexes(checkpoints: &Checkpoints) -> Vec<u64> {
+        checkpoints.kept.iter().map(|checkpoint| checkpoint.position.index).collect()
     }
 
     #[test]
     fn a_few_points_a_second_are_kept_and_always_the_newest() {
-        let marks = marks((1..=100).map(|index| (index, index * 10)));
-        assert_eq!(indexes(&marks), [1, 50, 99, 100]);
-        assert_eq!(marks.newest().map(|mark| mark.position.index), Some(100));
+        let checkpoints = checkpoints((1..=100).map(|index| (index, index * 10)));
+        assert_eq!(indexes(&checkpoints), [1, 50, 99, 100]);
+        assert_eq!(checkpoints.newest().map(|checkpoint| checkpoint.position.index), Some(100));
     }
 
     #[test]
     fn a_segment_ends_at_the_last_point_among_its_entries() {
-        let marks = marks([(10, 1_000), (20, 2_000), (30, 3_000)]);
-        let within = |after, upto| marks.last_within(after, upto).map(|mark| mark.position.index);
+        let checkpoints = checkpoints([(10, 1_000), (20, 2_000), (30, 3_000)]);
+        let within = |after, upto| {
+            checkpoints.last_within(after, upto).map(|checkpoint| checkpoint.position.index)
+        };
         assert_eq!(within(0, 29), Some(20));
         assert_eq!(within(10, 30), Some(30));
         assert_eq!(within(20, 29), None);
@@ -117,13 +119,13 @@ mod tests {
 
     #[test]
     fn points_are_kept_on_both_sides_of_a_step_of_the_clock() {
-        let marks = marks([(1, 9_000), (2, 9_600), (3, 1_000), (4, 1_600)]);
-        assert_eq!(indexes(&marks), [1, 2, 3, 4]);
+        let checkpoints = checkpoints([(1, 9_000), (2, 9_600), (3, 1_000), (4, 1_600)]);
+        assert_eq!(indexes(&checkpoints), [1, 2, 3, 4]);
     }
 
     #[test]
     fn entries_with_the_same_time_get_points_by_their_count() {
-        let marks = marks((1..=100).map(|turn| (turn * 1_000, 5)));
-        assert_eq!(marks.kept.len(), 51);
+        let checkpoints = checkpoints((1..=100).map(|batch| (batch * 1_000, 5)));
+        assert_eq!(checkpoints.kept.len(), 51);
     }
 }

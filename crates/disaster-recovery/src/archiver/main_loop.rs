@@ -5,7 +5,7 @@
 //! log from there on, and continue after it when they become leader.
 //!
 //! A segment is written with a create-only put. If its number is taken, by another node or by an
-//! earlier put of this node whose answer was lost, that segment is read and the next one continues
+//! earlier put of this node whose response was lost, that segment is read and the next one continues
 //! after it. So the chain is correct even if a deposed leader still writes; whatever it writes is
 //! committed.
 //!
@@ -18,9 +18,10 @@
 //! read the chain.
 //!
 //! ```text
-//! reading        finds the end of the chain, and checks that it belongs to this node's log
-//! store_change   notices another or an emptied store, and tells the witness before it goes on
-//! writing        writes the next segment
+//! state          the explicit states of the loop, and their transitions
+//! find_tail      finds the end of the chain, and checks that it belongs to this node's log
+//! store_change   notices another or an emptied store, and reports it to the witness first
+//! write_segment  writes the next segment
 //! ```
 
 mod find_tail;
@@ -36,25 +37,25 @@ use mainstay_storage::Identity;
 use mainstay_world::{self as world, Instant, with_causes};
 use tracing::{info, warn};
 
-use self::store_change::Registration;
+use self::store_change::StoreRegistration;
 use crate::{
     Archive, ArchiveError,
-    archive::{point::Point, tail::Tail},
+    archive::{point::Point, tail::ChainTail},
     archiver::{
-        base_writer::BaseError,
-        checkpoints::Marks,
-        maintenance::{Housekeeping, Turn},
-        shared_state::{Inputs, Shared, State},
+        base_writer::BaseWriteError,
+        checkpoints::Checkpoints,
+        maintenance::{Maintenance, MaintenanceContext},
+        shared_state::{ArchiverInputs, ArchiverShared, PublishedState},
         status::ArchiveStatus,
-        writer_identity::writer,
+        writer_identity::chain_writer,
     },
 };
 
-/// The longest time between two turns, each of which checks for newly applied entries.
-const TURN_MAX: Duration = Duration::from_secs(1);
+/// The longest time between two steps, each of which checks for newly applied entries.
+const STEP_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// The shortest time between two turns, which bounds the number of segments.
-const TURN_MIN: Duration = Duration::from_millis(5);
+/// The shortest time between two steps, which bounds the number of segments.
+const STEP_INTERVAL_MIN: Duration = Duration::from_millis(5);
 
 /// The first pause after a failure, and the pause while something else is under way.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -63,15 +64,15 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// The time to archive the last entries when the node stops.
-pub(crate) const LAST_DEADLINE: Duration = Duration::from_secs(5);
+pub(crate) const FINAL_FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why nothing was archived; the next attempt follows soon.
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+enum ArchivingError {
     #[error(transparent)]
     Archive(#[from] ArchiveError),
     #[error("no base can be archived")]
-    Base(#[from] BaseError),
+    Base(#[from] BaseWriteError),
     #[error("the log cannot be archived")]
     Log(#[source] AppliedLogError),
     #[error("segment {number} of the archive is not of this cluster's log")]
@@ -89,17 +90,17 @@ enum Failure {
 }
 
 /// The state of the task.
-pub(crate) struct Keeper {
-    shared: Arc<Shared>,
+pub(crate) struct ArchiverLoop {
+    shared: Arc<ArchiverShared>,
     consensus: Consensus,
-    marks: Marks,
-    /// The site and the inputs as of the beginning of this turn.
+    checkpoints: Checkpoints,
+    /// The site and the inputs as of the beginning of this step.
     site: Arc<Site>,
-    inputs: Inputs,
+    inputs: ArchiverInputs,
     /// Whether this node led the site that writes the chain then.
-    leads: bool,
+    is_leader: bool,
     /// Whether the store is known to support create-only puts.
-    is_checked: bool,
+    is_store_checked: bool,
     chain: ChainState,
 }
 
@@ -107,14 +108,14 @@ pub(crate) struct Keeper {
 struct ChainState {
     id: u64,
     /// The end of the chain, as far as it is known.
-    tail: Option<Tail>,
+    tail: Option<ChainTail>,
     /// When it was last read; `None` if it has to be searched for.
-    looked_at: Option<Instant>,
+    polled_at: Option<Instant>,
     /// The highest number that is known to have been used.
     number_used: u64,
     /// The number at which the chain begins again, after its end was lost.
     restart: Option<u64>,
-    registration: Registration,
+    registration: StoreRegistration,
     /// The base from which the next segment continues, if it cannot continue from the tail.
     base: Option<Point>,
     /// The number of the newest segment, and since when the chain has stalled there with writes
@@ -128,39 +129,39 @@ struct ChainState {
     moved_at: Instant,
     /// On a follower: a point that it had applied at that time, and has not seen archived yet.
     awaited: Option<(Point, Instant)>,
-    housekeeping: Housekeeping,
+    maintenance: Maintenance,
 }
 
 impl ChainState {
-    fn new(shared: &Arc<Shared>, id: u64, base: Option<Point>) -> Self {
+    fn new(shared: &Arc<ArchiverShared>, id: u64, base: Option<Point>) -> Self {
         Self {
             id,
             tail: None,
-            looked_at: None,
+            polled_at: None,
             number_used: 0,
             restart: None,
-            registration: Registration::Unchecked,
+            registration: StoreRegistration::Unchecked,
             base,
             stalled: None,
             stands_in: false,
             written: None,
             moved_at: Instant::now(),
             awaited: None,
-            housekeeping: Housekeeping::new(Arc::clone(shared)),
+            maintenance: Maintenance::new(Arc::clone(shared)),
         }
     }
 }
 
-impl Keeper {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        let consensus = shared.task.consensus.clone();
+impl ArchiverLoop {
+    pub(crate) fn new(shared: Arc<ArchiverShared>) -> Self {
+        let consensus = shared.options.consensus.clone();
         Self {
-            marks: Marks::new(consensus.follow()),
+            checkpoints: Checkpoints::new(consensus.follow()),
             consensus,
             site: Arc::default(),
-            inputs: Inputs::default(),
-            leads: false,
-            is_checked: false,
+            inputs: ArchiverInputs::default(),
+            is_leader: false,
+            is_store_checked: false,
             chain: ChainState::new(&shared, 0, None),
             shared,
         }
@@ -171,19 +172,19 @@ impl Keeper {
         let (mut backoff, mut inputs) = (None, self.shared.inputs.subscribe());
         while !inputs.borrow_and_update().is_stopping {
             let (started, mut leader) = (Instant::now(), self.consensus.status_changes());
-            let pause = match Box::pin(self.turn()).await {
+            let pause = match Box::pin(self.step()).await {
                 Ok(pause) => {
                     backoff = None;
-                    self.note_success();
-                    let is_busy = self.chain.tail.is_some() && self.chain.housekeeping.is_busy();
-                    pause.min(if is_busy { PAUSE_MIN } else { TURN_MAX })
+                    self.record_success();
+                    let is_busy = self.chain.tail.is_some() && self.chain.maintenance.is_busy();
+                    pause.min(if is_busy { PAUSE_MIN } else { STEP_INTERVAL_MAX })
                 }
-                Err(Failure::NoQuorum) => {
+                Err(ArchivingError::NoQuorum) => {
                     backoff.insert(Backoff::new(PAUSE_MIN, PAUSE_MAX)).wait(0)
                 }
                 Err(failure) => {
                     (self.chain.stalled, self.chain.stands_in) = (None, false);
-                    self.note_failure(&failure);
+                    self.record_failure(&failure);
                     let backoff = backoff.get_or_insert_with(|| Backoff::new(PAUSE_MIN, PAUSE_MAX));
                     backoff.wait(world::random_u64())
                 }
@@ -193,25 +194,25 @@ impl Keeper {
                     biased;
                     _changed = inputs.changed() => {}
                     true = leader.changed() => {}
-                    () = self.wanted(), if backoff.is_none() => {}
+                    () = self.woken(), if backoff.is_none() => {}
                     () = world::sleep(pause) => {}
                 }
             }
-            if started.elapsed() < TURN_MIN {
-                world::sleep_until(started + TURN_MIN).await;
+            if started.elapsed() < STEP_INTERVAL_MIN {
+                world::sleep_until(started + STEP_INTERVAL_MIN).await;
             }
         }
         let last =
-            async { while matches!(Box::pin(self.turn()).await, Ok(pause) if pause.is_zero()) {} };
+            async { while matches!(Box::pin(self.step()).await, Ok(pause) if pause.is_zero()) {} };
         // The remaining entries are archived by the next leader, or after the next start.
-        let _complete = world::timeout(LAST_DEADLINE, last).await;
+        let _complete = world::timeout(FINAL_FLUSH_TIMEOUT, last).await;
         self.publish(|state| state.has_stopped = true);
     }
 
     /// Returns when the role of the site has changed, or an acknowledgement waits for this node.
-    async fn wanted(&self) {
+    async fn woken(&self) {
         let (mut site, mut gate) = (self.consensus.site_changes(), self.consensus.gate().changes());
-        let can_write = self.leads && self.chain.registration.allows_writing();
+        let can_write = self.is_leader && self.chain.registration.allows_writing();
         tokio::select! {
             biased;
             _changed = site.wait_for(|site| site.changes != self.site.changes) => {}
@@ -227,14 +228,14 @@ impl Keeper {
 
     /// Collects the newly applied points, and resets the state if the site has another chain.
     /// Returns the identity to write into the chain's objects; `None` while there is no chain.
-    fn catch_up(&mut self) -> Option<Identity> {
-        self.marks.collect();
-        // Read the site after the marks, so that it reflects every site change that precedes a
-        // mark.
+    fn refresh(&mut self) -> Option<Identity> {
+        self.checkpoints.collect();
+        // Read the site after the checkpoints, so that it reflects every site change that precedes a
+        // checkpoint.
         self.site = self.consensus.site();
         let awaits_chain =
             self.site.is_primary() && !self.consensus.gate().rules().is_primary(&self.site);
-        let identity = writer(&self.consensus, &self.site).filter(|_own| !awaits_chain)?;
+        let identity = chain_writer(&self.consensus, &self.site).filter(|_own| !awaits_chain)?;
         let chain = identity.cluster_id;
         if self.chain.id != chain {
             self.chain = ChainState::new(&self.shared, chain, self.site.opened_at.map(Point::from));
@@ -244,25 +245,25 @@ impl Keeper {
                 let is_same = state.status.chain == chain;
                 let complete = state.complete.filter(|_at| is_same).or(Some((0, Instant::now())));
                 let status = ArchiveStatus { chain, failures, gaps, ..ArchiveStatus::default() };
-                *state = State { status, complete, ..State::default() };
+                *state = PublishedState { status, complete, ..PublishedState::default() };
             });
         }
-        if let Some(newest) = self.marks.newest().filter(|_newest| !self.is_own_chain()) {
-            self.shared.task.floor.note_archived(newest.position.index);
+        if let Some(newest) = self.checkpoints.newest().filter(|_newest| !self.is_own_chain()) {
+            self.shared.options.floor.note_archived(newest.position.index);
         }
-        let leads = self.consensus.standing().role == Role::Leader && self.is_own_chain();
+        let is_leader = self.consensus.standing().role == Role::Leader && self.is_own_chain();
         let inputs = *self.shared.inputs.borrow();
-        if leads != self.leads {
+        if is_leader != self.is_leader {
             // A new leader searches for the end of the chain, and a deposed one stops writing.
-            self.forget_look();
+            self.force_search();
             if self.chain.restart.take().is_some() {
                 self.chain.base = None;
             }
         } else if inputs.audits != self.inputs.audits {
-            self.chain.housekeeping.audit_soon();
+            self.chain.maintenance.audit_soon();
         }
-        (self.leads, self.inputs) = (leads, inputs);
-        self.publish(|state| state.status.archives = leads);
+        (self.is_leader, self.inputs) = (is_leader, inputs);
+        self.publish(|state| state.status.archives = is_leader);
         Some(identity)
     }
 
@@ -270,41 +271,41 @@ impl Keeper {
         self.consensus.gate().facts(self.site.chain.epoch)
     }
 
-    fn tell_gate(&self, change: impl FnOnce(&mut GateFacts)) {
+    fn update_gate(&self, change: impl FnOnce(&mut GateFacts)) {
         self.consensus.gate().note(self.site.chain.epoch, change);
     }
 
-    fn publish(&self, change: impl FnOnce(&mut State)) {
+    fn publish(&self, change: impl FnOnce(&mut PublishedState)) {
         self.shared.state.send_modify(change);
     }
 
-    /// Does what is due; returns the time until the next turn.
-    async fn turn(&mut self) -> Result<Duration, Failure> {
+    /// Does what is due; returns the time until the next step.
+    async fn step(&mut self) -> Result<Duration, ArchivingError> {
         let (started, audits) = (Instant::now(), self.inputs.audits);
-        let Some(identity) = self.catch_up() else { return Ok(PAUSE_MIN) };
-        self.tell_gate(|facts| facts.stalled_since = facts.stalled_since.or(Some(started)));
-        // A failed call is retried in the next turn.
+        let Some(identity) = self.refresh() else { return Ok(PAUSE_MIN) };
+        self.update_gate(|facts| facts.stalled_since = facts.stalled_since.or(Some(started)));
+        // A failed call is retried in the next step.
         let archive = self.shared.archive(identity.cluster_id).without_patience();
         if self.facts().is_forked && self.is_own_chain() && !self.has_ended() {
-            return self.look_for_end(&archive).await.map(|()| TURN_MAX);
+            return self.poll_for_end(&archive).await.map(|()| STEP_INTERVAL_MAX);
         }
-        let is_asked = self.inputs.audits != audits;
-        if is_asked || self.is_look_due() {
-            self.look(&archive).await?;
-            self.note_look(started);
+        let is_audit_requested = self.inputs.audits != audits;
+        if is_audit_requested || self.is_poll_due() {
+            self.poll_tail(&archive).await?;
+            self.record_poll(started);
         }
-        self.keep_house(&archive, identity).await?;
+        self.maintain(&archive, identity).await?;
         let is_admitted = self.site.chain.id != 0 || self.inputs.is_admitted;
-        if self.has_ended() || !self.is_own_chain() || !is_admitted || !self.has_turn_to_write() {
-            return Ok(TURN_MAX);
+        if self.has_ended() || !self.is_own_chain() || !is_admitted || !self.should_write() {
+            return Ok(STEP_INTERVAL_MAX);
         }
-        if self.marks.newest().is_none_or(|newest| newest.sequence == 0) {
+        if self.checkpoints.newest().is_none_or(|newest| newest.sequence == 0) {
             // A new cluster has nothing to take a snapshot of before its settings are applied.
             return Ok(PAUSE_MIN);
         }
-        if !self.is_checked {
+        if !self.is_store_checked {
             archive.check_create_only().await?;
-            self.is_checked = true;
+            self.is_store_checked = true;
         }
         if !self.register(&archive).await? {
             return Ok(PAUSE_MIN);
@@ -316,48 +317,52 @@ impl Keeper {
         self.chain.tail.as_ref().is_some_and(|tail| tail.end.is_some())
     }
 
-    /// Acts on the result of an audit, and starts the housekeeping that is due.
-    async fn keep_house(&mut self, archive: &Archive, written_by: Identity) -> Result<(), Failure> {
-        if let Some(audit) = self.chain.housekeeping.collect().await {
+    /// Acts on the result of an audit, and starts the maintenance that is due.
+    async fn maintain(
+        &mut self,
+        archive: &Archive,
+        written_by: Identity,
+    ) -> Result<(), ArchivingError> {
+        if let Some(audit) = self.chain.maintenance.collect().await {
             if audit.lacks_tail {
-                self.chain.looked_at = None;
+                self.chain.polled_at = None;
             }
             self.check_record(archive).await?;
         }
-        let may_write = self.leads
+        let may_write = self.is_leader
             && self.site.is_primary()
             && !self.has_ended()
             && self.chain.registration.allows_writing();
         if let Some(tail) = &self.chain.tail {
             let (earlier_chains, idle) = (&self.site.earlier_chains, self.chain.moved_at.elapsed());
-            self.chain.housekeeping.start(&Turn {
+            self.chain.maintenance.start(&MaintenanceContext {
                 written_by,
                 may_write,
                 tail,
                 earlier_chains,
                 idle,
             });
-        } else if let Some(at) = self.chain.looked_at {
-            self.publish(|state| state.attempted_at = Some(at));
+        } else if let Some(at) = self.chain.polled_at {
+            self.publish(|state| state.audit_attempted_at = Some(at));
         }
         Ok(())
     }
 
-    fn note_success(&self) {
-        self.tell_gate(|facts| facts.stalled_since = None);
+    fn record_success(&self) {
+        self.update_gate(|facts| facts.stalled_since = None);
         if self.shared.state.send_if_modified(|state| state.status.trouble.take().is_some()) {
-            info!(archive = self.shared.task.store.place(), "the archive can be used again");
+            info!(archive = self.shared.options.store.place(), "the archive can be used again");
         }
     }
 
-    fn note_failure(&self, failure: &Failure) {
+    fn record_failure(&self, failure: &ArchivingError) {
         let why = with_causes(failure);
         self.publish(|state| {
             if state.status.trouble.is_none() {
                 warn!(%why, "the archive falls behind; the log is kept and archived later");
             }
             state.status.failures += 1;
-            (state.status.trouble, state.has_tried) = (Some(why), true);
+            (state.status.trouble, state.has_polled) = (Some(why), true);
         });
     }
 }

@@ -1,7 +1,7 @@
 //! The work beside the chain: audits, bases and the deletion of expired objects, each in a task of
 //! its own so that none delays segments or another.
 //!
-//! The leader audits often enough to notice a lost object within a minute, and answers it with a new
+//! The leader audits often enough to notice a lost object within a minute, and repairs that with a new
 //! base. The other nodes audit when they are asked for their status.
 
 use std::{sync::Arc, time::Duration};
@@ -13,14 +13,14 @@ use tracing::warn;
 use crate::{
     Archive, ArchiveError,
     archive::{
-        audit::Audit,
+        audit::ChainAudit,
         base::Base,
         cleanup::{clean_up, clean_up_ended},
         object_names::BaseName,
         point::Point,
-        tail::Tail,
+        tail::ChainTail,
     },
-    archiver::{base_writer::BaseError, shared_state::Shared},
+    archiver::{base_writer::BaseWriteError, shared_state::ArchiverShared},
     sabotage,
 };
 
@@ -51,28 +51,28 @@ const FEW_SEGMENTS: u64 = 900;
 const IDLE_AFTER: Duration = Duration::from_secs(60 * 60);
 
 /// The restorable points of the earlier chains, if they were audited.
-type Earlier = Option<Vec<[Point; 2]>>;
+type EarlierRanges = Option<Vec<[Point; 2]>>;
 
-type Auditing = JoinHandle<Result<(Audit, Earlier), ArchiveError>>;
+type AuditTask = JoinHandle<Result<(ChainAudit, EarlierRanges), ArchiveError>>;
 
-/// The chain as the keeper knows it in one turn.
-pub(crate) struct Turn<'a> {
+/// The chain as the archiver loop knows it in one step.
+pub(crate) struct MaintenanceContext<'a> {
     pub(crate) written_by: Identity,
     /// Whether this node changes the archive.
     pub(crate) may_write: bool,
-    pub(crate) tail: &'a Tail,
+    pub(crate) tail: &'a ChainTail,
     pub(crate) earlier_chains: &'a [u64],
     /// The time since the tail was written.
     pub(crate) idle: Duration,
 }
 
-/// The housekeeping of one chain.
-pub(crate) struct Housekeeping {
-    shared: Arc<Shared>,
-    auditing: Option<(Instant, Auditing)>,
-    writing: Option<JoinHandle<Result<Base, BaseError>>>,
+/// The maintenance of one chain.
+pub(crate) struct Maintenance {
+    shared: Arc<ArchiverShared>,
+    auditing: Option<(Instant, AuditTask)>,
+    writing: Option<JoinHandle<Result<Base, BaseWriteError>>>,
     cleaning: Option<JoinHandle<()>>,
-    audit: Option<Audit>,
+    audit: Option<ChainAudit>,
     /// When each is due; `None` for at once.
     audit_at: Option<Instant>,
     full_audit_at: Option<Instant>,
@@ -89,15 +89,15 @@ fn is_due(at: Option<Instant>) -> bool {
 }
 
 /// The result of a task, if it has ended. A panic in it is one of the caller.
-async fn finished<T>(task: JoinHandle<T>) -> Option<T> {
+async fn join<T>(task: JoinHandle<T>) -> Option<T> {
     match task.await {
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         result => result.ok(),
     }
 }
 
-impl Housekeeping {
-    pub(crate) const fn new(shared: Arc<Shared>) -> Self {
+impl Maintenance {
+    pub(crate) const fn new(shared: Arc<ArchiverShared>) -> Self {
         Self {
             shared,
             auditing: None,
@@ -119,7 +119,7 @@ impl Housekeeping {
     }
 
     /// Makes a base due, for damage that no listing shows.
-    pub(crate) const fn note_broken(&mut self) {
+    pub(crate) const fn mark_broken(&mut self) {
         self.is_broken = true;
     }
 
@@ -129,35 +129,35 @@ impl Housekeeping {
     }
 
     /// Publishes the results of tasks that have ended; returns an audit that is new.
-    pub(crate) async fn collect(&mut self) -> Option<&Audit> {
+    pub(crate) async fn collect(&mut self) -> Option<&ChainAudit> {
         if let Some(task) = self.cleaning.take_if(|task| task.is_finished()) {
-            finished(task).await;
+            join(task).await;
         }
         if let Some(task) = self.writing.take_if(|task| task.is_finished()) {
-            match finished(task).await? {
+            match join(task).await? {
                 Ok(_base) => self.is_broken = false,
-                Err(error) => self.note_failure(&error),
+                Err(error) => self.record_failure(&error),
             }
             // The next base waits for an audit that knows this one.
             (self.auditing, self.base_at) = (None, Some(Instant::now() + RETRY_INTERVAL));
             self.audit_soon();
         }
         let (began, task) = self.auditing.take_if(|(_began, task)| task.is_finished())?;
-        match finished(task).await? {
+        match join(task).await? {
             Ok((audit, earlier)) => {
                 self.publish(&audit, earlier, began);
                 Some(self.audit.insert(audit))
             }
             Err(error) => {
-                self.note_failure(&error);
-                self.shared.state.send_modify(|state| state.attempted_at = Some(began));
+                self.record_failure(&error);
+                self.shared.state.send_modify(|state| state.audit_attempted_at = Some(began));
                 (self.audit_at, self.lists_bases) = (Some(Instant::now() + RETRY_INTERVAL), true);
                 None
             }
         }
     }
 
-    fn publish(&mut self, audit: &Audit, earlier: Earlier, began: Instant) {
+    fn publish(&mut self, audit: &ChainAudit, earlier: EarlierRanges, began: Instant) {
         if earlier.is_some() {
             self.full_audit_at = Some(began + ROUND_INTERVAL);
         }
@@ -171,55 +171,57 @@ impl Housekeeping {
                 (None, None) if was_restorable => Some("its bases are gone".to_owned()),
                 _ => None,
             };
-            state.note_damage(why);
+            state.set_damage(why);
             state.status.oldest = audit.bases.as_ref().map(|(oldest, _newest)| oldest.at);
             state.status.newest_base = audit.bases.as_ref().map(|(_oldest, newest)| newest.at);
             if let Some(earlier) = earlier {
                 state.status.earlier = earlier;
             }
             // While a base is wanted, the failure of the last one still matters.
-            state.upkeep_failure.take_if(|_why| audit.bases.is_some() && is_due(self.base_at));
-            (state.attempted_at, state.status.audited_at) = (Some(began), Some(began));
+            state.maintenance_error.take_if(|_why| audit.bases.is_some() && is_due(self.base_at));
+            (state.audit_attempted_at, state.status.audited_at) = (Some(began), Some(began));
         });
     }
 
-    fn note_failure(&self, error: &dyn std::error::Error) {
+    fn record_failure(&self, error: &dyn std::error::Error) {
         let why = with_causes(error);
         self.shared.state.send_modify(|state| {
-            if state.upkeep_failure.is_none() {
+            if state.maintenance_error.is_none() {
                 warn!(%why, "the archive cannot be checked or given a base; this is tried again");
             }
             state.status.failures += 1;
-            state.upkeep_failure = Some(why);
+            state.maintenance_error = Some(why);
         });
     }
 
     /// Starts what is due.
-    pub(crate) fn start(&mut self, turn: &Turn<'_>) {
+    pub(crate) fn start(&mut self, context: &MaintenanceContext<'_>) {
         let is_skipped = self.audit.is_some()
             && !self.lists_bases
-            && sabotage::audits_once(&self.shared.task.buggify);
+            && sabotage::audits_once(&self.shared.options.buggify);
         if is_due(self.audit_at) && self.auditing.is_none() && !is_skipped {
-            self.start_audit(turn);
+            self.start_audit(context);
         }
-        let Some(audit) = self.audit.as_ref().filter(|_audit| turn.may_write) else { return };
+        let Some(audit) = self.audit.as_ref().filter(|_audit| context.may_write) else { return };
         let is_current = self.auditing.is_none() && !self.lists_bases && self.writing.is_none();
-        if is_current && is_due(self.base_at) && (self.is_broken || needs_base(audit, turn)) {
-            self.writing = Some(world::spawn(self.shared.write_base(turn.written_by, turn.tail)));
+        if is_current && is_due(self.base_at) && (self.is_broken || needs_base(audit, context)) {
+            self.writing =
+                Some(world::spawn(self.shared.write_base(context.written_by, context.tail)));
         } else if let Some(oldest) = audit.bases.as_ref().map(|(oldest, _newest)| oldest.name)
             && is_due(self.cleaning_at)
             && self.cleaning.is_none()
         {
             self.cleaning_at = Some(Instant::now() + ROUND_INTERVAL);
-            self.start_cleaning(turn, oldest);
+            self.start_cleaning(context, oldest);
         }
     }
 
-    fn start_audit(&mut self, turn: &Turn<'_>) {
-        let (began, tail) = (Instant::now(), turn.tail.clone());
-        self.audit_at = Some(began + if turn.may_write { AUDIT_INTERVAL } else { ROUND_INTERVAL });
-        let archive = self.shared.archive(turn.written_by.cluster_id).without_patience();
-        let earlier_chains = is_due(self.full_audit_at).then(|| turn.earlier_chains.to_vec());
+    fn start_audit(&mut self, context: &MaintenanceContext<'_>) {
+        let (began, tail) = (Instant::now(), context.tail.clone());
+        self.audit_at =
+            Some(began + if context.may_write { AUDIT_INTERVAL } else { ROUND_INTERVAL });
+        let archive = self.shared.archive(context.written_by.cluster_id).without_patience();
+        let earlier_chains = is_due(self.full_audit_at).then(|| context.earlier_chains.to_vec());
         let lists_bases = std::mem::take(&mut self.lists_bases);
         let last = self.audit.clone().filter(|_last| earlier_chains.is_none());
         let auditing = async move {
@@ -228,27 +230,27 @@ impl Housekeeping {
                 Some(last) if tail.number - tail.unbroken_since > FEW_SEGMENTS => {
                     last.with_newest_base(&archive).await?.repeat(&archive, &tail).await?
                 }
-                _ => Audit::full(&archive, &tail).await?,
+                _ => ChainAudit::full(&archive, &tail).await?,
             };
             let Some(ids) = earlier_chains else { return Ok((audit, None)) };
             let mut earlier = Vec::new();
             for chain in chains_before(&archive, &ids).await? {
-                earlier.extend(Audit::of_ended(&chain).await?);
+                earlier.extend(ChainAudit::of_ended(&chain).await?);
             }
             Ok((audit, Some(earlier)))
         };
         self.auditing = Some((began, world::spawn(auditing)));
     }
 
-    fn start_cleaning(&mut self, turn: &Turn<'_>, oldest: BaseName) {
-        let (shared, tail) = (Arc::clone(&self.shared), turn.tail.clone());
-        let archive = shared.archive(turn.written_by.cluster_id);
-        let earlier_chains = turn.earlier_chains.to_vec();
+    fn start_cleaning(&mut self, context: &MaintenanceContext<'_>, oldest: BaseName) {
+        let (shared, tail) = (Arc::clone(&self.shared), context.tail.clone());
+        let archive = shared.archive(context.written_by.cluster_id);
+        let earlier_chains = context.earlier_chains.to_vec();
         let cleaning = async move {
-            let rule = shared.task.retention;
+            let rule = shared.options.retention;
             // A wrong clock must not delete anything: the archive's own time counts, too.
             let now_ms = world::wall_clock_ms().min(tail.to.wall_ms);
-            if sabotage::deletes_needed_base(&shared.task.buggify) {
+            if sabotage::deletes_needed_base(&shared.options.buggify) {
                 archive.delete(&archive.names().base(&oldest)).await?;
             }
             clean_up(&archive, rule, now_ms, tail.number).await?;
@@ -280,14 +282,14 @@ async fn chains_before(archive: &Archive, ids: &[u64]) -> Result<Vec<Archive>, A
     Ok(chains)
 }
 
-fn needs_base(audit: &Audit, turn: &Turn<'_>) -> bool {
+fn needs_base(audit: &ChainAudit, context: &MaintenanceContext<'_>) -> bool {
     let (Some((_oldest, base)), None) = (&audit.bases, &audit.damage) else { return true };
-    let Tail { to, number, .. } = turn.tail;
+    let ChainTail { to, number, .. } = context.tail;
     let commands = to.sequence.saturating_sub(base.at.sequence);
     let segments = number.saturating_sub(base.next_segment);
     let is_old = to.wall_ms.abs_diff(base.at.wall_ms) >= BASE_AGE_MS;
     is_old && commands > 0
         || commands > BASE_COMMANDS
         || segments > BASE_SEGMENTS
-        || segments > FEW_SEGMENTS && turn.idle > IDLE_AFTER
+        || segments > FEW_SEGMENTS && context.idle > IDLE_AFTER
 }

@@ -3,24 +3,28 @@
 use mainstay_kv::{Command, Envelope};
 use mainstay_storage::LogEntry;
 
-use crate::{archive::point::Point, archiver::checkpoints::Marks};
+use crate::{archive::point::Point, archiver::checkpoints::Checkpoints};
 
 /// An entry of a clock tick is shorter than this.
 const TICK_BYTES_MAX: usize = 128;
 
-/// Cuts `entries`, which follow `from`, where `marks` know the state of the store, and returns the
+/// Cuts `entries`, which follow `from`, where `checkpoints` know the state of the store, and returns the
 /// point there. If it is not known anywhere among them, all stay and the point has no state.
-pub(crate) fn cut(entries: &mut Vec<LogEntry>, from: &Point, marks: &Marks) -> Option<Point> {
+pub(crate) fn cut_at_checkpoint(
+    entries: &mut Vec<LogEntry>,
+    from: &Point,
+    checkpoints: &Checkpoints,
+) -> Option<Point> {
     let last = entries.last()?.position();
-    if let Some(mark) = marks.last_within(from.position.index, last.index) {
-        entries.truncate(usize::try_from(mark.position.index - from.position.index).ok()?);
-        return Some(mark);
+    if let Some(checkpoint) = checkpoints.last_within(from.position.index, last.index) {
+        entries.truncate(usize::try_from(checkpoint.position.index - from.position.index).ok()?);
+        return Some(checkpoint);
     }
-    counted(entries, from)
+    point_after(entries, from)
 }
 
 /// The point after `entries`, which follow `from`, as far as it can be computed without the store.
-pub(crate) fn counted(entries: &[LogEntry], from: &Point) -> Option<Point> {
+pub(crate) fn point_after(entries: &[LogEntry], from: &Point) -> Option<Point> {
     let last = entries.last()?.position();
     let envelopes = entries.iter().filter(|entry| !entry.payload.is_empty());
     let times = envelopes.clone().rev().find_map(|entry| Envelope::times_in(&entry.payload));
@@ -68,31 +72,31 @@ mod tests {
         state: None,
     };
 
-    fn unknown() -> Marks {
-        Marks::new(Feed::default().follow())
+    fn unknown() -> Checkpoints {
+        Checkpoints::new(Feed::default().follow())
     }
 
     #[test]
     fn a_segment_ends_where_the_state_is_known() {
         let feed = Feed::default();
-        let mut marks = Marks::new(feed.follow());
-        let turn = AppliedTurn { index: 12, sequence: 10, revision: 3, ..AppliedTurn::default() };
-        feed.publish(turn);
-        marks.collect();
-        let mut offered = entries(vec![envelope(Command::Tick, 150); 4]);
-        let to = cut(&mut offered, &FROM, &marks).expect("there are entries");
-        assert_eq!((to.position.index, to.sequence, offered.len()), (12, 10, 2));
+        let mut checkpoints = Checkpoints::new(feed.follow());
+        let batch = AppliedTurn { index: 12, sequence: 10, revision: 3, ..AppliedTurn::default() };
+        feed.publish(batch);
+        checkpoints.collect();
+        let mut batch = entries(vec![envelope(Command::Tick, 150); 4]);
+        let to = cut_at_checkpoint(&mut batch, &FROM, &checkpoints).expect("there are entries");
+        assert_eq!((to.position.index, to.sequence, batch.len()), (12, 10, 2));
         assert!(to.state.is_some());
     }
 
     #[test]
     fn without_a_known_state_the_point_is_counted() {
         let tick = envelope(Command::Tick, 150);
-        let mut offered = entries(vec![envelope(Command::Tick, 9_000), tick, Bytes::new()]);
-        let to = cut(&mut offered, &FROM, &unknown()).expect("there are entries");
+        let mut batch = entries(vec![envelope(Command::Tick, 9_000), tick, Bytes::new()]);
+        let to = cut_at_checkpoint(&mut batch, &FROM, &unknown()).expect("there are entries");
         assert_eq!((to.position.index, to.sequence, to.wall_ms), (13, 10, 150));
-        assert_eq!((to.state, offered.len()), (None, 3));
-        assert_eq!(cut(&mut Vec::new(), &FROM, &unknown()), None);
+        assert_eq!((to.state, batch.len()), (None, 3));
+        assert_eq!(cut_at_checkpoint(&mut Vec::new(), &FROM, &unknown()), None);
     }
 
     #[test]

@@ -16,23 +16,23 @@ use crate::{
         lineage::chain_of,
         retention::RetentionRule,
         site_record::{SiteRecord, fingerprint},
-        tail::Tail,
+        tail::ChainTail,
     },
     archiver::{
-        base_writer::{BaseError, BaseWriter},
+        base_writer::{BaseWriteError, BaseWriter},
         status::ArchiveStatus,
     },
 };
 
 /// The alarm of a cluster whose log does not continue its chain.
-pub(crate) const FORK: &str = "this cluster has lost entries that it had committed: its disks were \
+pub(crate) const FORK_ALARM: &str = "this cluster has lost entries that it had committed: its disks were \
     put back to an earlier state, or a copy of it is running. Nothing more is archived. Stop a copy; \
     let the standby take over (mainstay dr failover), or go on from the archive (mainstay restore), \
     or keep this state as a new cluster (mainstay recover --force); see \
     docs/runbook/forked-cluster.md";
 
 /// The dependencies and settings of an archiver.
-pub struct ArchiverTask {
+pub struct ArchiverOptions {
     /// The node's consensus handle.
     pub consensus: Consensus,
     /// Where the archive is.
@@ -47,16 +47,16 @@ pub struct ArchiverTask {
     pub buggify: Buggify,
 }
 
-/// What the task publishes.
+/// What the archiver's task publishes to the rest of the node.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct State {
+pub(crate) struct PublishedState {
     /// Without `lag` and `alarm`.
     pub(crate) status: ArchiveStatus,
-    pub(crate) tail: Option<Tail>,
+    pub(crate) tail: Option<ChainTail>,
     /// When the end of the chain was last read.
-    pub(crate) looked_at: Option<Instant>,
-    /// Whether the chain was read, or that has failed, so that a fork has had its chance to show.
-    pub(crate) has_tried: bool,
+    pub(crate) polled_at: Option<Instant>,
+    /// Whether the chain was read, or that has failed, so that a fork could be detected.
+    pub(crate) has_polled: bool,
     /// Identifies a change of the store that the witness must learn before the chain goes on; it
     /// stays until the chain has.
     pub(crate) store_change: Option<u64>,
@@ -65,15 +65,15 @@ pub(crate) struct State {
     /// Why the newest point cannot be restored.
     pub(crate) damage: Option<String>,
     /// Why the last audit or base failed.
-    pub(crate) upkeep_failure: Option<String>,
-    /// When the last audit began, whatever came of it.
-    pub(crate) attempted_at: Option<Instant>,
+    pub(crate) maintenance_error: Option<String>,
+    /// When the last audit began, successful or not.
+    pub(crate) audit_attempted_at: Option<Instant>,
     pub(crate) has_stopped: bool,
 }
 
-impl State {
+impl PublishedState {
     /// Raises or ends the alarm that the newest point cannot be restored.
-    pub(crate) fn note_damage(&mut self, why: Option<String>) {
+    pub(crate) fn set_damage(&mut self, why: Option<String>) {
         match (&self.damage, &why) {
             (None, Some(why)) => {
                 warn!(%why, "the archive has lost objects; its newest point needs a new base");
@@ -92,52 +92,53 @@ impl State {
     }
 }
 
-/// What the rest of the node tells the task.
+/// The inputs of the archiver's task from the rest of the node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Inputs {
+pub(crate) struct ArchiverInputs {
     /// The cluster may write a first chain: no other one holds the name of its site.
     pub(crate) is_admitted: bool,
-    /// The witness was asked once, whatever came of it.
-    pub(crate) has_asked_witness: bool,
-    /// It knows this cluster with an archive at another URL.
+    /// The witness was queried once, successfully or not.
+    pub(crate) has_queried_witness: bool,
+    /// The witness knows this cluster with an archive at another URL.
     pub(crate) is_other_store: bool,
-    /// The last [`State::store_change`] that the witness has learnt.
+    /// The last [`PublishedState::store_change`] that the witness has learnt.
     pub(crate) reported_change: Option<u64>,
-    /// The number of audits that were asked for.
+    /// The number of audits that were requested.
     pub(crate) audits: u64,
     pub(crate) is_stopping: bool,
 }
 
 /// What the task and its handles share.
-pub(crate) struct Shared {
-    pub(crate) task: ArchiverTask,
+pub(crate) struct ArchiverShared {
+    pub(crate) options: ArchiverOptions,
     pub(crate) bases: BaseWriter,
-    pub(crate) state: watch::Sender<State>,
-    pub(crate) inputs: watch::Sender<Inputs>,
+    pub(crate) state: watch::Sender<PublishedState>,
+    pub(crate) inputs: watch::Sender<ArchiverInputs>,
     /// A chain, and the number of its newest segment as the witness has it.
     pub(crate) reported_segment: watch::Sender<(u64, u64)>,
     pub(crate) started: Instant,
 }
 
-impl Shared {
+impl ArchiverShared {
     /// The objects of a chain, with retries.
     pub(crate) fn archive(&self, chain_id: u64) -> Archive {
-        Archive::new(Arc::clone(&self.task.store), chain_id).with_buggify(self.task.buggify.clone())
+        Archive::new(Arc::clone(&self.options.store), chain_id)
+            .with_buggify(self.options.buggify.clone())
     }
 
     /// Writes a base that the segments after `tail` continue.
     pub(crate) fn write_base(
         &self,
         written_by: Identity,
-        tail: &Tail,
-    ) -> BoxFuture<'static, Result<Base, BaseError>> {
+        tail: &ChainTail,
+    ) -> BoxFuture<'static, Result<Base, BaseWriteError>> {
         let archive = self.archive(written_by.cluster_id);
         self.bases.write(archive, written_by, tail.number + 1, Some(tail.to.position))
     }
 
     /// The record of the cluster `own` in this store.
     pub(crate) fn site_record(&self, site: &Site, own: Identity) -> SiteRecord {
-        let ArchiverTask { consensus, store, .. } = &self.task;
+        let ArchiverOptions { consensus, store, .. } = &self.options;
         SiteRecord {
             home: chain_of(site, own).home,
             cluster_id: own.cluster_id,

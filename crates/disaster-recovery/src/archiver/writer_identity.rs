@@ -8,7 +8,7 @@ use crate::archive::lineage::chain_of;
 
 /// The writer's identity in archived objects: this node, with the chain of `site` in place of its
 /// cluster.
-pub(crate) fn writer(consensus: &Consensus, site: &Site) -> Option<Identity> {
+pub(crate) fn chain_writer(consensus: &Consensus, site: &Site) -> Option<Identity> {
     let own = identity(consensus)?;
     let chain = chain_of(site, own);
     Some(Identity { cluster_id: chain.id, epoch: chain.epoch, ..own })

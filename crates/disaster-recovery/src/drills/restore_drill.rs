@@ -17,7 +17,9 @@ use mainstay_world::{
 };
 use tracing::{info, warn};
 
-use super::{promotion_drill::record_promotion, restore_process::Trial, schedule::next_time};
+use super::{
+    promotion_drill::record_promotion, restore_process::RestoreProcess, schedule::next_time,
+};
 use crate::{Point, Sites};
 
 /// Memory that a restore needs beside the state.
@@ -72,7 +74,7 @@ impl RestoreDrills {
             let due = tokio::select! {
                 biased;
                 () = self.monitor.requested() => true,
-                () = next_time(self.schedule.as_deref()) => is_ours(&self.sites.consensus().status()),
+                () = next_time(self.schedule.as_deref()) => is_drill_node(&self.sites.consensus().status()),
             };
             if due {
                 self.drill().await;
@@ -91,9 +93,9 @@ impl RestoreDrills {
             let lag_ms = self.standby_lag_ms();
             let started_ms = wall_clock_ms();
             let drill = Drill { started_ms, point: point.to_owned(), ..Drill::default() };
-            let drill = match self.obstacle() {
+            let drill = match self.resource_shortage() {
                 Some(why) => Drill { error: Some(why), ..drill },
-                None => self.trial(drill, revision).await,
+                None => self.restore(drill, revision).await,
             };
             match &drill.error {
                 None => info!(
@@ -121,9 +123,9 @@ impl RestoreDrills {
         consensus.staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms)
     }
 
-    async fn trial(&self, drill: Drill, revision: Option<u64>) -> Drill {
+    async fn restore(&self, drill: Drill, revision: Option<u64>) -> Drill {
         let written = self.sites.consensus().read(|store| (store.revision(), store.wall_ms()));
-        let trial = Trial {
+        let process = RestoreProcess {
             program: &self.program,
             from: &self.from,
             key_file: self.key_file.as_deref(),
@@ -131,11 +133,11 @@ impl RestoreDrills {
             revision,
             scratch: &self.scratch,
         };
-        trial.run(drill, written).await
+        process.run(drill, written).await
     }
 
     /// Why a restore would take memory or disk space from the node.
-    fn obstacle(&self) -> Option<String> {
+    fn resource_shortage(&self) -> Option<String> {
         let bytes = self.sites.consensus().read(|store| store.space().bytes);
         let memory = memory_bytes_max().zip(self.monitor.resident_bytes());
         let memory = memory.map(|(most, own)| most.saturating_sub(own));
@@ -176,7 +178,7 @@ impl RestoreDrills {
 
 /// Whether this node is the one that does the drills: the healthy member with the lowest id that
 /// does not lead, or the leader if it is alone.
-fn is_ours(status: &Status) -> bool {
+fn is_drill_node(status: &Status) -> bool {
     let healthy = status.members.values().filter(|member| member.healthy).map(|member| member.id);
     let chosen = healthy.filter(|id| Some(*id) != status.leader).min();
     chosen.or(status.leader) == Some(status.node_id)

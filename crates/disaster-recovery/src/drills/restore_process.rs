@@ -14,7 +14,7 @@ const RESTORE_MAX: Duration = Duration::from_secs(3_600);
 const ERROR_BYTES_MAX: usize = 2_000;
 
 /// A restore to try.
-pub(super) struct Trial<'a> {
+pub(super) struct RestoreProcess<'a> {
     pub(super) program: &'a Path,
     pub(super) from: &'a str,
     pub(super) key_file: Option<&'a Path>,
@@ -25,9 +25,9 @@ pub(super) struct Trial<'a> {
     pub(super) scratch: &'a Path,
 }
 
-impl Trial<'_> {
+impl RestoreProcess<'_> {
     /// Runs the restore and completes `drill`. `written` is the revision of the cluster, and the time
-    /// of the last write in it, when the trial began.
+    /// of the last write in it, when the restore began.
     pub(super) async fn run(&self, drill: Drill, written: (u64, u64)) -> Drill {
         let began = Instant::now();
         let restored = mainstay_world::timeout(RESTORE_MAX, self.restore()).await;
@@ -59,8 +59,8 @@ impl Trial<'_> {
         let ended = command.output().await;
         let ended = ended.map_err(|error| format!("the restore cannot be started: {error}"))?;
         if !ended.status.success() {
-            let said = String::from_utf8_lossy(&ended.stderr);
-            return Err(error_of(&said));
+            let stderr = String::from_utf8_lossy(&ended.stderr);
+            return Err(error_of(&stderr));
         }
         serde_json::from_slice(&ended.stdout)
             .map_err(|error| format!("the report of the restore cannot be read: {error}"))
@@ -81,10 +81,10 @@ fn completed(drill: Drill, document: &Value, written: (u64, u64)) -> Drill {
 }
 
 /// The error in what the program wrote to standard error.
-fn error_of(said: &str) -> String {
-    let documents = said.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+fn error_of(stderr: &str) -> String {
+    let documents = stderr.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let mut errors = documents.filter_map(|line| line["error"].as_str().map(str::to_owned));
-    let mut error = errors.next().unwrap_or_else(|| said.trim().to_owned());
+    let mut error = errors.next().unwrap_or_else(|| stderr.trim().to_owned());
     error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX));
     error
 }
@@ -112,8 +112,8 @@ mod tests {
 
     #[test]
     fn the_error_is_extracted_from_the_output_of_the_program() {
-        let said = "{\"note\":\"x\"}\n{\"error\":\"the archive is empty\"}\n";
-        assert_eq!(error_of(said), "the archive is empty");
+        let stderr = "{\"note\":\"x\"}\n{\"error\":\"the archive is empty\"}\n";
+        assert_eq!(error_of(stderr), "the archive is empty");
         assert_eq!(error_of("killed\n"), "killed");
         assert_eq!(error_of(&"é".repeat(3_000)).len(), ERROR_BYTES_MAX);
     }

@@ -13,13 +13,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{CLEAR_ENTRY, Keys, KeysError};
+use super::{CLEAR_ENTRY, KeyParseError, Keys};
 use crate::offline::sync_parent;
 
 /// Room for ten thousand keys.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-const INTRODUCTION: &str = "\
+const FILE_COMMENT: &str = "\
 # Keys of a Mainstay archive. The first entry writes, and all entries read.
 # The entry `clear` stands for no encryption. Keep a copy of this file: a lost key loses the archive.
 ";
@@ -58,7 +58,7 @@ pub enum KeyFileError {
         path: PathBuf,
         /// What is wrong with it.
         #[source]
-        source: KeysError,
+        source: KeyParseError,
     },
     /// A new file would replace one.
     #[error(
@@ -108,7 +108,7 @@ impl KeyFile {
             io::ErrorKind::AlreadyExists => KeyFileError::Exists { path: path.to_path_buf() },
             _other => KeyFileError::Write { path: path.to_path_buf(), source },
         };
-        let mut text = format!("{INTRODUCTION}{}", Keys::generate_line());
+        let mut text = format!("{FILE_COMMENT}{}", Keys::generate_line());
         if accepts_clear {
             text.push_str(&format!("{CLEAR_ENTRY}\n"));
         }

@@ -57,7 +57,7 @@ impl fmt::Debug for Key {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Entry {
+enum KeyFileEntry {
     Clear,
     Key(Key),
 }
@@ -66,12 +66,12 @@ enum Entry {
 /// reads in the clear.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Keys {
-    entries: Arc<[Entry]>,
+    entries: Arc<[KeyFileEntry]>,
 }
 
 /// A text that is not a key file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum KeysError {
+pub enum KeyParseError {
     /// A line that is no entry. It is not repeated, because it may be most of a key.
     #[error("line {0} is neither a key of 64 hexadecimal digits nor the word `{CLEAR_ENTRY}`")]
     Line(usize),
@@ -82,7 +82,7 @@ pub enum KeysError {
 
 impl Default for Keys {
     fn default() -> Self {
-        Self { entries: Arc::new([Entry::Clear]) }
+        Self { entries: Arc::new([KeyFileEntry::Clear]) }
     }
 }
 
@@ -90,18 +90,19 @@ impl Keys {
     /// Parses the text of a key file.
     ///
     /// # Errors
-    /// [`KeysError`].
-    pub fn parse(text: &str) -> Result<Self, KeysError> {
+    /// [`KeyParseError`].
+    pub fn parse(text: &str) -> Result<Self, KeyParseError> {
         let mut entries = Vec::new();
         for (line, number) in text.trim_start_matches('\u{feff}').lines().zip(1..) {
             match line.split('#').next().unwrap_or_default().trim() {
                 "" => {}
-                CLEAR_ENTRY => entries.push(Entry::Clear),
-                key => entries.push(Entry::Key(Key::parse(key).ok_or(KeysError::Line(number))?)),
+                CLEAR_ENTRY => entries.push(KeyFileEntry::Clear),
+                key => entries
+                    .push(KeyFileEntry::Key(Key::parse(key).ok_or(KeyParseError::Line(number))?)),
             }
         }
         let keys = Self { entries: entries.into() };
-        if keys.first_key().is_some() { Ok(keys) } else { Err(KeysError::NoKey) }
+        if keys.first_key().is_some() { Ok(keys) } else { Err(KeyParseError::NoKey) }
     }
 
     /// A line of a key file with a new random key.
@@ -116,9 +117,9 @@ impl Keys {
     /// The entries in their order: the id of each key, and [`CLEAR_ENTRY`].
     #[must_use]
     pub fn names(&self) -> Vec<String> {
-        let name = |entry: &Entry| match entry {
-            Entry::Clear => CLEAR_ENTRY.to_owned(),
-            Entry::Key(key) => key.id.to_string(),
+        let name = |entry: &KeyFileEntry| match entry {
+            KeyFileEntry::Clear => CLEAR_ENTRY.to_owned(),
+            KeyFileEntry::Key(key) => key.id.to_string(),
         };
         self.entries.iter().map(name).collect()
     }
@@ -126,12 +127,12 @@ impl Keys {
     /// Whether data that is not encrypted, and thus not authenticated, may be read.
     #[must_use]
     pub fn accepts_clear(&self) -> bool {
-        self.entries.contains(&Entry::Clear)
+        self.entries.contains(&KeyFileEntry::Clear)
     }
 
     /// The key for new objects; `None` if they are written in the clear.
     pub(super) fn writing_key(&self) -> Option<&Key> {
-        self.entries.first().and_then(Entry::key)
+        self.entries.first().and_then(KeyFileEntry::key)
     }
 
     pub(super) fn first_key(&self) -> Option<&Key> {
@@ -139,11 +140,11 @@ impl Keys {
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.entries.iter().filter_map(Entry::key)
+        self.entries.iter().filter_map(KeyFileEntry::key)
     }
 }
 
-impl Entry {
+impl KeyFileEntry {
     const fn key(&self) -> Option<&Key> {
         match self {
             Self::Clear => None,
@@ -178,10 +179,10 @@ mod tests {
 
     #[test]
     fn a_file_without_a_valid_key_is_refused_and_no_key_is_ever_shown() {
-        assert_eq!(Keys::parse(""), Err(KeysError::NoKey));
-        assert_eq!(Keys::parse("clear"), Err(KeysError::NoKey));
+        assert_eq!(Keys::parse(""), Err(KeyParseError::NoKey));
+        assert_eq!(Keys::parse("clear"), Err(KeyParseError::NoKey));
         for line in [&KEY[1..], &format!("+{}", &KEY[1..]), &format!("{KEY} clear")] {
-            assert_eq!(Keys::parse(&format!("{KEY}\n{line}")), Err(KeysError::Line(2)));
+            assert_eq!(Keys::parse(&format!("{KEY}\n{line}")), Err(KeyParseError::Line(2)));
         }
         assert_eq!(
             format!("{:?}", Keys::parse(KEY).unwrap()),

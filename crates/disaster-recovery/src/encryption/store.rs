@@ -47,7 +47,7 @@ impl EncryptedStore {
         }
         // Only a valid header tells an object from before the encryption from a destroyed one.
         match FileHeader::from_bytes(&stored, KIND, FORMAT) {
-            Err(FileHeaderError::Kind { .. }) => Err(failed(name, &DecryptError::Clear)),
+            Err(FileHeaderError::Kind { .. }) => Err(decrypt_error(name, &DecryptError::Clear)),
             _other => {
                 Err(ObjectError::new(ObjectErrorKind::Damaged, DecryptError::Clear.to_string()))
             }
@@ -79,7 +79,7 @@ impl ObjectStore for EncryptedStore {
             let bytes = if stored.starts_with(MAGIC) {
                 let (keys, owned) = (self.keys.clone(), name.to_owned());
                 let clear = compute(stored.len(), move || decrypt(&keys, &owned, &stored)).await;
-                clear.map_err(|error| failed(name, &error))?
+                clear.map_err(|error| decrypt_error(name, &error))?
             } else {
                 self.clear(name, stored)?
             };
@@ -125,7 +125,7 @@ fn decrypt(keys: &Keys, name: &str, stored: &[u8]) -> Result<Bytes, DecryptError
     Ok(clear.into())
 }
 
-fn failed(name: &str, error: &DecryptError) -> ObjectError {
+fn decrypt_error(name: &str, error: &DecryptError) -> ObjectError {
     if error.is_damage() {
         ObjectError::new(ObjectErrorKind::Damaged, error.to_string())
     } else {

@@ -98,7 +98,7 @@ pub(super) const fn encrypted_len(clear: usize) -> usize {
 }
 
 /// The state that both directions share.
-struct Chunks {
+struct ChunkCipher {
     key: LessSafeKey,
     associated: Vec<u8>,
     /// The number of the chunk in `pending`.
@@ -106,7 +106,7 @@ struct Chunks {
     pending: Vec<u8>,
 }
 
-impl Chunks {
+impl ChunkCipher {
     fn new(key: &Key, header: &[u8], salt: &[u8], name: &str) -> Self {
         let extracted = Salt::new(HKDF_SHA256, salt).extract(&key.secret);
         let derived = extracted.expand(&[b"mainstay file key"], &AES_256_GCM);
@@ -148,7 +148,7 @@ impl Chunks {
 }
 
 /// Encrypts a stream. Every method appends to `output`.
-pub struct Encryptor(Chunks);
+pub struct Encryptor(ChunkCipher);
 
 impl Encryptor {
     /// Begins a saved snapshot under the first key; `None` if there is no key.
@@ -175,7 +175,7 @@ impl Encryptor {
         let header = header.to_bytes();
         output.extend_from_slice(&header);
         output.extend_from_slice(salt);
-        Self(Chunks::new(key, &header, salt, name))
+        Self(ChunkCipher::new(key, &header, salt, name))
     }
 
     /// Adds the next bytes.
@@ -194,7 +194,7 @@ impl Encryptor {
 /// Decrypts a stream. It appends only authenticated bytes to `output`, but they are known to be
 /// complete only after [`Self::finish`].
 pub struct Decryptor {
-    chunks: Chunks,
+    chunks: ChunkCipher,
     key_id: KeyId,
 }
 
@@ -217,7 +217,7 @@ impl Decryptor {
         let (header, salt) = head.split_at(FILE_HEADER_LEN);
         let id = KeyId(FileHeader::from_bytes(header, kind, FORMAT)?.key_id);
         if let Some(key) = keys.keys().find(|key| key.id == id) {
-            return Ok(Self { chunks: Chunks::new(key, header, salt, name), key_id: id });
+            return Ok(Self { chunks: ChunkCipher::new(key, header, salt, name), key_id: id });
         }
         let known: Vec<_> = keys.keys().map(|key| key.id.to_string()).collect();
         Err(if known.is_empty() {

@@ -80,7 +80,7 @@ pub enum NewFolderError {
 }
 
 /// Writes the cluster that `seed` describes into the folder `into`, which must be free.
-pub(crate) async fn found(
+pub(crate) async fn create(
     into: &Path,
     seed: Seed,
     progress: &Arc<dyn Progress>,

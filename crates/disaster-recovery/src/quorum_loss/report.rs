@@ -66,7 +66,7 @@ pub struct MemberFinding {
     pub is_given: bool,
 }
 
-/// A member of the old cluster whose peer address still answers.
+/// A member of the old cluster whose peer address still responds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answering {
     /// Its name.
@@ -74,6 +74,6 @@ pub struct Answering {
     /// The peer address.
     pub address: String,
     /// Whether the node identified itself. If not, something accepts connections at the address
-    /// without answering.
+    /// without responding.
     pub is_certain: bool,
 }

@@ -10,32 +10,34 @@ use crate::{
     restore::{
         Target,
         clock_skew::GAP_MS_MAX,
-        failure::{Failure, Nearest, RestoreFailure},
+        failure::{Failure, NearestPoints, RestoreFailure},
         target::LocatedTime,
     },
 };
 
-pub(super) struct Bases<'a> {
+pub(super) struct BaseCandidates<'a> {
     archive: &'a Archive,
     /// All bases, the oldest first.
     names: Vec<BaseName>,
     /// How many of them were not tried yet; they are tried from the last one on.
     left: usize,
-    /// How many of them are at or before the wanted point.
+    /// How many of them are at or before the target.
     before_target: usize,
 }
 
-impl<'a> Bases<'a> {
+impl<'a> BaseCandidates<'a> {
     /// The bases at or before `target`.
     pub(super) async fn before(
         archive: &'a Archive,
         target: Target,
     ) -> Result<Self, RestoreFailure> {
-        let alone =
-            |failure| RestoreFailure { failure: Box::new(failure), nearest: Nearest::default() };
+        let alone = |failure| RestoreFailure {
+            failure: Box::new(failure),
+            nearest: NearestPoints::default(),
+        };
         let names = archive.usable_bases().await.map_err(|error| alone(error.into()))?;
         if names.is_empty() {
-            return Err(alone(Failure::Empty { place: archive.place().to_owned() }));
+            return Err(alone(Failure::Empty { location: archive.place().to_owned() }));
         }
         let mut bases = Self { archive, names, left: 0, before_target: 0 };
         let count = match (target, target.time()) {
@@ -68,7 +70,7 @@ impl<'a> Bases<'a> {
             Some(base) => Some(self.point_of(base).await),
             None => None,
         };
-        let nearest = Nearest { before: last, after };
+        let nearest = NearestPoints { before: last, after };
         RestoreFailure { failure: Box::new(failure), nearest }
     }
 

@@ -24,12 +24,12 @@ const SKEW: i128 = WALL_SKEW_MS_MAX as i128;
 
 /// Both clocks at one moment, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Clocks {
+pub(super) struct ClockPair {
     pub(super) wall_ms: u64,
     pub(super) replicated_ms: u64,
 }
 
-impl Clocks {
+impl ClockPair {
     fn offset(self) -> i128 {
         i128::from(self.wall_ms) - i128::from(self.replicated_ms)
     }
@@ -51,55 +51,59 @@ impl Clocks {
 
 /// Consecutive entries that a leader stamped at the same moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Reading {
+pub(super) struct ClockReading {
     /// The sequence of the first one.
     pub(super) first: u64,
     /// The sequence of the last one.
     pub(super) last: u64,
     pub(super) term: u64,
-    pub(super) clocks: Clocks,
+    pub(super) clocks: ClockPair,
 }
 
-/// The place of a time among readings. Those between the two counts may be before or after it.
+/// The position of a time among readings. Those between the two counts may be before or after it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Verdict {
+pub(super) struct TimeBounds {
     /// The number of readings at the start that are at or before the time.
     pub(super) before: usize,
     /// The readings from this one on are after the time.
     pub(super) after: usize,
     /// Whether the time is known to lie exactly between two readings.
     pub(super) is_certain: bool,
-    /// The places at which readings that are not known yet could change the verdict: `n` is between
+    /// The positions at which readings that are not known yet could change the verdict: `n` is between
     /// the first `n` readings and the others.
     pub(super) open: Vec<usize>,
 }
 
-/// Finds `wanted_ms` among `readings`, which are in the order of the log.
-pub(super) fn judge(readings: &[Reading], wanted_ms: u64, now_ms: u64) -> Verdict {
+/// Finds `target_ms` among `readings`, which are in the order of the log.
+pub(super) fn locate_in_readings(
+    readings: &[ClockReading],
+    target_ms: u64,
+    now_ms: u64,
+) -> TimeBounds {
     // A time in the future means that the present time is wrong, or does not matter.
-    let is_past = wanted_ms <= now_ms.saturating_add(WALL_SKEW_MS_MAX);
+    let is_past = target_ms <= now_ms.saturating_add(WALL_SKEW_MS_MAX);
     let now = readings.last().filter(|_last| is_past);
-    let now = now.map(|last| Clocks { wall_ms: now_ms, ..last.clocks });
+    let now = now.map(|last| ClockPair { wall_ms: now_ms, ..last.clocks });
     let trusted = trusted(readings, now);
     let times = times(readings, &trusted);
-    let before = times.iter().take_while(|(_earliest, latest)| *latest <= wanted_ms).count();
+    let before = times.iter().take_while(|(_earliest, latest)| *latest <= target_ms).count();
     let may_be_before = |at: &usize| {
-        times[*at].0.saturating_add(if trusted[*at] { JITTER_MS } else { 0 }) <= wanted_ms
+        times[*at].0.saturating_add(if trusted[*at] { JITTER_MS } else { 0 }) <= target_ms
     };
     let after = (before..readings.len()).rfind(may_be_before).map_or(before, |last| last + 1);
     let clocks = |at: usize| readings[at].clocks;
     let are_trusted = |at: usize| at > 0 && trusted.get(at - 1..=at) == Some(&[true, true]);
-    let is_skipped = are_trusted(before) && clocks(before - 1).skips(wanted_ms, clocks(before));
+    let is_skipped = are_trusted(before) && clocks(before - 1).skips(target_ms, clocks(before));
     let steps = (1..readings.len()).filter(|&at| {
         let fall = clocks(at - 1).offset() - clocks(at).offset();
         trusted[at - 1] != trusted[at] || are_trusted(at) && fall > i128::from(JITTER_MS)
     });
     let open = [before, after].into_iter().chain(steps).collect();
-    Verdict { before, after, is_certain: before == after && !is_skipped, open }
+    TimeBounds { before, after, is_certain: before == after && !is_skipped, open }
 }
 
 /// Whether the wall time of each reading can be trusted.
-fn trusted(readings: &[Reading], now: Option<Clocks>) -> Vec<bool> {
+fn trusted(readings: &[ClockReading], now: Option<ClockPair>) -> Vec<bool> {
     let mut kept: Vec<(usize, i128)> = Vec::new();
     let mut first = 0;
     for same in readings.chunk_by(|one, next| one.clocks.wall_ms == next.clocks.wall_ms) {
@@ -128,7 +132,7 @@ fn trusted(readings: &[Reading], now: Option<Clocks>) -> Vec<bool> {
 
 /// Whether readings have the same wall time although time passed. Earlier versions never let it go
 /// back, and repeated the highest one instead.
-fn is_pinned(same: &[Reading]) -> bool {
+fn is_pinned(same: &[ClockReading]) -> bool {
     let [first, .., last] = same else { return false };
     first.term != last.term
         || last.clocks.replicated_ms.abs_diff(first.clocks.replicated_ms) > JITTER_MS
@@ -138,13 +142,17 @@ fn is_pinned(same: &[Reading]) -> bool {
 ///
 /// Either the clock was ahead before, or it is behind afterwards. The wrong side is the one with
 /// the same offset on both ends of it; if that does not decide, neither side is trusted.
-fn wrong_around(kept: &[(usize, i128)], at: usize, now: Option<Clocks>) -> std::ops::Range<usize> {
+fn wrong_around(
+    kept: &[(usize, i128)],
+    at: usize,
+    now: Option<ClockPair>,
+) -> std::ops::Range<usize> {
     let (high, low) = (kept[at - 1].1, kept[at].1);
     let earlier = (0..at).rfind(|earlier| kept[*earlier].1 <= low + SKEW);
     let later = (at..kept.len()).find(|later| kept[*later].1 >= high - SKEW);
     let is_small = |gap: i128| 2 * gap < high - low;
     let was_ahead = earlier.is_some_and(|earlier| is_small(low - kept[earlier].1));
-    let back_at = later.map(|later| kept[later].1).or(now.map(Clocks::offset));
+    let back_at = later.map(|later| kept[later].1).or(now.map(ClockPair::offset));
     let is_behind = back_at.is_some_and(|offset| is_small(offset - high));
     let (start, end) = (earlier.map_or(0, |earlier| earlier + 1), later.unwrap_or(kept.len()));
     match (was_ahead, is_behind) {
@@ -155,7 +163,7 @@ fn wrong_around(kept: &[(usize, i128)], at: usize, now: Option<Clocks>) -> std::
 }
 
 /// The earliest and the latest time at which each reading can have been taken.
-fn times(readings: &[Reading], trusted: &[bool]) -> Vec<(u64, u64)> {
+fn times(readings: &[ClockReading], trusted: &[bool]) -> Vec<(u64, u64)> {
     let bounds = |order: &mut dyn Iterator<Item = usize>, unknown: u64| {
         let (mut bounds, mut offset) = (vec![unknown; readings.len()], None);
         for at in order {
@@ -186,19 +194,22 @@ mod tests {
     }
 
     /// Readings of (replicated clock, wall clock), in seconds.
-    fn readings(clocks: &[(i64, i64)]) -> Vec<Reading> {
-        let reading = |(sequence, &(replicated, wall)): (u64, &(i64, i64))| Reading {
+    fn readings(clocks: &[(i64, i64)]) -> Vec<ClockReading> {
+        let reading = |(sequence, &(replicated, wall)): (u64, &(i64, i64))| ClockReading {
             first: sequence,
             last: sequence,
             term: 1,
-            clocks: Clocks { wall_ms: ms(wall), replicated_ms: replicated.unsigned_abs() * 1_000 },
+            clocks: ClockPair {
+                wall_ms: ms(wall),
+                replicated_ms: replicated.unsigned_abs() * 1_000,
+            },
         };
         (1..).zip(clocks).map(reading).collect()
     }
 
     /// The number of readings up to `wanted`, if that is certain.
     fn found(clocks: &[(i64, i64)], wanted: i64, now: i64) -> Option<usize> {
-        let verdict = judge(&readings(clocks), ms(wanted), ms(now));
+        let verdict = locate_in_readings(&readings(clocks), ms(wanted), ms(now));
         verdict.is_certain.then_some(verdict.before)
     }
 

@@ -18,13 +18,13 @@ pub struct RestoreFailure {
     #[source]
     pub failure: Box<Failure>,
     /// What can be restored.
-    pub nearest: Nearest,
+    pub nearest: NearestPoints,
 }
 
 /// The nearest points that can be restored, as far as is known without trying.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Nearest {
-    /// The last one before the wanted point.
+pub struct NearestPoints {
+    /// The last one before the target.
     pub before: Option<Point>,
     /// The first one after it.
     pub after: Option<Point>,
@@ -34,10 +34,10 @@ pub struct Nearest {
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// The archive holds nothing that a restore could begin with.
-    #[error("the archive at {place} has no base yet")]
+    #[error("the archive at {location} has no base yet")]
     Empty {
         /// Where it is.
-        place: String,
+        location: String,
     },
     /// The point lies before everything that is kept.
     #[error("{wanted} lies before everything that the archive keeps")]
@@ -132,18 +132,18 @@ pub enum Failure {
 
 impl From<ArchiveError> for RestoreFailure {
     fn from(error: ArchiveError) -> Self {
-        Self { failure: Box::new(error.into()), nearest: Nearest::default() }
+        Self { failure: Box::new(error.into()), nearest: NearestPoints::default() }
     }
 }
 
 impl Failure {
     /// Whether entries were applied that do not belong to the cluster's state.
-    pub(super) const fn spoils_the_store(&self) -> bool {
+    pub(super) const fn corrupts_store(&self) -> bool {
         matches!(self, Self::Diverged { .. } | Self::Rules(_))
     }
 }
 
-impl std::fmt::Display for Nearest {
+impl std::fmt::Display for NearestPoints {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let text = |point: &Point| {
             let revision = point.state.map_or_else(
@@ -192,7 +192,7 @@ mod tests {
         };
         let failure = RestoreFailure {
             failure: Box::new(Failure::MissingSegment { segment: 7 }),
-            nearest: Nearest {
+            nearest: NearestPoints {
                 before: Some(point(5, 1_766_163_791_250)),
                 after: Some(point(9, 1_766_163_801_000)),
             },

@@ -1,6 +1,6 @@
 //! Reads and decodes the next segments while the previous ones are applied.
 //!
-//! An archive has one segment for each second, and an object store answers after tens of
+//! An archive has one segment for each second, and an object store responds after tens of
 //! milliseconds, so many are read at once. How many depends on their size. They wait compressed:
 //! decoded entries take many times the memory.
 
@@ -28,35 +28,35 @@ const AHEAD_FIRST: usize = 4;
 /// The segments that are decoded at the same time, including the one that is being applied.
 const DECODED_MAX: usize = 2;
 
-type Fetch = JoinHandle<Result<Option<Bytes>, ArchiveError>>;
+type FetchTask = JoinHandle<Result<Option<Bytes>, ArchiveError>>;
 
 /// A segment with decoded entries.
-pub(super) struct IncomingSegment {
+pub(super) struct DecodedSegment {
     pub(super) number: u64,
     pub(super) from: Point,
     pub(super) to: Point,
-    pub(super) entries: Vec<IncomingEntry>,
+    pub(super) entries: Vec<DecodedEntry>,
 }
 
 /// An entry; `None` for one of Raft's own.
-pub(super) struct IncomingEntry {
+pub(super) struct DecodedEntry {
     pub(super) position: LogPosition,
     pub(super) envelope: Option<Envelope>,
 }
 
 /// A segment as it was read.
-struct Read {
-    segment: IncomingSegment,
+struct FetchedSegment {
+    segment: DecodedSegment,
     previous: Digest,
     digest: Digest,
     bytes: usize,
 }
 
 /// The segments of a chain, in order.
-pub(super) struct Incoming {
+pub(super) struct SegmentReadAhead {
     archive: Archive,
-    fetching: VecDeque<(u64, Fetch)>,
-    decoding: VecDeque<JoinHandle<Result<Read, Failure>>>,
+    fetching: VecDeque<(u64, FetchTask)>,
+    decoding: VecDeque<JoinHandle<Result<FetchedSegment, Failure>>>,
     ahead: usize,
     /// The next one to read.
     next: u64,
@@ -65,7 +65,7 @@ pub(super) struct Incoming {
     previous: Option<Digest>,
 }
 
-impl Incoming {
+impl SegmentReadAhead {
     /// Reads the segments from `first` to `last`, both included.
     pub(super) fn begin(archive: &Archive, first: u64, last: u64) -> Self {
         Self {
@@ -80,7 +80,7 @@ impl Incoming {
     }
 
     /// The next segment; `None` after the last.
-    pub(super) async fn next(&mut self) -> Result<Option<IncomingSegment>, Failure> {
+    pub(super) async fn next(&mut self) -> Result<Option<DecodedSegment>, Failure> {
         while self.fetching.len() < self.ahead && self.next <= self.last {
             let (archive, number) = (self.archive.clone(), self.next);
             let fetch = world::spawn(async move { archive.fetch_segment(number).await });
@@ -93,7 +93,7 @@ impl Incoming {
             self.decoding.push_back(world::spawn(decode(self.archive.clone(), number, fetch)));
         }
         let Some(decoding) = self.decoding.pop_front() else { return Ok(None) };
-        let Read { segment, previous, digest, bytes } = joined(decoding).await?;
+        let FetchedSegment { segment, previous, digest, bytes } = joined(decoding).await?;
         if self.previous.is_some_and(|digest| digest != previous) {
             return Err(Failure::OtherChain { segment: segment.number });
         }
@@ -113,7 +113,11 @@ async fn joined<T>(task: JoinHandle<T>) -> T {
     task.await.unwrap_or_else(|error| resume_unwind(error.into_panic()))
 }
 
-async fn decode(archive: Archive, number: u64, fetch: Fetch) -> Result<Read, Failure> {
+async fn decode(
+    archive: Archive,
+    number: u64,
+    fetch: FetchTask,
+) -> Result<FetchedSegment, Failure> {
     let stored = joined(fetch).await?.ok_or(Failure::MissingSegment { segment: number })?;
     let (bytes, (segment, digest)) = (stored.len(), archive.open_segment(number, &stored)?);
     let entries = segment.entries().iter().map(|entry| {
@@ -123,11 +127,16 @@ async fn decode(archive: Archive, number: u64, fetch: Fetch) -> Result<Read, Fai
             let decoded = Envelope::from_bytes(&entry.payload);
             Some(decoded.map_err(|source| Failure::Entry { segment: number, source })?)
         };
-        Ok(IncomingEntry { position: entry.position(), envelope })
+        Ok(DecodedEntry { position: entry.position(), envelope })
     });
     let entries = entries.collect::<Result<_, Failure>>()?;
     let (from, to, previous) = (segment.from, segment.to, segment.previous);
-    Ok(Read { segment: IncomingSegment { number, from, to, entries }, previous, digest, bytes })
+    Ok(FetchedSegment {
+        segment: DecodedSegment { number, from, to, entries },
+        previous,
+        digest,
+        bytes,
+    })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Applies the entries of an archive on top of a base, up to the wanted point.
+//! Applies the entries of an archive on top of a base, up to the target.
 
 use mainstay_consensus::Versions;
 use mainstay_kv::{Command, Envelope, Proposal, Reached, Store};
@@ -12,9 +12,9 @@ use crate::{
         site_record::SiteRecord,
     },
     restore::{
-        Failure, OnProgress, RestoreProgress, Restored, Target,
-        read_ahead::{Incoming, IncomingEntry, IncomingSegment},
-        target::Step,
+        Failure, ProgressCallback, RestoreProgress, Restored, Target,
+        read_ahead::{DecodedEntry, DecodedSegment, SegmentReadAhead},
+        target::ReplayAction,
     },
     sabotage,
 };
@@ -40,14 +40,14 @@ pub(crate) struct Replay {
 }
 
 /// The newest point of an archive, and the epoch in which it was written.
-pub(super) struct Newest {
+pub(super) struct NewestPoint {
     point: Point,
     epoch: u64,
 }
 
-impl Newest {
+impl NewestPoint {
     /// Finds the newest point in the segments from `first` to `last`. Damaged ones are skipped,
-    /// because damage after the wanted point does not matter.
+    /// because damage after the target does not matter.
     async fn find(archive: &Archive, (first, last): (u64, u64)) -> Result<Self, Failure> {
         let mut failure = None;
         for number in (first..=last).rev().take(NEWEST_TRIED_MAX) {
@@ -88,25 +88,25 @@ impl Replay {
         self.point
     }
 
-    /// Applies the segments from `first` on up to the wanted point; returns the newest point of the
+    /// Applies the segments from `first` on up to the target; returns the newest point of the
     /// archive.
     pub(super) async fn run(
         &mut self,
         archive: &Archive,
         first: u64,
-        on_progress: OnProgress<'_>,
-    ) -> Result<Option<Newest>, Failure> {
+        on_progress: ProgressCallback<'_>,
+    ) -> Result<Option<NewestPoint>, Failure> {
         let Some((first, last)) = self.segments_after_base(archive, first).await? else {
             return self.end().map(|()| None);
         };
-        let newest = Newest::find(archive, (first, last)).await?;
+        let newest = NewestPoint::find(archive, (first, last)).await?;
         if self.target.is_met_by(&self.store) {
             return Ok(Some(newest));
         }
         let is_reached = match self.segments(archive, (first, last), on_progress).await {
             // Segments after a point may be damaged or deleted. The point itself can still be
             // restored, also by its time, which an earlier error may have suggested.
-            Err(failure) if self.stands_at_the_target() && !failure.spoils_the_store() => true,
+            Err(failure) if self.is_at_target() && !failure.corrupts_store() => true,
             is_reached => is_reached?,
         };
         if !is_reached {
@@ -116,7 +116,7 @@ impl Replay {
     }
 
     /// The first and the last segment to apply; `None` if the base is known to be the newest point,
-    /// or is the wanted one.
+    /// or is the target.
     async fn segments_after_base(
         &self,
         archive: &Archive,
@@ -147,18 +147,18 @@ impl Replay {
         }
     }
 
-    /// Applies the segments between two numbers, both included, up to the wanted point; returns
+    /// Applies the segments between two numbers, both included, up to the target; returns
     /// whether that is reached.
     pub(crate) async fn segments(
         &mut self,
         archive: &Archive,
         (first, last): (u64, u64),
-        on_progress: OnProgress<'_>,
+        on_progress: ProgressCallback<'_>,
     ) -> Result<bool, Failure> {
-        let mut incoming = Incoming::begin(archive, first, last);
+        let mut read_ahead = SegmentReadAhead::begin(archive, first, last);
         let of = (last + 1).saturating_sub(first);
         let mut count = 0;
-        while let Some(segment) = incoming.next().await? {
+        while let Some(segment) = read_ahead.next().await? {
             let is_reached = self.segment(segment)?;
             count += 1;
             on_progress(RestoreProgress::Segments { count, of });
@@ -174,11 +174,11 @@ impl Replay {
         self.comparisons
     }
 
-    fn stands_at_the_target(&self) -> bool {
+    fn is_at_target(&self) -> bool {
         self.target.is_the_time_of(self.point.sequence, self.point.wall_ms)
     }
 
-    /// Whether the wanted point is reached with the last entry of the archive.
+    /// Whether the target is reached with the last entry of the archive.
     fn end(&self) -> Result<(), Failure> {
         if self.target.is_reached_at_the_end(&self.store) {
             Ok(())
@@ -188,17 +188,17 @@ impl Replay {
     }
 
     /// The restored state; `newest` is what [`Self::run`] returned.
-    pub(super) fn finish(self, base: Point, newest: Option<Newest>) -> Restored {
-        let newest = newest.unwrap_or(Newest { point: base, epoch: self.epoch });
+    pub(super) fn finish(self, base: Point, newest: Option<NewestPoint>) -> Restored {
+        let newest = newest.unwrap_or(NewestPoint { point: base, epoch: self.epoch });
         let reached = self.reached(&newest.point);
         let Self { store, last, entries, comparisons, .. } = self;
-        let Newest { point: newest, epoch } = newest;
+        let NewestPoint { point: newest, epoch } = newest;
         Restored { store, last, epoch, reached, newest, base, entries, comparisons }
     }
 
-    /// Applies the entries of a segment up to the wanted point; returns whether that is reached.
-    fn segment(&mut self, segment: IncomingSegment) -> Result<bool, Failure> {
-        let IncomingSegment { number, from, to, entries } = segment;
+    /// Applies the entries of a segment up to the target; returns whether that is reached.
+    fn segment(&mut self, segment: DecodedSegment) -> Result<bool, Failure> {
+        let DecodedSegment { number, from, to, entries } = segment;
         if from.position.index > self.last.index {
             return Err(Failure::Gap { segment: number, last: self.last });
         }
@@ -210,7 +210,7 @@ impl Replay {
         }
         let whole = self.target.includes(&to);
         while entries.peek().is_some() {
-            let batch: Vec<IncomingEntry> = entries.by_ref().take(LOOK_AHEAD).collect();
+            let batch: Vec<DecodedEntry> = entries.by_ref().take(LOOK_AHEAD).collect();
             let commands = batch.iter().filter_map(|entry| entry.envelope.as_ref());
             self.store.read_ahead(commands.map(|envelope| &envelope.proposal.command));
             for entry in batch {
@@ -230,19 +230,19 @@ impl Replay {
         Ok(self.target.is_met_by(&self.store))
     }
 
-    /// Applies an entry, unless it lies after the wanted point; returns whether it was applied.
-    fn entry(&mut self, entry: IncomingEntry, whole: bool) -> Result<bool, Failure> {
-        let IncomingEntry { position, envelope } = entry;
+    /// Applies an entry, unless it lies after the target; returns whether it was applied.
+    fn entry(&mut self, entry: DecodedEntry, whole: bool) -> Result<bool, Failure> {
+        let DecodedEntry { position, envelope } = entry;
         let Some(envelope) = envelope else {
             self.last = position;
             return Ok(true);
         };
         if !whole {
             match self.target.step(&self.store, &envelope, position.term) {
-                Step::Apply => {}
-                Step::Stop => return Ok(false),
-                Step::Unknown => return Err(Failure::UnknownTime { wanted: self.target }),
-                Step::EndLeases => {
+                ReplayAction::Apply => {}
+                ReplayAction::Stop => return Ok(false),
+                ReplayAction::Unknown => return Err(Failure::UnknownTime { wanted: self.target }),
+                ReplayAction::EndLeases => {
                     // The leases that end with this entry, without its command.
                     let proposal = Proposal::by_system(Command::Tick);
                     self.store.apply(Envelope { proposal, ..envelope }, position.term);

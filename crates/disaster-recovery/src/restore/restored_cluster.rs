@@ -21,7 +21,7 @@ use mainstay_world::{Scope, wall_clock_ms};
 use super::{
     RestoreFailure, RestoreProgress, Restored, Target, restore,
     saved_file::{self, ReadEtcdDatabase, SavedFileError, SavedFileKind},
-    verification::{Verification, verify},
+    verification::{ArchiveVerification, verify},
 };
 use crate::{
     Archive, ArchiveError, Keys,
@@ -97,9 +97,9 @@ pub enum SourceKind {
 pub async fn verify_archive(
     archive: &Archive,
     progress: &Arc<dyn Progress>,
-) -> Result<Verification, ArchiveError> {
-    let report = Report::new(progress);
-    let on_progress = |step| report.step(step);
+) -> Result<ArchiveVerification, ArchiveError> {
+    let adapter = ProgressAdapter::new(progress);
+    let on_progress = |step| adapter.step(step);
     let found = Scope::production().run(verify(archive, &on_progress)).await;
     progress.end();
     found
@@ -115,8 +115,8 @@ impl Restoration {
         target: Target,
         progress: &Arc<dyn Progress>,
     ) -> Result<Self, RestoreFailure> {
-        let report = Report::new(progress);
-        let on_progress = |step| report.step(step);
+        let adapter = ProgressAdapter::new(progress);
+        let on_progress = |step| adapter.step(step);
         let restored = Scope::production().run(restore(archive, target, &on_progress)).await;
         progress.end();
         let Restored { store, last, epoch, reached, newest, entries, comparisons, .. } = restored?;
@@ -127,9 +127,9 @@ impl Restoration {
             comparisons,
         };
         let from = archive.place().to_owned();
-        let old = Old { from, kind, cluster_id: archive.cluster_id(), epoch };
+        let origin = StateOrigin { from, kind, cluster_id: archive.cluster_id(), epoch };
         let reached = reached_since(reached, newest.wall_ms);
-        Ok(Self::new(store, last, newest.position.term, reached, old))
+        Ok(Self::new(store, last, newest.position.term, reached, origin))
     }
 
     /// Restores a snapshot that was saved to a file, by this program or by etcd.
@@ -146,19 +146,25 @@ impl Restoration {
         let reached = reached_since(saved.store.reached(), saved.store.wall_ms());
         let from = path.display().to_string();
         let kind = SourceKind::File(saved.kind);
-        let old = Old { from, kind, cluster_id: saved.cluster_id, epoch: saved.epoch };
-        let mut restoration = Self::new(saved.store, saved.last, saved.last.term, reached, old);
+        let origin = StateOrigin { from, kind, cluster_id: saved.cluster_id, epoch: saved.epoch };
+        let mut restoration = Self::new(saved.store, saved.last, saved.last.term, reached, origin);
         restoration.summary.omitted = saved.omitted;
         Ok(restoration)
     }
 
-    fn new(mut store: Store, last: LogPosition, term: u64, reached: Reached, old: Old) -> Self {
-        store.note_origin(old.cluster_id);
+    fn new(
+        mut store: Store,
+        last: LogPosition,
+        term: u64,
+        reached: Reached,
+        origin: StateOrigin,
+    ) -> Self {
+        store.note_origin(origin.cluster_id);
         let summary = Summary {
-            from: old.from,
-            kind: old.kind,
-            cluster_id: old.cluster_id,
-            epoch: old.epoch,
+            from: origin.from,
+            kind: origin.kind,
+            cluster_id: origin.cluster_id,
+            epoch: origin.epoch,
             revision: store.revision(),
             sequence: store.sequence(),
             wall_ms: store.wall_ms(),
@@ -198,12 +204,12 @@ impl Restoration {
         let member = MemberRecord { name, ..MemberRecord::default() };
         let Self { store, last, term, reached, summary } = self;
         let seed = Seed { store, last, term, reached, epoch: summary.epoch, member };
-        new_cluster::found(into, seed, progress).await
+        new_cluster::create(into, seed, progress).await
     }
 }
 
 /// The origin of a restored store.
-struct Old {
+struct StateOrigin {
     from: String,
     kind: SourceKind,
     cluster_id: u64,
@@ -220,13 +226,13 @@ fn reached_since(reached: Reached, wall_ms: u64) -> Reached {
 }
 
 /// Turns the steps of a restore into progress of one task after the other.
-struct Report<'a> {
+struct ProgressAdapter<'a> {
     progress: &'a Arc<dyn Progress>,
     /// The present task and how far it is: 0 none, 1 the base, 2 the entries.
     done: Mutex<(u8, u64)>,
 }
 
-impl<'a> Report<'a> {
+impl<'a> ProgressAdapter<'a> {
     fn new(progress: &'a Arc<dyn Progress>) -> Self {
         Self { progress, done: Mutex::new((0, 0)) }
     }

@@ -16,7 +16,7 @@ use mainstay_storage::LogPosition;
 
 use crate::{
     DecryptError, Decryptor, Digest, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC, KeyId, Keys,
-    SNAPSHOT_FILE_MAGIC, SnapshotFileFault, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,
+    SNAPSHOT_FILE_MAGIC, SnapshotFileError, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,
     offline::Progress,
 };
 
@@ -76,7 +76,7 @@ pub enum SavedFileError {
         path: PathBuf,
         /// What is wrong with it.
         #[source]
-        fault: SnapshotFileFault,
+        fault: SnapshotFileError,
     },
     /// The key is missing, or the file fails authentication.
     #[error(
@@ -157,7 +157,7 @@ pub type ReadEtcdDatabase =
     fn(&Path, File, u64, &Arc<dyn Progress>) -> Result<SavedState, SavedFileError>;
 
 /// An open file, and what its first bytes say.
-struct Opened {
+struct OpenFile {
     /// Positioned after the head if it is encrypted, else at the start.
     file: File,
     len: u64,
@@ -165,7 +165,7 @@ struct Opened {
     decryptor: Option<Decryptor>,
 }
 
-impl Opened {
+impl OpenFile {
     fn at(path: &Path, keys: &Keys) -> Result<Self, SavedFileError> {
         let failed = |source| SavedFileError::Read { path: path.to_path_buf(), source };
         let undecrypted = |fault| SavedFileError::Decrypt { path: path.to_path_buf(), fault };
@@ -192,7 +192,7 @@ pub(super) fn read(
     read_etcd_database: ReadEtcdDatabase,
     progress: &Arc<dyn Progress>,
 ) -> Result<SavedState, SavedFileError> {
-    let opened = Opened::at(path, keys)?;
+    let opened = OpenFile::at(path, keys)?;
     progress.begin(format!("reading {}", path.display()), opened.len);
     let read = if opened.is_ours {
         read_snapshot(path, opened, progress)
@@ -208,7 +208,7 @@ pub(super) fn read(
 /// # Errors
 /// [`SavedFileError`].
 pub fn snapshot_status(path: &Path, keys: &Keys) -> Result<SnapshotStatus, SavedFileError> {
-    let opened = Opened::at(path, keys)?;
+    let opened = OpenFile::at(path, keys)?;
     if !opened.is_ours {
         return Err(SavedFileError::NotOurs { path: path.to_path_buf() });
     }
@@ -227,7 +227,7 @@ pub fn snapshot_status(path: &Path, keys: &Keys) -> Result<SnapshotStatus, Saved
 /// Reads a file of this program part by part.
 fn read_parts(
     path: &Path,
-    Opened { mut file, mut decryptor, .. }: Opened,
+    OpenFile { mut file, mut decryptor, .. }: OpenFile,
     mut on_chunk: impl FnMut(&[u8]) -> Result<(), RestoreError>,
     mut on_read: impl FnMut(u64),
 ) -> Result<(SnapshotFileHead, Digest), SavedFileError> {
@@ -269,7 +269,7 @@ fn read_parts(
 
 fn read_snapshot(
     path: &Path,
-    opened: Opened,
+    opened: OpenFile,
     progress: &Arc<dyn Progress>,
 ) -> Result<SavedState, SavedFileError> {
     let mut restore = StoreRestore::new();

@@ -83,27 +83,27 @@ pub enum SourceError {
     #[error(transparent)]
     Archive(#[from] ArchiveError),
     /// No cluster has archived anything there.
-    #[error("there is no archive at {place}; check the address, and that a node archives to it")]
+    #[error("there is no archive at {location}; check the address, and that a node archives to it")]
     Empty {
         /// Where.
-        place: String,
+        location: String,
     },
     /// Several clusters have archived there.
     #[error(
-        "there are archives of several clusters at {place}: {clusters}; name one with --cluster"
+        "there are archives of several clusters at {location}: {clusters}; name one with --cluster"
     )]
     Several {
         /// Where.
-        place: String,
+        location: String,
         /// The clusters, with their dates.
         clusters: String,
     },
     /// The named cluster has no archive there.
-    #[error("there is no archive of cluster {cluster} at {place}, but of {clusters}")]
+    #[error("there is no archive of cluster {cluster} at {location}, but of {clusters}")]
     OtherCluster {
         /// Where.
-        place: String,
-        /// The wanted cluster.
+        location: String,
+        /// The requested cluster.
         cluster: ClusterName,
         /// Those that are there, with their dates.
         clusters: String,
@@ -134,12 +134,12 @@ impl Source {
     }
 }
 
-/// The archive of the wanted cluster, or of the only one.
+/// The archive of the requested cluster, or of the only one.
 async fn archive_in(
     store: Arc<dyn ObjectStore>,
     cluster: Option<ClusterName>,
 ) -> Result<Archive, SourceError> {
-    let place = store.place().to_owned();
+    let location = store.place().to_owned();
     let clusters = Archive::clusters(Arc::clone(&store)).await?;
     let clusters = if cluster.is_none() && clusters.len() > 1 {
         Archive::first_chains(Arc::clone(&store)).await?
@@ -147,18 +147,18 @@ async fn archive_in(
         clusters
     };
     let id = match (&clusters[..], cluster) {
-        ([], _) => return Err(SourceError::Empty { place }),
+        ([], _) => return Err(SourceError::Empty { location }),
         (_, Some(cluster)) => match cluster.among(&clusters) {
             Some(id) => id,
             None => {
                 let clusters = described(&store, &clusters).await;
-                return Err(SourceError::OtherCluster { place, cluster, clusters });
+                return Err(SourceError::OtherCluster { location, cluster, clusters });
             }
         },
         ([only], None) => *only,
         (_several, None) => {
             let clusters = described(&store, &clusters).await;
-            return Err(SourceError::Several { place, clusters });
+            return Err(SourceError::Several { location, clusters });
         }
     };
     Ok(Archive::new(store, id))

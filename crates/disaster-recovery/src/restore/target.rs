@@ -1,7 +1,7 @@
-//! The wanted point of a restore, and where exactly that is among the entries.
+//! The target of a restore, and where exactly that is among the entries.
 //!
 //! An entry is atomic, and one entry can make several revisions: one for each lease that ends, and
-//! one for its command. A restore never goes beyond the wanted point, because the next entry may be
+//! one for its command. A restore never goes beyond the target, because the next entry may be
 //! the mistake that is to be undone.
 
 use std::fmt;
@@ -10,7 +10,7 @@ use mainstay_kv::{Envelope, Store};
 
 use crate::{
     archive::point::Point,
-    restore::{clock_skew::Clocks, failure::time_text},
+    restore::{clock_skew::ClockPair, failure::time_text},
 };
 
 /// A point in the history of a cluster.
@@ -27,7 +27,7 @@ pub enum Target {
     Located(LocatedTime),
 }
 
-/// A time, and what is known of its place among the entries.
+/// A time, and what is known of its position among the entries.
 ///
 /// The two sequences are usually adjacent. Between others the search saw no entries: they are
 /// missing, or were archived later. There the times of bases and entries decide.
@@ -46,19 +46,19 @@ impl LocatedTime {
         self.first_after.is_some_and(|first| sequence >= first)
     }
 
-    fn step(&self, store: &Store, envelope: &Envelope) -> Step {
+    fn step(&self, store: &Store, envelope: &Envelope) -> ReplayAction {
         let sequence = store.sequence() + 1;
         if sequence <= self.last_before {
-            return Step::Apply;
+            return ReplayAction::Apply;
         }
-        let before = Clocks { wall_ms: store.wall_ms(), replicated_ms: store.clock_ms() };
-        let next = Clocks { wall_ms: envelope.wall_ms, replicated_ms: envelope.stamp.time_ms };
+        let before = ClockPair { wall_ms: store.wall_ms(), replicated_ms: store.clock_ms() };
+        let next = ClockPair { wall_ms: envelope.wall_ms, replicated_ms: envelope.stamp.time_ms };
         if before.jumps_back_to(next) || before.skips(self.wall_ms, next) {
-            Step::Unknown
+            ReplayAction::Unknown
         } else if next.wall_ms <= self.wall_ms && !self.excludes(sequence) {
-            Step::Apply
+            ReplayAction::Apply
         } else {
-            Step::Stop
+            ReplayAction::Stop
         }
     }
 
@@ -70,7 +70,7 @@ impl LocatedTime {
 
 /// What to do with the next entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum ReplayAction {
     /// Apply it.
     Apply,
     /// Stop before it.
@@ -91,7 +91,7 @@ impl Target {
         }
     }
 
-    /// Whether the wanted point is in a chain after the one that ends at `end`.
+    /// Whether the target is in a chain after the one that ends at `end`.
     pub(crate) fn lies_after(self, end: &Point) -> bool {
         match self {
             Self::Newest => true,
@@ -116,31 +116,31 @@ impl Target {
     }
 
     /// What to do with the next entry, which was written in `term`.
-    pub(super) fn step(self, store: &Store, envelope: &Envelope, term: u64) -> Step {
+    pub(super) fn step(self, store: &Store, envelope: &Envelope, term: u64) -> ReplayAction {
         let wanted = match (self, self.time()) {
-            (_, Some(time)) if time.is_met_at(store.sequence()) => return Step::Stop,
+            (_, Some(time)) if time.is_met_at(store.sequence()) => return ReplayAction::Stop,
             (_, Some(time)) => return time.step(store, envelope),
             (Self::Revision(wanted), None) => wanted,
-            (_newest, None) => return Step::Apply,
+            (_newest, None) => return ReplayAction::Apply,
         };
         let left = wanted.saturating_sub(store.revision());
         let before = store.revisions_before(envelope, term);
         if left == 0 || before > left {
-            Step::Stop
+            ReplayAction::Stop
         } else if before == left {
-            Step::EndLeases
+            ReplayAction::EndLeases
         } else {
-            Step::Apply
+            ReplayAction::Apply
         }
     }
 
-    /// Whether a store is the wanted state already.
+    /// Whether a store is the target state already.
     pub(super) fn is_met_by(self, store: &Store) -> bool {
         matches!(self, Self::Revision(wanted) if store.revision() >= wanted)
             || self.time().is_some_and(|time| time.is_met_at(store.sequence()))
     }
 
-    /// Whether the wanted time is exactly that of a point, as an error may have suggested it.
+    /// Whether the target time is exactly that of a point, as an error may have suggested it.
     pub(super) fn is_the_time_of(self, sequence: u64, wall_ms: u64) -> bool {
         self.time().is_some_and(|time| time.wall_ms == wall_ms && sequence >= time.last_before)
     }
@@ -207,21 +207,21 @@ mod tests {
         let store = store();
         let (soon, late) = (envelope(10, put("d", 0)), envelope(5_000, put("d", 0)));
         let step = |wanted, entry| Target::Revision(wanted).step(&store, entry, 1);
-        assert_eq!(step(4, &soon), Step::Stop, "it is reached");
-        assert_eq!(step(5, &soon), Step::Apply);
+        assert_eq!(step(4, &soon), ReplayAction::Stop, "it is reached");
+        assert_eq!(step(5, &soon), ReplayAction::Apply);
         // Two leases end with the late entry, before its put makes revision 7.
-        assert_eq!(step(4, &late), Step::Stop);
-        assert_eq!(step(5, &late), Step::Stop, "revision 5 is in the middle of an entry");
-        assert_eq!(step(6, &late), Step::EndLeases);
-        assert_eq!(step(7, &late), Step::Apply);
+        assert_eq!(step(4, &late), ReplayAction::Stop);
+        assert_eq!(step(5, &late), ReplayAction::Stop, "revision 5 is in the middle of an entry");
+        assert_eq!(step(6, &late), ReplayAction::EndLeases);
+        assert_eq!(step(7, &late), ReplayAction::Apply);
     }
 
     #[test]
     fn everything_written_up_to_a_time_is_restored() {
         let store = store();
         let entry = envelope(10, put("d", 0));
-        assert_eq!(Target::Time(1_009).step(&store, &entry, 1), Step::Stop);
-        assert_eq!(Target::Time(1_010).step(&store, &entry, 1), Step::Apply);
+        assert_eq!(Target::Time(1_009).step(&store, &entry, 1), ReplayAction::Stop);
+        assert_eq!(Target::Time(1_010).step(&store, &entry, 1), ReplayAction::Apply);
     }
 
     #[test]
@@ -229,9 +229,9 @@ mod tests {
         const MONTH_MS: u64 = 30 * 24 * 3_600 * 1_000;
         let mut store = store();
         let ahead = Envelope { wall_ms: MONTH_MS, ..envelope(10, put("d", 0)) };
-        assert_eq!(Target::Time(2_000).step(&store, &ahead, 1), Step::Unknown);
+        assert_eq!(Target::Time(2_000).step(&store, &ahead, 1), ReplayAction::Unknown);
         store.apply(ahead, 1);
         let behind = envelope(20, put("e", 0));
-        assert_eq!(Target::Time(MONTH_MS + 5).step(&store, &behind, 1), Step::Unknown);
+        assert_eq!(Target::Time(MONTH_MS + 5).step(&store, &behind, 1), ReplayAction::Unknown);
     }
 }

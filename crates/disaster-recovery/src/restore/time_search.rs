@@ -2,7 +2,7 @@
 //!
 //! Wall times can jump, so neither the names of bases nor the first later entry tell where a time
 //! is. Segments are sampled evenly instead, and then bisected wherever the verdict on their
-//! readings is open: at the wanted time, and at each step of the clock. That reads about 50 segments
+//! readings is open: at the target time, and at each step of the clock. That reads about 50 segments
 //! however long the archive is, and 15 more for each step.
 //!
 //! Missing and damaged segments are left out here; the replay reports those that it needs.
@@ -16,8 +16,8 @@ use mainstay_world as world;
 use crate::{
     archive::{Archive, ArchiveError, point::Point, segment::Segment},
     restore::{
-        Failure, Nearest, RestoreFailure, Restored, Target,
-        clock_skew::{Clocks, Reading, Verdict, judge},
+        Failure, NearestPoints, RestoreFailure, Restored, Target,
+        clock_skew::{ClockPair, ClockReading, TimeBounds, locate_in_readings},
         target::LocatedTime,
     },
 };
@@ -25,42 +25,42 @@ use crate::{
 /// The number of evenly spaced segments that are read first.
 const SAMPLES: u64 = 32;
 
-/// The number of segments after which only the wanted time is searched for, and no further steps.
+/// The number of segments after which only the target time is searched for, and no further steps.
 const STEPS_READ_MAX: usize = 1_000;
 
 /// The segments that are read at once.
 const READS_AT_ONCE: usize = 8;
 
-/// The place of a chain in the history, and the number of a segment in it.
-type Place = (usize, u64);
+/// The position of a chain in the history, and the number of a segment in it.
+type SegmentKey = (usize, u64);
 
 /// What is kept of a segment.
-struct Sample {
+struct SegmentSample {
     from: Point,
     to: Point,
-    readings: Vec<Reading>,
+    readings: Vec<ClockReading>,
 }
 
-struct Timeline {
+struct TimeSearch {
     chains: Vec<Archive>,
     /// `None` for a segment that is missing or damaged.
-    samples: BTreeMap<Place, Option<Sample>>,
+    samples: BTreeMap<SegmentKey, Option<SegmentSample>>,
 }
 
 /// Finds a time among the entries of `archive` and the chains that continue it. Other targets are
 /// returned as they are.
 pub(super) async fn locate(archive: &Archive, target: Target) -> Result<Target, RestoreFailure> {
     let Target::Time(wall_ms) = target else { return Ok(target) };
-    let mut timeline = Timeline { chains: archive.history().await?, samples: BTreeMap::new() };
-    let mut places = timeline.spread().await?;
+    let mut search = TimeSearch { chains: archive.history().await?, samples: BTreeMap::new() };
+    let mut keys = search.spread().await?;
     // Every round halves the distances between the segments that matter.
     loop {
-        timeline.read(&places).await?;
-        let readings: Vec<Reading> =
-            timeline.read_samples().flat_map(|sample| sample.readings.iter().copied()).collect();
-        let verdict = judge(&readings, wall_ms, world::wall_clock_ms());
-        places = timeline.middles(&verdict);
-        if !places.is_empty() {
+        search.read(&keys).await?;
+        let readings: Vec<ClockReading> =
+            search.read_samples().flat_map(|sample| sample.readings.iter().copied()).collect();
+        let verdict = locate_in_readings(&readings, wall_ms, world::wall_clock_ms());
+        keys = search.middles(&verdict);
+        if !keys.is_empty() {
             continue;
         }
         let last_before = readings[..verdict.before].last().map_or(0, |reading| reading.last);
@@ -69,7 +69,7 @@ pub(super) async fn locate(archive: &Archive, target: Target) -> Result<Target, 
             return Ok(Target::Located(LocatedTime { wall_ms, last_before, first_after }));
         }
         let failure = Box::new(Failure::UnknownTime { wanted: target });
-        return Err(RestoreFailure { failure, nearest: timeline.around(last_before, first_after) });
+        return Err(RestoreFailure { failure, nearest: search.around(last_before, first_after) });
     }
 }
 
@@ -107,9 +107,9 @@ fn readable<T>(read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError>
     }
 }
 
-impl Timeline {
+impl TimeSearch {
     /// The first and the last segment of each chain, and evenly spaced ones between.
-    async fn spread(&self) -> Result<Vec<Place>, ArchiveError> {
+    async fn spread(&self) -> Result<Vec<SegmentKey>, ArchiveError> {
         let mut ranges = Vec::new();
         for (at, chain) in self.chains.iter().enumerate() {
             let Some(last) = chain.newest_segment(0).await? else { continue };
@@ -118,30 +118,30 @@ impl Timeline {
         }
         let count: u64 = ranges.iter().map(|(_at, first, last)| last - first + 1).sum();
         let stride = usize::try_from(count.div_ceil(SAMPLES)).unwrap_or(usize::MAX);
-        let places = ranges.into_iter().flat_map(|(at, first, last)| {
+        let keys = ranges.into_iter().flat_map(|(at, first, last)| {
             (first..last).step_by(stride).chain([last]).map(move |number| (at, number))
         });
-        Ok(places.collect())
+        Ok(keys.collect())
     }
 
-    async fn read(&mut self, places: &[Place]) -> Result<(), ArchiveError> {
-        for places in places.chunks(READS_AT_ONCE) {
-            let reads: Vec<_> = places
+    async fn read(&mut self, keys: &[SegmentKey]) -> Result<(), ArchiveError> {
+        for keys in keys.chunks(READS_AT_ONCE) {
+            let reads: Vec<_> = keys
                 .iter()
-                .map(|(at, number)| Sample::read(&self.chains[*at], *number))
+                .map(|(at, number)| SegmentSample::read(&self.chains[*at], *number))
                 .collect();
             let samples = try_join_all(reads).await?;
-            self.samples.extend(places.iter().copied().zip(samples));
+            self.samples.extend(keys.iter().copied().zip(samples));
         }
         Ok(())
     }
 
-    fn read_samples(&self) -> impl Iterator<Item = &Sample> {
+    fn read_samples(&self) -> impl Iterator<Item = &SegmentSample> {
         self.samples.values().flatten()
     }
 
     /// The segments in the middle of the unread ones that could change `verdict`.
-    fn middles(&self, verdict: &Verdict) -> Vec<Place> {
+    fn middles(&self, verdict: &TimeBounds) -> Vec<SegmentKey> {
         let open: BTreeSet<usize> = if self.samples.len() < STEPS_READ_MAX {
             verdict.open.iter().copied().collect()
         } else {
@@ -160,32 +160,34 @@ impl Timeline {
     }
 
     /// The nearest ends of segments outside two sequences.
-    fn around(&self, last_before: u64, first_after: Option<u64>) -> Nearest {
+    fn around(&self, last_before: u64, first_after: Option<u64>) -> NearestPoints {
         let points: Vec<Point> =
             self.read_samples().flat_map(|sample| [sample.from, sample.to]).collect();
         let before = points.iter().rfind(|point| point.sequence <= last_before).or(points.first());
         let is_after = |point: &&Point| first_after.is_some_and(|first| point.sequence >= first);
         let after = points.iter().find(is_after).or(points.last());
-        Nearest { before: before.copied(), after: after.copied() }
+        NearestPoints { before: before.copied(), after: after.copied() }
     }
 }
 
-impl Sample {
+impl SegmentSample {
     async fn read(chain: &Archive, number: u64) -> Result<Option<Self>, ArchiveError> {
         let found = readable(chain.segment(number).await)?.flatten();
         Ok(found.map(|(segment, _digest)| Self::of(&segment)))
     }
 
     fn of(segment: &Segment) -> Self {
-        let mut readings: Vec<Reading> = Vec::new();
+        let mut readings: Vec<ClockReading> = Vec::new();
         let mut sequence = segment.from.sequence;
         for entry in segment.entries().iter().filter(|entry| !entry.payload.is_empty()) {
             sequence = sequence.saturating_add(1);
             let Some((stamp, wall_ms)) = Envelope::times_in(&entry.payload) else { continue };
-            let (term, clocks) = (stamp.term, Clocks { wall_ms, replicated_ms: stamp.time_ms });
+            let (term, clocks) = (stamp.term, ClockPair { wall_ms, replicated_ms: stamp.time_ms });
             match readings.last_mut() {
                 Some(same) if (same.term, same.clocks) == (term, clocks) => same.last = sequence,
-                _other => readings.push(Reading { first: sequence, last: sequence, term, clocks }),
+                _other => {
+                    readings.push(ClockReading { first: sequence, last: sequence, term, clocks })
+                }
             }
         }
         Self { from: segment.from, to: segment.to, readings }

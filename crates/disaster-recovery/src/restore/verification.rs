@@ -9,7 +9,7 @@ use mainstay_world::{BoxFuture, with_causes};
 
 use crate::{
     archive::{Archive, ArchiveError, base::Base},
-    restore::{Failure, OnProgress, Replay, Target, read_base},
+    restore::{Failure, ProgressCallback, Replay, Target, read_base},
 };
 
 /// The most problems that are reported.
@@ -17,7 +17,7 @@ const PROBLEMS_MAX: usize = 100;
 
 /// The result of a verification.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Verification {
+pub struct ArchiveVerification {
     /// The ids of the chains that were read, the oldest first.
     pub chains: Vec<u64>,
     /// The bases that were read.
@@ -36,28 +36,30 @@ pub struct Verification {
 /// [`ArchiveError::Store`] if the archive cannot be read.
 pub fn verify<'a>(
     archive: &'a Archive,
-    on_progress: OnProgress<'a>,
-) -> BoxFuture<'a, Result<Verification, ArchiveError>> {
+    on_progress: ProgressCallback<'a>,
+) -> BoxFuture<'a, Result<ArchiveVerification, ArchiveError>> {
     Box::pin(async move {
         let history = archive.history().await?;
         let chains = history.iter().map(Archive::cluster_id).collect();
-        let mut found = Verification { chains, ..Verification::default() };
+        let mut found = ArchiveVerification { chains, ..ArchiveVerification::default() };
         for (at, chain) in history.iter().enumerate() {
             found.chain(chain, at + 1 < history.len(), on_progress).await?;
         }
         if found.bases == 0 && found.problems.is_empty() {
-            found.problems.push(Failure::Empty { place: archive.place().to_owned() }.to_string());
+            found
+                .problems
+                .push(Failure::Empty { location: archive.place().to_owned() }.to_string());
         }
         Ok(found)
     })
 }
 
-impl Verification {
+impl ArchiveVerification {
     async fn chain(
         &mut self,
         chain: &Archive,
         has_ended: bool,
-        on_progress: OnProgress<'_>,
+        on_progress: ProgressCallback<'_>,
     ) -> Result<(), ArchiveError> {
         let newest = chain.newest_segment(0).await?.unwrap_or(0);
         let oldest = chain.segments_after(0).await?.first().copied().unwrap_or(1);
@@ -117,7 +119,7 @@ async fn check(
     archive: &Archive,
     base: &Base,
     segments: Option<(u64, u64)>,
-    on_progress: OnProgress<'_>,
+    on_progress: ProgressCallback<'_>,
 ) -> Result<u64, Failure> {
     let store = read_base(archive, base, on_progress).await?;
     let mut replay = Replay::begin(store, base, Target::Newest);

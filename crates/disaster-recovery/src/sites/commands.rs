@@ -1,5 +1,6 @@
-//! Operators' orders to a site. An order is checked, becomes a [`Plan`], and is carried out by one
-//! replicated change; the leaders of both sites do the rest, whether or not a caller waits for it.
+//! Switchover, failover and failback at an operator's request. The request is checked, becomes a
+//! [`Plan`], and is executed as one replicated change; the leaders of both sites do the rest,
+//! whether or not a caller waits for it.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use mainstay_world::{self as world, BoxFuture, Instant, with_causes};
 use crate::{
     sabotage,
     sites::{
-        Moment, PROPOSAL_DEADLINE, SiteReport, Sites, StepError, Witness, WitnessError,
+        PROPOSAL_TIMEOUT, SiteReport, SiteStepError, SiteView, Sites, Witness, WitnessError,
         WitnessState, fencing, primary_replacement, shared_store_proof,
     },
 };
@@ -18,13 +19,13 @@ use crate::{
 /// How long the standby may take to report the revision that the primary has now.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 
-/// How long an order is waited for.
+/// How long a request is waited for.
 const COMPLETION_MAX: Duration = Duration::from_secs(30);
 
 /// How often its progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// An operator's order to a site.
+/// A change of roles that an operator requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
     /// The primary hands over to the standby.
@@ -39,7 +40,7 @@ pub enum Order {
     ForcedFailover,
 }
 
-/// What an order will do.
+/// What a request will do.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// Its steps, as clauses.
@@ -58,13 +59,13 @@ pub struct Plan {
     pub(super) change: SiteChange,
 }
 
-/// An order that was not completed. All but [`OrderError::Unfinished`] changed nothing.
+/// A request that was not completed. All but [`OrderError::Unfinished`] changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OrderError {
     /// This site cannot change anything.
     #[error("this site has no leader with a quorum; see mainstay status")]
     NoQuorum,
-    /// Another order is running.
+    /// Another change of roles is running.
     #[error("a switchover or failover is under way; wait until mainstay dr status shows its end")]
     Busy,
     /// A switchover at the standby.
@@ -86,16 +87,16 @@ pub enum OrderError {
         "this standby is not filled yet; wait for it, or make a new cluster with mainstay restore"
     )]
     NotFilled,
-    /// The order needs a witness.
+    /// The request needs a witness.
     #[error(
         "without a witness the sites know nothing of each other; start both with --witness, or stop \
          the primary and run mainstay dr failover --force at the standby"
     )]
     NoWitness,
-    /// The witness does not answer.
+    /// The witness does not respond.
     #[error("{0}; bring it back, or if the primary is lost, run mainstay dr failover --force")]
     Witness(#[from] WitnessError),
-    /// The archive does not answer.
+    /// The archive does not respond.
     #[error("{0}; the sites cannot change roles without it")]
     Archive(String),
     /// The permit has not expired.
@@ -135,14 +136,14 @@ pub enum OrderError {
     /// The standby began the failover and could not finish it.
     #[error("the failover was given up: {0}")]
     Abandoned(String),
-    /// The order was taken, or may have been.
+    /// The request was accepted, or may have been.
     #[error(
         "the change has not ended yet and goes on by itself; see mainstay dr status at both sites"
     )]
     Unfinished,
 }
 
-fn unusable(error: &dyn std::error::Error) -> OrderError {
+fn archive_error(error: &dyn std::error::Error) -> OrderError {
     OrderError::Archive(with_causes(error))
 }
 
@@ -156,23 +157,23 @@ impl Sites {
     pub(super) fn check_failover(
         &self,
         state: &WitnessState,
-        now: &Moment,
+        view: &SiteView,
     ) -> Result<u64, OrderError> {
         let is_proven = |last: &SiteReport| {
-            last.has_read(now.identity.cluster_id, Some(self.store()))
+            last.has_read(view.identity.cluster_id, Some(self.store()))
                 && !self.findings.borrow().doubts_store
-                || sabotage::skips_proofs(&self.task.buggify)
+                || sabotage::skips_proofs(&self.options.buggify)
         };
         match &state.primary {
             None => Err(OrderError::NoWitness),
-            Some(last) if last.epoch > now.chain.epoch => {
+            Some(last) if last.epoch > view.chain.epoch => {
                 Err(OrderError::OtherHolder(last.cluster_id))
             }
             Some(last) if state.permit.is_some() => {
                 Err(OrderError::PrimaryAlive(last.endpoint.clone()))
             }
             // The primary never had the permit, so it acknowledged only what was archived.
-            Some(last) if last.epoch < now.chain.epoch => Ok(0),
+            Some(last) if last.epoch < view.chain.epoch => Ok(0),
             Some(last) => match last.loss_ms_max {
                 None => Err(OrderError::Ineligible(last.revision)),
                 Some(bound) if is_proven(last) => Ok(bound),
@@ -181,36 +182,36 @@ impl Sites {
         }
     }
 
-    /// Checks an order, and says what it would do.
+    /// Checks a request, and says what it would do.
     ///
     /// # Errors
     /// [`OrderError`]; nothing was changed.
     pub fn plan(&self, order: Order) -> BoxFuture<'_, Result<Plan, OrderError>> {
         Box::pin(async move {
-            let current = self.consensus().read_index(Instant::now() + PROPOSAL_DEADLINE).await;
-            let now = current.ok().and_then(|()| self.moment()).ok_or(OrderError::NoQuorum)?;
+            let current = self.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await;
+            let view = current.ok().and_then(|()| self.view()).ok_or(OrderError::NoQuorum)?;
             let is_failover = matches!(order, Order::Failover | Order::ForcedFailover);
             let WitnessState { primary, standby, .. } = self.findings().witness;
             let endpoint = |report: Option<SiteReport>| report.unwrap_or_default().endpoint;
             // A restored cluster at the site that began as the standby is not checked by itself.
-            let is_new = now.site.chain.id == 0
+            let is_new = view.site.chain.id == 0
                 && (self.findings().fenced_by.is_some()
                     || self.consensus().primary_epoch().is_err()
                         && self.consensus().read(Store::revision) > 1);
-            match now.site.role {
+            match view.site.role {
                 SiteRole::Closed(_) => Err(OrderError::Busy),
-                _ if is_new && order == Order::ForcedFailover => self.plan_replacement(&now).await,
+                _ if is_new && order == Order::ForcedFailover => self.plan_replacement(&view).await,
                 _ if is_new => Err(OrderError::Fenced),
                 // A forced failover may replace one that is stuck because the witness became
                 // unreachable.
-                _ if now.site.takeover.is_some() && order != Order::ForcedFailover => {
+                _ if view.site.takeover.is_some() && order != Order::ForcedFailover => {
                     Err(OrderError::Busy)
                 }
-                SiteRole::Standby if is_failover => self.plan_failover(&now, order).await,
+                SiteRole::Standby if is_failover => self.plan_failover(&view, order).await,
                 SiteRole::Standby => Err(OrderError::IsStandby(endpoint(primary))),
                 _ if self.consensus().primary_epoch().is_err() => Err(OrderError::NotFilled),
                 _ if is_failover => Err(OrderError::IsPrimary(endpoint(standby))),
-                _ => self.plan_switchover(&now, order).await,
+                _ => self.plan_switchover(&view, order).await,
             }
         })
     }
@@ -222,8 +223,8 @@ impl Sites {
     pub fn carry_out<'a>(&'a self, plan: &'a Plan) -> BoxFuture<'a, Result<(), OrderError>> {
         Box::pin(async move {
             match self.change(plan.change.clone()).await {
-                Err(StepError::Refused(Refusal::SiteChanged)) => return Err(OrderError::Busy),
-                Err(StepError::Propose(ProposeError::NotTaken(_))) => {
+                Err(SiteStepError::Refused(Refusal::SiteChanged)) => return Err(OrderError::Busy),
+                Err(SiteStepError::Propose(ProposeError::NotTaken(_))) => {
                     return Err(OrderError::NoQuorum);
                 }
                 _taken_or_unknown => {}
@@ -254,13 +255,13 @@ impl Sites {
         })
     }
 
-    async fn plan_switchover(&self, now: &Moment, order: Order) -> Result<Plan, OrderError> {
-        if order == Order::Failback && now.chain.home == now.identity.cluster_id {
+    async fn plan_switchover(&self, view: &SiteView, order: Order) -> Result<Plan, OrderError> {
+        if order == Order::Failback && view.chain.home == view.identity.cluster_id {
             return Err(OrderError::IsHome);
         }
-        let duration = self.estimate(now).await?;
+        let duration = self.estimate(view).await?;
         let revision = self.consensus().read(Store::revision);
-        let cluster_id = self.standby_at(now, revision).await?;
+        let cluster_id = self.standby_at(view, revision).await?;
         let is_drill = order == Order::Drill;
         let mut steps = vec![
             "this site stops taking writes, archives the rest and ends its chain".to_owned(),
@@ -277,19 +278,19 @@ impl Sites {
             loss_ms_max: Some(0),
             overrides: None,
             duration,
-            epoch: now.chain.epoch + 1 + u64::from(is_drill),
-            change: SiteChange { role, ..now.site.change() },
+            epoch: view.chain.epoch + 1 + u64::from(is_drill),
+            change: SiteChange { role, ..view.site.change() },
         })
     }
 
     /// Waits for a new report of a standby that has `revision`, and returns its cluster.
-    async fn standby_at(&self, now: &Moment, revision: u64) -> Result<u64, OrderError> {
-        let (epoch, deadline) = (now.chain.epoch, Instant::now() + CATCH_UP_MAX);
-        let old = self.witness()?.read(now.chain.home).await?.standby;
+    async fn standby_at(&self, view: &SiteView, revision: u64) -> Result<u64, OrderError> {
+        let (epoch, deadline) = (view.chain.epoch, Instant::now() + CATCH_UP_MAX);
+        let old = self.witness()?.read(view.chain.home).await?.standby;
         let mut refusal = OrderError::StandbyLags(revision);
         while Instant::now() < deadline {
             world::sleep(POLL_INTERVAL).await;
-            let state = self.witness()?.read(now.chain.home).await?;
+            let state = self.witness()?.read(view.chain.home).await?;
             if let Some(other) = state.primary.as_ref().filter(|last| last.epoch > epoch) {
                 return Err(OrderError::OtherHolder(other.cluster_id));
             }
@@ -301,7 +302,7 @@ impl Sites {
                 && state.standby != old
                 && standby.revision >= revision
                 && state.shares_store() == Some(true)
-                && state.permit_of(now.identity.cluster_id, epoch).is_some()
+                && state.permit_of(view.identity.cluster_id, epoch).is_some()
             {
                 return Ok(standby.cluster_id);
             }
@@ -309,16 +310,16 @@ impl Sites {
         Err(refusal)
     }
 
-    async fn plan_failover(&self, now: &Moment, order: Order) -> Result<Plan, OrderError> {
+    async fn plan_failover(&self, view: &SiteView, order: Order) -> Result<Plan, OrderError> {
         let checked = async {
-            let state = self.witness()?.read(now.chain.home).await?;
-            let bound = self.check_failover(&state, now)?;
-            let Some(reported) = shared_store_proof::reported(&state, now) else {
+            let state = self.witness()?.read(view.chain.home).await?;
+            let bound = self.check_failover(&state, view)?;
+            let Some(reported) = shared_store_proof::reported(&state, view) else {
                 return Ok(bound);
             };
-            let found = shared_store_proof::find(self, now, reported)
+            let found = shared_store_proof::find(self, view, reported)
                 .await
-                .map_err(|error| unusable(&error))?;
+                .map_err(|error| archive_error(&error))?;
             let is_stuck = self.findings().lags_report && self.findings().trouble.is_some();
             let revision = state.primary.map_or(0, |last| last.revision);
             found.filter(|_to| !is_stuck).map(|_to| bound).ok_or(OrderError::Unproven(revision))
@@ -344,25 +345,25 @@ impl Sites {
         ];
         Ok(Plan {
             steps: steps.map(str::to_owned).into(),
-            duration: self.estimate(now).await?,
+            duration: self.estimate(view).await?,
             kept_revision: self.consensus().read(Store::revision),
             loss_ms_max,
             overrides,
-            epoch: now.chain.epoch + 1,
-            change: SiteChange { takeover: Some(takeover), ..now.site.change() },
+            epoch: view.chain.epoch + 1,
+            change: SiteChange { takeover: Some(takeover), ..view.site.change() },
         })
     }
 
-    async fn plan_replacement(&self, now: &Moment) -> Result<Plan, OrderError> {
+    async fn plan_replacement(&self, view: &SiteView) -> Result<Plan, OrderError> {
         let home = match self.findings().fenced_by {
             Some(home) => Some(home),
-            None => {
-                fencing::pair_with_own_name(self, now).await.map_err(|error| unusable(&error))?
-            }
+            None => fencing::pair_with_own_name(self, view)
+                .await
+                .map_err(|error| archive_error(&error))?,
         };
         let home = home.ok_or(OrderError::NotFilled)?;
-        let chain = primary_replacement::newest_chain(self, now, home).await;
-        let chain = chain.map_err(|error| unusable(&error))?;
+        let chain = primary_replacement::newest_chain(self, view, home).await;
+        let chain = chain.map_err(|error| archive_error(&error))?;
         let keys = self.consensus().read(Store::key_count);
         let steps = [
             format!(
@@ -379,23 +380,23 @@ impl Sites {
             kept_revision: 0,
             loss_ms_max: None,
             overrides: Some("every write of the pair that this cluster lacks is lost".to_owned()),
-            duration: self.task.permit_ttl + self.estimate(now).await?,
+            duration: self.options.permit_ttl + self.estimate(view).await?,
             epoch: chain.epoch + primary_replacement::EPOCH_STEP,
-            change: SiteChange { role, chain, takeover, ..now.site.change() },
+            change: SiteChange { role, chain, takeover, ..view.site.change() },
         })
     }
 
     /// Times one call to the archive. A change of roles makes about ten, and waits for one poll.
-    async fn estimate(&self, now: &Moment) -> Result<Duration, OrderError> {
-        let (archive, started) = (self.archive(now.chain.id), Instant::now());
-        match world::timeout(PROPOSAL_DEADLINE, archive.list(&archive.names().bases(), "")).await {
+    async fn estimate(&self, view: &SiteView) -> Result<Duration, OrderError> {
+        let (archive, started) = (self.archive(view.chain.id), Instant::now());
+        match world::timeout(PROPOSAL_TIMEOUT, archive.list(&archive.names().bases(), "")).await {
             Ok(Ok(_bases)) => Ok(10 * started.elapsed() + 3 * POLL_INTERVAL),
-            Ok(Err(error)) => Err(unusable(&error)),
+            Ok(Err(error)) => Err(archive_error(&error)),
             Err(_elapsed) => Err(OrderError::Archive("the archive does not answer".to_owned())),
         }
     }
 
     fn witness(&self) -> Result<&dyn Witness, OrderError> {
-        self.task.witness.as_deref().ok_or(OrderError::NoWitness)
+        self.options.witness.as_deref().ok_or(OrderError::NoWitness)
     }
 }

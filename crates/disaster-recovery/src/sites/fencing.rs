@@ -13,7 +13,7 @@ use mainstay_world::{self as world, BoxFuture, Instant};
 use crate::{
     archive::{object_names::cluster_of, site_record::SiteRecord},
     sabotage,
-    sites::{Moment, PROPOSAL_DEADLINE, Sites, StepError, WitnessState},
+    sites::{PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites, WitnessState},
 };
 
 /// How long a cluster without a witness waits for its archive. It then takes writes, as it does in
@@ -25,10 +25,10 @@ const LISTINGS_MAX: usize = 16;
 
 impl Sites {
     /// Whether the cluster has yet to be checked, or has failed the check.
-    pub(super) fn awaits_admission(&self, now: &Moment) -> bool {
-        now.site.chain.id == 0
-            && self.consensus().gate().rules().is_primary(&now.site)
-            && !self.task.archiver.shared.inputs.borrow().is_admitted
+    pub(super) fn awaits_admission(&self, view: &SiteView) -> bool {
+        view.site.chain.id == 0
+            && self.consensus().gate().rules().is_primary(&view.site)
+            && !self.options.archiver.shared.inputs.borrow().is_admitted
     }
 
     pub(super) fn fence(&self, is_fenced: bool) {
@@ -38,8 +38,8 @@ impl Sites {
 }
 
 /// Admits the cluster, or fences it.
-pub(super) async fn check(sites: &Sites, now: &Moment) -> Result<(), StepError> {
-    let may_open = sites.task.witness.is_none() && sites.findings.borrow().fenced_by.is_none();
+pub(super) async fn check(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
+    let may_open = sites.options.witness.is_none() && sites.findings.borrow().fenced_by.is_none();
     let open_meanwhile = async {
         world::sleep(UNCHECKED_MAX).await;
         sites.fence(false);
@@ -47,15 +47,15 @@ pub(super) async fn check(sites: &Sites, now: &Moment) -> Result<(), StepError> 
     };
     let found = tokio::select! {
         biased;
-        found = pair_with_own_name(sites, now) => found,
+        found = pair_with_own_name(sites, view) => found,
         never = open_meanwhile, if may_open => never,
     };
     let home = match found {
-        Ok(Some(home)) if !sabotage::ignores_taken_name(&sites.task.buggify) => home,
+        Ok(Some(home)) if !sabotage::ignores_taken_name(&sites.options.buggify) => home,
         Ok(_free) => {
             sites.fence(false);
             sites.findings.send_modify(|findings| findings.fenced_by = None);
-            sites.task.archiver.shared.inputs.send_modify(|inputs| inputs.is_admitted = true);
+            sites.options.archiver.shared.inputs.send_modify(|inputs| inputs.is_admitted = true);
             return Ok(());
         }
         // The archiver reports the outage.
@@ -63,24 +63,24 @@ pub(super) async fn check(sites: &Sites, now: &Moment) -> Result<(), StepError> 
             sites.fence(false);
             return Ok(());
         }
-        Err(error) => return Err(StepError::Unchecked(Box::new(error))),
+        Err(error) => return Err(SiteStepError::Unchecked(Box::new(error))),
     };
     sites.fence(true);
     // After a restart, the log may still hold a change of roles.
-    let is_current = sites.consensus().read_index(Instant::now() + PROPOSAL_DEADLINE).await.is_ok();
+    let is_current = sites.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await.is_ok();
     if !is_current || sites.consensus().site().chain.id != 0 {
         return Ok(());
     }
     sites.findings.send_modify(|findings| findings.fenced_by = Some(home));
-    Err(StepError::Fenced { home })
+    Err(SiteStepError::Fenced { home })
 }
 
 /// The pair in which another cluster holds the name of this cluster's site.
 pub(super) async fn pair_with_own_name(
     sites: &Sites,
-    now: &Moment,
-) -> Result<Option<u64>, StepError> {
-    let own = sites.task.archiver.shared.site_record(&now.site, now.identity);
+    view: &SiteView,
+) -> Result<Option<u64>, SiteStepError> {
+    let own = sites.options.archiver.shared.site_record(&view.site, view.identity);
     if is_established(sites, own).await {
         return Ok(None);
     }
@@ -88,9 +88,9 @@ pub(super) async fn pair_with_own_name(
     let names = archive.first_of_each_directory("").await?;
     let mut homes: Vec<u64> = names.iter().filter_map(|name| cluster_of(name)).collect();
     homes.retain(|home| *home != own.home);
-    let origin = now.site.chain.home;
+    let origin = view.site.chain.home;
     let mut taken = Vec::new();
-    if let Some(witness) = &sites.task.witness {
+    if let Some(witness) = &sites.options.witness {
         let name = sites.consensus().own_record().site;
         for (home, state) in witness.pairs().await? {
             let shares_store =
@@ -121,7 +121,7 @@ async fn is_established(sites: &Sites, own: SiteRecord) -> bool {
         own.exists(&sites.archive(own.home)).await.unwrap_or(false).then_some(()).ok_or(())
     });
     let at_witness = Box::pin(async move {
-        let state = sites.task.witness.as_ref().ok_or(())?.read(own.home).await;
+        let state = sites.options.witness.as_ref().ok_or(())?.read(own.home).await;
         state.ok().and_then(|state| state.primary).map(drop).ok_or(())
     });
     select_ok([in_archive, at_witness]).await.is_ok()

@@ -11,7 +11,7 @@ use mainstay_kv::{Command, Envelope, KeyRange, Operation, Proposal, Put, RangeEn
 
 use crate::{
     archive::point::Point,
-    sites::{Moment, Sites, StepError},
+    sites::{SiteStepError, SiteView, Sites},
 };
 
 /// Bytes of entries for one object of the report.
@@ -25,7 +25,7 @@ pub(super) struct LostWrites {
     times_ms: Option<(u64, u64)>,
     /// Entries after END that were purged from the log.
     purged: u64,
-    place: String,
+    location: String,
     /// Whether writes were acknowledged only when they were archived.
     waited_for_archive: bool,
 }
@@ -43,18 +43,18 @@ impl fmt::Display for LostWrites {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self { count: 0, purged: 0, .. } => formatter.write_str("no write was lost"),
-            Self { count, place, purged: 0, waited_for_archive: true, .. } => {
+            Self { count, location, purged: 0, waited_for_archive: true, .. } => {
                 write!(
                     formatter,
-                    "writes that still waited for the archive: {count}, listed in {place}"
+                    "writes that still waited for the archive: {count}, listed in {location}"
                 )
             }
-            Self { count, place, purged: 0, .. } => {
-                write!(formatter, "lost writes: {count}, acknowledged or not, listed in {place}")
+            Self { count, location, purged: 0, .. } => {
+                write!(formatter, "lost writes: {count}, acknowledged or not, listed in {location}")
             }
-            Self { count, place, purged, .. } => write!(
+            Self { count, location, purged, .. } => write!(
                 formatter,
-                "lost writes: {count}, listed in {place}, and up to {purged} before them that were \
+                "lost writes: {count}, listed in {location}, and up to {purged} before them that were \
                  purged from the log"
             ),
         }
@@ -64,16 +64,16 @@ impl fmt::Display for LostWrites {
 /// Writes the report of a closed site whose chain ends at `end`. It can be repeated.
 pub(super) async fn report(
     sites: &Sites,
-    now: &Moment,
+    view: &SiteView,
     end: &Point,
-) -> Result<LostWrites, StepError> {
-    let (consensus, archive) = (sites.consensus(), sites.archive(now.chain.id));
+) -> Result<LostWrites, SiteStepError> {
+    let (consensus, archive) = (sites.consensus(), sites.archive(view.chain.id));
     let folder = archive.names().lost_writes();
-    let kept = end.position.index.max(now.site.opened_at.map_or(0, |at| at.index));
-    let closed = now.site.closed_at.map_or(0, |at| at.index);
+    let kept = end.position.index.max(view.site.opened_at.map_or(0, |at| at.index));
+    let closed = view.site.closed_at.map_or(0, |at| at.index);
     let mut after = kept.max(consensus.standing().purged.unwrap_or(0).min(closed));
-    let place = format!("{}/{folder}", archive.place().trim_end_matches('/'));
-    let mut lost = LostWrites { purged: after - kept, place, ..LostWrites::default() };
+    let location = format!("{}/{folder}", archive.place().trim_end_matches('/'));
+    let mut lost = LostWrites { purged: after - kept, location, ..LostWrites::default() };
     lost.waited_for_archive = consensus.gate().rules().ack == ArchiveAck::After;
     loop {
         let entries = consensus.applied_entries(after + 1..closed, PART_BYTES).await?;

@@ -1,4 +1,4 @@
-//! Every node's calls to the witness.
+//! The *permit*, a lease on the primary's role: every node's calls to the witness.
 //!
 //! At the primary, each node renews the permit itself, so a new leader has it already. It does so
 //! after a read index, so a site without a quorum lets it expire, and counts it from before it sent
@@ -13,14 +13,14 @@ use mainstay_kv::{SiteRole, Store};
 use mainstay_world::Instant;
 use tracing::{error, info, warn};
 
-use self::report::Reporter;
+use self::report::PrimaryReporter;
 use crate::{
-    archiver::shared_state::{FORK, State},
+    archiver::shared_state::{FORK_ALARM, PublishedState},
     sabotage,
     sites::{
-        Moment, Sites, shared_store_proof,
+        SiteView, Sites, shared_store_proof,
         witness::{
-            PERMIT_TTL_DEFAULT, PermitChange, Proof, SiteReport, Witness, WitnessError,
+            PERMIT_TTL_DEFAULT, PermitChange, SiteReport, StoreProof, Witness, WitnessError,
             WitnessState,
         },
     },
@@ -31,25 +31,25 @@ use crate::{
 const RENEWALS: u32 = 10;
 
 /// How long a read index may take.
-const CONFIRMATION_DEADLINE: Duration = Duration::from_secs(1);
+const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a node that has started waits for its first look at the chain before it holds the
+/// How long a node that has started waits for its first poll of the chain before it holds the
 /// permit without one.
-const FIRST_LOOK_MAX: Duration = Duration::from_secs(3);
+const FIRST_POLL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// For how long a look at the chain shows a new witness, or the primary, that a site can use it.
-const LOOK_FRESH: Duration = Duration::from_secs(3);
+/// For how long a poll of the chain shows a new witness, or the primary, that a site can use it.
+const POLL_FRESH: Duration = Duration::from_secs(3);
 
 /// How long a standby may take to reach a reported segment before its loss counts as unknown.
 const REACH_MAX: Duration = Duration::from_secs(5);
 
-struct PermitTask {
+struct PermitLoop {
     sites: Sites,
     witness: Arc<dyn Witness>,
-    reporter: Reporter,
+    reporter: PrimaryReporter,
     /// When the site first had a quorum.
     confirmed_since: Option<Instant>,
-    /// Whether the last turn found the witness ahead of this cluster.
+    /// Whether the last step found the witness ahead of this cluster.
     seemed_forked: bool,
     /// At a standby: a reported segment that it has not reached, and since when.
     unreached: Option<(u64, Instant)>,
@@ -57,9 +57,9 @@ struct PermitTask {
 
 /// Runs for as long as the node does.
 pub(super) async fn run(sites: Sites, witness: Arc<dyn Witness>) {
-    let shared = Arc::clone(&sites.task.archiver.shared);
-    let mut task = PermitTask {
-        reporter: Reporter::new(sites.clone(), Arc::clone(&witness)),
+    let shared = Arc::clone(&sites.options.archiver.shared);
+    let mut task = PermitLoop {
+        reporter: PrimaryReporter::new(sites.clone(), Arc::clone(&witness)),
         sites,
         witness,
         confirmed_since: None,
@@ -68,66 +68,66 @@ pub(super) async fn run(sites: Sites, witness: Arc<dyn Witness>) {
     };
     let (mut state, mut inputs) = (shared.state.subscribe(), shared.inputs.subscribe());
     loop {
-        let now = task.sites.moment();
-        let waits_for = |state: &State| (state.store_change, state.has_tried);
+        let view = task.sites.view();
+        let waits_for = |state: &PublishedState| (state.store_change, state.has_polled);
         let (archiver, is_admitted) = (waits_for(&state.borrow()), inputs.borrow().is_admitted);
         let mut pause = task.interval() / 2;
-        if let Some(now) = &now {
-            let turn = task.turn(now).await;
-            pause = *turn.as_ref().unwrap_or(&pause);
-            task.note(turn.err());
+        if let Some(view) = &view {
+            let step = task.step(view).await;
+            pause = *step.as_ref().unwrap_or(&pause);
+            task.set_witness_error(step.err());
         }
-        let is_wanted = async {
+        let woken = async {
             tokio::select! {
                 biased;
                 _changed = state.wait_for(|state| waits_for(state) != archiver) => {}
                 _changed = inputs.wait_for(|inputs| inputs.is_admitted != is_admitted) => {}
             }
         };
-        task.sites.rest(now.as_ref(), pause, is_wanted).await;
+        task.sites.wait(view.as_ref(), pause, woken).await;
     }
 }
 
-impl PermitTask {
+impl PermitLoop {
     fn interval(&self) -> Duration {
-        self.sites.task.permit_ttl.min(PERMIT_TTL_DEFAULT) / RENEWALS
+        self.sites.options.permit_ttl.min(PERMIT_TTL_DEFAULT) / RENEWALS
     }
 
-    /// Returns the time until the next turn.
-    async fn turn(&mut self, now: &Moment) -> Result<Duration, WitnessError> {
+    /// Returns the time until the next step.
+    async fn step(&mut self, view: &SiteView) -> Result<Duration, WitnessError> {
         let began = Instant::now();
-        let state = self.witness.read(now.chain.home).await;
-        self.tell_archiver(now, state.as_ref().ok());
+        let state = self.witness.read(view.chain.home).await;
+        self.update_archiver(view, state.as_ref().ok());
         let state = state?;
         self.sites.findings.send_modify(|findings| {
             let brief = |state: &WitnessState| {
-                (state.permit.is_some(), shared_store_proof::reported(state, now))
+                (state.permit.is_some(), shared_store_proof::reported(state, view))
             };
             if brief(&findings.witness) != brief(&state) {
-                self.sites.wake_driver.notify_one();
+                self.sites.wake_reconciler.notify_one();
             }
             findings.witness = state.clone();
         });
-        if self.sites.consensus().gate().rules().is_primary(&now.site) {
-            if !self.sites.awaits_admission(now) && self.hold(now, &state, began).await? {
+        if self.sites.consensus().gate().rules().is_primary(&view.site) {
+            if !self.sites.awaits_admission(view) && self.hold_permit(view, &state, began).await? {
                 return Ok(self.interval());
             }
-        } else if matches!(now.site.role, SiteRole::Standby | SiteRole::Filling) {
-            self.watch(now, &state).await?;
+        } else if matches!(view.site.role, SiteRole::Standby | SiteRole::Filling) {
+            self.step_as_standby(view, &state).await?;
         }
         Ok(self.interval() / 2)
     }
 
-    /// Passes on what the witness knows of the chain, or that it does not answer.
-    fn tell_archiver(&self, now: &Moment, state: Option<&WitnessState>) {
-        let shared = &self.sites.task.archiver.shared;
-        let last = state.map(|state| state.report_of(now.identity.cluster_id, now.chain.epoch));
+    /// Passes on what the witness knows of the chain, or that it does not respond.
+    fn update_archiver(&self, view: &SiteView, state: Option<&WitnessState>) {
+        let shared = &self.sites.options.archiver.shared;
+        let last = state.map(|state| state.report_of(view.identity.cluster_id, view.chain.epoch));
         if let Some(newest) = last.flatten().and_then(|last| last.newest) {
-            shared.reported_segment.send_replace((now.chain.id, newest.number));
+            shared.reported_segment.send_replace((view.chain.id, newest.number));
         }
         shared.inputs.send_if_modified(|inputs| {
             let before = *inputs;
-            inputs.has_asked_witness = true;
+            inputs.has_queried_witness = true;
             if let Some(last) = last {
                 let store = last.and_then(|last| last.store);
                 inputs.is_other_store = store.is_some_and(|store| store != self.sites.store());
@@ -138,33 +138,33 @@ impl PermitTask {
 
     /// Renews or takes the permit, and returns whether the site holds it. `state` was read after
     /// `began`.
-    async fn hold(
+    async fn hold_permit(
         &mut self,
-        now: &Moment,
+        view: &SiteView,
         state: &WitnessState,
         began: Instant,
     ) -> Result<bool, WitnessError> {
-        let (gate, epoch) = (self.sites.consensus().gate().clone(), now.site.chain.epoch);
-        if let Some(successor) = state.primary.as_ref().filter(|last| last.epoch > now.chain.epoch)
+        let (gate, epoch) = (self.sites.consensus().gate().clone(), view.site.chain.epoch);
+        if let Some(successor) = state.primary.as_ref().filter(|last| last.epoch > view.chain.epoch)
         {
             gate.note(epoch, |facts| {
                 facts.permit_until = None;
                 facts.denied_until = state.permit.map(|_held| Instant::now() + PERMIT_TTL_DEFAULT);
             });
-            self.sites.wake_driver.notify_one();
+            self.sites.wake_reconciler.notify_one();
             return Err(WitnessError(format!(
                 "cluster {} has taken the permit to fail over; if that site is gone for good, \
                  delete the keys below mainstay/sites/{}/ at the witness",
-                successor.cluster_id, now.chain.home
+                successor.cluster_id, view.chain.home
             )));
         }
         // A standby has given the permit back.
         gate.note(epoch, |facts| facts.denied_until = None);
-        let last = state.report_of(now.identity.cluster_id, now.chain.epoch);
-        if !self.may_hold(now, state).await || self.is_behind(now, last) {
+        let last = state.report_of(view.identity.cluster_id, view.chain.epoch);
+        if !self.may_hold_permit(view, state).await || self.is_behind(view, last) {
             return Ok(false);
         }
-        let permit = state.permit_of(now.identity.cluster_id, now.chain.epoch);
+        let permit = state.permit_of(view.identity.cluster_id, view.chain.epoch);
         let ttl = match permit {
             _ if last.is_some_and(|last| last.yields) => None,
             // A leader announces a shorter time before it takes a permit with it.
@@ -173,72 +173,77 @@ impl PermitTask {
                 let is_renewed = self.witness.renew(permit.lease).await?;
                 is_renewed.then(|| Duration::from_millis(permit.ttl_ms.min(announced)))
             }
-            None if now.leads => {
-                let ttl = self.sites.task.permit_ttl;
-                self.reporter.report(now, state, PermitChange::Take(ttl)).await?.then_some(ttl)
+            None if view.is_leader => {
+                let ttl = self.sites.options.permit_ttl;
+                self.reporter.report(view, state, PermitChange::Take(ttl)).await?.then_some(ttl)
             }
             None => None,
         };
         if let Some(ttl) = ttl {
             // 5 % less, for the difference of clock rates.
-            let until = sabotage::permit_begins(&self.sites.task.buggify, began) + ttl - ttl / 20;
+            let until =
+                sabotage::permit_begins(&self.sites.options.buggify, began) + ttl - ttl / 20;
             gate.note(epoch, |facts| facts.permit_until = Some(until));
         }
-        if now.leads && (permit.is_some() || last.is_some_and(|last| last.yields)) {
+        if view.is_leader && (permit.is_some() || last.is_some_and(|last| last.yields)) {
             let change =
-                self.reporter.change_of_permit(now, state, permit.filter(|_| ttl.is_some()));
-            self.reporter.report(now, state, change).await?;
+                self.reporter.change_of_permit(view, state, permit.filter(|_| ttl.is_some()));
+            self.reporter.report(view, state, change).await?;
         }
         Ok(ttl.is_some())
     }
 
     /// Whether the site has a quorum, and no reason to doubt that its chain is open and its own.
-    async fn may_hold(&mut self, now: &Moment, state: &WitnessState) -> bool {
-        if !self.is_confirmed(now).await {
+    async fn may_hold_permit(&mut self, view: &SiteView, state: &WitnessState) -> bool {
+        if !self.is_confirmed(view).await {
             return false;
         }
         let confirmed_for = self.confirmed_since.get_or_insert_with(Instant::now).elapsed();
-        let facts = self.sites.consensus().gate().facts(now.site.chain.epoch);
-        let archiver = self.sites.task.archiver.shared.state.borrow();
+        let facts = self.sites.consensus().gate().facts(view.site.chain.epoch);
+        let archiver = self.sites.options.archiver.shared.state.borrow();
         // A new witness does not know whether this site was replaced; the chain does.
-        let has_looked = archiver.status.chain == now.chain.id
-            && archiver.looked_at.is_some_and(|at| at.elapsed() < LOOK_FRESH);
-        (state.primary.is_some() || has_looked)
-            && (archiver.has_tried || confirmed_for > FIRST_LOOK_MAX)
+        let has_polled = archiver.status.chain == view.chain.id
+            && archiver.polled_at.is_some_and(|at| at.elapsed() < POLL_FRESH);
+        (state.primary.is_some() || has_polled)
+            && (archiver.has_polled || confirmed_for > FIRST_POLL_TIMEOUT)
             && !facts.has_ended
             && !facts.is_forked
     }
 
     /// Whether this cluster has reported more than it has now, after a read index. That is a fork;
     /// the term may be published a moment late, so it must be seen twice.
-    fn is_behind(&mut self, now: &Moment, last: Option<&SiteReport>) -> bool {
+    fn is_behind(&mut self, view: &SiteView, last: Option<&SiteReport>) -> bool {
         let consensus = self.sites.consensus();
         let (revision, term) = (consensus.read(Store::revision), consensus.standing().term);
         let is_behind = last.is_some_and(|last| last.revision > revision || last.term > term)
-            && !sabotage::adopts_fork(&self.sites.task.buggify);
+            && !sabotage::adopts_fork(&self.sites.options.buggify);
         if std::mem::replace(&mut self.seemed_forked, is_behind) && is_behind {
-            error!("{FORK}");
-            consensus.gate().note(now.site.chain.epoch, |facts| facts.is_forked = true);
+            error!("{FORK_ALARM}");
+            consensus.gate().note(view.site.chain.epoch, |facts| facts.is_forked = true);
         }
         is_behind
     }
 
-    /// Whether the site has a quorum, and is unchanged since `now`.
-    async fn is_confirmed(&self, now: &Moment) -> bool {
+    /// Whether the site has a quorum, and is unchanged since `view`.
+    async fn is_confirmed(&self, view: &SiteView) -> bool {
         let consensus = self.sites.consensus();
-        let has_quorum = consensus.read_index(Instant::now() + CONFIRMATION_DEADLINE).await.is_ok();
-        sabotage::has_quorum(&self.sites.task.buggify, has_quorum)
-            && consensus.site().changes == now.site.changes
+        let has_quorum = consensus.read_index(Instant::now() + READ_INDEX_TIMEOUT).await.is_ok();
+        sabotage::has_quorum(&self.sites.options.buggify, has_quorum)
+            && consensus.site().changes == view.site.changes
     }
 
-    async fn watch(&mut self, now: &Moment, state: &WitnessState) -> Result<(), WitnessError> {
-        let (own, home) = (now.identity.cluster_id, now.chain.home);
+    async fn step_as_standby(
+        &mut self,
+        view: &SiteView,
+        state: &WitnessState,
+    ) -> Result<(), WitnessError> {
+        let (own, home) = (view.identity.cluster_id, view.chain.home);
         let taken =
-            state.report_of(own, now.chain.epoch + 1).filter(|_own| now.site.takeover.is_none());
+            state.report_of(own, view.chain.epoch + 1).filter(|_own| view.site.takeover.is_none());
         if let Some(before) = taken.and_then(|taken| taken.replaces.clone())
-            && now.leads
-            && !sabotage::keeps_permit(&self.sites.task.buggify)
-            && self.is_confirmed(now).await
+            && view.is_leader
+            && !sabotage::keeps_permit(&self.sites.options.buggify)
+            && self.is_confirmed(view).await
             && self
                 .witness
                 .report_primary(home, state.version, *before, PermitChange::Release)
@@ -246,44 +251,46 @@ impl PermitTask {
         {
             info!("the failover was given up, so the permit is free for the primary again");
         }
-        if now.site.role != SiteRole::Standby {
+        if view.site.role != SiteRole::Standby {
             return Ok(());
         }
-        self.note_progress(now, state);
+        self.update_progress(view, state);
         // A report says that the standby could take over: it has a quorum and reads the chain.
         let findings = self.sites.findings();
         let follows = findings.trouble.is_none()
-            && findings.followed_at.is_some_and(|at| at.elapsed() < LOOK_FRESH);
-        if let Some(token) = findings.proof.filter(|_token| now.leads && follows)
-            && self.is_confirmed(now).await
+            && findings.followed_at.is_some_and(|at| at.elapsed() < POLL_FRESH);
+        if let Some(token) = findings.proof.filter(|_token| view.is_leader && follows)
+            && self.is_confirmed(view).await
         {
-            let proof = Proof { cluster_id: own, store: self.sites.store(), token, is_read: false };
-            let report = SiteReport { proof: Some(proof), ..self.sites.report(now) };
+            let proof =
+                StoreProof { cluster_id: own, store: self.sites.store(), token, is_read: false };
+            let report = SiteReport { proof: Some(proof), ..self.sites.report(view) };
             self.witness.report_standby(home, report).await?;
         }
         Ok(())
     }
 
     /// Compares a standby with the primary's report.
-    fn note_progress(&mut self, now: &Moment, state: &WitnessState) {
+    fn update_progress(&mut self, view: &SiteView, state: &WitnessState) {
         let consensus = self.sites.consensus();
         if let Some(primary) = &state.primary
-            && primary.epoch == now.chain.epoch
+            && primary.epoch == view.chain.epoch
             && primary.revision <= consensus.read(Store::revision)
         {
             consensus.gate().note(primary.epoch, |facts| facts.current_as_of_ms = primary.wall_ms);
         }
-        let reported = shared_store_proof::reported(state, now).map_or(0, |segment| segment.number);
+        let reported =
+            shared_store_proof::reported(state, view).map_or(0, |segment| segment.number);
         self.unreached
-            .take_if(|(number, _since)| *number < now.site.next_segment || *number > reported);
-        if reported >= now.site.next_segment {
+            .take_if(|(number, _since)| *number < view.site.next_segment || *number > reported);
+        if reported >= view.site.next_segment {
             self.unreached.get_or_insert((reported, Instant::now()));
         }
         let lags = self.unreached.is_some_and(|(_number, since)| since.elapsed() > REACH_MAX);
         self.sites.findings.send_modify(|findings| findings.lags_report = lags);
     }
 
-    fn note(&self, error: Option<WitnessError>) {
+    fn set_witness_error(&self, error: Option<WitnessError>) {
         self.sites.findings.send_modify(|findings| {
             match (&findings.witness_trouble, &error) {
                 (None, Some(error)) => warn!(%error, "there is no automatic failover for now"),

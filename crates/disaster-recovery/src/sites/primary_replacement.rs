@@ -15,10 +15,10 @@ use crate::{
     archive::{
         lineage::{chain_after, open_chains},
         point::Point,
-        segment::{End, EndKind},
-        tail::Tail,
+        segment::{ChainEndKind, End},
+        tail::ChainTail,
     },
-    sites::{Moment, PermitChange, SiteReport, Sites, StepError, failover},
+    sites::{PermitChange, SiteReport, SiteStepError, SiteView, Sites, failover},
 };
 
 /// By how much a replacement raises the epoch.
@@ -27,10 +27,10 @@ pub(super) const EPOCH_STEP: u64 = 2;
 /// The chain that the pair `home` writes now, as far as witness and archive know.
 pub(super) async fn newest_chain(
     sites: &Sites,
-    now: &Moment,
+    view: &SiteView,
     home: u64,
-) -> Result<Chain, StepError> {
-    let state = match &sites.task.witness {
+) -> Result<Chain, SiteStepError> {
+    let state = match &sites.options.witness {
         Some(witness) => witness.read(home).await.ok(),
         None => None,
     };
@@ -41,7 +41,7 @@ pub(super) async fn newest_chain(
     let mut id = last.as_ref().and_then(|last| last.chain).unwrap_or(home);
     if last.is_none()
         && sites.archive(id).tail(0).await?.is_none()
-        && let [only] = open_chains(&sites.task.archiver.store()).await?[..]
+        && let [only] = open_chains(&sites.options.archiver.store()).await?[..]
     {
         // The archive was moved after the first chain had ended.
         id = only;
@@ -51,7 +51,7 @@ pub(super) async fn newest_chain(
         Some(first) => archive.segment(*first).await?.map(|(first, _)| first.written_by.epoch),
         None => None,
     };
-    let epoch = epoch.or(last.map(|last| last.epoch)).unwrap_or(now.identity.epoch);
+    let epoch = epoch.or(last.map(|last| last.epoch)).unwrap_or(view.identity.epoch);
     let mut chain = Chain { id, epoch, home };
     while let Some((end, _at)) = sites.archive(chain.id).end().await?
         && end.successor_epoch > chain.epoch
@@ -62,53 +62,57 @@ pub(super) async fn newest_chain(
 }
 
 /// The next step of a closed site that has named the chain that it replaces.
-pub(super) async fn step(sites: &Sites, now: &Moment) -> Result<(), StepError> {
-    let archive = sites.archive(now.chain.id);
+pub(super) async fn step(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
+    let archive = sites.archive(view.chain.id);
     let tail = archive.tail(0).await?;
     match tail.as_ref().and_then(|tail| Some((tail.end.as_ref()?, tail.to))) {
-        Some((end, at)) if end.successor == now.identity.cluster_id => {
-            return open(sites, now, end, at).await;
+        Some((end, at)) if end.successor == view.identity.cluster_id => {
+            return open(sites, view, end, at).await;
         }
         Some((end, _at)) => {
-            let chain = chain_after(now.chain, end);
-            return sites.change(SiteChange { chain, ..now.site.change() }).await;
+            let chain = chain_after(view.chain, end);
+            return sites.change(SiteChange { chain, ..view.site.change() }).await;
         }
         None => {}
     }
     let end = End {
-        successor: now.identity.cluster_id,
-        successor_epoch: now.chain.epoch + EPOCH_STEP,
+        successor: view.identity.cluster_id,
+        successor_epoch: view.chain.epoch + EPOCH_STEP,
         wall_ms: world::wall_clock_ms(),
-        kind: EndKind::Failover,
+        kind: ChainEndKind::Failover,
     };
-    if !outlast_permit(sites, now, &end).await? {
+    if !await_permit_expiry(sites, view, &end).await? {
         return Ok(());
     }
-    sites.task.archiver.shared.site_record(&now.site, now.identity).write(&archive).await?;
+    sites.options.archiver.shared.site_record(&view.site, view.identity).write(&archive).await?;
     let nothing = LogPosition { index: 0, term: 0 };
     let nothing = Point { position: nothing, sequence: 0, wall_ms: 0, state: None };
     let at = tail.as_ref().map_or(nothing, |tail| tail.to);
 
-    let segment = Tail::end(tail.as_ref(), failover::written_by(now), at, end);
+    let segment = ChainTail::end(tail.as_ref(), failover::written_by(view), at, end);
     // The next step finds it, or whatever has taken its number.
-    archive.create_segment(segment.into(), failover::END_DEADLINE).await?;
+    archive.create_segment(segment.into(), failover::END_TIMEOUT).await?;
     Ok(())
 }
 
 /// Reports the new epoch, and returns whether no other site holds the permit. A witness that does
-/// not answer is not waited for, as in any forced failover.
-async fn outlast_permit(sites: &Sites, now: &Moment, end: &End) -> Result<bool, StepError> {
-    let Some(witness) = &sites.task.witness else { return Ok(true) };
-    let Ok(state) = witness.read(now.chain.home).await else { return Ok(true) };
-    let Chain { id, epoch, home } = chain_after(now.chain, end);
+/// not respond is not waited for, as in any forced failover.
+async fn await_permit_expiry(
+    sites: &Sites,
+    view: &SiteView,
+    end: &End,
+) -> Result<bool, SiteStepError> {
+    let Some(witness) = &sites.options.witness else { return Ok(true) };
+    let Ok(state) = witness.read(view.chain.home).await else { return Ok(true) };
+    let Chain { id, epoch, home } = chain_after(view.chain, end);
     if state.report_of(end.successor, epoch).is_some() {
         return Ok(state.permit.is_none());
     }
-    let (last, own) = (state.primary.unwrap_or_default(), sites.report(now));
+    let (last, own) = (state.primary.unwrap_or_default(), sites.report(view));
     if last.epoch >= epoch {
-        let chain = newest_chain(sites, now, home).await?;
+        let chain = newest_chain(sites, view, home).await?;
         let chain = Chain { epoch: chain.epoch.max(last.epoch), ..chain };
-        sites.change(SiteChange { chain, ..now.site.change() }).await?;
+        sites.change(SiteChange { chain, ..view.site.change() }).await?;
         return Ok(false);
     }
     // The revision is kept for the jump.
@@ -118,10 +122,10 @@ async fn outlast_permit(sites: &Sites, now: &Moment, end: &End) -> Result<bool, 
     Ok(false)
 }
 
-async fn open(sites: &Sites, now: &Moment, end: &End, at: Point) -> Result<(), StepError> {
+async fn open(sites: &Sites, view: &SiteView, end: &End, at: Point) -> Result<(), SiteStepError> {
     let reported = sites.findings().witness.primary.map_or(0, |last| last.revision);
     let revision = at.state.map_or(at.sequence, |state| state.revision).max(reported);
     let detail = "replaced the primary by force, with a state of its own".to_owned();
     let event = SiteEvent { revision: 0, ..sites.event(SiteEventKind::Failover, detail) };
-    failover::open_above(sites, now, end, Reached { sequence: at.sequence, revision }, event).await
+    failover::open_above(sites, view, end, Reached { sequence: at.sequence, revision }, event).await
 }

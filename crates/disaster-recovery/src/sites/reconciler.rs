@@ -23,77 +23,86 @@ use tracing::{info, warn};
 use crate::{
     archive::{
         lineage::{chain_after, open_chains},
-        segment::EndKind,
+        segment::ChainEndKind,
     },
     sabotage,
     sites::{
-        Moment, Order, PROPOSAL_DEADLINE, Sites, StepError, fencing, lost_writes,
-        primary_replacement, replication::Follower, seeding::fill,
+        Order, PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites, fencing, lost_writes,
+        primary_replacement, replication::ChainFollower, seeding::fill,
     },
 };
 
 /// The pause when there is nothing to do.
-const IDLE: Duration = Duration::from_millis(500);
+const IDLE_PAUSE: Duration = Duration::from_millis(500);
 
 /// The pause while a closed site waits for the end of its chain.
-const ENDING: Duration = Duration::from_millis(50);
+const CLOSING_PAUSE: Duration = Duration::from_millis(50);
 
 /// The pause between two checks of a fenced cluster, each of which lists the archive.
-const FENCED: Duration = Duration::from_secs(10);
+const FENCED_PAUSE: Duration = Duration::from_secs(10);
 
 /// Runs for as long as the node does.
 pub(super) async fn run(sites: Sites) {
-    let mut follower = Follower::default();
+    let mut follower = ChainFollower::default();
     loop {
-        let now = sites.moment();
-        let stepped = match &now {
-            Some(now) if sites.awaits_admission(now) => {
-                Box::pin(fencing::check(&sites, now)).await.map(|()| IDLE)
+        let view = sites.view();
+        let stepped = match &view {
+            Some(view) if sites.awaits_admission(view) => {
+                Box::pin(fencing::check(&sites, view)).await.map(|()| IDLE_PAUSE)
             }
-            Some(now) if now.leads => match Box::pin(step(&sites, now, &mut follower)).await {
-                Err(StepError::Blocked(why)) => Box::pin(skip_to_successor(&sites, now, why)).await,
+            Some(view) if view.is_leader => match Box::pin(step(&sites, view, &mut follower)).await
+            {
+                Err(SiteStepError::Blocked(why)) => {
+                    Box::pin(skip_to_successor(&sites, view, why)).await
+                }
                 stepped => stepped,
             },
-            _ => Ok(IDLE),
+            _ => Ok(IDLE_PAUSE),
         };
         let (pause, trouble) = match stepped {
             Ok(pause) => (pause, None),
-            Err(StepError::Refused(Refusal::SiteChanged)) => (ENDING, None),
-            Err(error @ StepError::Fenced { .. }) => (FENCED, Some(error.to_string())),
-            Err(error) => (IDLE, Some(with_causes(&error))),
+            Err(SiteStepError::Refused(Refusal::SiteChanged)) => (CLOSING_PAUSE, None),
+            Err(error @ SiteStepError::Fenced { .. }) => (FENCED_PAUSE, Some(error.to_string())),
+            Err(error) => (IDLE_PAUSE, Some(with_causes(&error))),
         };
         sites.findings.send_modify(|findings| {
-            let is_news =
-                findings.trouble.is_none() || pause == FENCED && findings.trouble != trouble;
-            if let Some(why) = trouble.as_ref().filter(|_why| is_news) {
+            let is_new_error =
+                findings.trouble.is_none() || pause == FENCED_PAUSE && findings.trouble != trouble;
+            if let Some(why) = trouble.as_ref().filter(|_why| is_new_error) {
                 warn!(%why, "disaster recovery is held up");
             }
             findings.trouble = trouble;
         });
-        sites.rest(now.as_ref(), pause, sites.wake_driver.notified()).await;
+        sites.wait(view.as_ref(), pause, sites.wake_reconciler.notified()).await;
     }
 }
 
 /// Returns the time until the next step.
-async fn step(sites: &Sites, now: &Moment, follower: &mut Follower) -> Result<Duration, StepError> {
+async fn step(
+    sites: &Sites,
+    view: &SiteView,
+    follower: &mut ChainFollower,
+) -> Result<Duration, SiteStepError> {
     let consensus = sites.consensus();
-    match now.site.role {
+    match view.site.role {
         SiteRole::Primary if consensus.settings().format < SITE_FORMAT => {}
-        SiteRole::Primary if consensus.primary_epoch().is_err() => enrol(sites, now).await?,
-        SiteRole::Primary => lead(sites, now).await?,
-        SiteRole::Closed(_) if now.site.takeover.is_some() => {
-            return primary_replacement::step(sites, now).await.map(|()| 4 * ENDING);
+        SiteRole::Primary if consensus.primary_epoch().is_err() => {
+            enroll_as_standby(sites, view).await?
         }
-        SiteRole::Closed(_) => return follow_successor(sites, now).await.map(|()| ENDING),
-        SiteRole::Filling => fill(sites, now).await?,
-        SiteRole::Standby => return follower.step(sites, now).await,
+        SiteRole::Primary => step_as_primary(sites, view).await?,
+        SiteRole::Closed(_) if view.site.takeover.is_some() => {
+            return primary_replacement::step(sites, view).await.map(|()| 4 * CLOSING_PAUSE);
+        }
+        SiteRole::Closed(_) => return follow_successor(sites, view).await.map(|()| CLOSING_PAUSE),
+        SiteRole::Filling => fill(sites, view).await?,
+        SiteRole::Standby => return follower.step(sites, view).await,
     }
-    Ok(IDLE)
+    Ok(IDLE_PAUSE)
 }
 
 impl Sites {
     /// Changes the site, and logs the event.
-    pub(super) async fn change(&self, change: SiteChange) -> Result<(), StepError> {
+    pub(super) async fn change(&self, change: SiteChange) -> Result<(), SiteStepError> {
         let event = change.event.clone();
         self.run(SiteCommand::Change(change)).await?;
         if let Some(SiteEvent { kind, epoch, revision, detail, .. }) = event {
@@ -104,9 +113,9 @@ impl Sites {
 }
 
 /// Makes a new cluster the standby of a chain.
-async fn enrol(sites: &Sites, now: &Moment) -> Result<(), StepError> {
-    let blocked = |why: String| Err(StepError::Blocked(why));
-    if sites.consensus().read_index(Instant::now() + PROPOSAL_DEADLINE).await.is_err() {
+async fn enroll_as_standby(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
+    let blocked = |why: String| Err(SiteStepError::Blocked(why));
+    if sites.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await.is_err() {
         return Ok(());
     }
     if sites.consensus().read(|store| store.revision() > 1) {
@@ -118,70 +127,71 @@ async fn enrol(sites: &Sites, now: &Moment) -> Result<(), StepError> {
                 .to_owned(),
         );
     }
-    let place = sites.task.archiver.place();
-    let id = match sites.task.first_chain {
+    let location = sites.options.archiver.place();
+    let id = match sites.options.first_chain {
         Some(id) => id,
-        None => match open_chains(&sites.task.archiver.store()).await?[..] {
+        None => match open_chains(&sites.options.archiver.store()).await?[..] {
             [only] => only,
             [] => {
                 return blocked(format!(
-                    "no cluster archives to {place} yet; give the primary this --archive"
+                    "no cluster archives to {location} yet; give the primary this --archive"
                 ));
             }
             ref several => {
                 return blocked(format!(
-                    "several clusters archive to {place}: {several:?}; name one with --standby-cluster"
+                    "several clusters archive to {location}: {several:?}; name one with --standby-cluster"
                 ));
             }
         },
     };
     let archive = sites.archive(id);
     let Some(name) = archive.bases().await?.pop() else {
-        return blocked(format!("there is no base of cluster {id} at {place} yet"));
+        return blocked(format!("there is no base of cluster {id} at {location} yet"));
     };
     // The home of the pair is taken from the base once that has arrived.
     let chain = Chain { id, epoch: archive.base(&name).await?.written_by.epoch, home: 0 };
-    let event = sites.event(SiteEventKind::Fill, format!("became the standby of {place}"));
+    let event = sites.event(SiteEventKind::Fill, format!("became the standby of {location}"));
     let event = Some(SiteEvent { epoch: chain.epoch, ..event });
-    sites.change(SiteChange { role: SiteRole::Filling, chain, event, ..now.site.change() }).await
+    sites.change(SiteChange { role: SiteRole::Filling, chain, event, ..view.site.change() }).await
 }
 
-async fn lead(sites: &Sites, now: &Moment) -> Result<(), StepError> {
-    let (consensus, epoch) = (sites.consensus(), now.site.chain.epoch);
+async fn step_as_primary(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
+    let (consensus, epoch) = (sites.consensus(), view.site.chain.epoch);
     let is_drill =
         |event: &SiteEvent| (event.kind, event.epoch) == (SiteEventKind::SwitchoverDrill, epoch);
-    let has_successor = sites.findings().witness.successor_of(now.chain.epoch).is_some()
-        && !sabotage::forgets_higher_epoch(&sites.task.buggify);
+    let has_successor = sites.findings().witness.successor_of(view.chain.epoch).is_some()
+        && !sabotage::forgets_higher_epoch(&sites.options.buggify);
     if consensus.gate().facts(epoch).has_ended || has_successor {
-        sites.change(SiteChange { role: SiteRole::Closed(None), ..now.site.change() }).await?;
-    } else if now.site.opened_at.is_some_and(|at| at.sequence == consensus.read(Store::sequence)) {
+        sites.change(SiteChange { role: SiteRole::Closed(None), ..view.site.change() }).await?;
+    } else if view.site.opened_at.is_some_and(|at| at.sequence == consensus.read(Store::sequence)) {
         // A new chain gets its first base after its first segment, which needs an entry.
-        let _retried = consensus.barrier(epoch, Instant::now() + PROPOSAL_DEADLINE).await;
-    } else if now.site.history.iter().any(is_drill) {
-        let blocked = |why| StepError::Blocked(format!("the drill cannot switch back yet: {why}"));
+        let _retried = consensus.barrier(epoch, Instant::now() + PROPOSAL_TIMEOUT).await;
+    } else if view.site.history.iter().any(is_drill) {
+        let blocked =
+            |why| SiteStepError::Blocked(format!("the drill cannot switch back yet: {why}"));
         sites.change(sites.plan(Order::Switchover).await.map_err(blocked)?.change).await?;
     }
     Ok(())
 }
 
 /// Makes a closed site the standby of its successor, once its own chain has ended.
-async fn follow_successor(sites: &Sites, now: &Moment) -> Result<(), StepError> {
-    let status = sites.task.archiver.status();
-    let ended = status.end.zip(status.newest).filter(|_ended| status.chain == now.chain.id);
+async fn follow_successor(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
+    let status = sites.options.archiver.status();
+    let ended = status.end.zip(status.newest).filter(|_ended| status.chain == view.chain.id);
     let Some((end, at)) = ended else {
-        let why = match (status.trouble, now.site.role) {
+        let why = match (status.trouble, view.site.role) {
             (None, SiteRole::Closed(None)) => Some("this site has closed for good".to_owned()),
             (trouble, _role) => trouble,
         };
-        return why.map_or(Ok(()), |why| Err(StepError::Blocked(why)));
+        return why.map_or(Ok(()), |why| Err(SiteStepError::Blocked(why)));
     };
     let successor = end.successor;
     // After a rollback of its disks, a site may find the END of a switchover that it does not know.
-    let is_own_end = now.site.closed_at.is_some_and(|closed| at.is_same_entry(&closed.into()));
-    let (role, event) = if end.kind == EndKind::Failover || !is_own_end {
-        let lost = lost_writes::report(sites, now, &at).await?;
+    let is_own_end = view.site.closed_at.is_some_and(|closed| at.is_same_entry(&closed.into()));
+    let (role, event) = if end.kind == ChainEndKind::Failover || !is_own_end {
+        let lost = lost_writes::report(sites, view, &at).await?;
         let (detail, rpo_ms) = if end.successor_epoch
-            >= now.chain.epoch + primary_replacement::EPOCH_STEP
+            >= view.chain.epoch + primary_replacement::EPOCH_STEP
         {
             let detail = "replaced this site with a state of its own; earlier writes are only in \
                           the archive";
@@ -199,41 +209,41 @@ async fn follow_successor(sites: &Sites, now: &Moment) -> Result<(), StepError> 
             SiteEvent { rpo_ms: Some(0), ..sites.event(SiteEventKind::HandedOver, detail) },
         )
     };
-    let chain = chain_after(now.chain, &end);
+    let chain = chain_after(view.chain, &end);
     let event = Some(SiteEvent { epoch: chain.epoch, ..event });
-    sites.change(SiteChange { role, chain, event, ..now.site.change() }).await
+    sites.change(SiteChange { role, chain, event, ..view.site.change() }).await
 }
 
-/// Goes on with the chain of the primary that the witness names, if a step is blocked for the reason
+/// Continues with the chain of the primary that the witness names, if a step is blocked for the reason
 /// `why` and this store has no END that leads there.
 async fn skip_to_successor(
     sites: &Sites,
-    now: &Moment,
+    view: &SiteView,
     why: String,
-) -> Result<Duration, StepError> {
+) -> Result<Duration, SiteStepError> {
     let witness = sites.findings().witness;
     let successor = witness
-        .successor_of(now.chain.epoch)
-        .filter(|last| last.cluster_id != now.identity.cluster_id && !now.site.is_primary());
+        .successor_of(view.chain.epoch)
+        .filter(|last| last.cluster_id != view.identity.cluster_id && !view.site.is_primary());
     let Some((successor, id)) = successor.and_then(|last| Some((last, last.chain?))) else {
-        return Err(StepError::Blocked(why));
+        return Err(SiteStepError::Blocked(why));
     };
     let (cluster_id, epoch) = (successor.cluster_id, successor.epoch);
     // END is older than any base after it.
     let has_base = !sites.archive(id).bases().await?.is_empty();
-    if sites.archive(now.chain.id).end().await?.is_some() {
-        return Err(StepError::Blocked(why));
+    if sites.archive(view.chain.id).end().await?.is_some() {
+        return Err(SiteStepError::Blocked(why));
     }
     if !has_base {
-        return Err(StepError::Blocked(format!(
+        return Err(SiteStepError::Blocked(format!(
             "cluster {cluster_id} is the primary in epoch {epoch}, but its chain is not at {}; give \
              this site the archive of that one, and it becomes the standby",
-            sites.task.archiver.place()
+            sites.options.archiver.place()
         )));
     }
     let detail = format!("cluster {cluster_id} took over; the archive does not say what it kept");
     let event = Some(SiteEvent { epoch, ..sites.event(SiteEventKind::Deposed, detail) });
-    let (role, chain) = (SiteRole::Filling, Chain { id, epoch, ..now.chain });
-    sites.change(SiteChange { role, chain, takeover: None, event, ..now.site.change() }).await?;
+    let (role, chain) = (SiteRole::Filling, Chain { id, epoch, ..view.chain });
+    sites.change(SiteChange { role, chain, takeover: None, event, ..view.site.change() }).await?;
     Ok(Duration::ZERO)
 }

@@ -17,12 +17,12 @@ use crate::{
     ArchiveError,
     archive::{
         lineage::chain_after,
-        segment::{End, EndKind, Segment},
+        segment::{ChainEndKind, End, Segment},
     },
     sabotage,
     sites::{
-        Moment, Sites, StepError, WitnessState, failover, shared_store_proof,
-        shared_store_proof::Proofs, witness::ReportedSegment,
+        SiteStepError, SiteView, Sites, WitnessState, failover, shared_store_proof,
+        shared_store_proof::StoreProofs, witness::ReportedSegment,
     },
 };
 
@@ -34,7 +34,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 
 /// How often a listing verifies that the next segment has not been written yet, rather than
-/// deleted, unless the witness tells.
+/// deleted, unless the primary's report shows that.
 const LISTING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long a failover may make no progress before it is given up.
@@ -51,7 +51,7 @@ const PAUSE_AFTER_DIVERGENCE: Duration = Duration::from_secs(30);
 
 /// What the leader of a standby remembers between two steps.
 #[derive(Default)]
-pub(super) struct Follower {
+pub(super) struct ChainFollower {
     /// How many segments the last step found, and when one was last found.
     found: u64,
     found_at: Option<Instant>,
@@ -60,46 +60,46 @@ pub(super) struct Follower {
     taking_over: Option<((u64, u64), Instant)>,
     /// The chain whose END names this site; a failover is not given up then.
     ended: Option<u64>,
-    pub(super) proofs: Proofs,
+    pub(super) proofs: StoreProofs,
     /// The version of the primary's report for which an expired permit was recorded.
     pub(super) observed: u64,
 }
 
-impl Follower {
+impl ChainFollower {
     /// Returns the time until the next step.
     pub(super) async fn step(
         &mut self,
         sites: &Sites,
-        now: &Moment,
-    ) -> Result<Duration, StepError> {
-        match now.site.takeover {
-            Some(Takeover::Forced) => match self.follow(sites, now).await {
-                Err(StepError::Blocked(_why)) => {
-                    failover::force(sites, now).await.map(|()| INTERVAL)
+        view: &SiteView,
+    ) -> Result<Duration, SiteStepError> {
+        match view.site.takeover {
+            Some(Takeover::Forced) => match self.follow(sites, view).await {
+                Err(SiteStepError::Blocked(_why)) => {
+                    failover::force(sites, view).await.map(|()| INTERVAL)
                 }
                 followed => followed,
             },
-            Some(_takeover) if self.ended != Some(now.chain.id) => {
-                let progress = (now.site.changes, now.site.next_segment);
+            Some(_takeover) if self.ended != Some(view.chain.id) => {
+                let progress = (view.site.changes, view.site.next_segment);
                 self.taking_over.take_if(|(before, _since)| *before != progress);
                 let since = self.taking_over.get_or_insert((progress, Instant::now())).1;
                 let left = TAKEOVER_MAX.saturating_sub(since.elapsed());
                 if !left.is_zero()
-                    && let Ok(followed) = world::timeout(left, self.follow(sites, now)).await
+                    && let Ok(followed) = world::timeout(left, self.follow(sites, view)).await
                 {
                     return followed;
                 }
                 let why = sites.findings().trouble;
                 let why =
                     why.unwrap_or_else(|| "the archive or the witness is too slow".to_owned());
-                failover::abandon(sites, now, why).await.map(|()| INTERVAL)
+                failover::abandon(sites, view, why).await.map(|()| INTERVAL)
             }
-            _ => self.follow(sites, now).await,
+            _ => self.follow(sites, view).await,
         }
     }
 
-    async fn follow(&mut self, sites: &Sites, now: &Moment) -> Result<Duration, StepError> {
-        let (archive, next) = (sites.archive(now.chain.id), now.site.next_segment);
+    async fn follow(&mut self, sites: &Sites, view: &SiteView) -> Result<Duration, SiteStepError> {
+        let (archive, next) = (sites.archive(view.chain.id), view.site.next_segment);
         // What the primary had reported before the next read must be in the store by then.
         let state = sites.findings().witness;
         let ahead = (2 * std::mem::take(&mut self.found)).clamp(1, AHEAD_MAX);
@@ -108,66 +108,67 @@ impl Follower {
                 Ok(Some(found)) => found,
                 Ok(None) => break,
                 Err(error @ ArchiveError::Store { .. }) => return Err(error.into()),
-                Err(damaged) => return skip_to_base(sites, now, &damaged.to_string()).await,
+                Err(damaged) => return skip_to_base(sites, view, &damaged.to_string()).await,
             };
             (self.found, self.found_at) = (self.found + 1, Some(Instant::now()));
             if segment.from.sequence > sites.consensus().read(Store::sequence) {
                 let why = format!("entries are missing before segment {}", segment.number);
-                return skip_to_base(sites, now, &why).await;
+                return skip_to_base(sites, view, &why).await;
             }
             match segment.end() {
-                Some(end) => return self.pass_end(sites, now, end).await,
-                None => apply(sites, now, &segment).await?,
+                Some(end) => return self.pass_end(sites, view, end).await,
+                None => apply(sites, view, &segment).await?,
             }
-            self.proofs.note_reached(ReportedSegment { number: segment.number, digest });
+            self.proofs.record_reached(ReportedSegment { number: segment.number, digest });
         }
         sites.findings.send_modify(|findings| findings.followed_at = Some(Instant::now()));
         if self.found > 0 {
-            if now.site.takeover.is_none() {
-                self.proofs.renew(sites, now, &state).await?;
+            if view.site.takeover.is_none() {
+                self.proofs.renew(sites, view, &state).await?;
             }
             return Ok(Duration::ZERO);
         }
-        if let Some(why) = self.why_not_at_the_end(sites, now, &state).await? {
-            return skip_to_base(sites, now, &why).await;
+        if let Some(why) = self.missing_segment_reason(sites, view, &state).await? {
+            return skip_to_base(sites, view, &why).await;
         }
-        failover::step(sites, now, self).await?;
-        if now.site.takeover.is_some() {
+        failover::step(sites, view, self).await?;
+        if view.site.takeover.is_some() {
             return Ok(INTERVAL);
         }
-        self.proofs.renew(sites, now, &state).await?;
+        self.proofs.renew(sites, view, &state).await?;
         let is_idle = self.found_at.get_or_insert_with(Instant::now).elapsed() > IDLE_AFTER;
         Ok(if is_idle { IDLE_INTERVAL } else { INTERVAL })
     }
 
     /// Why the next segment, which is not there, cannot be taken for one that is yet to be written.
-    async fn why_not_at_the_end(
+    async fn missing_segment_reason(
         &mut self,
         sites: &Sites,
-        now: &Moment,
+        view: &SiteView,
         state: &WitnessState,
-    ) -> Result<Option<String>, StepError> {
-        let (archive, next) = (sites.archive(now.chain.id), now.site.next_segment);
+    ) -> Result<Option<String>, SiteStepError> {
+        let (archive, next) = (sites.archive(view.chain.id), view.site.next_segment);
         if state
-            .successor_of(now.chain.epoch)
-            .is_some_and(|new| new.cluster_id != now.identity.cluster_id)
+            .successor_of(view.chain.epoch)
+            .is_some_and(|new| new.cluster_id != view.identity.cluster_id)
         {
             return Ok(Some("another site has become the primary".to_owned()));
         }
-        if !sabotage::skips_proofs(&sites.task.buggify)
-            && !self.proofs.has_reached(sites, now, state).await?
+        if !sabotage::skips_proofs(&sites.options.buggify)
+            && !self.proofs.has_reached(sites, view, state).await?
         {
             self.proofs.withdraw(sites);
             let number =
-                shared_store_proof::reported(state, now).map_or(0, |segment| segment.number);
+                shared_store_proof::reported(state, view).map_or(0, |segment| segment.number);
             return Ok(Some(format!(
                 "the primary has archived segment {number}, which this site cannot reach at {}, so \
                  it will not take over; both sites need the same archive",
                 archive.place()
             )));
         }
-        let is_told = shared_store_proof::reported(state, now).is_some() && state.permit.is_some();
-        if !is_told && self.listed_at.is_none_or(|at| at.elapsed() > LISTING_INTERVAL) {
+        let is_reported =
+            shared_store_proof::reported(state, view).is_some() && state.permit.is_some();
+        if !is_reported && self.listed_at.is_none_or(|at| at.elapsed() > LISTING_INTERVAL) {
             // A listing may miss a segment that is created while it runs.
             if !archive.segments_after(next).await?.is_empty()
                 && archive.segment(next).await?.is_none()
@@ -184,27 +185,27 @@ impl Follower {
     async fn pass_end(
         &mut self,
         sites: &Sites,
-        now: &Moment,
+        view: &SiteView,
         end: &End,
-    ) -> Result<Duration, StepError> {
-        let chain = chain_after(now.chain, end);
-        let is_own = end.successor == now.identity.cluster_id;
+    ) -> Result<Duration, SiteStepError> {
+        let chain = chain_after(view.chain, end);
+        let is_own = end.successor == view.identity.cluster_id;
         // A site whose disks were put back may have been the primary of the next chain already.
         if is_own && sites.archive(chain.id).segments_after(0).await?.is_empty() {
-            self.ended = Some(now.chain.id);
-            return failover::resume(sites, now, end, self).await.map(|()| INTERVAL);
+            self.ended = Some(view.chain.id);
+            return failover::resume(sites, view, end, self).await.map(|()| INTERVAL);
         }
         // The revision jump of a failover is not recorded in any chain, so the standby needs a new
         // base.
-        let needs_base = is_own || end.kind == EndKind::Failover;
+        let needs_base = is_own || end.kind == ChainEndKind::Failover;
         let role = if needs_base { SiteRole::Filling } else { SiteRole::Standby };
-        sites.change(SiteChange { role, chain, takeover: None, ..now.site.change() }).await?;
+        sites.change(SiteChange { role, chain, takeover: None, ..view.site.change() }).await?;
         Ok(Duration::ZERO)
     }
 }
 
-async fn apply(sites: &Sites, now: &Moment, segment: &Segment) -> Result<(), StepError> {
-    let (epoch, applied) = (now.chain.epoch, sites.consensus().read(Store::sequence));
+async fn apply(sites: &Sites, view: &SiteView, segment: &Segment) -> Result<(), SiteStepError> {
+    let (epoch, applied) = (view.chain.epoch, sites.consensus().read(Store::sequence));
     let envelopes = segment.entries().iter().filter(|entry| !entry.payload.is_empty());
     let mut commands = Vec::new();
     for (source_sequence, entry) in (segment.from.sequence + 1..).zip(envelopes) {
@@ -223,7 +224,7 @@ async fn apply(sites: &Sites, now: &Moment, segment: &Segment) -> Result<(), Ste
     for commands in commands.chunks(PROPOSALS_MAX) {
         let proposed =
             try_join_all(commands.iter().map(|command| sites.propose(command.clone()))).await;
-        if matches!(proposed, Err(StepError::Refused(Refusal::Diverged))) {
+        if matches!(proposed, Err(SiteStepError::Refused(Refusal::Diverged))) {
             let detail =
                 format!("the state hash differs from the primary's after segment {number}");
             error!(detail, "the standby cannot take over until it is filled again");
@@ -236,22 +237,26 @@ async fn apply(sites: &Sites, now: &Moment, segment: &Segment) -> Result<(), Ste
 }
 
 /// Skips entries that cannot be read, if there is a base after them.
-async fn skip_to_base(sites: &Sites, now: &Moment, why: &str) -> Result<Duration, StepError> {
+async fn skip_to_base(
+    sites: &Sites,
+    view: &SiteView,
+    why: &str,
+) -> Result<Duration, SiteStepError> {
     let (archive, sequence) =
-        (sites.archive(now.chain.id), sites.consensus().read(Store::sequence));
+        (sites.archive(view.chain.id), sites.consensus().read(Store::sequence));
     if let Some(name) = archive.usable_bases().await?.pop() {
         let base = archive.base(&name).await?;
         let is_new =
-            now.site.base.is_none_or(|old| (old.index, old.upload) != (name.index, name.upload));
-        if is_new && (base.at.sequence > sequence || base.next_segment > now.site.next_segment) {
+            view.site.base.is_none_or(|old| (old.index, old.upload) != (name.index, name.upload));
+        if is_new && (base.at.sequence > sequence || base.next_segment > view.site.next_segment) {
             let event = Some(sites.event(SiteEventKind::Fill, why.to_owned()));
-            let takeover = now.site.takeover.filter(|takeover| *takeover == Takeover::Forced);
+            let takeover = view.site.takeover.filter(|takeover| *takeover == Takeover::Forced);
             let role = SiteRole::Filling;
-            sites.change(SiteChange { role, takeover, event, ..now.site.change() }).await?;
+            sites.change(SiteChange { role, takeover, event, ..view.site.change() }).await?;
             return Ok(Duration::ZERO);
         }
     }
-    Err(StepError::Blocked(format!(
+    Err(SiteStepError::Blocked(format!(
         "{why}; if objects were lost, run mainstay backup now at the primary"
     )))
 }

@@ -1,5 +1,5 @@
-//! The leader of a standby proposes a base of the chain, in pieces; a new leader continues with the
-//! next piece.
+//! Seeds (*fills*) a standby: its leader proposes a base of the chain, in pieces. A new leader
+//! continues with the next piece.
 
 use bytes::{BufMut as _, BytesMut};
 use mainstay_consensus::UnknownRules;
@@ -7,20 +7,20 @@ use mainstay_kv::{SiteChange, SiteCommand, SourceBase, Store, StoreRestore};
 
 use crate::{
     archive::{lineage::chain_after, object_names::BaseName},
-    sites::{Moment, Sites, StepError},
+    sites::{SiteStepError, SiteView, Sites},
 };
 
 /// Bytes of a base in one entry: a few milliseconds of applying.
 const PIECE_BYTES: usize = 512 * 1024;
 
 /// Fills the standby from the newest base of the newest chain.
-pub(super) async fn fill(sites: &Sites, now: &Moment) -> Result<(), StepError> {
-    let archive = sites.archive(now.chain.id);
+pub(super) async fn fill(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
+    let archive = sites.archive(view.chain.id);
     if let Some((end, _at)) = archive.end().await?
-        && end.successor != now.identity.cluster_id
+        && end.successor != view.identity.cluster_id
     {
-        let chain = chain_after(now.chain, &end);
-        return sites.change(SiteChange { chain, takeover: None, ..now.site.change() }).await;
+        let chain = chain_after(view.chain, &end);
+        return sites.change(SiteChange { chain, takeover: None, ..view.site.change() }).await;
     }
     let progress = sites.consensus().read(Store::fill_progress);
     let is_begun = |name: &&BaseName| {
@@ -29,7 +29,7 @@ pub(super) async fn fill(sites: &Sites, now: &Moment) -> Result<(), StepError> {
     };
     let names = archive.usable_bases().await?;
     let Some(name) = names.iter().find(is_begun).or(names.last()) else {
-        return Err(StepError::Blocked("the primary has not archived a base yet".to_owned()));
+        return Err(SiteStepError::Blocked("the primary has not archived a base yet".to_owned()));
     };
     let archived = archive.base(name).await?;
     let mut reader = archive.read_base(&archived);
@@ -53,7 +53,7 @@ pub(super) async fn fill(sites: &Sites, now: &Moment) -> Result<(), StepError> {
             let len = bytes.len() as u64;
             if offset >= arrived {
                 sites
-                    .run(SiteCommand::Fill { epoch: now.chain.epoch, base, offset, bytes })
+                    .run(SiteCommand::Fill { epoch: view.chain.epoch, base, offset, bytes })
                     .await?;
             }
             offset += len;
@@ -63,7 +63,7 @@ pub(super) async fn fill(sites: &Sites, now: &Moment) -> Result<(), StepError> {
 }
 
 /// The replicated format that the first chunk of a snapshot states, if this program knows it.
-fn format_of(sites: &Sites, first: &[u8]) -> Result<u64, StepError> {
+fn format_of(sites: &Sites, first: &[u8]) -> Result<u64, SiteStepError> {
     let mut restore = StoreRestore::new();
     restore.push(first)?;
     let format = restore.stated().map_or(0, |stated| stated.format);

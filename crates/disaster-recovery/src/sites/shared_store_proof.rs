@@ -12,9 +12,9 @@ use mainstay_world::{self as world, Instant};
 
 use crate::{
     ArchiveError,
-    archive::{object_names::ChainNames, point::Point},
+    archive::{object_names::ObjectNames, point::Point},
     sites::{
-        Moment, Sites,
+        SiteView, Sites,
         witness::{ReportedSegment, WitnessState},
     },
 };
@@ -33,7 +33,7 @@ const REACHED_MAX: usize = 512;
 
 /// The proofs of a standby's leader.
 #[derive(Default)]
-pub(super) struct Proofs {
+pub(super) struct StoreProofs {
     is_recorded: bool,
     /// The newest object, and when it was written.
     written: Option<(u64, Instant)>,
@@ -42,16 +42,16 @@ pub(super) struct Proofs {
     reached: VecDeque<ReportedSegment>,
 }
 
-impl Proofs {
+impl StoreProofs {
     /// Writes the site's record and a new object when they are due.
     pub(super) async fn renew(
         &mut self,
         sites: &Sites,
-        now: &Moment,
+        view: &SiteView,
         state: &WitnessState,
     ) -> Result<(), ArchiveError> {
         let result = state.primary.as_ref().and_then(|primary| primary.proof);
-        let result = result.filter(|proof| proof.cluster_id == now.identity.cluster_id);
+        let result = result.filter(|proof| proof.cluster_id == view.identity.cluster_id);
         let is_due = self.written.is_none_or(|(token, at)| {
             result.is_some_and(|proof| {
                 let wait = if proof.is_read { RENEW_AFTER } else { RETRY_AFTER };
@@ -65,39 +65,43 @@ impl Proofs {
         {
             sites.findings.send_modify(|findings| findings.doubts_store = false);
         }
-        let archive = sites.archive(now.chain.id);
-        let is_due = is_due && sites.task.witness.is_some();
+        let archive = sites.archive(view.chain.id);
+        let is_due = is_due && sites.options.witness.is_some();
         if !self.is_recorded || is_due {
-            let record = sites.task.archiver.shared.site_record(&now.site, now.identity);
+            let record = sites.options.archiver.shared.site_record(&view.site, view.identity);
             if !record.exists(&archive).await? {
                 record.write(&archive).await?;
             }
             self.is_recorded = true;
         }
         if is_due {
-            self.write(sites, now).await?;
+            self.write(sites, view).await?;
         }
         if let Some(result) = result
             && let Some(old) = self.checked.replace(result.token).filter(|old| *old != result.token)
         {
-            discard(sites, now, old);
+            discard(sites, view, old);
         }
         Ok(())
     }
 
     /// Writes to the store, unless that has just succeeded.
-    pub(super) async fn write(&mut self, sites: &Sites, now: &Moment) -> Result<(), ArchiveError> {
+    pub(super) async fn write(
+        &mut self,
+        sites: &Sites,
+        view: &SiteView,
+    ) -> Result<(), ArchiveError> {
         if self.written.is_some_and(|(_token, at)| at.elapsed() < WRITE_FRESH) {
             return Ok(());
         }
         let token = world::random_u64();
         let (name, text) =
-            (ChainNames::new(now.chain.home).proof(token), b"for the primary to read\n");
-        sites.archive(now.chain.id).create_once(&name, Bytes::from_static(text)).await?;
+            (ObjectNames::new(view.chain.home).proof(token), b"for the primary to read\n");
+        sites.archive(view.chain.id).create_once(&name, Bytes::from_static(text)).await?;
         sites.findings.send_modify(|findings| findings.proof = Some(token));
         let old = self.written.replace((token, Instant::now()));
         if let Some((unread, _at)) = old.filter(|(old, _at)| Some(*old) != self.checked) {
-            discard(sites, now, unread);
+            discard(sites, view, unread);
         }
         Ok(())
     }
@@ -110,7 +114,7 @@ impl Proofs {
     }
 
     /// Notes a segment that this standby has applied.
-    pub(super) fn note_reached(&mut self, segment: ReportedSegment) {
+    pub(super) fn record_reached(&mut self, segment: ReportedSegment) {
         if self.reached.len() == REACHED_MAX {
             self.reached.pop_front();
         }
@@ -121,34 +125,34 @@ impl Proofs {
     pub(super) async fn has_reached(
         &mut self,
         sites: &Sites,
-        now: &Moment,
+        view: &SiteView,
         state: &WitnessState,
     ) -> Result<bool, ArchiveError> {
-        let Some(reported) = reported(state, now).filter(|new| !self.reached.contains(new)) else {
+        let Some(reported) = reported(state, view).filter(|new| !self.reached.contains(new)) else {
             return Ok(true);
         };
         let sequence = sites.consensus().read(Store::sequence);
-        let has_reached = reported.number < now.site.next_segment
-            && find(sites, now, reported).await?.is_some_and(|to| to.sequence <= sequence);
+        let has_reached = reported.number < view.site.next_segment
+            && find(sites, view, reported).await?.is_some_and(|to| to.sequence <= sequence);
         if has_reached {
-            self.note_reached(reported);
+            self.record_reached(reported);
         }
         Ok(has_reached)
     }
 }
 
 /// The newest segment of the site's chain, as the primary has reported it.
-pub(super) fn reported(state: &WitnessState, now: &Moment) -> Option<ReportedSegment> {
-    state.primary.as_ref().filter(|last| last.epoch == now.chain.epoch)?.newest
+pub(super) fn reported(state: &WitnessState, view: &SiteView) -> Option<ReportedSegment> {
+    state.primary.as_ref().filter(|last| last.epoch == view.chain.epoch)?.newest
 }
 
 /// Where a reported segment ends, if this site's store has it.
 pub(super) async fn find(
     sites: &Sites,
-    now: &Moment,
+    view: &SiteView,
     reported: ReportedSegment,
 ) -> Result<Option<Point>, ArchiveError> {
-    match sites.archive(now.chain.id).segment(reported.number).await {
+    match sites.archive(view.chain.id).segment(reported.number).await {
         Ok(Some((segment, digest))) if digest == reported.digest => Ok(Some(segment.to)),
         Err(error @ ArchiveError::Store { .. }) => Err(error),
         _missing_or_other => Ok(None),
@@ -156,8 +160,8 @@ pub(super) async fn find(
 }
 
 /// Deletes an object that has served; without the right to delete, it stays.
-fn discard(sites: &Sites, now: &Moment, token: u64) {
+fn discard(sites: &Sites, view: &SiteView, token: u64) {
     let (archive, name) =
-        (sites.archive(now.chain.id), ChainNames::new(now.chain.home).proof(token));
+        (sites.archive(view.chain.id), ObjectNames::new(view.chain.home).proof(token));
     world::spawn(async move { drop(archive.delete(&name).await) });
 }

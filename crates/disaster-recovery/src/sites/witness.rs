@@ -19,10 +19,10 @@ pub const PERMIT_TTL_DEFAULT: Duration = Duration::from_secs(10);
 /// The calls to a witness. `home` identifies the pair of sites.
 pub trait Witness: Send + Sync + 'static {
     /// Reads everything of a pair, linearizably.
-    fn read(&self, home: u64) -> Called<'_, WitnessState>;
+    fn read(&self, home: u64) -> WitnessFuture<'_, WitnessState>;
 
     /// Reads all pairs, with their `home`.
-    fn pairs(&self) -> Called<'_, Vec<(u64, WitnessState)>>;
+    fn pairs(&self) -> WitnessFuture<'_, Vec<(u64, WitnessState)>>;
 
     /// Replaces the primary's report and changes the permit, if the report still has `version`;
     /// returns whether it had.
@@ -32,16 +32,16 @@ pub trait Witness: Send + Sync + 'static {
         version: u64,
         report: SiteReport,
         permit: PermitChange,
-    ) -> Called<'_, bool>;
+    ) -> WitnessFuture<'_, bool>;
 
     /// Replaces the standby's report.
-    fn report_standby(&self, home: u64, report: SiteReport) -> Called<'_, ()>;
+    fn report_standby(&self, home: u64, report: SiteReport) -> WitnessFuture<'_, ()>;
 
     /// Renews the lease of a permit; returns whether it still existed.
-    fn renew(&self, lease: u64) -> Called<'_, bool>;
+    fn renew(&self, lease: u64) -> WitnessFuture<'_, bool>;
 }
 
-pub(super) type Called<'a, T> = BoxFuture<'a, Result<T, WitnessError>>;
+pub(super) type WitnessFuture<'a, T> = BoxFuture<'a, Result<T, WitnessError>>;
 
 /// What a report does to the permit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub enum PermitChange {
     Release,
 }
 
-/// A call without a usable answer. It may have taken effect, or may still do so.
+/// A call without a usable response. It may have taken effect, or may still do so.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the witness cannot be used: {0}")]
 pub struct WitnessError(pub String);
@@ -117,7 +117,7 @@ pub struct SiteReport {
     /// Of the primary: the newest segment of that chain, which the standby must reach.
     pub newest: Option<ReportedSegment>,
     /// The object that the standby has written; in the primary's report, with what it found.
-    pub proof: Option<Proof>,
+    pub proof: Option<StoreProof>,
     /// Of the primary: the time to live that its leader wants for the permit, in milliseconds.
     pub permit_ttl_ms: Option<u64>,
     /// Of the primary: it lets the permit expire, because only the standby can use the archive.
@@ -140,7 +140,7 @@ pub struct ReportedSegment {
 /// An object with a random name that a standby has created, to show that the primary reads what it
 /// writes, and so would find its END.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Proof {
+pub struct StoreProof {
     /// The standby.
     pub cluster_id: u64,
     /// The fingerprint of its archive's URL.
@@ -154,7 +154,8 @@ pub struct Proof {
 impl SiteReport {
     /// Whether the primary has read an object of this standby, or is of a version that reads none.
     pub(super) fn has_read(&self, cluster_id: u64, store: Option<u64>) -> bool {
-        let is_theirs = |proof: Proof| (proof.cluster_id, Some(proof.store)) == (cluster_id, store);
+        let is_theirs =
+            |proof: StoreProof| (proof.cluster_id, Some(proof.store)) == (cluster_id, store);
         self.store.is_none() || self.proof.is_some_and(|proof| proof.is_read && is_theirs(proof))
     }
 }

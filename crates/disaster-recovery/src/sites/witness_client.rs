@@ -18,7 +18,7 @@ use mainstay_world::{Net, whole_ms, with_causes};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::witness::{
-    Called, Permit, PermitChange, SiteReport, Witness, WitnessError, WitnessState,
+    Permit, PermitChange, SiteReport, Witness, WitnessError, WitnessFuture, WitnessState,
 };
 
 /// The time limit of a call, and of one attempt at one node.
@@ -50,7 +50,7 @@ impl WitnessClient {
         consensus: Consensus,
     ) -> Self {
         let options = ClientOptions {
-            // No session is needed: the next turn repeats a failed call, with the state at that
+            // No session is needed: the next step repeats a failed call, with the state at that
             // time.
             sessions: false,
             timeout: CALL_MAX,
@@ -63,7 +63,7 @@ impl WitnessClient {
 
     /// Refuses a witness that would be lost together with a site.
     async fn check(&self) -> Result<(), WitnessError> {
-        let witness = self.client.sites_of_voters().await.map_err(failed)?;
+        let witness = self.client.sites_of_voters().await.map_err(witness_error)?;
         let (own, voters) = (self.consensus.own_record().site, witness.value.len());
         let inside = witness.value.iter().filter(|site| !own.is_empty() && **site == own).count();
         let sites = [self.consensus.status().cluster_id, self.consensus.site().chain.home];
@@ -102,22 +102,22 @@ impl WitnessClient {
 }
 
 impl Witness for WitnessClient {
-    fn read(&self, home: u64) -> Called<'_, WitnessState> {
+    fn read(&self, home: u64) -> WitnessFuture<'_, WitnessState> {
         Box::pin(async move {
             if !self.is_checked.load(Relaxed) {
                 self.check().await?;
             }
             let page = PageRequest { prefix: key(home, "").into(), ..PageRequest::default() };
-            let pairs = self.client.page(&page).await.map_err(failed)?.value.pairs;
+            let pairs = self.client.page(&page).await.map_err(witness_error)?.value.pairs;
             state_of(home, &pairs)
         })
     }
 
-    fn pairs(&self) -> Called<'_, Vec<(u64, WitnessState)>> {
+    fn pairs(&self) -> WitnessFuture<'_, Vec<(u64, WitnessState)>> {
         Box::pin(async move {
             let limit = Some(KEYS_MAX);
             let page = PageRequest { prefix: PREFIX.into(), limit, ..PageRequest::default() };
-            let pairs = self.client.page(&page).await.map_err(failed)?.value.pairs;
+            let pairs = self.client.page(&page).await.map_err(witness_error)?.value.pairs;
             let home = |pair: &KeyValue| {
                 let key = std::str::from_utf8(&pair.key).ok()?;
                 key.strip_prefix(PREFIX)?.strip_suffix("/primary")?.parse().ok()
@@ -134,7 +134,7 @@ impl Witness for WitnessClient {
         version: u64,
         report: SiteReport,
         permit: PermitChange,
-    ) -> Called<'_, bool> {
+    ) -> WitnessFuture<'_, bool> {
         Box::pin(async move {
             let put = |name, value, lease| {
                 let key = key(home, name).into();
@@ -150,7 +150,8 @@ impl Witness for WitnessClient {
                 PermitChange::Keep => {}
                 PermitChange::Take(ttl) => {
                     let (SiteReport { cluster_id, epoch, .. }, ttl_ms) = (&report, whole_ms(ttl));
-                    let lease = self.client.lease_grant(ttl_ms, 0).await.map_err(failed)?.value.id;
+                    let lease =
+                        self.client.lease_grant(ttl_ms, 0).await.map_err(witness_error)?.value.id;
                     let permit = Permit { cluster_id: *cluster_id, epoch: *epoch, lease, ttl_ms };
                     success.push(put("permit", to_json(&permit), lease));
                 }
@@ -165,27 +166,28 @@ impl Witness for WitnessClient {
                 operand: Operand::ModRevision(version.cast_signed()),
             };
             let txn = Txn { compares: vec![unchanged], success, failure: Vec::new() };
-            let answer = self.client.txn(TxnRequest::new(txn)).await.map_err(failed)?.value;
+            let response =
+                self.client.txn(TxnRequest::new(txn)).await.map_err(witness_error)?.value;
             // Errors are ignored: another leader may have compacted, or the user may lack the
             // permission.
-            let _optional = self.compact(answer.revision).await;
-            Ok(answer.outcome.succeeded)
+            let _optional = self.compact(response.revision).await;
+            Ok(response.outcome.succeeded)
         })
     }
 
-    fn report_standby(&self, home: u64, report: SiteReport) -> Called<'_, ()> {
+    fn report_standby(&self, home: u64, report: SiteReport) -> WitnessFuture<'_, ()> {
         Box::pin(async move {
             let put = PutRequest::new(key(home, "standby"), to_json(&report));
-            self.client.put(put).await.map(drop).map_err(failed)
+            self.client.put(put).await.map(drop).map_err(witness_error)
         })
     }
 
-    fn renew(&self, lease: u64) -> Called<'_, bool> {
+    fn renew(&self, lease: u64) -> WitnessFuture<'_, bool> {
         Box::pin(async move {
             match self.client.lease_keep_alive(lease).await {
                 Ok(_renewed) => Ok(true),
                 Err(error) if error.code() == Some("lease_not_found") => Ok(false),
-                Err(error) => Err(failed(error)),
+                Err(error) => Err(witness_error(error)),
             }
         })
     }
@@ -223,7 +225,7 @@ fn parse<T: DeserializeOwned>(pair: &KeyValue) -> Result<T, WitnessError> {
     })
 }
 
-fn failed(error: CallError) -> WitnessError {
+fn witness_error(error: CallError) -> WitnessError {
     WitnessError(with_causes(&error.failure))
 }
 

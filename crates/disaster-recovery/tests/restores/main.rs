@@ -117,16 +117,16 @@ impl Recorded {
         while let Some(first) = self.store.snapshot_next(&mut walk, 500) {
             let second = self.store.snapshot_next(&mut walk, 500);
             let object = part([Some(first), second]);
-            let place = format!("{CLUSTER:016x}/parts/{name}/{:06}", parts.len());
-            self.objects.create(&place, object.clone()).await.expect("is new");
+            let location = format!("{CLUSTER:016x}/parts/{name}/{:06}", parts.len());
+            self.objects.create(&location, object.clone()).await.expect("is new");
             let bytes = u32::try_from(object.len()).expect("is small");
             parts.push(BasePart { bytes, digest: Digest::of(&object) });
         }
         self.store.snapshot_end(walk);
         let next_segment = self.segments + 1;
         let base = Base { written_by: WRITTEN_BY, name, at, next_segment, parts };
-        let place = format!("{CLUSTER:016x}/bases/{name}");
-        self.objects.create(&place, base.to_bytes()).await.expect("is new");
+        let location = format!("{CLUSTER:016x}/bases/{name}");
+        self.objects.create(&location, base.to_bytes()).await.expect("is new");
     }
 
     /// Replaces an object by what `spoil` makes of it, or removes it.

@@ -1,4 +1,4 @@
-//! The reading side of the keeper: finds the end of the chain, and adopts it if it belongs to this
+//! The reading side of the archiver loop: finds the end of the chain, and adopts it if it belongs to this
 //! node's log.
 //!
 //! A segment holds only committed entries. So one that differs from the log, or lies beyond what
@@ -18,11 +18,11 @@ use crate::{
         digest::Digest,
         point::Point,
         segment::{SEGMENT_BYTES_MAX, Segment},
-        tail::Tail,
+        tail::ChainTail,
     },
     archiver::{
-        main_loop::{Failure, Keeper, TURN_MAX},
-        shared_state::FORK,
+        main_loop::{ArchiverLoop, ArchivingError, STEP_INTERVAL_MAX},
+        shared_state::FORK_ALARM,
     },
     sabotage,
 };
@@ -38,29 +38,29 @@ const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(60);
 const COMPARED_MAX: usize = 16;
 
 /// How long a read index may take.
-const CONFIRMATION_DEADLINE: Duration = Duration::from_secs(2);
+const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl Keeper {
+impl ArchiverLoop {
     /// Whether this node has applied writes that the known chain lacks.
     pub(super) fn is_behind(&self) -> bool {
         let revision = |point: &Point| point.state.map(|state| state.revision);
         let archived = self.chain.tail.as_ref().and_then(|tail| revision(&tail.to));
-        self.marks.newest().and_then(revision) > archived
+        self.checkpoints.newest().and_then(revision) > archived
     }
 
-    pub(super) fn is_look_due(&self) -> bool {
+    pub(super) fn is_poll_due(&self) -> bool {
         let is_admitted = self.site.chain.id != 0 || self.inputs.is_admitted;
         let is_needed =
             self.consensus.gate().needs_contact(self.site.chain.epoch) || self.chain.tail.is_none();
         let interval = if is_needed && is_admitted && self.is_own_chain() && !self.has_ended() {
-            TURN_MAX
-        } else if self.leads || self.is_behind() {
+            STEP_INTERVAL_MAX
+        } else if self.is_leader || self.is_behind() {
             POLL_INTERVAL
         } else {
             IDLE_POLL_INTERVAL
         };
-        self.chain.looked_at.is_none_or(|at| at.elapsed() >= interval)
-            || self.reported_number() > self.chain.number_used && self.leads
+        self.chain.polled_at.is_none_or(|at| at.elapsed() >= interval)
+            || self.reported_number() > self.chain.number_used && self.is_leader
     }
 
     /// The number of the newest segment, as the witness has it.
@@ -69,30 +69,30 @@ impl Keeper {
         if chain == self.chain.id { number } else { 0 }
     }
 
-    /// Makes the next turn search for the end of the chain and audit it.
-    pub(super) const fn forget_look(&mut self) {
-        self.chain.looked_at = None;
-        self.chain.housekeeping.audit_soon();
+    /// Makes the next step search for the end of the chain and audit it.
+    pub(super) const fn force_search(&mut self) {
+        self.chain.polled_at = None;
+        self.chain.maintenance.audit_soon();
     }
 
     /// Notes that the end of the chain was read by a call that began `at`.
-    pub(super) fn note_look(&mut self, at: Instant) {
-        self.chain.looked_at = Some(at);
-        self.publish(|state| (state.looked_at, state.has_tried) = (Some(at), true));
-        if !self.leads || self.chain.registration.allows_writing() {
-            self.tell_gate(|facts| facts.contact_at = Some(at));
+    pub(super) fn record_poll(&mut self, at: Instant) {
+        self.chain.polled_at = Some(at);
+        self.publish(|state| (state.polled_at, state.has_polled) = (Some(at), true));
+        if !self.is_leader || self.chain.registration.allows_writing() {
+            self.update_gate(|facts| facts.contact_at = Some(at));
         }
     }
 
     /// Reads the end of the chain: with one call while nothing is new, else by a search.
-    pub(super) async fn look(&mut self, archive: &Archive) -> Result<(), Failure> {
-        let is_current = self.chain.looked_at.is_some()
-            && (!self.leads || self.reported_number() <= self.chain.number_used);
+    pub(super) async fn poll_tail(&mut self, archive: &Archive) -> Result<(), ArchivingError> {
+        let is_current = self.chain.polled_at.is_some()
+            && (!self.is_leader || self.reported_number() <= self.chain.number_used);
         let Some(known) = self.chain.tail.as_ref().map(|tail| tail.number).filter(|_| is_current)
         else {
             return self.search(archive).await;
         };
-        let newest = if self.is_behind() && !self.leads {
+        let newest = if self.is_behind() && !self.is_leader {
             archive.segments_after(known).await?.pop()
         } else {
             None
@@ -103,44 +103,47 @@ impl Keeper {
             found = archive.segment(newest).await;
         }
         match found {
-            Ok(Some((segment, digest))) => self.adopt_found(&segment, digest).await?,
+            Ok(Some((segment, digest))) => self.verify_and_adopt(&segment, digest).await?,
             Ok(None) => {}
             Err(ArchiveError::Object { .. }) => self.search(archive).await?,
             Err(error) => return Err(error.into()),
         }
-        self.note_progress();
+        self.publish_progress();
         Ok(())
     }
 
     /// Searches for the end of the chain, and checks it against every sign of how far it had come.
-    async fn search(&mut self, archive: &Archive) -> Result<(), Failure> {
+    async fn search(&mut self, archive: &Archive) -> Result<(), ArchivingError> {
         // The signs are read first, so that the chain cannot have been shorter than they say.
         let mut used = self.chain.number_used.max(self.reported_number());
         let base = archive.newest_base().await?;
         used = used.max(base.as_ref().map_or(0, |base| base.next_segment - 1));
-        let had_segments = used > 0 || base.is_some() && self.record().exists(archive).await?;
+        let had_segments = used > 0 || base.is_some() && self.site_record().exists(archive).await?;
         let newest = archive.newest_segment(used.saturating_sub(1)).await?;
         let found = match newest {
             Some(newest) => archive.segment(newest).await,
             None => Ok(None),
         };
         match found {
-            Ok(Some((segment, digest))) => self.adopt_found(&segment, digest).await?,
-            Ok(None) if had_segments => self.lose_end(used, "its newest segments are gone"),
+            Ok(Some((segment, digest))) => self.verify_and_adopt(&segment, digest).await?,
+            Ok(None) if had_segments => self.on_tail_lost(used, "its newest segments are gone"),
             Ok(None) => {}
             Err(ArchiveError::Object { name, source }) if source.is_damage() => {
-                self.lose_end(newest.unwrap_or(used), &format!("{name} cannot be used: {source}"));
+                self.on_tail_lost(
+                    newest.unwrap_or(used),
+                    &format!("{name} cannot be used: {source}"),
+                );
             }
             Err(error) => return Err(error.into()),
         }
-        self.note_progress();
+        self.publish_progress();
         Ok(())
     }
 
     /// After a fork, only the END of a successor matters.
-    pub(super) async fn look_for_end(&mut self, archive: &Archive) -> Result<(), Failure> {
-        if self.chain.looked_at.is_none_or(|at| at.elapsed() >= 2 * TURN_MAX) {
-            self.chain.looked_at = Some(Instant::now());
+    pub(super) async fn poll_for_end(&mut self, archive: &Archive) -> Result<(), ArchivingError> {
+        if self.chain.polled_at.is_none_or(|at| at.elapsed() >= 2 * STEP_INTERVAL_MAX) {
+            self.chain.polled_at = Some(Instant::now());
             let tail = archive.tail(self.chain.number_used.saturating_sub(1)).await?;
             if let Some(tail) = tail.filter(|tail| tail.end.is_some()) {
                 self.adopt(tail);
@@ -150,8 +153,10 @@ impl Keeper {
     }
 
     /// On a node that does not write: notes up to when the archive is known to be complete.
-    fn note_progress(&mut self) {
-        let (Some(tail), Some(newest)) = (&self.chain.tail, self.marks.newest()) else { return };
+    fn publish_progress(&mut self) {
+        let (Some(tail), Some(newest)) = (&self.chain.tail, self.checkpoints.newest()) else {
+            return;
+        };
         let archived = tail.to.sequence;
         let reached = self.chain.awaited.take_if(|(point, _at)| point.sequence <= archived);
         let complete = if self.is_behind() {
@@ -161,37 +166,37 @@ impl Keeper {
             self.chain.awaited = None;
             Some((newest.sequence, Instant::now()))
         };
-        if complete.is_some() && !self.leads {
+        if complete.is_some() && !self.is_leader {
             self.publish(|state| state.complete = complete);
         }
     }
 
     /// Adopts a segment that was read from the store, unless it shows a fork.
-    pub(super) async fn adopt_found(
+    pub(super) async fn verify_and_adopt(
         &mut self,
         segment: &Segment,
         digest: Digest,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ArchivingError> {
         let number = segment.number;
         let is_compared = self.is_own_chain()
             && segment.end().is_none()
-            && !sabotage::adopts_fork(&self.shared.task.buggify);
-        if is_compared && !self.is_in_log(segment).await? {
-            error!(segment = number, "{FORK}");
+            && !sabotage::adopts_fork(&self.shared.options.buggify);
+        if is_compared && !self.matches_log(segment).await? {
+            error!(segment = number, "{FORK_ALARM}");
             self.chain.number_used = number;
-            self.tell_gate(|facts| facts.is_forked = true);
-            return Err(Failure::Fork { number });
+            self.update_gate(|facts| facts.is_forked = true);
+            return Err(ArchivingError::Fork { number });
         }
         let tail = self.chain.tail.as_ref();
         if tail.is_some_and(|tail| tail.number + 1 == number && tail.digest != segment.previous) {
-            self.chain.housekeeping.note_broken();
+            self.chain.maintenance.mark_broken();
         }
-        self.adopt(Tail::of(segment, digest));
+        self.adopt(ChainTail::of(segment, digest));
         Ok(())
     }
 
     /// Whether the segment ends as this node's log does there, as far as the log still tells.
-    async fn is_in_log(&mut self, segment: &Segment) -> Result<bool, Failure> {
+    async fn matches_log(&mut self, segment: &Segment) -> Result<bool, ArchivingError> {
         let last = segment.to.position.index;
         let purged = self.consensus.standing().purged.unwrap_or(0);
         let theirs = segment.entries();
@@ -204,30 +209,34 @@ impl Keeper {
                 Ok(ours) if ours.len() == theirs.len() || is_confirmed => break ours,
                 Ok(_fewer) => {}
                 Err(AppliedLogError::Purged { .. }) => return Ok(true),
-                Err(AppliedLogError::NotReady) => return Err(Failure::NoQuorum),
-                Err(error) => return Err(Failure::Log(error)),
+                Err(AppliedLogError::NotReady) => return Err(ArchivingError::NoQuorum),
+                Err(error) => return Err(ArchivingError::Log(error)),
             }
-            let deadline = Instant::now() + CONFIRMATION_DEADLINE;
-            self.consensus.read_index(deadline).await.map_err(|_no_leader| Failure::NoQuorum)?;
+            let deadline = Instant::now() + READ_INDEX_TIMEOUT;
+            self.consensus
+                .read_index(deadline)
+                .await
+                .map_err(|_no_leader| ArchivingError::NoQuorum)?;
             is_confirmed = true;
         };
-        let states = self.marks.last_within(last - 1, last).and_then(|mark| mark.state);
+        let states =
+            self.checkpoints.last_within(last - 1, last).and_then(|checkpoint| checkpoint.state);
         Ok(ours == theirs
             && states.zip(segment.to.state).is_none_or(|(ours, theirs)| ours == theirs))
     }
 
     /// Makes `tail` the end of the chain.
-    pub(super) fn adopt(&mut self, tail: Tail) {
+    pub(super) fn adopt(&mut self, tail: ChainTail) {
         if self.is_own_chain() && tail.end.is_some() {
             // END is not compared with the log, so it says nothing about what is archived.
-            self.tell_gate(|facts| facts.has_ended = true);
+            self.update_gate(|facts| facts.has_ended = true);
         } else if self.is_own_chain() {
-            self.shared.task.floor.note_archived(tail.to.position.index);
-            self.tell_gate(|facts| facts.archived = facts.archived.max(tail.to.sequence));
+            self.shared.options.floor.note_archived(tail.to.position.index);
+            self.update_gate(|facts| facts.archived = facts.archived.max(tail.to.sequence));
         }
         let chain = &mut self.chain;
         if chain.tail.as_ref().is_none_or(|old| old.unbroken_since != tail.unbroken_since) {
-            chain.housekeeping.audit_soon();
+            chain.maintenance.audit_soon();
         }
         if tail.number > chain.number_used {
             (chain.number_used, chain.moved_at) = (tail.number, Instant::now());

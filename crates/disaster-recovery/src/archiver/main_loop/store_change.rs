@@ -13,7 +13,7 @@ use crate::{
     Archive,
     archive::{object_names::SEGMENT_NUMBER_MAX, site_record::SiteRecord},
     archiver::{
-        main_loop::{Failure, Keeper},
+        main_loop::{ArchiverLoop, ArchivingError},
         writer_identity::identity,
     },
     sabotage,
@@ -24,7 +24,7 @@ const REPORT_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Whether the witness knows the store that this node writes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Registration {
+pub(super) enum StoreRegistration {
     /// The record was not looked for yet.
     Unchecked,
     /// The witness has to learn of a change.
@@ -35,28 +35,28 @@ pub(super) enum Registration {
     Recorded,
 }
 
-impl Registration {
+impl StoreRegistration {
     pub(super) const fn allows_writing(self) -> bool {
         matches!(self, Self::Reported | Self::Recorded)
     }
 }
 
-impl Keeper {
-    pub(super) fn record(&self) -> SiteRecord {
+impl ArchiverLoop {
+    pub(super) fn site_record(&self) -> SiteRecord {
         let own = identity(&self.consensus).expect("a node with a chain is in a cluster");
         self.shared.site_record(&self.site, own)
     }
 
     /// Takes the next steps towards a record; returns whether the chain may be written.
-    pub(super) async fn register(&mut self, archive: &Archive) -> Result<bool, Failure> {
+    pub(super) async fn register(&mut self, archive: &Archive) -> Result<bool, ArchivingError> {
         let has_witness = self.consensus.gate().rules().has_witness;
-        if has_witness && !self.inputs.has_asked_witness {
+        if has_witness && !self.inputs.has_queried_witness {
             return Ok(false);
         }
         let could_write = self.chain.registration.allows_writing();
-        if self.chain.registration == Registration::Unchecked {
-            if self.record().exists(archive).await? {
-                self.chain.registration = Registration::Recorded;
+        if self.chain.registration == StoreRegistration::Unchecked {
+            if self.site_record().exists(archive).await? {
+                self.chain.registration = StoreRegistration::Recorded;
             } else {
                 self.begin_store_change();
             }
@@ -64,61 +64,61 @@ impl Keeper {
         if self.chain.registration.allows_writing() && self.inputs.is_other_store {
             self.begin_store_change();
         }
-        if let Registration::Reporting { change, since } = self.chain.registration {
+        if let StoreRegistration::Reporting { change, since } = self.chain.registration {
             let needs_report = has_witness
                 && self.inputs.reported_change != Some(change)
-                && !sabotage::hides_store_change(&self.shared.task.buggify);
+                && !sabotage::hides_store_change(&self.shared.options.buggify);
             if needs_report {
                 let is_late = since.elapsed() > REPORT_WAIT_MAX;
-                return if is_late { Err(Failure::Unreported) } else { Ok(false) };
+                return if is_late { Err(ArchivingError::Unreported) } else { Ok(false) };
             }
-            self.chain.registration = Registration::Reported;
+            self.chain.registration = StoreRegistration::Reported;
         }
-        if self.chain.registration == Registration::Reported && self.chain.tail.is_some() {
-            self.record().write(archive).await?;
-            self.chain.registration = Registration::Recorded;
+        if self.chain.registration == StoreRegistration::Reported && self.chain.tail.is_some() {
+            self.site_record().write(archive).await?;
+            self.chain.registration = StoreRegistration::Recorded;
             self.publish(|state| state.store_change = None);
         }
-        if let Some(at) = self.chain.looked_at.filter(|_at| !could_write) {
-            self.note_look(at);
+        if let Some(at) = self.chain.polled_at.filter(|_at| !could_write) {
+            self.record_poll(at);
         }
         Ok(true)
     }
 
     /// Checks that the record is still there, if it was.
-    pub(super) async fn check_record(&mut self, archive: &Archive) -> Result<(), Failure> {
-        if self.chain.registration == Registration::Recorded
-            && !self.record().exists(archive).await?
+    pub(super) async fn check_record(&mut self, archive: &Archive) -> Result<(), ArchivingError> {
+        if self.chain.registration == StoreRegistration::Recorded
+            && !self.site_record().exists(archive).await?
         {
-            self.note_record_gone();
+            self.on_record_lost();
         }
         Ok(())
     }
 
-    pub(super) fn note_record_gone(&mut self) {
+    pub(super) fn on_record_lost(&mut self) {
         self.begin_store_change();
-        self.forget_look();
+        self.force_search();
     }
 
     fn begin_store_change(&mut self) {
         let change = world::random_u64();
-        self.chain.registration = Registration::Reporting { change, since: Instant::now() };
+        self.chain.registration = StoreRegistration::Reporting { change, since: Instant::now() };
         if self.consensus.gate().rules().has_witness {
             self.publish(|state| state.store_change = Some(change));
-            self.tell_gate(|facts| facts.contact_at = None);
+            self.update_gate(|facts| facts.contact_at = None);
         }
     }
 
     /// The chain had reached the number `used`, and cannot be continued there. The leader begins
     /// again with a base, at a number that no segment can have had.
-    pub(super) fn lose_end(&mut self, used: u64, why: &str) {
+    pub(super) fn on_tail_lost(&mut self, used: u64, why: &str) {
         let chain = &mut self.chain;
         (chain.tail, chain.written, chain.number_used) = (None, None, chain.number_used.max(used));
         self.publish(|state| {
             (state.tail, state.status.newest, state.status.newest_base) = (None, None, None);
-            state.note_damage(Some(why.to_owned()));
+            state.set_damage(Some(why.to_owned()));
         });
-        if self.leads && self.chain.restart.is_none() {
+        if self.is_leader && self.chain.restart.is_none() {
             // Every segment has an entry, so no number exceeds the log index.
             let applied = self.consensus.standing().applied.unwrap_or(0);
             let bound = if applied < SEGMENT_NUMBER_MAX / 2 { applied } else { 0 };

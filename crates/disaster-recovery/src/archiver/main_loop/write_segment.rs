@@ -1,4 +1,4 @@
-//! The writing side of the keeper: decides which node writes, and writes the next segment or END.
+//! The writing side of the archiver loop: decides which node writes, and writes the next segment or END.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,14 +12,17 @@ use tracing::warn;
 use crate::{
     Archive, ArchiveError,
     archive::{
-        PUT_DEADLINE,
+        PUT_TIMEOUT,
         point::Point,
-        segment::{End, EndKind, Segment},
-        tail::Tail,
+        segment::{ChainEndKind, End, Segment},
+        tail::ChainTail,
     },
     archiver::{
-        main_loop::{Failure, Keeper, PAUSE_MIN, TURN_MAX, store_change::Registration},
-        segment_builder::{are_only_ticks, counted, cut},
+        main_loop::{
+            ArchiverLoop, ArchivingError, PAUSE_MIN, STEP_INTERVAL_MAX,
+            store_change::StoreRegistration,
+        },
+        segment_builder::{are_only_ticks, cut_at_checkpoint, point_after},
     },
     sabotage,
 };
@@ -33,7 +36,7 @@ const TICKS_INTERVAL: Duration = Duration::from_secs(60);
 /// How long the known end of the chain may be trusted for writing the next segment. Retention
 /// deletes only segments that are days old, so a number that was taken meanwhile cannot be free
 /// again this soon.
-const TRUST: Duration = Duration::from_secs(60 * 60);
+const TAIL_VALID_FOR: Duration = Duration::from_secs(60 * 60);
 
 /// How long a reachable chain may stall, beyond the interval, before a follower writes it.
 const STAND_IN_AFTER: Duration = Duration::from_secs(7);
@@ -42,49 +45,52 @@ const STAND_IN_AFTER: Duration = Duration::from_secs(7);
 /// polling intervals of the followers.
 const GAP_AFTER: Duration = Duration::from_secs(35);
 
-impl Keeper {
+impl ArchiverLoop {
     /// Whether this node is to write the next segment.
-    pub(super) fn has_turn_to_write(&mut self) -> bool {
-        let (Some(tail), Some(looked_at)) = (&self.chain.tail, self.chain.looked_at) else {
-            return self.leads && self.chain.looked_at.is_some();
+    pub(super) fn should_write(&mut self) -> bool {
+        let (Some(tail), Some(polled_at)) = (&self.chain.tail, self.chain.polled_at) else {
+            return self.is_leader && self.chain.polled_at.is_some();
         };
         let has_entries = self.consensus.standing().purged <= Some(tail.to.position.index);
         let (newest, is_behind) = (tail.number, !has_entries || self.is_behind());
         let chain = &mut self.chain;
         chain.stalled.take_if(|(number, _since)| *number != newest || !is_behind);
-        let stalled_for = looked_at.since(chain.stalled.get_or_insert((newest, Instant::now())).1);
-        let is_overdue = stalled_for > STAND_IN_AFTER + self.shared.task.interval;
-        chain.stands_in = !self.leads && has_entries && (chain.stands_in || is_overdue);
-        if self.leads && !has_entries {
-            let gap_after = GAP_AFTER + self.shared.task.interval;
+        let stalled_for = polled_at.since(chain.stalled.get_or_insert((newest, Instant::now())).1);
+        let is_overdue = stalled_for > STAND_IN_AFTER + self.shared.options.interval;
+        chain.stands_in = !self.is_leader && has_entries && (chain.stands_in || is_overdue);
+        if self.is_leader && !has_entries {
+            let gap_after = GAP_AFTER + self.shared.options.interval;
             return stalled_for > gap_after || self.consensus.status().members.len() == 1;
         }
-        self.leads || chain.stands_in
+        self.is_leader || chain.stands_in
     }
 
-    /// Writes the next segment, if there is anything to archive. The marks were collected at `started`.
+    /// Writes the next segment, if there is anything to archive. The checkpoints were collected at `started`.
     pub(super) async fn archive_next(
         &mut self,
         archive: &Archive,
         identity: Identity,
         started: Instant,
-    ) -> Result<Duration, Failure> {
-        let from = self.start(archive, identity).await?;
+    ) -> Result<Duration, ArchivingError> {
+        let from = self.start_point(archive, identity).await?;
         let closed_at = self.site.closed_at.map(Point::from);
         if let SiteRole::Closed(Some(successor)) = self.site.role
             && let Some(at) = closed_at.filter(|at| at.is_same_entry(&from))
         {
-            let end = Tail::end(self.chain.tail.as_ref(), identity, at, end(identity, successor));
+            let end =
+                ChainTail::end(self.chain.tail.as_ref(), identity, at, end(identity, successor));
             return self.write(archive, end).await.map(|()| Duration::ZERO);
         }
-        let Some(newest) = closed_at.or(self.marks.newest().copied()) else { return Ok(TURN_MAX) };
+        let Some(newest) = closed_at.or(self.checkpoints.newest().copied()) else {
+            return Ok(STEP_INTERVAL_MAX);
+        };
         let (after, applied) = (from.position.index, newest.position.index);
-        // Nothing but the passing of time asks for a segment.
+        // Without a backlog or a waiting acknowledgement, a segment is due only after the interval.
         let waited = self.chain.written.filter(|(_at, has_backlog)| {
             !has_backlog && closed_at.is_none() && !self.facts().is_awaited()
         });
         let waited = waited.map(|(at, _has_backlog)| at.elapsed());
-        let interval = self.shared.task.interval;
+        let interval = self.shared.options.interval;
         if let Some(waited) = waited.filter(|waited| *waited < interval && applied > after)
             && !self.inputs.is_stopping
         {
@@ -93,24 +99,24 @@ impl Keeper {
         let range = after + 1..applied + 1;
         let mut entries = match self.consensus.applied_entries(range, SEGMENT_BYTES).await {
             Ok(entries) => entries,
-            // Purged since; the next turn closes the gap.
+            // Purged since; the next step closes the gap.
             Err(AppliedLogError::Purged { .. }) => return Ok(Duration::ZERO),
-            Err(error) => return Err(Failure::Log(error)),
+            Err(error) => return Err(ArchivingError::Log(error)),
         };
         let is_planted = entries.last().is_some_and(|last| last.index > applied)
-            && sabotage::archives_uncommitted(&self.shared.task.buggify);
+            && sabotage::archives_uncommitted(&self.shared.options.buggify);
         let to = is_planted
-            .then(|| counted(&entries, &from))
+            .then(|| point_after(&entries, &from))
             .flatten()
             .or(closed_at
                 .filter(|at| entries.last().is_some_and(|last| last.position() == at.position)))
-            .or_else(|| cut(&mut entries, &from, &self.marks));
+            .or_else(|| cut_at_checkpoint(&mut entries, &from, &self.checkpoints));
         let may_wait = waited.is_some_and(|waited| waited < TICKS_INTERVAL);
         let Some(to) = to.filter(|_to| !may_wait || !are_only_ticks(&entries)) else {
-            self.note_complete(&newest, started);
-            return Ok(if self.chain.tail.is_none() { self.ask_for_an_entry() } else { interval });
+            self.record_complete(&newest, started);
+            return Ok(if self.chain.tail.is_none() { self.propose_tick() } else { interval });
         };
-        let segment = Tail::next(self.chain.tail.as_ref(), identity, from, to, entries);
+        let segment = ChainTail::next(self.chain.tail.as_ref(), identity, from, to, entries);
         self.write(archive, segment).await?;
         // Another node's segment with this number may end earlier.
         let archived = self.chain.tail.as_ref().map(|tail| tail.to);
@@ -119,16 +125,16 @@ impl Keeper {
         if has_backlog || closed_at.is_some() {
             return Ok(Duration::ZERO);
         }
-        self.note_complete(&newest, started);
-        let is_recorded = self.chain.registration == Registration::Recorded;
+        self.record_complete(&newest, started);
+        let is_recorded = self.chain.registration == StoreRegistration::Recorded;
         Ok(if is_recorded { interval.saturating_sub(started.elapsed()) } else { Duration::ZERO })
     }
 
     /// Proposes an empty entry, because only a segment shows where a chain ends. Returns the time
-    /// until the next turn.
-    fn ask_for_an_entry(&self) -> Duration {
-        let (consensus, deadline) = (self.consensus.clone(), Instant::now() + TURN_MAX);
-        // Its acknowledgement may wait for this task. If it fails, the next turn asks again.
+    /// until the next step.
+    fn propose_tick(&self) -> Duration {
+        let (consensus, deadline) = (self.consensus.clone(), Instant::now() + STEP_INTERVAL_MAX);
+        // Its acknowledgement may wait for this task. If it fails, the next step asks again.
         world::spawn(async move {
             drop(consensus.propose(&Proposal::by_system(Command::Tick), deadline).await);
         });
@@ -136,59 +142,64 @@ impl Keeper {
     }
 
     /// Notes that the archive has every write up to `newest`, which was the last applied entry `at`.
-    fn note_complete(&mut self, newest: &Point, at: Instant) {
+    fn record_complete(&mut self, newest: &Point, at: Instant) {
         self.publish(|state| state.complete = Some((newest.sequence, at)));
         self.chain.stands_in = false;
-        self.tell_gate(|facts| facts.archived_until = Some((newest.position.term, at)));
+        self.update_gate(|facts| facts.archived_until = Some((newest.position.term, at)));
     }
 
     /// Writes a segment, or finds out which one has its number.
-    async fn write(&mut self, archive: &Archive, mut segment: Segment) -> Result<(), Failure> {
+    async fn write(
+        &mut self,
+        archive: &Archive,
+        mut segment: Segment,
+    ) -> Result<(), ArchivingError> {
         if let Some(restart) = self.chain.restart {
             (segment.number, segment.unbroken_since) = (restart, restart);
         }
         let (number, segment, started) = (segment.number, &Arc::new(segment), Instant::now());
         // A put succeeds in any store; the record shows that it is still the same one.
-        let record = (self.chain.registration == Registration::Recorded).then(|| self.record());
+        let record =
+            (self.chain.registration == StoreRegistration::Recorded).then(|| self.site_record());
         let is_same_store = async {
             match record {
                 Some(record) => record.exists(archive).await,
                 None => Ok(true),
             }
         };
-        let put = archive.create_segment(Arc::clone(segment), PUT_DEADLINE);
+        let put = archive.create_segment(Arc::clone(segment), PUT_TIMEOUT);
         let (written, is_same_store) = join(put, is_same_store).await;
         if !is_same_store? {
-            self.note_record_gone();
+            self.on_record_lost();
             return Ok(());
         }
         let written = match written {
-            Ok(None) if sabotage::trusts_taken_number(&self.shared.task.buggify) => {
+            Ok(None) if sabotage::trusts_taken_number(&self.shared.options.buggify) => {
                 Ok(Some(segment.to_bytes().1))
             }
             written => written,
         };
         let failure = match written {
-            Ok(Some(digest)) if started.elapsed() < TRUST => {
-                self.note_look(started);
-                self.adopt(Tail::of(segment, digest));
+            Ok(Some(digest)) if started.elapsed() < TAIL_VALID_FOR => {
+                self.record_poll(started);
+                self.adopt(ChainTail::of(segment, digest));
                 return Ok(());
             }
             // This process was suspended for long; retention may have deleted an earlier segment
             // with this number.
             Ok(Some(_digest)) => {
-                self.forget_look();
+                self.force_search();
                 return Ok(());
             }
-            Ok(None) => Failure::Conflict { number },
+            Ok(None) => ArchivingError::Conflict { number },
             Err(error) => error.into(),
         };
         match archive.segment(number).await {
-            Ok(Some((found, digest))) => self.adopt_found(&found, digest).await,
+            Ok(Some((found, digest))) => self.verify_and_adopt(&found, digest).await,
             Ok(None) => Err(failure),
             Err(error) => {
                 if matches!(error, ArchiveError::Object { .. }) {
-                    self.forget_look();
+                    self.force_search();
                 }
                 Err(error.into())
             }
@@ -197,7 +208,11 @@ impl Keeper {
 
     /// The point after which the next segment continues: the end of the chain, or a base if the log
     /// does not reach back to there.
-    async fn start(&mut self, archive: &Archive, identity: Identity) -> Result<Point, Failure> {
+    async fn start_point(
+        &mut self,
+        archive: &Archive,
+        identity: Identity,
+    ) -> Result<Point, ArchivingError> {
         let purged = self.consensus.standing().purged.unwrap_or(0);
         let is_kept = |point: &Point| point.position.index >= purged;
         let tail = self.chain.tail.as_ref();
@@ -242,6 +257,6 @@ fn end(own: Identity, successor: Successor) -> End {
         successor: successor.cluster_id,
         successor_epoch: own.epoch + 1,
         wall_ms: world::wall_clock_ms(),
-        kind: if successor.is_drill { EndKind::Drill } else { EndKind::Switchover },
+        kind: if successor.is_drill { ChainEndKind::Drill } else { ChainEndKind::Switchover },
     }
 }

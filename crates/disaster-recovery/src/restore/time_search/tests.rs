@@ -13,8 +13,8 @@ use crate::{
         lineage::chain_after,
         object_names::BaseName,
         point::StoreState,
-        segment::{End, EndKind},
-        tail::Tail,
+        segment::{ChainEndKind, End},
+        tail::ChainTail,
     },
     restore::{restore, time_search::*},
 };
@@ -23,16 +23,16 @@ const MONTHS_MS: i64 = 60 * 24 * 3_600 * 1_000;
 const WAIT: Duration = Duration::from_secs(1);
 
 /// A cluster that writes and archives one key every ten seconds, from an hour ago on.
-struct Writer {
+struct ArchivingCluster {
     first: Archive,
     archive: Archive,
     store: Store,
-    tail: Option<Tail>,
+    tail: Option<ChainTail>,
     start_ms: u64,
     writes: u64,
 }
 
-impl Writer {
+impl ArchivingCluster {
     async fn begin() -> Self {
         let archive = Archive::new(Arc::new(MemoryObjects::default()), 1).without_patience();
         let start_ms = world::wall_clock_ms() - 3_600_000;
@@ -70,14 +70,20 @@ impl Writer {
             let payload = envelope.to_bytes().expect("encodes");
             self.store.apply(envelope, 1);
             let entries = vec![LogEntry { index: self.writes, term: 1, payload }];
-            self.add(Tail::next(self.tail.as_ref(), self.identity(), from, self.point(), entries))
-                .await;
+            self.add(ChainTail::next(
+                self.tail.as_ref(),
+                self.identity(),
+                from,
+                self.point(),
+                entries,
+            ))
+            .await;
         }
     }
 
     async fn add(&mut self, segment: Segment) {
         let written = self.archive.create_segment(segment.clone().into(), WAIT).await;
-        self.tail = Some(Tail::of(&segment, written.expect("is written").expect("is free")));
+        self.tail = Some(ChainTail::of(&segment, written.expect("is written").expect("is free")));
     }
 
     async fn base(&mut self) -> BaseName {
@@ -98,9 +104,10 @@ impl Writer {
 
     /// Ends the chain, and goes on in the next one with revisions above `jump`.
     async fn fail_over(&mut self, jump: u64) {
-        let end = End { successor: 2, successor_epoch: 2, wall_ms: 0, kind: EndKind::Failover };
+        let end =
+            End { successor: 2, successor_epoch: 2, wall_ms: 0, kind: ChainEndKind::Failover };
         let next = self.archive.sibling(chain_after(Chain::default(), &end).id);
-        self.add(Tail::end(self.tail.as_ref(), self.identity(), self.point(), end)).await;
+        self.add(ChainTail::end(self.tail.as_ref(), self.identity(), self.point(), end)).await;
         self.store.begin_epoch(Reached { sequence: jump, revision: jump });
         (self.archive, self.tail) = (next, None);
         self.base().await;
@@ -126,7 +133,7 @@ fn off_by(error_ms: i64) -> impl Fn(u64) -> u64 {
 #[tokio::test]
 async fn every_time_is_restored_although_entries_and_bases_have_wrong_times() {
     for error_ms in [MONTHS_MS, -MONTHS_MS] {
-        let mut writer = Writer::begin().await;
+        let mut writer = ArchivingCluster::begin().await;
         for (count, error_ms) in [(100, 0), (3, error_ms), (60, 0), (40, error_ms), (30, 0)] {
             writer.write(count, off_by(error_ms)).await;
             writer.base().await;
@@ -137,14 +144,14 @@ async fn every_time_is_restored_although_entries_and_bases_have_wrong_times() {
 
 #[tokio::test]
 async fn a_time_that_an_earlier_version_pinned_fails_and_names_the_revisions_around_it() {
-    let mut writer = Writer::begin().await;
+    let mut writer = ArchivingCluster::begin().await;
     writer.write(10, off_by(0)).await;
     let pinned_ms = off_by(MONTHS_MS)(writer.start_ms);
     writer.write(100, |_true_ms| pinned_ms).await;
     writer.assert_restores([9, 10]).await;
-    let said = writer.after(50).await.expect_err("is unknown").to_string();
+    let message = writer.after(50).await.expect_err("is unknown").to_string();
     for words in ["--revision", "revision 11 of", "revision 52 of"] {
-        assert!(said.contains(words), "{said}");
+        assert!(message.contains(words), "{message}");
     }
     // A right time after them bounds them.
     writer.write(1, off_by(0)).await;
@@ -154,7 +161,7 @@ async fn a_time_that_an_earlier_version_pinned_fails_and_names_the_revisions_aro
 #[tokio::test]
 async fn a_time_is_found_in_its_chain_and_revisions_stay_above_those_of_later_chains() {
     const JUMP: u64 = 1 << 50;
-    let mut writer = Writer::begin().await;
+    let mut writer = ArchivingCluster::begin().await;
     writer.write(5, off_by(0)).await;
     writer.write(5, off_by(MONTHS_MS)).await;
     writer.fail_over(JUMP).await;
@@ -165,7 +172,7 @@ async fn a_time_is_found_in_its_chain_and_revisions_stay_above_those_of_later_ch
 
 #[tokio::test]
 async fn where_the_segments_have_expired_only_the_times_of_bases_are_restored() {
-    let mut writer = Writer::begin().await;
+    let mut writer = ArchivingCluster::begin().await;
     let mut bases = Vec::new();
     for error_ms in [0, -MONTHS_MS, 0, 0] {
         writer.write(5, off_by(error_ms)).await;

@@ -12,12 +12,12 @@ use mainstay_world::{self as world, Instant, whole_ms};
 use tracing::{info, warn};
 
 use crate::{
-    archive::object_names::ChainNames,
+    archive::object_names::ObjectNames,
     sabotage,
     sites::{
-        Moment, Sites,
+        SiteView, Sites,
         witness::{
-            Permit, PermitChange, Proof, ReportedSegment, SiteReport, Witness, WitnessError,
+            Permit, PermitChange, ReportedSegment, SiteReport, StoreProof, Witness, WitnessError,
             WitnessState,
         },
     },
@@ -27,15 +27,15 @@ use crate::{
 const LAG_TO_MARK: Duration = Duration::from_secs(3);
 
 /// How long reading the standby's object may delay a report.
-const PROOF_DEADLINE: Duration = Duration::from_millis(700);
+const PROOF_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// For how long a report of the standby shows that it can use the archive.
 const STANDBY_FRESH: Duration = Duration::from_secs(2);
 
-pub(super) struct Reporter {
+pub(super) struct PrimaryReporter {
     sites: Sites,
     witness: Arc<dyn Witness>,
-    leadership: Option<Leadership>,
+    leadership: Option<LeaderTerm>,
     /// Until when this node has acknowledged writes regardless of the lag.
     unbounded_until: Option<Instant>,
     /// The time in the standby's last report, and when this node saw that change.
@@ -44,14 +44,14 @@ pub(super) struct Reporter {
 
 /// An epoch and a term in which this node leads the primary.
 #[derive(Clone, Copy)]
-struct Leadership {
+struct LeaderTerm {
     id: (u64, u64),
     since: Instant,
     /// Since when the witness is known to have this node's time to live for the permit.
     announced: Option<Instant>,
 }
 
-impl Reporter {
+impl PrimaryReporter {
     pub(super) fn new(sites: Sites, witness: Arc<dyn Witness>) -> Self {
         Self { sites, witness, leadership: None, unbounded_until: None, standby: (0, None) }
     }
@@ -60,15 +60,16 @@ impl Reporter {
     /// be counting on the longer of the two.
     pub(super) fn change_of_permit(
         &mut self,
-        now: &Moment,
+        view: &SiteView,
         state: &WitnessState,
         held: Option<Permit>,
     ) -> PermitChange {
-        let ttl = self.sites.task.permit_ttl;
-        let is_announced = state
-            .report_of(now.identity.cluster_id, now.chain.epoch)
-            .is_some_and(|last| (last.term, last.permit_ttl_ms) == (now.term, Some(whole_ms(ttl))));
-        let announced = &mut self.leadership(now).announced;
+        let ttl = self.sites.options.permit_ttl;
+        let is_announced =
+            state.report_of(view.identity.cluster_id, view.chain.epoch).is_some_and(|last| {
+                (last.term, last.permit_ttl_ms) == (view.term, Some(whole_ms(ttl)))
+            });
+        let announced = &mut self.leadership(view).announced;
         *announced = is_announced.then(|| announced.unwrap_or_else(Instant::now));
         match held.map(|permit| Duration::from_millis(permit.ttl_ms)).zip(*announced) {
             Some((old, since)) if old != ttl && since.elapsed() > 2 * old => {
@@ -84,26 +85,27 @@ impl Reporter {
     /// bounded again after everything that was acknowledged meanwhile is archived.
     pub(super) async fn report(
         &mut self,
-        now: &Moment,
+        view: &SiteView,
         state: &WitnessState,
         permit: PermitChange,
     ) -> Result<bool, WitnessError> {
-        let last = state.report_of(now.identity.cluster_id, now.chain.epoch);
-        if last.is_some_and(|last| last.term > now.term) {
+        let last = state.report_of(view.identity.cluster_id, view.chain.epoch);
+        if last.is_some_and(|last| last.term > view.term) {
             return Ok(false);
         }
-        let shared = Arc::clone(&self.sites.task.archiver.shared);
-        let proof = self.check_proof(now, state, last).await;
+        let shared = Arc::clone(&self.sites.options.archiver.shared);
+        let proof = self.check_proof(view, state, last).await;
         let (store_change, tail) = {
             let archiver = shared.state.borrow();
-            let tail = archiver.tail.as_ref().filter(|_tail| archiver.status.chain == now.chain.id);
+            let tail =
+                archiver.tail.as_ref().filter(|_tail| archiver.status.chain == view.chain.id);
             let tail =
                 tail.map(|tail| ReportedSegment { number: tail.number, digest: tail.digest });
             (archiver.store_change, tail)
         };
-        let hides_change = sabotage::hides_store_change(&self.sites.task.buggify);
+        let hides_change = sabotage::hides_store_change(&self.sites.options.buggify);
         let proof = proof.filter(|_proof| store_change.is_none() || hides_change);
-        let (lags, loss_ms_max) = self.loss_bound(now, last);
+        let (lags, loss_ms_max) = self.loss_bound(view, last);
         let report = SiteReport {
             loss_ms_max,
             // The last of equal ones is taken.
@@ -113,20 +115,20 @@ impl Reporter {
                 .chain(tail)
                 .max_by_key(|s| s.number),
             proof,
-            permit_ttl_ms: Some(whole_ms(self.sites.task.permit_ttl)),
-            yields: permit == PermitChange::Keep && self.yields(now, state),
-            ..self.sites.report(now)
+            permit_ttl_ms: Some(whole_ms(self.sites.options.permit_ttl)),
+            yields: permit == PermitChange::Keep && self.yields(view, state),
+            ..self.sites.report(view)
         };
         if !self
             .witness
-            .report_primary(now.chain.home, state.version, report.clone(), permit)
+            .report_primary(view.chain.home, state.version, report.clone(), permit)
             .await?
         {
             return Ok(false);
         }
         if lags {
             let gate = self.sites.consensus().gate();
-            gate.note(now.site.chain.epoch, |facts| facts.unbounded_in = Some(now.term));
+            gate.note(view.site.chain.epoch, |facts| facts.unbounded_in = Some(view.term));
         }
         shared.inputs.send_if_modified(|inputs| {
             let before = *inputs;
@@ -138,12 +140,12 @@ impl Reporter {
     }
 
     /// Whether writes are to be acknowledged regardless of the lag, and the bound of a loss.
-    fn loss_bound(&mut self, now: &Moment, last: Option<&SiteReport>) -> (bool, Option<u64>) {
-        let (gate, epoch) = (self.sites.consensus().gate().clone(), now.site.chain.epoch);
+    fn loss_bound(&mut self, view: &SiteView, last: Option<&SiteReport>) -> (bool, Option<u64>) {
+        let (gate, epoch) = (self.sites.consensus().gate().clone(), view.site.chain.epoch);
         let (facts, ack) = (gate.facts(epoch), gate.rules().ack);
         let was_marked = last.is_some_and(|last| last.loss_ms_max.is_none());
         let (lag, led_for) =
-            (facts.lag(now.term, Instant::now()), self.leadership(now).since.elapsed());
+            (facts.lag(view.term, Instant::now()), self.leadership(view).since.elapsed());
         let lags = ack == ArchiveAck::Before
             && lag.map_or(was_marked || led_for > LAG_TO_MARK, |lag| lag > LAG_TO_MARK);
         if !lags && facts.unbounded_in.is_some() {
@@ -160,24 +162,24 @@ impl Reporter {
     /// What this site has found of the standby's object; reads one that is new.
     async fn check_proof(
         &self,
-        now: &Moment,
+        view: &SiteView,
         state: &WitnessState,
         last: Option<&SiteReport>,
-    ) -> Option<Proof> {
+    ) -> Option<StoreProof> {
         let is_same_store = |last: &&SiteReport| {
             last.store == Some(self.sites.store())
-                || sabotage::hides_store_change(&self.sites.task.buggify)
+                || sabotage::hides_store_change(&self.sites.options.buggify)
         };
         let known = last.filter(is_same_store).and_then(|last| last.proof);
-        let written = state.standby_in(now.chain.epoch).and_then(|standby| standby.proof);
+        let written = state.standby_in(view.chain.epoch).and_then(|standby| standby.proof);
         let Some(written) =
             written.filter(|new| known.is_none_or(|known| known.token != new.token))
         else {
             return known;
         };
         let has_chain = {
-            let archiver = self.sites.task.archiver.shared.state.borrow();
-            archiver.status.chain == now.chain.id
+            let archiver = self.sites.options.archiver.shared.state.borrow();
+            archiver.status.chain == view.chain.id
                 && archiver.tail.is_some()
                 && archiver.store_change.is_none()
                 && archiver.status.trouble.is_none()
@@ -185,19 +187,19 @@ impl Reporter {
         if !has_chain {
             return known;
         }
-        let name = ChainNames::new(now.chain.home).proof(written.token);
-        match world::timeout(PROOF_DEADLINE, self.sites.archive(now.chain.id).has_marker(&name))
+        let name = ObjectNames::new(view.chain.home).proof(written.token);
+        match world::timeout(PROOF_TIMEOUT, self.sites.archive(view.chain.id).has_marker(&name))
             .await
         {
-            Ok(Ok(is_read)) => Some(Proof { is_read, ..written }),
+            Ok(Ok(is_read)) => Some(StoreProof { is_read, ..written }),
             _unknown => known,
         }
     }
 
     /// Whether this site refuses writes for want of the archive, while the standby could take them
     /// and has every acknowledged one.
-    fn yields(&mut self, now: &Moment, state: &WitnessState) -> bool {
-        let Some(standby) = state.standby_in(now.chain.epoch) else { return false };
+    fn yields(&mut self, view: &SiteView, state: &WitnessState) -> bool {
+        let Some(standby) = state.standby_in(view.chain.epoch) else { return false };
         if self.standby.0 != standby.wall_ms {
             self.standby = (standby.wall_ms, (self.standby.0 != 0).then(Instant::now));
         }
@@ -208,16 +210,16 @@ impl Reporter {
             ArchiveAck::After => true,
         };
         has_all
-            && consensus.gate().facts(now.site.chain.epoch).is_stalled(Instant::now())
+            && consensus.gate().facts(view.site.chain.epoch).is_stalled(Instant::now())
             && state.shares_store() == Some(true)
             && self.standby.1.is_some_and(|at| at.elapsed() < STANDBY_FRESH)
-            && !sabotage::keeps_permit(&self.sites.task.buggify)
+            && !sabotage::keeps_permit(&self.sites.options.buggify)
     }
 
-    fn leadership(&mut self, now: &Moment) -> &mut Leadership {
-        let id = (now.chain.epoch, now.term);
+    fn leadership(&mut self, view: &SiteView) -> &mut LeaderTerm {
+        let id = (view.chain.epoch, view.term);
         self.leadership.take_if(|leadership| leadership.id != id);
-        self.leadership.get_or_insert(Leadership { id, since: Instant::now(), announced: None })
+        self.leadership.get_or_insert(LeaderTerm { id, since: Instant::now(), announced: None })
     }
 }
 
