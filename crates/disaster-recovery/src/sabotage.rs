@@ -19,7 +19,8 @@ pub(crate) fn deletes_needed_base(buggify: &Buggify) -> bool {
     buggify.is_planted("archive-delete-needed-base")
 }
 
-/// `permit-from-response`: the permit counts from the response to a renewal, not from when it was `sent`.
+/// `permit-from-response`: the permit counts from the response to a renewal, not from when it was
+/// `sent`.
 pub(crate) fn permit_begins(buggify: &Buggify, sent: Instant) -> Instant {
     if buggify.is_planted("permit-from-answer") { Instant::now() } else { sent }
 }

@@ -25,6 +25,7 @@
 //! ```
 
 mod find_tail;
+mod state;
 mod store_change;
 mod write_segment;
 
@@ -37,10 +38,10 @@ use mainstay_storage::Identity;
 use mainstay_world::{self as world, Instant, with_causes};
 use tracing::{info, warn};
 
-use self::store_change::StoreRegistration;
+use self::state::{ChainState, StallWatch, StoreRegistration};
 use crate::{
     Archive, ArchiveError,
-    archive::{point::Point, tail::ChainTail},
+    archive::point::Point,
     archiver::{
         base_writer::BaseWriteError,
         checkpoints::Checkpoints,
@@ -89,7 +90,7 @@ enum ArchivingError {
     NoQuorum,
 }
 
-/// The state of the task.
+/// The archiver's task.
 pub(crate) struct ArchiverLoop {
     shared: Arc<ArchiverShared>,
     consensus: Consensus,
@@ -101,51 +102,33 @@ pub(crate) struct ArchiverLoop {
     is_leader: bool,
     /// Whether the store is known to support create-only puts.
     is_store_checked: bool,
-    chain: ChainState,
+    chain: TrackedChain,
 }
 
-/// What the task knows of one chain.
-struct ChainState {
+/// What the task knows of one chain; replaced when the site gets another one.
+struct TrackedChain {
     id: u64,
-    /// The end of the chain, as far as it is known.
-    tail: Option<ChainTail>,
-    /// When it was last read; `None` if it has to be searched for.
-    polled_at: Option<Instant>,
-    /// The highest number that is known to have been used.
-    number_used: u64,
-    /// The number at which the chain begins again, after its end was lost.
-    restart: Option<u64>,
+    state: ChainState,
     registration: StoreRegistration,
-    /// The base from which the next segment continues, if it cannot continue from the tail.
-    base: Option<Point>,
-    /// The number of the newest segment, and since when the chain has stalled there with writes
-    /// waiting.
-    stalled: Option<(u64, Instant)>,
-    /// Whether this node archives in place of the leader, until the chain has caught up.
-    stands_in: bool,
-    /// When this node last wrote a segment, and whether that left entries waiting.
-    written: Option<(Instant, bool)>,
-    /// When the tail last changed.
-    moved_at: Instant,
+    stall: StallWatch,
+    /// When the end of the chain was last read; `None` if it has to be searched for.
+    polled_at: Option<Instant>,
+    /// The highest number that is known to have been used; never below that of the tail.
+    number_used: u64,
     /// On a follower: a point that it had applied at that time, and has not seen archived yet.
     awaited: Option<(Point, Instant)>,
     maintenance: Maintenance,
 }
 
-impl ChainState {
+impl TrackedChain {
     fn new(shared: &Arc<ArchiverShared>, id: u64, base: Option<Point>) -> Self {
         Self {
             id,
-            tail: None,
+            state: ChainState::NoTail { base },
+            registration: StoreRegistration::Unchecked,
+            stall: StallWatch::Idle,
             polled_at: None,
             number_used: 0,
-            restart: None,
-            registration: StoreRegistration::Unchecked,
-            base,
-            stalled: None,
-            stands_in: false,
-            written: None,
-            moved_at: Instant::now(),
             awaited: None,
             maintenance: Maintenance::new(Arc::clone(shared)),
         }
@@ -162,7 +145,7 @@ impl ArchiverLoop {
             inputs: ArchiverInputs::default(),
             is_leader: false,
             is_store_checked: false,
-            chain: ChainState::new(&shared, 0, None),
+            chain: TrackedChain::new(&shared, 0, None),
             shared,
         }
     }
@@ -176,14 +159,15 @@ impl ArchiverLoop {
                 Ok(pause) => {
                     backoff = None;
                     self.record_success();
-                    let is_busy = self.chain.tail.is_some() && self.chain.maintenance.is_busy();
+                    let is_busy =
+                        self.chain.state.tail().is_some() && self.chain.maintenance.is_busy();
                     pause.min(if is_busy { PAUSE_MIN } else { STEP_INTERVAL_MAX })
                 }
                 Err(ArchivingError::NoQuorum) => {
                     backoff.insert(Backoff::new(PAUSE_MIN, PAUSE_MAX)).wait(0)
                 }
                 Err(failure) => {
-                    (self.chain.stalled, self.chain.stands_in) = (None, false);
+                    self.chain.stall = StallWatch::Idle;
                     self.record_failure(&failure);
                     let backoff = backoff.get_or_insert_with(|| Backoff::new(PAUSE_MIN, PAUSE_MAX));
                     backoff.wait(world::random_u64())
@@ -238,7 +222,8 @@ impl ArchiverLoop {
         let identity = chain_writer(&self.consensus, &self.site).filter(|_own| !awaits_chain)?;
         let chain = identity.cluster_id;
         if self.chain.id != chain {
-            self.chain = ChainState::new(&self.shared, chain, self.site.opened_at.map(Point::from));
+            self.chain =
+                TrackedChain::new(&self.shared, chain, self.site.opened_at.map(Point::from));
             self.publish(|state| {
                 let ArchiveStatus { failures, gaps, .. } = state.status;
                 // After a restart of this task, the writes that wait have still waited.
@@ -248,6 +233,7 @@ impl ArchiverLoop {
                 *state = PublishedState { status, complete, ..PublishedState::default() };
             });
         }
+        // A standby's log is never archived, so none of it is kept for that.
         if let Some(newest) = self.checkpoints.newest().filter(|_newest| !self.is_own_chain()) {
             self.shared.options.floor.note_archived(newest.position.index);
         }
@@ -256,9 +242,7 @@ impl ArchiverLoop {
         if is_leader != self.is_leader {
             // A new leader searches for the end of the chain, and a deposed one stops writing.
             self.force_search();
-            if self.chain.restart.take().is_some() {
-                self.chain.base = None;
-            }
+            self.chain.state.cancel_restart();
         } else if inputs.audits != self.inputs.audits {
             self.chain.maintenance.audit_soon();
         }
@@ -295,8 +279,8 @@ impl ArchiverLoop {
             self.record_poll(started);
         }
         self.maintain(&archive, identity).await?;
-        let is_admitted = self.site.chain.id != 0 || self.inputs.is_admitted;
-        if self.has_ended() || !self.is_own_chain() || !is_admitted || !self.should_write() {
+
+        if self.has_ended() || !self.is_own_chain() || !self.is_admitted() || !self.should_write() {
             return Ok(STEP_INTERVAL_MAX);
         }
         if self.checkpoints.newest().is_none_or(|newest| newest.sequence == 0) {
@@ -313,8 +297,13 @@ impl ArchiverLoop {
         self.archive_next(&archive, identity, started).await
     }
 
+    /// Whether the cluster may write: only a first chain waits for the check of the site's name.
+    fn is_admitted(&self) -> bool {
+        self.site.chain.id != 0 || self.inputs.is_admitted
+    }
+
     fn has_ended(&self) -> bool {
-        self.chain.tail.as_ref().is_some_and(|tail| tail.end.is_some())
+        matches!(self.chain.state, ChainState::Ended { .. })
     }
 
     /// Acts on the result of an audit, and starts the maintenance that is due.
@@ -333,14 +322,13 @@ impl ArchiverLoop {
             && self.site.is_primary()
             && !self.has_ended()
             && self.chain.registration.allows_writing();
-        if let Some(tail) = &self.chain.tail {
-            let (earlier_chains, idle) = (&self.site.earlier_chains, self.chain.moved_at.elapsed());
+        if let Some(tail) = self.chain.state.tail() {
+            let earlier_chains = &self.site.earlier_chains;
             self.chain.maintenance.start(&MaintenanceContext {
                 written_by,
                 may_write,
                 tail,
                 earlier_chains,
-                idle,
             });
         } else if let Some(at) = self.chain.polled_at {
             self.publish(|state| state.audit_attempted_at = Some(at));

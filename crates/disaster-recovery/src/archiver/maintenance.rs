@@ -1,8 +1,8 @@
 //! The work beside the chain: audits, bases and the deletion of expired objects, each in a task of
 //! its own so that none delays segments or another.
 //!
-//! The leader audits often enough to notice a lost object within a minute, and repairs that with a new
-//! base. The other nodes audit when they are asked for their status.
+//! The leader audits often enough to notice a lost object within a minute, and repairs that with a
+//! new base. The other nodes audit when they are asked for their status.
 
 use std::{sync::Arc, time::Duration};
 
@@ -62,8 +62,6 @@ pub(crate) struct MaintenanceContext<'a> {
     pub(crate) may_write: bool,
     pub(crate) tail: &'a ChainTail,
     pub(crate) earlier_chains: &'a [u64],
-    /// The time since the tail was written.
-    pub(crate) idle: Duration,
 }
 
 /// The maintenance of one chain.
@@ -82,6 +80,8 @@ pub(crate) struct Maintenance {
     lists_bases: bool,
     /// Whether the segments after the newest base do not continue each other.
     is_broken: bool,
+    /// When the chain last got a new segment.
+    grown_at: Instant,
 }
 
 fn is_due(at: Option<Instant>) -> bool {
@@ -97,7 +97,7 @@ async fn join<T>(task: JoinHandle<T>) -> Option<T> {
 }
 
 impl Maintenance {
-    pub(crate) const fn new(shared: Arc<ArchiverShared>) -> Self {
+    pub(crate) fn new(shared: Arc<ArchiverShared>) -> Self {
         Self {
             shared,
             auditing: None,
@@ -110,12 +110,18 @@ impl Maintenance {
             cleaning_at: None,
             lists_bases: false,
             is_broken: false,
+            grown_at: Instant::now(),
         }
     }
 
     /// Makes an audit due that also finds new bases.
     pub(crate) const fn audit_soon(&mut self) {
         (self.audit_at, self.lists_bases) = (None, true);
+    }
+
+    /// Notes that the chain has a new segment.
+    pub(crate) fn mark_grown(&mut self) {
+        self.grown_at = Instant::now();
     }
 
     /// Makes a base due, for damage that no listing shows.
@@ -204,7 +210,10 @@ impl Maintenance {
         }
         let Some(audit) = self.audit.as_ref().filter(|_audit| context.may_write) else { return };
         let is_current = self.auditing.is_none() && !self.lists_bases && self.writing.is_none();
-        if is_current && is_due(self.base_at) && (self.is_broken || needs_base(audit, context)) {
+        if is_current
+            && is_due(self.base_at)
+            && (self.is_broken || needs_base(audit, context.tail, self.grown_at.elapsed()))
+        {
             self.writing =
                 Some(world::spawn(self.shared.write_base(context.written_by, context.tail)));
         } else if let Some(oldest) = audit.bases.as_ref().map(|(oldest, _newest)| oldest.name)
@@ -243,6 +252,10 @@ impl Maintenance {
     }
 
     fn start_cleaning(&mut self, context: &MaintenanceContext<'_>, oldest: BaseName) {
+        assert!(
+            context.may_write && context.tail.end.is_none(),
+            "only the leader of an open chain deletes"
+        );
         let (shared, tail) = (Arc::clone(&self.shared), context.tail.clone());
         let archive = shared.archive(context.written_by.cluster_id);
         let earlier_chains = context.earlier_chains.to_vec();
@@ -282,14 +295,14 @@ async fn chains_before(archive: &Archive, ids: &[u64]) -> Result<Vec<Archive>, A
     Ok(chains)
 }
 
-fn needs_base(audit: &ChainAudit, context: &MaintenanceContext<'_>) -> bool {
+fn needs_base(audit: &ChainAudit, tail: &ChainTail, idle: Duration) -> bool {
     let (Some((_oldest, base)), None) = (&audit.bases, &audit.damage) else { return true };
-    let ChainTail { to, number, .. } = context.tail;
+    let ChainTail { to, number, .. } = tail;
     let commands = to.sequence.saturating_sub(base.at.sequence);
     let segments = number.saturating_sub(base.next_segment);
     let is_old = to.wall_ms.abs_diff(base.at.wall_ms) >= BASE_AGE_MS;
     is_old && commands > 0
         || commands > BASE_COMMANDS
         || segments > BASE_SEGMENTS
-        || segments > FEW_SEGMENTS && context.idle > IDLE_AFTER
+        || segments > FEW_SEGMENTS && idle > IDLE_AFTER
 }

@@ -8,8 +8,9 @@ use crate::{archive::point::Point, archiver::checkpoints::Checkpoints};
 /// An entry of a clock tick is shorter than this.
 const TICK_BYTES_MAX: usize = 128;
 
-/// Cuts `entries`, which follow `from`, where `checkpoints` know the state of the store, and returns the
-/// point there. If it is not known anywhere among them, all stay and the point has no state.
+/// Cuts `entries`, which follow `from`, where `checkpoints` know the state of the store, and
+/// returns the point there. If it is not known anywhere among them, all stay and the point has no
+/// state.
 pub(crate) fn cut_at_checkpoint(
     entries: &mut Vec<LogEntry>,
     from: &Point,

@@ -37,7 +37,7 @@ pub struct ArchiverOptions {
     pub consensus: Consensus,
     /// Where the archive is.
     pub store: Arc<dyn ObjectStore>,
-    /// The floor that `consensus` was started with.
+    /// The floor that `consensus` was started with. At a primary, it never passes the newest segment.
     pub floor: ArchiveFloor,
     /// How long archived objects are kept.
     pub retention: RetentionRule,

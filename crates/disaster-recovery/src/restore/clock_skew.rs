@@ -69,8 +69,8 @@ pub(super) struct TimeBounds {
     pub(super) after: usize,
     /// Whether the time is known to lie exactly between two readings.
     pub(super) is_certain: bool,
-    /// The positions at which readings that are not known yet could change the verdict: `n` is between
-    /// the first `n` readings and the others.
+    /// The positions at which readings that are not known yet could change the verdict: `n` is
+    /// between the first `n` readings and the others.
     pub(super) open: Vec<usize>,
 }
 

@@ -37,6 +37,10 @@ pub(super) async fn step(
     view: &SiteView,
     follower: &mut ChainFollower,
 ) -> Result<(), SiteStepError> {
+    assert!(
+        view.is_leader && view.site.role == SiteRole::Standby,
+        "only a standby's leader fails over"
+    );
     let Some(takeover) = view.site.takeover else { return decide(sites, view, follower).await };
     let end = end(view);
     if takeover != Takeover::Forced {
@@ -205,6 +209,7 @@ pub(super) const fn written_by(view: &SiteView) -> Identity {
 
 /// Creates END at the next number; returns false if that is taken.
 async fn create_end(sites: &Sites, view: &SiteView, end: &End) -> Result<bool, SiteStepError> {
+    assert!(view.site.takeover.is_some(), "the decision is replicated before END is created");
     let (archive, next) = (sites.archive(view.chain.id), view.site.next_segment);
     let last = next.saturating_sub(1);
     // The next number is also free if retention has deleted it.
@@ -285,6 +290,7 @@ pub(super) async fn open_above(
     reached: Reached,
     event: SiteEvent,
 ) -> Result<(), SiteStepError> {
+    assert_ne!(view.site.role, SiteRole::Primary, "a site opens once for each END");
     let (own, written_ms) = sites.consensus().read(|store| (store.reached(), store.wall_ms()));
     let elapsed_ms = elapsed_at_most(written_ms, world::wall_clock_ms());
     let jumps = end.kind == ChainEndKind::Failover && sabotage::jumps(&sites.options.buggify);

@@ -67,6 +67,7 @@ pub(super) async fn report(
     view: &SiteView,
     end: &Point,
 ) -> Result<LostWrites, SiteStepError> {
+    assert!(!view.site.is_primary(), "a site has closed before its lost writes are counted");
     let (consensus, archive) = (sites.consensus(), sites.archive(view.chain.id));
     let folder = archive.names().lost_writes();
     let kept = end.position.index.max(view.site.opened_at.map_or(0, |at| at.index));

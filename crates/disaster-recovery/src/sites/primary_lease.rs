@@ -144,6 +144,7 @@ impl PermitLoop {
         state: &WitnessState,
         began: Instant,
     ) -> Result<bool, WitnessError> {
+        assert!(view.site.is_primary(), "only the primary renews the permit");
         let (gate, epoch) = (self.sites.consensus().gate().clone(), view.site.chain.epoch);
         if let Some(successor) = state.primary.as_ref().filter(|last| last.epoch > view.chain.epoch)
         {

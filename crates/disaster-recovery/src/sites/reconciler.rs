@@ -214,8 +214,8 @@ async fn follow_successor(sites: &Sites, view: &SiteView) -> Result<(), SiteStep
     sites.change(SiteChange { role, chain, event, ..view.site.change() }).await
 }
 
-/// Continues with the chain of the primary that the witness names, if a step is blocked for the reason
-/// `why` and this store has no END that leads there.
+/// Continues with the chain of the primary that the witness names, if a step is blocked for the
+/// reason `why` and this store has no END that leads there.
 async fn skip_to_successor(
     sites: &Sites,
     view: &SiteView,

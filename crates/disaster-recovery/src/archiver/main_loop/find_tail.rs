@@ -1,9 +1,8 @@
-//! The reading side of the archiver loop: finds the end of the chain, and adopts it if it belongs to this
-//! node's log.
+//! Finds the end of the chain, and adopts it if it belongs to this node's log.
 //!
 //! A segment holds only committed entries. So one that differs from the log, or lies beyond what
 //! the leader has committed after it was read, is of another history with the same cluster id: a
-//! *fork*, as disks leave it that were put back or copied.
+//! *fork*, the result of disks that were rolled back or cloned.
 
 use std::time::Duration;
 
@@ -44,21 +43,21 @@ impl ArchiverLoop {
     /// Whether this node has applied writes that the known chain lacks.
     pub(super) fn is_behind(&self) -> bool {
         let revision = |point: &Point| point.state.map(|state| state.revision);
-        let archived = self.chain.tail.as_ref().and_then(|tail| revision(&tail.to));
+        let archived = self.chain.state.tail().and_then(|tail| revision(&tail.to));
         self.checkpoints.newest().and_then(revision) > archived
     }
 
     pub(super) fn is_poll_due(&self) -> bool {
-        let is_admitted = self.site.chain.id != 0 || self.inputs.is_admitted;
-        let is_needed =
-            self.consensus.gate().needs_contact(self.site.chain.epoch) || self.chain.tail.is_none();
-        let interval = if is_needed && is_admitted && self.is_own_chain() && !self.has_ended() {
-            STEP_INTERVAL_MAX
-        } else if self.is_leader || self.is_behind() {
-            POLL_INTERVAL
-        } else {
-            IDLE_POLL_INTERVAL
-        };
+        let is_needed = self.consensus.gate().needs_contact(self.site.chain.epoch)
+            || self.chain.state.tail().is_none();
+        let interval =
+            if is_needed && self.is_admitted() && self.is_own_chain() && !self.has_ended() {
+                STEP_INTERVAL_MAX
+            } else if self.is_leader || self.is_behind() {
+                POLL_INTERVAL
+            } else {
+                IDLE_POLL_INTERVAL
+            };
         self.chain.polled_at.is_none_or(|at| at.elapsed() >= interval)
             || self.reported_number() > self.chain.number_used && self.is_leader
     }
@@ -88,12 +87,12 @@ impl ArchiverLoop {
     pub(super) async fn poll_tail(&mut self, archive: &Archive) -> Result<(), ArchivingError> {
         let is_current = self.chain.polled_at.is_some()
             && (!self.is_leader || self.reported_number() <= self.chain.number_used);
-        let Some(known) = self.chain.tail.as_ref().map(|tail| tail.number).filter(|_| is_current)
+        let Some(known) = self.chain.state.tail().map(|tail| tail.number).filter(|_| is_current)
         else {
             return self.search(archive).await;
         };
         let newest = if self.is_behind() && !self.is_leader {
-            archive.segments_after(known).await?.pop()
+            archive.segments_after(known).await?.pop().filter(|number| *number > known)
         } else {
             None
         };
@@ -112,9 +111,9 @@ impl ArchiverLoop {
         Ok(())
     }
 
-    /// Searches for the end of the chain, and checks it against every sign of how far it had come.
+    /// Searches for the end of the chain, and checks it against all evidence of its length.
     async fn search(&mut self, archive: &Archive) -> Result<(), ArchivingError> {
-        // The signs are read first, so that the chain cannot have been shorter than they say.
+        // The evidence is read first, so the chain must be at least that long when it is searched.
         let mut used = self.chain.number_used.max(self.reported_number());
         let base = archive.newest_base().await?;
         used = used.max(base.as_ref().map_or(0, |base| base.next_segment - 1));
@@ -154,7 +153,8 @@ impl ArchiverLoop {
 
     /// On a node that does not write: notes up to when the archive is known to be complete.
     fn publish_progress(&mut self) {
-        let (Some(tail), Some(newest)) = (&self.chain.tail, self.checkpoints.newest()) else {
+        let (Some(tail), Some(newest)) = (self.chain.state.tail(), self.checkpoints.newest())
+        else {
             return;
         };
         let archived = tail.to.sequence;
@@ -187,7 +187,7 @@ impl ArchiverLoop {
             self.update_gate(|facts| facts.is_forked = true);
             return Err(ArchivingError::Fork { number });
         }
-        let tail = self.chain.tail.as_ref();
+        let tail = self.chain.state.tail();
         if tail.is_some_and(|tail| tail.number + 1 == number && tail.digest != segment.previous) {
             self.chain.maintenance.mark_broken();
         }
@@ -195,7 +195,7 @@ impl ArchiverLoop {
         Ok(())
     }
 
-    /// Whether the segment ends as this node's log does there, as far as the log still tells.
+    /// Whether the segment ends as this node's log does there, unless that part is purged.
     async fn matches_log(&mut self, segment: &Segment) -> Result<bool, ArchivingError> {
         let last = segment.to.position.index;
         let purged = self.consensus.standing().purged.unwrap_or(0);
@@ -225,7 +225,8 @@ impl ArchiverLoop {
             && states.zip(segment.to.state).is_none_or(|(ours, theirs)| ours == theirs))
     }
 
-    /// Makes `tail` the end of the chain.
+    /// Makes `tail` the end of the chain. At a primary, the log's floor and the write gate advance
+    /// only here, so neither passes a segment that was written or read back.
     pub(super) fn adopt(&mut self, tail: ChainTail) {
         if self.is_own_chain() && tail.end.is_some() {
             // END is not compared with the log, so it says nothing about what is archived.
@@ -235,13 +236,14 @@ impl ArchiverLoop {
             self.update_gate(|facts| facts.archived = facts.archived.max(tail.to.sequence));
         }
         let chain = &mut self.chain;
-        if chain.tail.as_ref().is_none_or(|old| old.unbroken_since != tail.unbroken_since) {
+        if chain.state.tail().is_none_or(|old| old.unbroken_since != tail.unbroken_since) {
             chain.maintenance.audit_soon();
         }
         if tail.number > chain.number_used {
-            (chain.number_used, chain.moved_at) = (tail.number, Instant::now());
+            chain.number_used = tail.number;
+            chain.maintenance.mark_grown();
         }
-        (chain.base, chain.restart, chain.tail) = (None, None, Some(tail.clone()));
+        chain.state.advance(tail.clone());
         self.publish(|state| {
             state.status.newest_segment = tail.number;
             state.status.newest = Some(tail.to);

@@ -1,9 +1,10 @@
-//! Notices that the store is not the one that held the chain, and makes the chain go on there.
+//! Detects that the store is not the one that held the chain, and continues the chain there.
 //!
-//! A standby ends the chain in the store that it reads, at the next number that it knows. So a leader
-//! that finds another store, or that has to skip numbers, is not fenced by END. It tells the witness
-//! first, which makes the standby ineligible, and acknowledges nothing on the strength of the chain
-//! until then. The [`SiteRecord`] says that this was done, so a restart does not need the witness.
+//! A standby ends the chain in the store that it reads, at the next number that it knows. So END does
+//! not fence a leader that finds another store, or that has to skip numbers. Such a leader first
+//! reports the change to the witness, which makes the standby ineligible; until then, no
+//! acknowledgement relies on the chain. The [`SiteRecord`] shows that the change was reported, so a
+//! restarted node does not need the witness.
 
 use std::time::Duration;
 
@@ -13,7 +14,10 @@ use crate::{
     Archive,
     archive::{object_names::SEGMENT_NUMBER_MAX, site_record::SiteRecord},
     archiver::{
-        main_loop::{ArchiverLoop, ArchivingError},
+        main_loop::{
+            ArchiverLoop, ArchivingError,
+            state::{ChainState, StoreRegistration},
+        },
         writer_identity::identity,
     },
     sabotage,
@@ -21,25 +25,6 @@ use crate::{
 
 /// How long the witness may take to learn of a change before that counts as a failure.
 const REPORT_WAIT_MAX: Duration = Duration::from_secs(5);
-
-/// Whether the witness knows the store that this node writes to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum StoreRegistration {
-    /// The record was not looked for yet.
-    Unchecked,
-    /// The witness has to learn of a change.
-    Reporting { change: u64, since: Instant },
-    /// It has; the record is written once the chain has a segment.
-    Reported,
-    /// The store has the record.
-    Recorded,
-}
-
-impl StoreRegistration {
-    pub(super) const fn allows_writing(self) -> bool {
-        matches!(self, Self::Reported | Self::Recorded)
-    }
-}
 
 impl ArchiverLoop {
     pub(super) fn site_record(&self) -> SiteRecord {
@@ -74,7 +59,9 @@ impl ArchiverLoop {
             }
             self.chain.registration = StoreRegistration::Reported;
         }
-        if self.chain.registration == StoreRegistration::Reported && self.chain.tail.is_some() {
+        if self.chain.registration == StoreRegistration::Reported
+            && self.chain.state.tail().is_some()
+        {
             self.site_record().write(archive).await?;
             self.chain.registration = StoreRegistration::Recorded;
             self.publish(|state| state.store_change = None);
@@ -112,17 +99,17 @@ impl ArchiverLoop {
     /// The chain had reached the number `used`, and cannot be continued there. The leader begins
     /// again with a base, at a number that no segment can have had.
     pub(super) fn on_tail_lost(&mut self, used: u64, why: &str) {
-        let chain = &mut self.chain;
-        (chain.tail, chain.written, chain.number_used) = (None, None, chain.number_used.max(used));
+        self.chain.state.lose_tail();
+        self.chain.number_used = self.chain.number_used.max(used);
         self.publish(|state| {
             (state.tail, state.status.newest, state.status.newest_base) = (None, None, None);
             state.set_damage(Some(why.to_owned()));
         });
-        if self.is_leader && self.chain.restart.is_none() {
+        if self.is_leader && matches!(self.chain.state, ChainState::NoTail { .. }) {
             // Every segment has an entry, so no number exceeds the log index.
             let applied = self.consensus.standing().applied.unwrap_or(0);
             let bound = if applied < SEGMENT_NUMBER_MAX / 2 { applied } else { 0 };
-            (self.chain.restart, self.chain.base) = (Some(bound.max(used) + 1), None);
+            self.chain.state = ChainState::Restarting { number: bound.max(used) + 1, base: None };
             self.begin_store_change();
         }
     }

@@ -1,4 +1,4 @@
-//! The writing side of the archiver loop: decides which node writes, and writes the next segment or END.
+//! Decides whether this node writes, and writes the next segment or END.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::{
     archiver::{
         main_loop::{
             ArchiverLoop, ArchivingError, PAUSE_MIN, STEP_INTERVAL_MAX,
-            store_change::StoreRegistration,
+            state::{ChainState, StoreRegistration},
         },
         segment_builder::{are_only_ticks, cut_at_checkpoint, point_after},
     },
@@ -48,24 +48,25 @@ const GAP_AFTER: Duration = Duration::from_secs(35);
 impl ArchiverLoop {
     /// Whether this node is to write the next segment.
     pub(super) fn should_write(&mut self) -> bool {
-        let (Some(tail), Some(polled_at)) = (&self.chain.tail, self.chain.polled_at) else {
+        let (Some(tail), Some(polled_at)) = (self.chain.state.tail(), self.chain.polled_at) else {
             return self.is_leader && self.chain.polled_at.is_some();
         };
         let has_entries = self.consensus.standing().purged <= Some(tail.to.position.index);
         let (newest, is_behind) = (tail.number, !has_entries || self.is_behind());
-        let chain = &mut self.chain;
-        chain.stalled.take_if(|(number, _since)| *number != newest || !is_behind);
-        let stalled_for = polled_at.since(chain.stalled.get_or_insert((newest, Instant::now())).1);
+        let stall = &mut self.chain.stall;
+        let stalled_for = polled_at.since(stall.observe(newest, is_behind, Instant::now()));
         let is_overdue = stalled_for > STAND_IN_AFTER + self.shared.options.interval;
-        chain.stands_in = !self.is_leader && has_entries && (chain.stands_in || is_overdue);
+        let stands_in = !self.is_leader && has_entries && (stall.is_standing_in() || is_overdue);
+        stall.set_standing_in(stands_in);
         if self.is_leader && !has_entries {
             let gap_after = GAP_AFTER + self.shared.options.interval;
             return stalled_for > gap_after || self.consensus.status().members.len() == 1;
         }
-        self.is_leader || chain.stands_in
+        self.is_leader || stands_in
     }
 
-    /// Writes the next segment, if there is anything to archive. The checkpoints were collected at `started`.
+    /// Writes the next segment, if there is anything to archive. `started` is when the checkpoints
+    /// were collected.
     pub(super) async fn archive_next(
         &mut self,
         archive: &Archive,
@@ -78,7 +79,7 @@ impl ArchiverLoop {
             && let Some(at) = closed_at.filter(|at| at.is_same_entry(&from))
         {
             let end =
-                ChainTail::end(self.chain.tail.as_ref(), identity, at, end(identity, successor));
+                ChainTail::end(self.chain.state.tail(), identity, at, end(identity, successor));
             return self.write(archive, end).await.map(|()| Duration::ZERO);
         }
         let Some(newest) = closed_at.or(self.checkpoints.newest().copied()) else {
@@ -86,10 +87,10 @@ impl ArchiverLoop {
         };
         let (after, applied) = (from.position.index, newest.position.index);
         // Without a backlog or a waiting acknowledgement, a segment is due only after the interval.
-        let waited = self.chain.written.filter(|(_at, has_backlog)| {
-            !has_backlog && closed_at.is_none() && !self.facts().is_awaited()
-        });
-        let waited = waited.map(|(at, _has_backlog)| at.elapsed());
+        let caught_up_at = self.chain.state.caught_up_at();
+        let waited = caught_up_at
+            .filter(|_at| closed_at.is_none() && !self.facts().is_awaited())
+            .map(|at| at.elapsed());
         let interval = self.shared.options.interval;
         if let Some(waited) = waited.filter(|waited| *waited < interval && applied > after)
             && !self.inputs.is_stopping
@@ -103,25 +104,34 @@ impl ArchiverLoop {
             Err(AppliedLogError::Purged { .. }) => return Ok(Duration::ZERO),
             Err(error) => return Err(ArchivingError::Log(error)),
         };
-        let is_planted = entries.last().is_some_and(|last| last.index > applied)
-            && sabotage::archives_uncommitted(&self.shared.options.buggify);
-        let to = is_planted
-            .then(|| point_after(&entries, &from))
-            .flatten()
-            .or(closed_at
-                .filter(|at| entries.last().is_some_and(|last| last.position() == at.position)))
-            .or_else(|| cut_at_checkpoint(&mut entries, &from, &self.checkpoints));
+        let is_ahead = entries.last().is_some_and(|last| last.index > applied);
+        let to = if is_ahead {
+            let is_planted = sabotage::archives_uncommitted(&self.shared.options.buggify);
+            assert!(is_planted, "nothing is archived before it is committed and applied");
+            point_after(&entries, &from)
+        } else {
+            closed_at
+                .filter(|at| entries.last().is_some_and(|last| last.position() == at.position))
+                .or_else(|| cut_at_checkpoint(&mut entries, &from, &self.checkpoints))
+        };
         let may_wait = waited.is_some_and(|waited| waited < TICKS_INTERVAL);
         let Some(to) = to.filter(|_to| !may_wait || !are_only_ticks(&entries)) else {
             self.record_complete(&newest, started);
-            return Ok(if self.chain.tail.is_none() { self.propose_tick() } else { interval });
+            return Ok(if self.chain.state.tail().is_none() {
+                self.propose_tick()
+            } else {
+                interval
+            });
         };
-        let segment = ChainTail::next(self.chain.tail.as_ref(), identity, from, to, entries);
+        assert_eq!(to.position.index, after + entries.len() as u64, "a segment has no hole");
+        let segment = ChainTail::next(self.chain.state.tail(), identity, from, to, entries);
         self.write(archive, segment).await?;
         // Another node's segment with this number may end earlier.
-        let archived = self.chain.tail.as_ref().map(|tail| tail.to);
+        let archived = self.chain.state.tail().map(|tail| tail.to);
         let has_backlog = archived.is_none_or(|archived| archived.position.index < applied);
-        self.chain.written = Some((started, has_backlog));
+        if let ChainState::Open { caught_up_at, .. } = &mut self.chain.state {
+            *caught_up_at = (!has_backlog).then_some(started);
+        }
         if has_backlog || closed_at.is_some() {
             return Ok(Duration::ZERO);
         }
@@ -144,7 +154,7 @@ impl ArchiverLoop {
     /// Notes that the archive has every write up to `newest`, which was the last applied entry `at`.
     fn record_complete(&mut self, newest: &Point, at: Instant) {
         self.publish(|state| state.complete = Some((newest.sequence, at)));
-        self.chain.stands_in = false;
+        self.chain.stall.set_standing_in(false);
         self.update_gate(|facts| facts.archived_until = Some((newest.position.term, at)));
     }
 
@@ -154,9 +164,17 @@ impl ArchiverLoop {
         archive: &Archive,
         mut segment: Segment,
     ) -> Result<(), ArchivingError> {
-        if let Some(restart) = self.chain.restart {
-            (segment.number, segment.unbroken_since) = (restart, restart);
+        if let ChainState::Restarting { number, .. } = self.chain.state {
+            (segment.number, segment.unbroken_since) = (number, number);
         }
+        assert_eq!(
+            segment.number,
+            self.chain.state.next_number(),
+            "a segment takes the next number"
+        );
+        assert!(self.is_own_chain(), "a standby only reads the chain");
+        assert!(self.is_store_checked, "the store is known to refuse overwriting");
+        assert!(self.chain.registration.allows_writing(), "the witness knows the store");
         let (number, segment, started) = (segment.number, &Arc::new(segment), Instant::now());
         // A put succeeds in any store; the record shows that it is still the same one.
         let record =
@@ -215,14 +233,14 @@ impl ArchiverLoop {
     ) -> Result<Point, ArchivingError> {
         let purged = self.consensus.standing().purged.unwrap_or(0);
         let is_kept = |point: &Point| point.position.index >= purged;
-        let tail = self.chain.tail.as_ref();
+        let tail = self.chain.state.tail();
         if let Some(from) =
-            tail.map(|tail| tail.to).filter(is_kept).or(self.chain.base.filter(is_kept))
+            tail.map(|tail| tail.to).filter(is_kept).or(self.chain.state.base().filter(is_kept))
         {
             return Ok(from);
         }
         let archived = tail.map(|tail| tail.to.position);
-        let next = self.chain.restart.or(tail.map(|tail| tail.number + 1)).unwrap_or(1);
+        let next = self.chain.state.next_number();
         // Another leader may have written the base, and no segment after it.
         let newest = archive.newest_base().await?;
         let applied = self.consensus.standing().applied;
@@ -246,7 +264,7 @@ impl ArchiverLoop {
             );
             self.publish(|state| state.status.gaps += 1);
         }
-        self.chain.base = Some(base.at);
+        self.chain.state.continue_from_base(base.at);
         self.publish(|state| state.status.newest_base = Some(base.at));
         Ok(base.at)
     }

@@ -89,6 +89,7 @@ impl PrimaryReporter {
         state: &WitnessState,
         permit: PermitChange,
     ) -> Result<bool, WitnessError> {
+        assert!(view.is_leader, "only the leader reports");
         let last = state.report_of(view.identity.cluster_id, view.chain.epoch);
         if last.is_some_and(|last| last.term > view.term) {
             return Ok(false);
@@ -127,6 +128,7 @@ impl PrimaryReporter {
             return Ok(false);
         }
         if lags {
+            assert_eq!(report.loss_ms_max, None, "the witness learns of an unbounded lag first");
             let gate = self.sites.consensus().gate();
             gate.note(view.site.chain.epoch, |facts| facts.unbounded_in = Some(view.term));
         }
