@@ -50,7 +50,7 @@ pub use archive::{
     object_names::BaseName,
     point::{Point, StoreState},
     retention::RetentionRule,
-    segment::{ChainEndKind, Content, End, Segment},
+    segment::{ChainEnd, ChainEndKind, Segment, SegmentContent},
 };
 pub use archiver::{
     ARCHIVE_INTERVAL_DEFAULT, Archiver, base_writer::BaseWriteError, shared_state::ArchiverOptions,
@@ -68,8 +68,8 @@ pub use offline::{
 };
 pub use offline_check::{Examination, ExaminationError};
 pub use restore::{
-    Failure, NearestPoints, ProgressCallback, RestoreFailure, RestoreProgress, Restored, Target,
-    restore,
+    FailureCause, NearestPoints, ProgressCallback, RestoreFailure, RestoreProgress, Restored,
+    Target, restore,
     restored_cluster::{Restoration, SourceKind, Summary, verify_archive},
     saved_file::{
         ReadEtcdDatabase, SavedFileError, SavedFileKind, SavedState, SnapshotStatus,

@@ -41,7 +41,7 @@ use mainstay_world::BoxFuture;
 
 use crate::archive::{Archive, ArchiveError, base::Base, point::Point};
 
-pub use failure::{Failure, NearestPoints, RestoreFailure};
+pub use failure::{FailureCause, NearestPoints, RestoreFailure};
 pub use target::Target;
 
 use self::base_selection::BaseCandidates;
@@ -112,7 +112,7 @@ pub fn restore<'a>(
             match attempt {
                 // What was written after the change of roles cannot be restored.
                 Ok(restored) if last.cluster_id() != archive.cluster_id() => {
-                    let failure = Failure::NoBaseAfterEnd { wanted: target };
+                    let failure = FailureCause::NoBaseAfterEnd { wanted: target };
                     return Err(bases.explain(failure, Some(restored.newest)).await);
                 }
                 Ok(restored) => return time_search::above_later_chains(archive, restored).await,
@@ -126,21 +126,21 @@ pub fn restore<'a>(
                 }
             }
         }
-        let failure = base_failure.unwrap_or(Failure::NothingBefore { wanted: target });
+        let failure = base_failure.unwrap_or(FailureCause::NothingBefore { wanted: target });
         Err(bases.explain(failure, None).await)
     })
 }
 
 /// A restore that did not reach the target.
 struct FailedAttempt {
-    failure: Failure,
+    failure: FailureCause,
     /// The last point that it reached; `None` if the base could not be used.
     last: Option<Point>,
 }
 
 /// Whether the object store itself failed, as opposed to an object being damaged or missing.
-const fn is_store_failure(failure: &Failure) -> bool {
-    matches!(failure, Failure::Base(ArchiveError::Store { .. }))
+const fn is_store_failure(failure: &FailureCause) -> bool {
+    matches!(failure, FailureCause::Base(ArchiveError::Store { .. }))
 }
 
 async fn from_base(
@@ -162,20 +162,20 @@ pub(crate) async fn read_base(
     archive: &Archive,
     base: &Base,
     on_progress: ProgressCallback<'_>,
-) -> Result<Store, Failure> {
+) -> Result<Store, FailureCause> {
     let of = base.bytes();
     let mut bytes = 0;
     let mut reader = archive.read_base(base);
     let mut restore = StoreRestore::new();
-    let unusable = |source| Failure::BaseContent { base: base.name, source };
-    while let Some(chunk) = reader.next_chunk().await.map_err(Failure::Base)? {
+    let unusable = |source| FailureCause::BaseContent { base: base.name, source };
+    while let Some(chunk) = reader.next_chunk().await.map_err(FailureCause::Base)? {
         restore.push(&chunk).map_err(unusable)?;
         bytes += chunk.len() as u64;
         on_progress(RestoreProgress::Base { bytes: bytes.min(of), of });
     }
     let mut store = restore.finish().map_err(unusable)?;
     store.set_wall_ms(base.at.wall_ms);
-    Versions::default().check_store(&store).map_err(Failure::Rules)?;
+    Versions::default().check_store(&store).map_err(FailureCause::Rules)?;
     let is_same = base.at.state.is_some_and(|state| state.hash == store.hash());
-    if is_same { Ok(store) } else { Err(Failure::OtherBase { base: base.name }) }
+    if is_same { Ok(store) } else { Err(FailureCause::OtherBase { base: base.name }) }
 }

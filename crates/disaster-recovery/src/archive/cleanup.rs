@@ -139,7 +139,7 @@ mod tests {
     use crate::archive::{
         base::{Base, BasePart},
         point::{Point, StoreState},
-        segment::{Content, End, Segment},
+        segment::{ChainEnd, Segment, SegmentContent},
         tail::ChainTail,
     };
 
@@ -173,13 +173,13 @@ mod tests {
             let (from, to) = (point(day, day), point(day + 1, day));
             let mut segment = ChainTail::next(tail.as_ref(), WRITTEN_BY, from, to, vec![entry]);
             if day == days {
-                let end = End {
+                let end = ChainEnd {
                     successor: 2,
                     successor_epoch: 2,
                     wall_ms: day * DAY_MS,
                     kind: crate::ChainEndKind::Failover,
                 };
-                segment = Segment { from: to, to, content: Content::End(end), ..segment };
+                segment = Segment { from: to, to, content: SegmentContent::End(end), ..segment };
             }
             let written =
                 archive.create_segment(segment.clone().into(), Duration::from_secs(1)).await;

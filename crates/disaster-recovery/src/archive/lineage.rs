@@ -11,7 +11,7 @@ use mainstay_world::{BoxFuture, ObjectStore};
 
 use crate::{
     Archive, ArchiveError,
-    archive::{object_names::BaseName, point::Point, segment::End},
+    archive::{object_names::BaseName, point::Point, segment::ChainEnd},
 };
 
 /// More commands than a cluster applies in a millisecond.
@@ -27,11 +27,11 @@ pub(crate) const fn chain_of(site: &Site, own: Identity) -> Chain {
 }
 
 /// The chain that follows the `end` of `chain`.
-pub(crate) fn chain_after(chain: Chain, end: &End) -> Chain {
+pub(crate) fn chain_after(chain: Chain, end: &ChainEnd) -> Chain {
     Chain { id: next_id(end), epoch: end.successor_epoch, home: chain.home }
 }
 
-fn next_id(end: &End) -> u64 {
+fn next_id(end: &ChainEnd) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(&end.successor.to_le_bytes(), end.successor_epoch).max(1)
 }
 
@@ -45,7 +45,7 @@ pub(crate) const fn reachable_in(reached: Reached, elapsed_ms: u64) -> Reached {
 }
 
 /// A chain, and its end if it has one.
-type ChainWithEnd = (u64, Option<(End, Point)>);
+type ChainWithEnd = (u64, Option<(ChainEnd, Point)>);
 
 async fn list(store: &Arc<dyn ObjectStore>) -> Result<Vec<ChainWithEnd>, ArchiveError> {
     let mut chains = Vec::new();
@@ -120,7 +120,7 @@ impl Archive {
 
     /// The END of this chain and its point; `None` if the newest segment is not an END, or is
     /// damaged.
-    pub(crate) async fn end(&self) -> Result<Option<(End, Point)>, ArchiveError> {
+    pub(crate) async fn end(&self) -> Result<Option<(ChainEnd, Point)>, ArchiveError> {
         match self.tail(0).await {
             Ok(tail) => Ok(tail.and_then(|tail| Some((tail.end?, tail.to)))),
             Err(error @ ArchiveError::Store { .. }) => Err(error),

@@ -43,22 +43,22 @@ pub struct Segment {
     /// The point after its last entry.
     pub to: Point,
     /// What happened between.
-    pub content: Content,
+    pub content: SegmentContent,
 }
 
 /// What a segment contains.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Content {
+pub enum SegmentContent {
     /// The entries after `from`, up to and including `to`. The payload is an
     /// [`Envelope`](mainstay_kv::Envelope), or empty.
     Entries(Vec<LogEntry>),
     /// The last segment of this chain.
-    End(End),
+    End(ChainEnd),
 }
 
 /// The end of a chain: its cluster must not acknowledge any further write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct End {
+pub struct ChainEnd {
     /// The cluster that goes on from here, and has a chain of its own.
     pub successor: u64,
     /// The successor's epoch.
@@ -87,7 +87,7 @@ struct SegmentHeader {
     unbroken_since: u64,
     from: Point,
     to: Point,
-    end: Option<End>,
+    end: Option<ChainEnd>,
 }
 
 impl Segment {
@@ -95,7 +95,7 @@ impl Segment {
     #[must_use]
     pub fn to_bytes(&self) -> (Bytes, Digest) {
         let (body, end) = match &self.content {
-            Content::Entries(entries) => {
+            SegmentContent::Entries(entries) => {
                 let rows: Vec<(u64, &Bytes)> =
                     entries.iter().map(|entry| (entry.term, &entry.payload)).collect();
                 // Sized first: the page faults of a growing buffer cost more than the compression.
@@ -104,7 +104,7 @@ impl Segment {
                 mainstay_codec::encode_into(&rows, &mut content).expect("a list has a length");
                 (pack(&content), None)
             }
-            Content::End(end) => (Vec::new(), Some(end.clone())),
+            SegmentContent::End(end) => (Vec::new(), Some(end.clone())),
         };
         let Self { number, previous, unbroken_since, from, to, .. } = *self;
         let head = SegmentHeader { number, previous, unbroken_since, from, to, end };
@@ -119,9 +119,9 @@ impl Segment {
         let opened = open::<SegmentHeader>(bytes, FileKind::ArchiveSegment, SEGMENT_FORMAT)?;
         let SegmentHeader { number, previous, unbroken_since, from, to, end } = opened.head;
         let content = match end {
-            Some(end) if opened.body.is_empty() && from == to => Content::End(end),
+            Some(end) if opened.body.is_empty() && from == to => SegmentContent::End(end),
             Some(_end) => return Err(InvalidObject::Content("has entries and an end")),
-            None => Content::Entries(read_entries(opened.body, &from, &to)?),
+            None => SegmentContent::Entries(read_entries(opened.body, &from, &to)?),
         };
         if number == 0 || unbroken_since == 0 || unbroken_since > number {
             return Err(InvalidObject::Content("has an impossible number"));
@@ -135,17 +135,17 @@ impl Segment {
     #[must_use]
     pub fn entries(&self) -> &[LogEntry] {
         match &self.content {
-            Content::Entries(entries) => entries,
-            Content::End(_end) => &[],
+            SegmentContent::Entries(entries) => entries,
+            SegmentContent::End(_end) => &[],
         }
     }
 
     /// The end of the chain, if this is it.
     #[must_use]
-    pub const fn end(&self) -> Option<&End> {
+    pub const fn end(&self) -> Option<&ChainEnd> {
         match &self.content {
-            Content::Entries(_entries) => None,
-            Content::End(end) => Some(end),
+            SegmentContent::Entries(_entries) => None,
+            SegmentContent::End(end) => Some(end),
         }
     }
 }
@@ -203,19 +203,19 @@ mod tests {
             unbroken_since: 4,
             from: point(9, 1, 8),
             to: point(9 + entries.len() as u64, 2, 8 + commands),
-            content: Content::Entries(entries),
+            content: SegmentContent::Entries(entries),
         }
     }
 
     fn end() -> Segment {
-        let end = End {
+        let end = ChainEnd {
             successor: 0x0304,
             successor_epoch: 2,
             wall_ms: 200,
             kind: ChainEndKind::Failover,
         };
         let at = point(9, 1, 8);
-        Segment { from: at, to: at, content: Content::End(end), ..segment(&[]) }
+        Segment { from: at, to: at, content: SegmentContent::End(end), ..segment(&[]) }
     }
 
     #[test]
@@ -302,7 +302,7 @@ mod tests {
                 number,
                 unbroken_since: number,
                 to: Point { position: last, sequence: 8 + commands, wall_ms, state },
-                content: Content::Entries(entries),
+                content: SegmentContent::Entries(entries),
                 ..segment(&[])
             };
             let (bytes, digest) = segment.to_bytes();

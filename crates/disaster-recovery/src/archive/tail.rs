@@ -5,7 +5,7 @@ use mainstay_storage::{Identity, LogEntry};
 use crate::archive::{
     digest::Digest,
     point::Point,
-    segment::{Content, End, Segment},
+    segment::{ChainEnd, Segment, SegmentContent},
 };
 
 /// The newest known segment; what the next one has to refer to.
@@ -15,7 +15,7 @@ pub(crate) struct ChainTail {
     pub(crate) digest: Digest,
     pub(crate) unbroken_since: u64,
     pub(crate) to: Point,
-    pub(crate) end: Option<End>,
+    pub(crate) end: Option<ChainEnd>,
 }
 
 impl ChainTail {
@@ -31,8 +31,16 @@ impl ChainTail {
     }
 
     /// The END after `tail`.
-    pub(crate) fn end(tail: Option<&Self>, written_by: Identity, at: Point, end: End) -> Segment {
-        Segment { content: Content::End(end), ..Self::next(tail, written_by, at, at, Vec::new()) }
+    pub(crate) fn end(
+        tail: Option<&Self>,
+        written_by: Identity,
+        at: Point,
+        end: ChainEnd,
+    ) -> Segment {
+        Segment {
+            content: SegmentContent::End(end),
+            ..Self::next(tail, written_by, at, at, Vec::new())
+        }
     }
 
     /// The segment after `tail` with the entries from `from` to `to`. Without a tail it is the
@@ -53,7 +61,7 @@ impl ChainTail {
             unbroken_since: continued.map_or(number, |tail| tail.unbroken_since),
             from,
             to,
-            content: Content::Entries(entries),
+            content: SegmentContent::Entries(entries),
         }
     }
 }

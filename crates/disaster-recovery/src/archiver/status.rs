@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mainstay_world::Instant;
 
-use crate::archive::{point::Point, segment::End};
+use crate::archive::{point::Point, segment::ChainEnd};
 
 /// What a node knows of its cluster's archive. A follower polls it every few seconds.
 #[derive(Debug, Clone, Default)]
@@ -37,7 +37,7 @@ pub struct ArchiveStatus {
     /// What needs an operator: a fork, lost objects, or writes that have waited too long.
     pub alarm: Option<String>,
     /// The archive has ended: another cluster has taken over.
-    pub end: Option<End>,
+    pub end: Option<ChainEnd>,
 }
 
 impl ArchiveStatus {

@@ -10,7 +10,7 @@ use crate::{
     restore::{
         Target,
         clock_skew::GAP_MS_MAX,
-        failure::{Failure, NearestPoints, RestoreFailure},
+        failure::{FailureCause, NearestPoints, RestoreFailure},
         target::LocatedTime,
     },
 };
@@ -37,7 +37,7 @@ impl<'a> BaseCandidates<'a> {
         };
         let names = archive.usable_bases().await.map_err(|error| alone(error.into()))?;
         if names.is_empty() {
-            return Err(alone(Failure::Empty { location: archive.place().to_owned() }));
+            return Err(alone(FailureCause::Empty { location: archive.place().to_owned() }));
         }
         let mut bases = Self { archive, names, left: 0, before_target: 0 };
         let count = match (target, target.time()) {
@@ -53,16 +53,20 @@ impl<'a> BaseCandidates<'a> {
     }
 
     /// The next base to try; `None` if there is none left.
-    pub(super) async fn next(&mut self) -> Option<Result<Base, Failure>> {
+    pub(super) async fn next(&mut self) -> Option<Result<Base, FailureCause>> {
         self.left = self.left.checked_sub(1)?;
-        Some(self.archive.base(&self.names[self.left]).await.map_err(Failure::Base))
+        Some(self.archive.base(&self.names[self.left]).await.map_err(FailureCause::Base))
     }
 
     /// Adds the nearest points that can be restored; `last` is the last one that was reached.
-    pub(super) async fn explain(&self, failure: Failure, last: Option<Point>) -> RestoreFailure {
+    pub(super) async fn explain(
+        &self,
+        failure: FailureCause,
+        last: Option<Point>,
+    ) -> RestoreFailure {
         let behind = match (&failure, last) {
             // No point follows the newest one.
-            (Failure::NothingThatFar { .. }, _) => None,
+            (FailureCause::NothingThatFar { .. }, _) => None,
             (_, Some(last)) => self.names.iter().find(|base| base.index > last.position.index),
             (_, None) => self.names.get(self.before_target),
         };
@@ -75,7 +79,7 @@ impl<'a> BaseCandidates<'a> {
     }
 
     /// The number of bases that are at or before a time.
-    async fn up_to_time(&mut self, time: LocatedTime) -> Result<usize, Failure> {
+    async fn up_to_time(&mut self, time: LocatedTime) -> Result<usize, FailureCause> {
         let before = self.count(|at| at.sequence <= time.last_before).await?;
         if time.excludes(time.last_before.saturating_add(1)) {
             return Ok(before);
@@ -94,7 +98,7 @@ impl<'a> BaseCandidates<'a> {
 
     /// The number of bases up to the last one for which `is_early` holds. Bases that cannot be read
     /// are left out.
-    async fn count(&mut self, is_early: impl Fn(&Point) -> bool) -> Result<usize, Failure> {
+    async fn count(&mut self, is_early: impl Fn(&Point) -> bool) -> Result<usize, FailureCause> {
         let (mut low, mut high) = (0, self.names.len());
         while low < high {
             let middle = low.midpoint(high);

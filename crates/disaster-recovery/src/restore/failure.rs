@@ -16,7 +16,7 @@ use crate::{
 pub struct RestoreFailure {
     /// The cause.
     #[source]
-    pub failure: Box<Failure>,
+    pub failure: Box<FailureCause>,
     /// What can be restored.
     pub nearest: NearestPoints,
 }
@@ -32,7 +32,7 @@ pub struct NearestPoints {
 
 /// The cause of a failed restore.
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
+pub enum FailureCause {
     /// The archive holds nothing that a restore could begin with.
     #[error("the archive at {location} has no base yet")]
     Empty {
@@ -136,7 +136,7 @@ impl From<ArchiveError> for RestoreFailure {
     }
 }
 
-impl Failure {
+impl FailureCause {
     /// Whether entries were applied that do not belong to the cluster's state.
     pub(super) const fn corrupts_store(&self) -> bool {
         matches!(self, Self::Diverged { .. } | Self::Rules(_))
@@ -191,7 +191,7 @@ mod tests {
             state: Some(StoreState { revision, hash: 0 }),
         };
         let failure = RestoreFailure {
-            failure: Box::new(Failure::MissingSegment { segment: 7 }),
+            failure: Box::new(FailureCause::MissingSegment { segment: 7 }),
             nearest: NearestPoints {
                 before: Some(point(5, 1_766_163_791_250)),
                 after: Some(point(9, 1_766_163_801_000)),

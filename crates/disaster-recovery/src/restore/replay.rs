@@ -12,7 +12,7 @@ use crate::{
         site_record::SiteRecord,
     },
     restore::{
-        Failure, ProgressCallback, RestoreProgress, Restored, Target,
+        FailureCause, ProgressCallback, RestoreProgress, Restored, Target,
         read_ahead::{DecodedEntry, DecodedSegment, SegmentReadAhead},
         target::ReplayAction,
     },
@@ -48,7 +48,7 @@ pub(super) struct NewestPoint {
 impl NewestPoint {
     /// Finds the newest point in the segments from `first` to `last`. Damaged ones are skipped,
     /// because damage after the target does not matter.
-    async fn find(archive: &Archive, (first, last): (u64, u64)) -> Result<Self, Failure> {
+    async fn find(archive: &Archive, (first, last): (u64, u64)) -> Result<Self, FailureCause> {
         let mut failure = None;
         for number in (first..=last).rev().take(NEWEST_TRIED_MAX) {
             match archive.segment(number).await {
@@ -57,14 +57,14 @@ impl NewestPoint {
                 }
                 Err(error @ ArchiveError::Store { .. }) => return Err(error.into()),
                 Ok(None) => {
-                    failure.get_or_insert(Failure::MissingSegment { segment: number });
+                    failure.get_or_insert(FailureCause::MissingSegment { segment: number });
                 }
                 Err(damaged) => {
                     failure.get_or_insert(damaged.into());
                 }
             }
         }
-        Err(failure.unwrap_or(Failure::MissingSegment { segment: last }))
+        Err(failure.unwrap_or(FailureCause::MissingSegment { segment: last }))
     }
 }
 
@@ -95,7 +95,7 @@ impl Replay {
         archive: &Archive,
         first: u64,
         on_progress: ProgressCallback<'_>,
-    ) -> Result<Option<NewestPoint>, Failure> {
+    ) -> Result<Option<NewestPoint>, FailureCause> {
         let Some((first, last)) = self.segments_after_base(archive, first).await? else {
             return self.end().map(|()| None);
         };
@@ -121,7 +121,7 @@ impl Replay {
         &self,
         archive: &Archive,
         first: u64,
-    ) -> Result<Option<(u64, u64)>, Failure> {
+    ) -> Result<Option<(u64, u64)>, FailureCause> {
         let before = first - 1;
         if let Some(last) = archive.newest_segment(before).await? {
             return Ok(Some((first, last)));
@@ -143,7 +143,7 @@ impl Replay {
         if is_the_end || sabotage::assumes_the_end(archive.buggify()) {
             Ok(None)
         } else {
-            Err(Failure::EndUnknown)
+            Err(FailureCause::EndUnknown)
         }
     }
 
@@ -154,7 +154,7 @@ impl Replay {
         archive: &Archive,
         (first, last): (u64, u64),
         on_progress: ProgressCallback<'_>,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, FailureCause> {
         let mut read_ahead = SegmentReadAhead::begin(archive, first, last);
         let of = (last + 1).saturating_sub(first);
         let mut count = 0;
@@ -179,11 +179,11 @@ impl Replay {
     }
 
     /// Whether the target is reached with the last entry of the archive.
-    fn end(&self) -> Result<(), Failure> {
+    fn end(&self) -> Result<(), FailureCause> {
         if self.target.is_reached_at_the_end(&self.store) {
             Ok(())
         } else {
-            Err(Failure::NothingThatFar { wanted: self.target })
+            Err(FailureCause::NothingThatFar { wanted: self.target })
         }
     }
 
@@ -197,10 +197,10 @@ impl Replay {
     }
 
     /// Applies the entries of a segment up to the target; returns whether that is reached.
-    fn segment(&mut self, segment: DecodedSegment) -> Result<bool, Failure> {
+    fn segment(&mut self, segment: DecodedSegment) -> Result<bool, FailureCause> {
         let DecodedSegment { number, from, to, entries } = segment;
         if from.position.index > self.last.index {
-            return Err(Failure::Gap { segment: number, last: self.last });
+            return Err(FailureCause::Gap { segment: number, last: self.last });
         }
         // The first segment may begin before the base.
         let known = entries.partition_point(|entry| entry.position.index <= self.last.index);
@@ -222,7 +222,7 @@ impl Replay {
         let state = StoreState { revision: self.store.revision(), hash: self.store.hash() };
         if let Some(recorded) = to.state {
             if recorded != state {
-                return Err(Failure::Diverged { segment: number });
+                return Err(FailureCause::Diverged { segment: number });
             }
             self.comparisons += 1;
         }
@@ -231,7 +231,7 @@ impl Replay {
     }
 
     /// Applies an entry, unless it lies after the target; returns whether it was applied.
-    fn entry(&mut self, entry: DecodedEntry, whole: bool) -> Result<bool, Failure> {
+    fn entry(&mut self, entry: DecodedEntry, whole: bool) -> Result<bool, FailureCause> {
         let DecodedEntry { position, envelope } = entry;
         let Some(envelope) = envelope else {
             self.last = position;
@@ -241,7 +241,9 @@ impl Replay {
             match self.target.step(&self.store, &envelope, position.term) {
                 ReplayAction::Apply => {}
                 ReplayAction::Stop => return Ok(false),
-                ReplayAction::Unknown => return Err(Failure::UnknownTime { wanted: self.target }),
+                ReplayAction::Unknown => {
+                    return Err(FailureCause::UnknownTime { wanted: self.target });
+                }
                 ReplayAction::EndLeases => {
                     // The leases that end with this entry, without its command.
                     let proposal = Proposal::by_system(Command::Tick);
@@ -253,7 +255,7 @@ impl Replay {
         let is_empty = || self.store.sequence() == 0;
         self.versions
             .check_command(&envelope.proposal.command, is_empty)
-            .map_err(Failure::Rules)?;
+            .map_err(FailureCause::Rules)?;
         self.store.apply(envelope, position.term);
         self.last = position;
         self.entries += 1;

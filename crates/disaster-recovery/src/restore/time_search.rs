@@ -16,7 +16,7 @@ use mainstay_world as world;
 use crate::{
     archive::{Archive, ArchiveError, point::Point, segment::Segment},
     restore::{
-        Failure, NearestPoints, RestoreFailure, Restored, Target,
+        FailureCause, NearestPoints, RestoreFailure, Restored, Target,
         clock_skew::{ClockPair, ClockReading, TimeBounds, locate_in_readings},
         target::LocatedTime,
     },
@@ -68,7 +68,7 @@ pub(super) async fn locate(archive: &Archive, target: Target) -> Result<Target, 
         if verdict.is_certain {
             return Ok(Target::Located(LocatedTime { wall_ms, last_before, first_after }));
         }
-        let failure = Box::new(Failure::UnknownTime { wanted: target });
+        let failure = Box::new(FailureCause::UnknownTime { wanted: target });
         return Err(RestoreFailure { failure, nearest: search.around(last_before, first_after) });
     }
 }

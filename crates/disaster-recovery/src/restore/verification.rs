@@ -9,7 +9,7 @@ use mainstay_world::{BoxFuture, with_causes};
 
 use crate::{
     archive::{Archive, ArchiveError, base::Base},
-    restore::{Failure, ProgressCallback, Replay, Target, read_base},
+    restore::{FailureCause, ProgressCallback, Replay, Target, read_base},
 };
 
 /// The most problems that are reported.
@@ -48,7 +48,7 @@ pub fn verify<'a>(
         if found.bases == 0 && found.problems.is_empty() {
             found
                 .problems
-                .push(Failure::Empty { location: archive.place().to_owned() }.to_string());
+                .push(FailureCause::Empty { location: archive.place().to_owned() }.to_string());
         }
         Ok(found)
     })
@@ -73,7 +73,7 @@ impl ArchiveVerification {
         for name in names {
             match chain.base(&name).await {
                 Ok(base) => bases.push(base),
-                Err(error) => self.report(chain, Failure::Base(error))?,
+                Err(error) => self.report(chain, FailureCause::Base(error))?,
             }
         }
         for (at, base) in bases.iter().enumerate() {
@@ -95,9 +95,9 @@ impl ArchiveVerification {
     }
 
     /// Records a problem of an object, and returns a failure of the store.
-    fn report(&mut self, chain: &Archive, failure: Failure) -> Result<(), ArchiveError> {
+    fn report(&mut self, chain: &Archive, failure: FailureCause) -> Result<(), ArchiveError> {
         let problem = match failure {
-            Failure::Archive(error) | Failure::Base(error) => match error {
+            FailureCause::Archive(error) | FailureCause::Base(error) => match error {
                 ArchiveError::Store { .. } => return Err(error),
                 of_an_object => with_causes(&of_an_object),
             },
@@ -120,7 +120,7 @@ async fn check(
     base: &Base,
     segments: Option<(u64, u64)>,
     on_progress: ProgressCallback<'_>,
-) -> Result<u64, Failure> {
+) -> Result<u64, FailureCause> {
     let store = read_base(archive, base, on_progress).await?;
     let mut replay = Replay::begin(store, base, Target::Newest);
     if let Some(segments) = segments {

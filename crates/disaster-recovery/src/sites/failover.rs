@@ -18,7 +18,7 @@ use crate::{
     archive::{
         lineage::{chain_after, reachable_in},
         point::{Point, StoreState, elapsed_at_most},
-        segment::{ChainEndKind, End, Segment},
+        segment::{ChainEnd, ChainEndKind, Segment},
         tail::ChainTail,
     },
     sabotage,
@@ -85,7 +85,7 @@ pub(super) async fn force(sites: &Sites, view: &SiteView) -> Result<(), SiteStep
 pub(super) async fn resume(
     sites: &Sites,
     view: &SiteView,
-    end: &End,
+    end: &ChainEnd,
     follower: &mut ChainFollower,
 ) -> Result<(), SiteStepError> {
     if end.kind == ChainEndKind::Failover && sabotage::forgets_own_end(&sites.options.buggify) {
@@ -159,7 +159,7 @@ async fn decide(
 async fn take_permit(
     sites: &Sites,
     view: &SiteView,
-    end: &End,
+    end: &ChainEnd,
     follower: &mut ChainFollower,
 ) -> Result<Result<bool, OrderError>, SiteStepError> {
     let Some(witness) = &sites.options.witness else {
@@ -193,8 +193,8 @@ async fn take_permit(
     Ok(Ok(witness.report_primary(view.chain.home, state.version, report, permit).await?))
 }
 
-fn end(view: &SiteView) -> End {
-    End {
+fn end(view: &SiteView) -> ChainEnd {
+    ChainEnd {
         successor: view.identity.cluster_id,
         successor_epoch: view.chain.epoch + 1,
         wall_ms: world::wall_clock_ms(),
@@ -208,7 +208,7 @@ pub(super) const fn written_by(view: &SiteView) -> Identity {
 }
 
 /// Creates END at the next number; returns false if that is taken.
-async fn create_end(sites: &Sites, view: &SiteView, end: &End) -> Result<bool, SiteStepError> {
+async fn create_end(sites: &Sites, view: &SiteView, end: &ChainEnd) -> Result<bool, SiteStepError> {
     assert!(view.site.takeover.is_some(), "the decision is replicated before END is created");
     let (archive, next) = (sites.archive(view.chain.id), view.site.next_segment);
     let last = next.saturating_sub(1);
@@ -247,7 +247,7 @@ fn own_point(sites: &Sites, view: &SiteView, applied: Option<LogPosition>) -> Po
     })
 }
 
-async fn open(sites: &Sites, view: &SiteView, end: &End) -> Result<(), SiteStepError> {
+async fn open(sites: &Sites, view: &SiteView, end: &ChainEnd) -> Result<(), SiteStepError> {
     let (revision, written_ms) =
         (sites.consensus().read(Store::revision), sites.consensus().read(Store::wall_ms));
     let since = |wall_ms| world::wall_clock_ms().saturating_sub(wall_ms);
@@ -286,7 +286,7 @@ async fn open(sites: &Sites, view: &SiteView, end: &End) -> Result<(), SiteStepE
 pub(super) async fn open_above(
     sites: &Sites,
     view: &SiteView,
-    end: &End,
+    end: &ChainEnd,
     reached: Reached,
     event: SiteEvent,
 ) -> Result<(), SiteStepError> {

@@ -15,7 +15,7 @@ use crate::{
     archive::{
         lineage::{chain_after, open_chains},
         point::Point,
-        segment::{ChainEndKind, End},
+        segment::{ChainEnd, ChainEndKind},
         tail::ChainTail,
     },
     sites::{PermitChange, SiteReport, SiteStepError, SiteView, Sites, failover},
@@ -75,7 +75,7 @@ pub(super) async fn step(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
         }
         None => {}
     }
-    let end = End {
+    let end = ChainEnd {
         successor: view.identity.cluster_id,
         successor_epoch: view.chain.epoch + EPOCH_STEP,
         wall_ms: world::wall_clock_ms(),
@@ -100,7 +100,7 @@ pub(super) async fn step(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
 async fn await_permit_expiry(
     sites: &Sites,
     view: &SiteView,
-    end: &End,
+    end: &ChainEnd,
 ) -> Result<bool, SiteStepError> {
     let Some(witness) = &sites.options.witness else { return Ok(true) };
     let Ok(state) = witness.read(view.chain.home).await else { return Ok(true) };
@@ -122,7 +122,12 @@ async fn await_permit_expiry(
     Ok(false)
 }
 
-async fn open(sites: &Sites, view: &SiteView, end: &End, at: Point) -> Result<(), SiteStepError> {
+async fn open(
+    sites: &Sites,
+    view: &SiteView,
+    end: &ChainEnd,
+    at: Point,
+) -> Result<(), SiteStepError> {
     let reported = sites.findings().witness.primary.map_or(0, |last| last.revision);
     let revision = at.state.map_or(at.sequence, |state| state.revision).max(reported);
     let detail = "replaced the primary by force, with a state of its own".to_owned();

@@ -17,7 +17,7 @@ use crate::{
     ArchiveError,
     archive::{
         lineage::chain_after,
-        segment::{ChainEndKind, End, Segment},
+        segment::{ChainEnd, ChainEndKind, Segment},
     },
     sabotage,
     sites::{
@@ -186,7 +186,7 @@ impl ChainFollower {
         &mut self,
         sites: &Sites,
         view: &SiteView,
-        end: &End,
+        end: &ChainEnd,
     ) -> Result<Duration, SiteStepError> {
         let chain = chain_after(view.chain, end);
         let is_own = end.successor == view.identity.cluster_id;

@@ -6,8 +6,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_disaster_recovery::{
-    Archive, Base, BaseName, BasePart, Content, Digest, Failure, Point, RestoreFailure, Restored,
-    Segment, StoreState, Target, restore, verify,
+    Archive, Base, BaseName, BasePart, Digest, FailureCause, Point, RestoreFailure, Restored,
+    Segment, SegmentContent, StoreState, Target, restore, verify,
 };
 use mainstay_kv::{
     Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, KeyValue, Proposal, Put, RangeQuery,
@@ -99,7 +99,7 @@ impl Recorded {
             unbroken_since: 1,
             from: self.cut,
             to,
-            content: Content::Entries(std::mem::take(&mut self.entries)),
+            content: SegmentContent::Entries(std::mem::take(&mut self.entries)),
         };
         let written =
             self.archive.create_segment(segment.clone().into(), WAIT).await.expect("is written");
@@ -282,7 +282,7 @@ async fn a_state_that_diverges_from_the_cluster_is_refused() {
     last.payload = other.to_bytes().expect("encodes");
     recorded.cut().await;
     let refusal = recorded.refused(Target::Newest).await;
-    assert!(matches!(*refusal.failure, Failure::Diverged { segment: 2 }), "{refusal}");
+    assert!(matches!(*refusal.failure, FailureCause::Diverged { segment: 2 }), "{refusal}");
     assert_eq!(refusal.nearest.before.map(|point| point.position.index), Some(1));
 }
 

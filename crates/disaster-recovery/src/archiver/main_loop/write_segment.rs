@@ -14,7 +14,7 @@ use crate::{
     archive::{
         PUT_TIMEOUT,
         point::Point,
-        segment::{ChainEndKind, End, Segment},
+        segment::{ChainEnd, ChainEndKind, Segment},
         tail::ChainTail,
     },
     archiver::{
@@ -270,8 +270,8 @@ impl ArchiverLoop {
     }
 }
 
-fn end(own: Identity, successor: Successor) -> End {
-    End {
+fn end(own: Identity, successor: Successor) -> ChainEnd {
+    ChainEnd {
         successor: successor.cluster_id,
         successor_epoch: own.epoch + 1,
         wall_ms: world::wall_clock_ms(),

@@ -13,7 +13,7 @@ use crate::{
         lineage::chain_after,
         object_names::BaseName,
         point::StoreState,
-        segment::{ChainEndKind, End},
+        segment::{ChainEnd, ChainEndKind},
         tail::ChainTail,
     },
     restore::{restore, time_search::*},
@@ -105,7 +105,7 @@ impl ArchivingCluster {
     /// Ends the chain, and goes on in the next one with revisions above `jump`.
     async fn fail_over(&mut self, jump: u64) {
         let end =
-            End { successor: 2, successor_epoch: 2, wall_ms: 0, kind: ChainEndKind::Failover };
+            ChainEnd { successor: 2, successor_epoch: 2, wall_ms: 0, kind: ChainEndKind::Failover };
         let next = self.archive.sibling(chain_after(Chain::default(), &end).id);
         self.add(ChainTail::end(self.tail.as_ref(), self.identity(), self.point(), end)).await;
         self.store.begin_epoch(Reached { sequence: jump, revision: jump });
