@@ -10,20 +10,18 @@
 //!
 //! Start reading at [`run`] and [`Config`].
 
-mod archive;
 mod config;
-mod drills;
-mod each_second;
-mod joining;
-mod life;
+mod default_quota;
+mod join;
+mod lifecycle;
 mod listeners;
-mod quota;
 mod read_only;
-mod removed_folder;
+mod removed_node;
 mod run_error;
-mod sites;
-mod supervisor;
+mod systemd;
+mod ticker;
 mod tls;
+mod wiring;
 
 pub use config::check_name;
 pub use config::{
@@ -33,8 +31,8 @@ pub use config::{
     SecurityOptions, SitesConfig, TlsMode, TlsOptions, UnknownChoice,
     WATCH_PROGRESS_INTERVAL_DEFAULT, parse_duration,
 };
-pub use joining::JoinError;
-pub use life::{ExitReason, Life, run, run_in, run_observed, runtime};
+pub use join::JoinError;
+pub use lifecycle::{ExitReason, Life, run, run_in, run_observed, runtime};
 pub use listeners::Listeners;
 pub use mainstay_client::doctor;
 pub use mainstay_monitoring::{ReceiverError, WebhookFormat};

@@ -8,7 +8,7 @@ use mainstay_service::ProtectionError;
 use mainstay_tls::TlsError;
 use mainstay_world::{FolderError, TaskFailure};
 
-use crate::joining::JoinError;
+use crate::join::JoinError;
 
 /// The node could not start, or a task that it cannot do without has failed.
 #[derive(Debug, thiserror::Error)]

@@ -10,11 +10,10 @@ use mainstay_client::decode_text;
 use toml::de::{DeTable, DeValue};
 
 use super::{
-    CertAuth, ConfigError, Options, Percent,
-    group::Merge as _,
-    protection,
+    CertAuth, ConfigError, Options, Percent, protection,
     sources::{flag_of, parse},
 };
+use crate::config::option_group::Merge as _;
 
 /// The type of an option in the file.
 #[derive(Clone, Copy, PartialEq)]

@@ -66,7 +66,7 @@ mod tests {
             ("info, mainstay_node=DEBUG,", "info,mainstay_node=debug"),
             ("mainstay_node = debug", "mainstay_node=debug"),
             ("info,hyper", "info,hyper"),
-            ("mainstay_node::life", "mainstay_node::life"),
+            ("mainstay_node::join", "mainstay_node::join"),
             ("[request{id=7}]", "[request{id=7}]"),
             ("mainstay_node[request{id=7}]=Trace", "mainstay_node[request{id=7}]=trace"),
             ("off", "off"),

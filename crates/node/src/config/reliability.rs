@@ -5,11 +5,8 @@ use std::{path::PathBuf, time::Duration};
 use mainstay_monitoring::{HttpUrl, ReliabilityConfig, WebhookFormat};
 use mainstay_resilience::{breaker::BreakerSettings, error_budget::Objective};
 
-use super::{
-    ConfigError, Options, Percent, Profile, UnknownChoice,
-    choices::word,
-    group::{list, option_group},
-};
+use super::{ConfigError, Options, Percent, Profile, UnknownChoice, choices::word};
+use crate::config::option_group::{list, option_group};
 
 /// The most webhooks of a node.
 const WEBHOOKS_MAX: usize = 8;

@@ -10,7 +10,8 @@ use clap::{
     builder::{OsStringValueParser, TypedValueParser as _},
 };
 
-use super::{ConfigError, Options, group::Merge as _, security::PeerTlsFlags};
+use super::{ConfigError, Options, security::PeerTlsFlags};
+use crate::config::option_group::Merge as _;
 
 /// The prefix of all environment variables.
 const ENVIRONMENT_PREFIX: &str = "MAINSTAY_";

@@ -13,7 +13,7 @@ mod http2;
 mod keys;
 mod leaders;
 mod leases;
-mod life;
+mod lifecycle;
 mod listing;
 mod members;
 mod read_only;

@@ -6,7 +6,7 @@ use mainstay_service::{JwtKey, TokenPolicy};
 use mainstay_tls::{SignMethod, SigningKey};
 use tracing::warn;
 
-use crate::config::{ConfigError, choices::word, group::list, parse_duration};
+use crate::config::{ConfigError, choices::word, option_group::list, parse_duration};
 
 /// The longest time to live, in seconds: a year.
 const TTL_MAX: u64 = 365 * 24 * 3_600;

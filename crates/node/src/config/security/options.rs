@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use crate::config::{CertAuth, MetricsAccess, TlsMode, group::option_group};
+use crate::config::{CertAuth, MetricsAccess, TlsMode, option_group::option_group};
 
 option_group! {
     /// The options from one source. `None` means that the source does not set the option.

@@ -6,8 +6,8 @@
 //! permanent obstacle ends the node with the reason. If the folder already belongs to a cluster,
 //! its cluster id is only compared with the member's, provided that the member answers.
 
-mod obstacle;
-pub(crate) mod scaling_down;
+mod attempt_error;
+pub(crate) mod scale_down;
 
 use std::{
     path::{Path, PathBuf},
@@ -22,7 +22,7 @@ use mainstay_consensus::Consensus;
 use mainstay_world::{self as world, Instant, Net};
 use tracing::info;
 
-use self::obstacle::Obstacle;
+use self::attempt_error::Obstacle;
 
 /// The pause between two attempts: the initial value, which doubles up to the maximum.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -46,13 +46,13 @@ macro_rules! option_group {
             $($(#[$field_attribute])* pub $field: $type,)*
         }
 
-        impl $crate::config::group::Merge for $group {
+        impl $crate::config::option_group::Merge for $group {
             fn merge(self, lower: Self) -> Self {
-                Self { $($field: $crate::config::group::Merge::merge(self.$field, lower.$field),)* }
+                Self { $($field: $crate::config::option_group::Merge::merge(self.$field, lower.$field),)* }
             }
 
             fn trim(&mut self) {
-                $($crate::config::group::Merge::trim(&mut self.$field);)*
+                $($crate::config::option_group::Merge::trim(&mut self.$field);)*
             }
         }
     };

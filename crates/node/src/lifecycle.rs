@@ -35,16 +35,15 @@ use tokio::runtime::{Builder, Runtime};
 use tracing::{error, info, warn};
 
 use crate::{
-    archive,
     config::{ArchiveConfig, Config, MetricsAccess, RuntimeKind},
-    drills, each_second,
-    joining::{JoinError, join, scaling_down},
+    default_quota::default_quota_bytes,
+    join::{JoinError, join, scale_down},
     listeners::{Listeners, bind_probes},
-    quota::default_quota_bytes,
-    removed_folder::begin_anew_if_removed,
+    removed_node::begin_anew_if_removed,
     run_error::RunError,
-    sites, supervisor,
+    systemd, ticker,
     tls::{NodeTls, client_net},
+    wiring::{archive, drills, sites},
 };
 
 /// The time limit for running requests to finish after the node was told to stop.
@@ -158,9 +157,9 @@ async fn live_on_this_machine(
     let listeners = tls.wrap(Listeners::bind(world.net.as_ref(), &config).await?);
     let shutdown = Box::pin(async {
         shutdown.await;
-        supervisor::tell(supervisor::State::Stopping);
+        systemd::tell(systemd::State::Stopping);
     });
-    let ready = Box::new(|_consensus: &_| supervisor::tell(supervisor::State::Ready));
+    let ready = Box::new(|_consensus: &_| systemd::tell(systemd::State::Ready));
     let storage = StorageOptions::default();
     let ended = Box::pin(live(world, listeners, tls, config, storage, ready, shutdown)).await;
     history.close().await;
@@ -370,9 +369,9 @@ async fn run_loops(node: &AppState, console: &Console, config: &Config) -> Infal
     let consensus = node.door.consensus();
     tokio::join!(
         biased;
-        restarted("scaling-down", || scaling_down::look_after(consensus, &config.birth)),
+        restarted("scaling-down", || scale_down::look_after(consensus, &config.birth)),
         restarted("switchover-drills", || drills::run_switchovers(config, node.sites.as_ref(), &node.reliability)),
-        restarted("sampling", || each_second::look_after(node, console)),
+        restarted("sampling", || ticker::look_after(node, console)),
         monitor::run(node.observed()),
     );
     std::future::pending().await
