@@ -378,7 +378,7 @@ impl Archive {
 }
 
 fn no_response(deadline: Duration) -> String {
-    format!("there was no answer within {} s", deadline.as_secs())
+    format!("there was no response within {} s", deadline.as_secs())
 }
 
 impl std::fmt::Debug for Archive {

@@ -173,7 +173,7 @@ impl Archiver {
             let ended = async { drop(state.wait_for(|state| state.has_stopped).await) };
             if world::timeout(2 * FINAL_FLUSH_TIMEOUT, ended).await.is_err() {
                 warn!(
-                    "the archive did not answer, so its last entries follow after the next start"
+                    "the archive did not respond, so its last entries follow after the next start"
                 );
             }
         })

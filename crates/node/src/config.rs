@@ -36,7 +36,7 @@ use mainstay_kv::Settings;
 pub use mainstay_monitoring::{Percent, ReliabilityConfig};
 use mainstay_service::{Protection, QUOTA_BYTES_MIN};
 
-use addresses::{client_url, host_and_port, is_everywhere, peer};
+use addresses::{client_url, host_and_port, is_unspecified, peer};
 use log_filter::log_filter;
 
 pub use archive::ArchiveConfig;
@@ -91,7 +91,7 @@ pub struct Config {
     pub advertise_peer_addr: String,
     /// How this node finds its cluster.
     pub birth: Birth,
-    /// How long to retry joining a cluster while the obstacle is temporary.
+    /// How long to retry joining a cluster while the error is temporary.
     pub join_timeout: Duration,
     /// A file with the user that may add this node, `NAME:PASSWORD`, if the cluster has users.
     pub join_user_file: Option<PathBuf>,
@@ -187,7 +187,7 @@ impl Config {
             .collect::<Result<Vec<_>, _>>()?;
         let security = Security::resolve(options.security)?;
         security.check_advertised(&advertise_client_urls, &client_addr)?;
-        if advertise_client_urls.is_empty() && is_everywhere(client_host) {
+        if advertise_client_urls.is_empty() && is_unspecified(client_host) {
             return Err(ConfigError::invalid(
                 "client_addr",
                 &client_addr,
@@ -256,8 +256,8 @@ impl Config {
     }
 }
 
-fn join_timeout(said: Option<u64>) -> Result<Duration, ConfigError> {
-    match said {
+fn join_timeout(given: Option<u64>) -> Result<Duration, ConfigError> {
+    match given {
         None => Ok(JOIN_TIMEOUT_DEFAULT),
         Some(ms) if ms <= JOIN_TIMEOUT_MS_MAX => Ok(Duration::from_millis(ms)),
         Some(ms) => Err(ConfigError::invalid(
@@ -268,8 +268,8 @@ fn join_timeout(said: Option<u64>) -> Result<Duration, ConfigError> {
     }
 }
 
-fn watch_progress_interval(said: Option<u64>) -> Result<Duration, ConfigError> {
-    match said {
+fn watch_progress_interval(given: Option<u64>) -> Result<Duration, ConfigError> {
+    match given {
         None => Ok(WATCH_PROGRESS_INTERVAL_DEFAULT),
         Some(ms) if ms >= WATCH_PROGRESS_INTERVAL_MS_MIN => Ok(Duration::from_millis(ms)),
         Some(ms) => Err(ConfigError::invalid(
@@ -336,14 +336,14 @@ fn birth(name: &str, bootstrap: &[String], join: Option<String>) -> Result<Birth
 fn advertised_peer(
     name: &str,
     birth: &Birth,
-    said: Option<String>,
+    given: Option<String>,
     peer_host: &str,
     peer_port: u16,
 ) -> Result<String, ConfigError> {
-    let said = said.filter(|address| !address.is_empty());
-    if let Some(address) = &said {
+    let given = given.filter(|address| !address.is_empty());
+    if let Some(address) = &given {
         let (host, port) = host_and_port("advertise_peer_addr", address)?;
-        if port == 0 || is_everywhere(host) {
+        if port == 0 || is_unspecified(host) {
             return Err(ConfigError::invalid(
                 "advertise_peer_addr",
                 address,
@@ -353,14 +353,14 @@ fn advertised_peer(
     }
     let listed = birth.founders().iter().find(|peer| peer.name == name);
     let listed = listed.map(|peer| peer.peer_address.clone());
-    match (said, listed) {
-        (Some(said), Some(listed)) if said != listed => Err(ConfigError::invalid(
+    match (given, listed) {
+        (Some(given), Some(listed)) if given != listed => Err(ConfigError::invalid(
             "advertise_peer_addr",
-            &said,
+            &given,
             "the bootstrap list has another address for this node",
         )),
         (Some(address), _) | (None, Some(address)) => Ok(address),
-        (None, None) if is_everywhere(peer_host) => Err(ConfigError::invalid(
+        (None, None) if is_unspecified(peer_host) => Err(ConfigError::invalid(
             "peer_addr",
             &format!("{peer_host}:{peer_port}"),
             "it listens on every address, so advertise_peer_addr must say where peers dial this node",

@@ -1,10 +1,10 @@
 //! Joins a node with an empty data folder to a running cluster.
 //!
 //! The node asks the server at the configured URL to identify itself, and then requests from that
-//! member to be added as a learner. The answer contains the cluster id, which is stored in the
-//! folder before anything else. Temporary obstacles are logged and retried up to a time limit; a
-//! permanent obstacle ends the node with the reason. If the folder already belongs to a cluster,
-//! its cluster id is only compared with the member's, provided that the member answers.
+//! member to be added as a learner. The response contains the cluster id, which is stored in the
+//! folder before anything else. Temporary errors are logged and retried up to a time limit; a
+//! permanent error ends the node with the reason. If the folder already belongs to a cluster,
+//! its cluster id is only compared with the member's, provided that the member responds.
 
 mod attempt_error;
 pub(crate) mod scale_down;
@@ -22,23 +22,23 @@ use mainstay_consensus::Consensus;
 use mainstay_world::{self as world, Instant, Net};
 use tracing::info;
 
-use self::attempt_error::Obstacle;
+use self::attempt_error::AttemptError;
 
 /// The pause between two attempts: the initial value, which doubles up to the maximum.
 const PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// The timeout for the server at the URL to identify itself.
-const INTRODUCTION: Duration = Duration::from_secs(1);
+const VERSION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for one request to be added.
-const ATTEMPT: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How often an unchanged obstacle is logged again.
-const REMINDER: Duration = Duration::from_secs(10);
+/// How often an unchanged error is logged again.
+const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The timeout for a member to report its cluster id.
-const COMPARING: Duration = Duration::from_secs(2);
+const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The node could not join. The cluster is unchanged unless the variant says otherwise.
 #[derive(Debug, thiserror::Error)]
@@ -107,32 +107,33 @@ pub enum JoinError {
 }
 
 /// Joins the cluster of the member at `url`. Returns when the cluster id is stored in the data
-/// folder. Temporary obstacles are retried for `patience`. `user_file` names the user that may add
+/// folder. Temporary errors are retried for `timeout`. `user_file` names the user that may add
 /// this node.
 pub(crate) async fn join(
     consensus: &Consensus,
     net: Arc<dyn Net>,
     url: &str,
-    patience: Duration,
+    timeout: Duration,
     user_file: Option<&Path>,
 ) -> Result<(), JoinError> {
     let endpoint: Endpoint = url.parse()?;
     let read =
         |path: &Path| read_user(path).map_err(|why| JoinError::User { path: path.into(), why });
     let credentials = user_file.map(read).transpose()?;
-    let options = ClientOptions { timeout: ATTEMPT, ..ClientOptions::new(vec![endpoint.clone()]) };
+    let options =
+        ClientOptions { timeout: ATTEMPT_TIMEOUT, ..ClientOptions::new(vec![endpoint.clone()]) };
     let client = Client::new(Arc::clone(&net), options).with_credentials(credentials);
     let folder = consensus.status().cluster_id;
     if folder != 0 {
-        return compare(folder, &client, url).await;
+        return check_same_cluster(folder, &client, url).await;
     }
     consensus.set_trouble(&format!("this node is joining the cluster of {url}"));
     let record = consensus.own_record();
     let member = NewMember { peer_address: record.peer_address, id: Some(record.folder_id) };
-    let mut joining = Joining { net, client, endpoint, member, version: None };
-    let give_up = Instant::now() + patience;
+    let mut joining = Joiner { net, client, endpoint, member, version: None };
+    let give_up = Instant::now() + timeout;
     let mut pause = PAUSE;
-    let mut told: Option<(String, Instant)> = None;
+    let mut last_logged: Option<(String, Instant)> = None;
     loop {
         let why = match joining.attempt().await {
             Ok(change) => {
@@ -142,26 +143,27 @@ pub(crate) async fn join(
                     replaces = ?change.replaces, "this node is a learner of the cluster");
                 return Ok(());
             }
-            Err(Obstacle::NoMember(why)) => return Err(JoinError::NoMember { why }),
-            Err(Obstacle::Refusal(why)) => {
+            Err(AttemptError::NoMember(why)) => return Err(JoinError::NoMember { why }),
+            Err(AttemptError::Refused(why)) => {
                 return Err(JoinError::Refused { url: url.to_owned(), why });
             }
-            Err(Obstacle::Passing(why)) => why,
+            Err(AttemptError::Temporary(why)) => why,
         };
         let now = Instant::now();
         let left = give_up.since(now);
         if left.is_zero() {
-            return Err(JoinError::TimedOut { waited: patience, why });
+            return Err(JoinError::TimedOut { waited: timeout, why });
         }
-        let is_news =
-            told.as_ref().is_none_or(|(before, at)| *before != why || now.since(*at) >= REMINDER);
-        if is_news {
+        let should_log = last_logged
+            .as_ref()
+            .is_none_or(|(before, at)| *before != why || now.since(*at) >= LOG_REPEAT_INTERVAL);
+        if should_log {
             // Rounded up to whole seconds.
             let left_s = left.as_millis().div_ceil(1000);
             consensus.set_trouble(&format!(
                 "this node could not join yet: {why}; it goes on trying for {left_s} s"
             ));
-            told = Some((why, now));
+            last_logged = Some((why, now));
         }
         world::sleep(pause.min(left)).await;
         pause = (pause * 2).min(PAUSE_MAX);
@@ -177,7 +179,7 @@ pub(crate) fn read_user(path: &Path) -> Result<Credentials, String> {
 }
 
 /// The state that all attempts to join share.
-struct Joining {
+struct Joiner {
     net: Arc<dyn Net>,
     client: Client,
     endpoint: Endpoint,
@@ -187,44 +189,46 @@ struct Joining {
     version: Option<String>,
 }
 
-impl Joining {
-    async fn attempt(&mut self) -> Result<MemberChange, Obstacle> {
+impl Joiner {
+    async fn attempt(&mut self) -> Result<MemberChange, AttemptError> {
         let version = match &self.version {
             Some(known) => known,
-            None => &*self.version.insert(self.introduction().await?),
+            None => &*self.version.insert(self.query_version().await?),
         };
         match self.client.add_member(&self.member, false).await {
-            Ok(answer) => Ok(answer.value),
-            Err(error) => Err(Obstacle::of_member(&error, version)),
+            Ok(response) => Ok(response.value),
+            Err(error) => Err(AttemptError::of_member(&error, version)),
         }
     }
 
     /// Asks the node at the URL for its version. The node is a member or may become one.
-    async fn introduction(&self) -> Result<String, Obstacle> {
+    async fn query_version(&self) -> Result<String, AttemptError> {
         let options = ClientOptions {
             discover: false,
-            timeout: INTRODUCTION,
-            attempt_timeout: INTRODUCTION,
+            timeout: VERSION_TIMEOUT,
+            attempt_timeout: VERSION_TIMEOUT,
             unreachable_patience: Duration::ZERO,
             ..ClientOptions::new(vec![self.endpoint.clone()])
         };
         match Client::new(Arc::clone(&self.net), options).version().await {
-            Ok(answer) if self.member.id == Some(answer.header.member_id) => {
+            Ok(response) if self.member.id == Some(response.header.member_id) => {
                 let why = format!("{} is this node itself", self.endpoint);
-                Err(Obstacle::NoMember(why))
+                Err(AttemptError::NoMember(why))
             }
-            Ok(answer) => Ok(answer.value.mainstay),
-            Err(error) => Err(Obstacle::of_stranger(&error, &self.net, &self.endpoint).await),
+            Ok(response) => Ok(response.value.mainstay),
+            Err(error) => {
+                Err(AttemptError::of_unidentified(&error, &self.net, &self.endpoint).await)
+            }
         }
     }
 }
 
 /// Returns an error if the data folder and the member belong to different clusters.
-async fn compare(folder: u64, client: &Client, url: &str) -> Result<(), JoinError> {
-    // Without an answer there is nothing to compare, and the node continues in the cluster of its
+async fn check_same_cluster(folder: u64, client: &Client, url: &str) -> Result<(), JoinError> {
+    // Without a response there is nothing to compare, and the node continues in the cluster of its
     // folder.
-    if let Ok(Ok(answer)) = world::timeout(COMPARING, client.version()).await {
-        let found = answer.header.cluster_id;
+    if let Ok(Ok(response)) = world::timeout(CLUSTER_ID_TIMEOUT, client.version()).await {
+        let found = response.header.cluster_id;
         if found != 0 && found != folder {
             return Err(JoinError::OtherCluster { folder, url: url.to_owned(), found });
         }

@@ -8,6 +8,18 @@
 //! This crate makes no decision about the store or the cluster. Requests do not pass through it.
 //! It does not set up logging or exit the process; the binary does.
 //!
+//! ```text
+//! config         flags, variables and the file, merged and validated
+//! lifecycle      the order of start and shutdown
+//! join           joins a running cluster, and removes members that were scaled away
+//! listeners      binds the sockets; `tls` secures them
+//! wiring         starts archiver, site and drills
+//! ticker         what the node does once a second
+//! default_quota  the quota of a new cluster
+//! removed_node   sets the files of a removed node aside
+//! systemd        notifies it of start and stop
+//! ```
+//!
 //! Start reading at [`run`] and [`Config`].
 
 mod config;
@@ -15,7 +27,7 @@ mod default_quota;
 mod join;
 mod lifecycle;
 mod listeners;
-mod read_only;
+
 mod removed_node;
 mod run_error;
 mod systemd;
@@ -32,7 +44,9 @@ pub use config::{
     WATCH_PROGRESS_INTERVAL_DEFAULT, parse_duration,
 };
 pub use join::JoinError;
-pub use lifecycle::{ExitReason, Life, run, run_in, run_observed, runtime};
+#[expect(deprecated, reason = "programs may still use it")]
+pub use lifecycle::Life;
+pub use lifecycle::{ExitReason, NodeFuture, run, run_in, run_observed, runtime};
 pub use listeners::Listeners;
 pub use mainstay_client::doctor;
 pub use mainstay_monitoring::{ReceiverError, WebhookFormat};

@@ -39,7 +39,7 @@ use crate::{
     default_quota::default_quota_bytes,
     join::{JoinError, join, scale_down},
     listeners::{Listeners, bind_probes},
-    removed_node::begin_anew_if_removed,
+    removed_node::reset_if_removed,
     run_error::RunError,
     systemd, ticker,
     tls::{NodeTls, client_net},
@@ -103,29 +103,33 @@ pub fn runtime(kind: RuntimeKind) -> io::Result<Runtime> {
 ///
 /// It is boxed so that it is compiled in this crate only: the future of an `async fn` is compiled
 /// again in every crate that awaits it, and this one contains the whole node.
-pub type Life<'a> = Pin<Box<dyn Future<Output = Result<ExitReason, RunError>> + Send + 'a>>;
+pub type NodeFuture<'a> = Pin<Box<dyn Future<Output = Result<ExitReason, RunError>> + Send + 'a>>;
+
+/// The earlier name of [`NodeFuture`].
+#[deprecated = "renamed to `NodeFuture`"]
+pub type Life<'a> = NodeFuture<'a>;
 
 /// The node stops when this future completes.
-type Shutdown<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
+type ShutdownSignal<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
 /// Is called with the consensus of a node after its start.
-type Observe<'a> = Box<dyn FnOnce(&Consensus) + Send + 'a>;
+type ConsensusObserver<'a> = Box<dyn FnOnce(&Consensus) + Send + 'a>;
 
 /// Runs a node on this machine until `shutdown` completes or its storage fails.
 ///
 /// # Errors
 /// [`RunError`] if the node cannot start or join, or if a critical task fails.
-pub fn run<'a>(config: Config, shutdown: impl Future<Output = ()> + Send + 'a) -> Life<'a> {
-    on_this_machine(config, Box::pin(shutdown))
+pub fn run<'a>(config: Config, shutdown: impl Future<Output = ()> + Send + 'a) -> NodeFuture<'a> {
+    run_boxed(config, Box::pin(shutdown))
 }
 
-fn on_this_machine(config: Config, shutdown: Shutdown<'_>) -> Life<'_> {
-    Box::pin(Scope::production().run(Box::pin(live_on_this_machine(config, shutdown))))
+fn run_boxed(config: Config, shutdown: ShutdownSignal<'_>) -> NodeFuture<'_> {
+    Box::pin(Scope::production().run(Box::pin(open_and_run(config, shutdown))))
 }
 
-async fn live_on_this_machine(
+async fn open_and_run(
     mut config: Config,
-    shutdown: Shutdown<'_>,
+    shutdown: ShutdownSignal<'_>,
 ) -> Result<ExitReason, RunError> {
     let _lock = FolderLock::take(&config.data_dir)?;
     let last_run = last_write(&config.data_dir);
@@ -142,7 +146,7 @@ async fn live_on_this_machine(
     let tls = NodeTls::open(&config, &net)?;
     let log_disk: Arc<dyn Disk> = Arc::new(disk("log-disk")?);
     if let Birth::BootstrapOrJoin(..) = &config.birth {
-        begin_anew_if_removed(&config.data_dir, &log_disk).await?;
+        reset_if_removed(&config.data_dir, &log_disk).await?;
     }
     let history = Arc::new(SledHistory::open(&config.data_dir.join("history")).await);
     note_last_run(history.as_ref(), last_run);
@@ -157,11 +161,12 @@ async fn live_on_this_machine(
     let listeners = tls.wrap(Listeners::bind(world.net.as_ref(), &config).await?);
     let shutdown = Box::pin(async {
         shutdown.await;
-        systemd::tell(systemd::State::Stopping);
+        systemd::notify(systemd::ServiceState::Stopping);
     });
-    let ready = Box::new(|_consensus: &_| systemd::tell(systemd::State::Ready));
+    let ready = Box::new(|_consensus: &_| systemd::notify(systemd::ServiceState::Ready));
     let storage = StorageOptions::default();
-    let ended = Box::pin(live(world, listeners, tls, config, storage, ready, shutdown)).await;
+    let ended =
+        Box::pin(run_supervised(world, listeners, tls, config, storage, ready, shutdown)).await;
     history.close().await;
     ended
 }
@@ -176,7 +181,7 @@ pub fn run_in<'a>(
     listeners: Listeners,
     config: Config,
     shutdown: impl Future<Output = ()> + Send + 'a,
-) -> Life<'a> {
+) -> NodeFuture<'a> {
     run_observed(world, listeners, config, StorageOptions::default(), |_consensus| {}, shutdown)
 }
 
@@ -192,7 +197,7 @@ pub fn run_observed<'a>(
     storage: StorageOptions,
     observe: impl FnOnce(&Consensus) + Send + 'a,
     shutdown: impl Future<Output = ()> + Send + 'a,
-) -> Life<'a> {
+) -> NodeFuture<'a> {
     observed(world, listeners, config, storage, Box::new(observe), Box::pin(shutdown))
 }
 
@@ -201,10 +206,18 @@ fn observed<'a>(
     listeners: Listeners,
     config: Config,
     storage: StorageOptions,
-    observe: Observe<'a>,
-    shutdown: Shutdown<'a>,
-) -> Life<'a> {
-    Box::pin(live(world, listeners, NodeTls::default(), config, storage, observe, shutdown))
+    observe: ConsensusObserver<'a>,
+    shutdown: ShutdownSignal<'a>,
+) -> NodeFuture<'a> {
+    Box::pin(run_supervised(
+        world,
+        listeners,
+        NodeTls::default(),
+        config,
+        storage,
+        observe,
+        shutdown,
+    ))
 }
 
 /// Lets the tasks of a node end, however the future of the node does.
@@ -217,27 +230,27 @@ impl Drop for ExpectEndsOnDrop {
 }
 
 /// Runs a node, for at most a short time after a critical task has failed.
-async fn live(
+async fn run_supervised(
     world: World,
     listeners: Listeners,
     tls: NodeTls,
     config: Config,
     storage: StorageOptions,
-    observe: Observe<'_>,
-    shutdown: Shutdown<'_>,
+    observe: ConsensusObserver<'_>,
+    shutdown: ShutdownSignal<'_>,
 ) -> Result<ExitReason, RunError> {
-    let mut life =
+    let mut node =
         Box::pin(start_and_serve(world, listeners, tls, config, storage, observe, shutdown));
-    // Declared after `life`, so that it is dropped before the handles whose end makes tasks return.
+    // Declared after `node`, so that it is dropped before the handles whose end makes tasks return.
     let tasks = ExpectEndsOnDrop(task_supervisor());
     let failure = tokio::select! {
         biased;
-        ended = &mut life => match tasks.0.first_critical_failure() {
+        ended = &mut node => match tasks.0.first_critical_failure() {
             Some(failure) => failure,
             None => return ended,
         },
         failure = tasks.0.critical_failure() => {
-            let _in_time = mainstay_world::timeout(FAILED_STOP_MAX, &mut life).await;
+            let _in_time = mainstay_world::timeout(FAILED_STOP_MAX, &mut node).await;
             failure
         }
     };
@@ -250,8 +263,8 @@ async fn start_and_serve(
     tls: NodeTls,
     config: Config,
     storage: StorageOptions,
-    observe: Observe<'_>,
-    mut shutdown: Shutdown<'_>,
+    observe: ConsensusObserver<'_>,
+    mut shutdown: ShutdownSignal<'_>,
 ) -> Result<ExitReason, RunError> {
     let started = Instant::now();
     let reliability =
@@ -260,8 +273,8 @@ async fn start_and_serve(
     let probes = bind_probes(world.net.as_ref(), &config).await?;
     let mut probing = probes.serve();
     let Listeners { mut client, peer } = listeners;
-    let client_addr = bound(client.as_ref(), &config.client_addr);
-    let peer_addr = bound(peer.as_ref(), &config.peer_addr);
+    let client_addr = bound_address(client.as_ref(), &config.client_addr);
+    let peer_addr = bound_address(peer.as_ref(), &config.peer_addr);
     let mut options = consensus_options(&config, &client_addr, &peer_addr, storage);
     let floor = archive::floor(&config);
     options.archive_floor = floor.clone();
@@ -332,7 +345,7 @@ async fn start_and_serve(
     let reason = tokio::select! {
         biased;
         failure = tasks.critical_failure() => Err(RunError::Task(failure)),
-        reason = until_the_end(&consensus, shutdown) => Ok(reason),
+        reason = wait_for_exit(&consensus, shutdown) => Ok(reason),
         Err(error) = join_if_needed(&consensus, &world, &config) => Err(RunError::Join(error)),
         never = run_loops(&node, &console, &config) => match never {},
         never = &mut probing => match never {},
@@ -369,9 +382,9 @@ async fn run_loops(node: &AppState, console: &Console, config: &Config) -> Infal
     let consensus = node.door.consensus();
     tokio::join!(
         biased;
-        restarted("scaling-down", || scale_down::look_after(consensus, &config.birth)),
+        restarted("scaling-down", || scale_down::run(consensus, &config.birth)),
         restarted("switchover-drills", || drills::run_switchovers(config, node.sites.as_ref(), &node.reliability)),
-        restarted("sampling", || ticker::look_after(node, console)),
+        restarted("sampling", || ticker::run(node, console)),
         monitor::run(node.observed()),
     );
     std::future::pending().await
@@ -396,7 +409,7 @@ async fn stop(node: &AppState, server: &Server, archiver: Option<Archiver>) {
 
 /// Waits until the node is told to stop, is removed from the cluster, or has served reads from
 /// memory for the time limit after a storage failure.
-async fn until_the_end(consensus: &Consensus, mut shutdown: Shutdown<'_>) -> ExitReason {
+async fn wait_for_exit(consensus: &Consensus, mut shutdown: ShutdownSignal<'_>) -> ExitReason {
     let mut failure = consensus.storage_failure();
     let failed = async {
         loop {
@@ -433,8 +446,8 @@ fn consensus_options(
     peer_addr: &str,
     storage: StorageOptions,
 ) -> mainstay_consensus::Options {
-    let or_bound = |said: &str, bound: &str| {
-        if said.is_empty() { bound.to_owned() } else { said.to_owned() }
+    let or_bound = |configured: &str, bound: &str| {
+        if configured.is_empty() { bound.to_owned() } else { configured.to_owned() }
     };
     let client_urls = if config.advertise_client_urls.is_empty() {
         vec![format!("{}://{client_addr}", config.security.client_scheme())]
@@ -459,7 +472,7 @@ fn consensus_options(
 
 /// The bound address: the host as configured, because users know it in that form, with the actual
 /// port.
-fn bound(listener: &dyn Listener, configured: &str) -> String {
+fn bound_address(listener: &dyn Listener, configured: &str) -> String {
     match (listener.local_addr(), configured.rsplit_once(':')) {
         (Ok(address), Some((host, _port))) => format!("{host}:{}", address.port()),
         (Ok(address), None) => address.to_string(),

@@ -30,7 +30,7 @@ const RECORD: &str = "folder";
 const STAY: [&str; 3] = ["LOCK", "history", RECORD];
 
 /// Empties `data_dir` if it belongs to a node that its cluster has removed.
-pub(crate) async fn begin_anew_if_removed(
+pub(crate) async fn reset_if_removed(
     data_dir: &Path,
     disk: &Arc<dyn Disk>,
 ) -> Result<(), RunError> {

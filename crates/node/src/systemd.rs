@@ -1,6 +1,6 @@
 //! Reports the state of the node to systemd, with the protocol of `sd_notify(3)`.
 //!
-//! A unit with `Type=notify` counts as started when the node has read its log and answers requests.
+//! A unit with `Type=notify` counts as started when the node has read its log and serves requests.
 //! It does not wait for a leader, because the other nodes of a new cluster may be started only after
 //! this unit. Without `NOTIFY_SOCKET` in the environment, nothing is sent.
 
@@ -18,24 +18,24 @@ const SOCKET: &str = "NOTIFY_SOCKET";
 
 /// The state that is reported to the supervisor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum State {
-    /// The node answers requests.
+pub(crate) enum ServiceState {
+    /// The node serves requests.
     Ready,
     /// The node was told to stop, and finishes running requests.
     Stopping,
 }
 
-impl State {
+impl ServiceState {
     const fn message(self) -> &'static str {
         match self {
-            Self::Ready => "READY=1\nSTATUS=answers requests",
+            Self::Ready => "READY=1\nSTATUS=serves requests",
             Self::Stopping => "STOPPING=1\nSTATUS=finishes running requests",
         }
     }
 }
 
 /// Notifies the supervisor, if there is one. An error is only logged: the node works without it.
-pub(crate) fn tell(state: State) {
+pub(crate) fn notify(state: ServiceState) {
     let Some(address) = env::var_os(SOCKET) else { return };
     if let Err(error) = send(&address, state.message()) {
         debug!(%error, ?address, "systemd was not told how the node is");
@@ -71,7 +71,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("notify");
         let socket = UnixDatagram::bind(&path).expect("binds");
-        send(path.as_os_str(), State::Ready.message()).expect("is sent");
+        send(path.as_os_str(), ServiceState::Ready.message()).expect("is sent");
         assert!(received(&socket).starts_with("READY=1\n"));
         #[cfg(target_os = "linux")]
         {
@@ -79,7 +79,8 @@ mod tests {
             let name = format!("mainstay-test-{}", std::process::id());
             let address = SocketAddr::from_abstract_name(&name).expect("is a name");
             let socket = UnixDatagram::bind_addr(&address).expect("binds");
-            send(OsStr::new(&format!("@{name}")), State::Stopping.message()).expect("is sent");
+            send(OsStr::new(&format!("@{name}")), ServiceState::Stopping.message())
+                .expect("is sent");
             assert!(received(&socket).starts_with("STOPPING=1\n"));
         }
         assert!(send(folder.path().join("nobody").as_os_str(), "").is_err());

@@ -4,17 +4,27 @@
 use std::{convert::Infallible, time::Duration};
 
 use mainstay_http::{AppState, Console};
-
-use crate::read_only::Announcer;
+use tracing::{info, warn};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Never returns.
-pub(crate) async fn look_after(node: &AppState, console: &Console) -> Infallible {
-    let mut announcer = Announcer::default();
+/// A period of read-only mode that begins and ends between two ticks is not logged.
+pub(crate) async fn run(node: &AppState, console: &Console) -> Infallible {
+    let mut logged = None;
     loop {
         mainstay_world::sleep(SECOND).await;
-        announcer.look(&node.door);
+        let reason = node.door.write_mode().reason();
+        if std::mem::replace(&mut logged, reason) != reason {
+            match reason {
+                Some(reason) => warn!(
+                    reason = reason.as_str(),
+                    "this node refuses writes: {}; the data is safe, stale reads and watches go on; {}",
+                    reason.why(),
+                    reason.remedy()
+                ),
+                None => info!("this node takes writes again"),
+            }
+        }
         console.sample();
     }
 }

@@ -13,7 +13,7 @@ use mainstay_world::{Net, World, whole_ms};
 
 use crate::{config::Config, listeners::Listeners};
 
-/// The answer to plain HTTP where TLS is required. The connection ends after it.
+/// The response to plain HTTP where TLS is required. The connection ends after it.
 const TLS_REQUIRED: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
     content-type: application/problem+json\r\n\
     connection: close\r\n\r\n\
@@ -36,8 +36,8 @@ pub(crate) struct NodeTls {
 impl NodeTls {
     /// Reads the certificates that `config` names. `net` is the network without TLS.
     pub(crate) fn open(config: &Config, net: &Arc<dyn Net>) -> Result<Self, TlsError> {
-        let open = |options: &Option<ServerOptions>, protocols, answer| {
-            let open = |options| Acceptor::open(options, protocols, answer);
+        let open = |options: &Option<ServerOptions>, protocols, response| {
+            let open = |options| Acceptor::open(options, protocols, response);
             options.clone().map(open).transpose()
         };
         let security = &config.security;

@@ -392,7 +392,7 @@ impl Sites {
         match world::timeout(PROPOSAL_TIMEOUT, archive.list(&archive.names().bases(), "")).await {
             Ok(Ok(_bases)) => Ok(10 * started.elapsed() + 3 * POLL_INTERVAL),
             Ok(Err(error)) => Err(archive_error(&error)),
-            Err(_elapsed) => Err(OrderError::Archive("the archive does not answer".to_owned())),
+            Err(_elapsed) => Err(OrderError::Archive("the archive does not respond".to_owned())),
         }
     }
 

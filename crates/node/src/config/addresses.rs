@@ -54,6 +54,6 @@ pub(super) fn peer(entry: &str) -> Result<BootstrapPeer, ConfigError> {
 
 /// Whether `host` is the unspecified address, which listens on all interfaces and cannot be
 /// dialled.
-pub(super) fn is_everywhere(host: &str) -> bool {
+pub(super) fn is_unspecified(host: &str) -> bool {
     matches!(host, "0.0.0.0" | "[::]")
 }

@@ -119,8 +119,8 @@ impl ArchiveConfig {
 }
 
 /// A schedule in cron's syntax; `None` for `off`.
-pub(super) fn schedule(option: &'static str, said: &str) -> Result<Option<String>, ConfigError> {
-    match said {
+pub(super) fn schedule(option: &'static str, given: &str) -> Result<Option<String>, ConfigError> {
+    match given {
         "off" => Ok(None),
         // The parser knows cron's other names.
         "@midnight" => Ok(Some("@daily".to_owned())),
@@ -136,17 +136,17 @@ pub(super) fn schedule(option: &'static str, said: &str) -> Result<Option<String
 /// A duration within `range`, if one is given; `why` states the range.
 pub(super) fn milliseconds(
     option: &'static str,
-    said: Option<u64>,
+    given: Option<u64>,
     (range, why): (RangeInclusive<u64>, &'static str),
 ) -> Result<Option<Duration>, ConfigError> {
-    match said {
+    match given {
         Some(ms) if !range.contains(&ms) => Err(ConfigError::invalid(option, &ms.to_string(), why)),
-        said => Ok(said.map(Duration::from_millis)),
+        given => Ok(given.map(Duration::from_millis)),
     }
 }
 
-fn days(option: &'static str, said: Option<u64>, default: u64) -> Result<u64, ConfigError> {
-    match said {
+fn days(option: &'static str, given: Option<u64>, default: u64) -> Result<u64, ConfigError> {
+    match given {
         None => Ok(default),
         Some(days) if (1..=DAYS_MAX).contains(&days) => Ok(days),
         Some(days) => Err(ConfigError::invalid(option, &days.to_string(), "it is 1 to 3650 days")),
@@ -157,10 +157,10 @@ fn days(option: &'static str, said: Option<u64>, default: u64) -> Result<u64, Co
 mod tests {
     use super::*;
 
-    fn drills(said: Option<&str>) -> Result<Option<String>, ConfigError> {
+    fn drills(given: Option<&str>) -> Result<Option<String>, ConfigError> {
         let options = Options {
             archive: Some("/archive".to_owned()),
-            archive_drills: said.map(str::to_owned),
+            archive_drills: given.map(str::to_owned),
             ..Options::default()
         };
         Ok(ArchiveConfig::of(&options.trimmed())?.and_then(|archive| archive.drills))
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn drills_run_every_night_by_default() {
-        let schedule = |said| drills(said).expect("is valid");
+        let schedule = |given| drills(given).expect("is valid");
         assert_eq!(schedule(None).as_deref(), Some(DRILLS_DEFAULT));
         assert_eq!(schedule(Some("off")), None);
         assert_eq!(schedule(Some("@midnight")).as_deref(), Some("@daily"));

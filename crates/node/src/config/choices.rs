@@ -11,7 +11,7 @@ pub struct UnknownChoice {
 }
 
 /// Normalizes the spelling of a choice: `LAN` becomes `lan`, and `multi-thread` `multi_thread`.
-pub(super) fn word(text: &str) -> String {
+pub(super) fn normalize(text: &str) -> String {
     text.trim().to_ascii_lowercase().replace('-', "_")
 }
 
@@ -27,7 +27,7 @@ macro_rules! choices {
             type Err = UnknownChoice;
 
             fn from_str(text: &str) -> Result<Self, UnknownChoice> {
-                match word(text).as_str() {
+                match normalize(text).as_str() {
                     $($word $(| $alias)* => Ok(Self::$variant),)+
                     _ => Err(UnknownChoice { choices: &Self::CHOICES }),
                 }

@@ -17,7 +17,7 @@ use crate::config::option_group::Merge as _;
 
 /// The type of an option in the file.
 #[derive(Clone, Copy, PartialEq)]
-enum Kind {
+enum ValueType {
     Text,
     Number,
     List,
@@ -26,7 +26,7 @@ enum Kind {
     Settings,
 }
 
-impl Kind {
+impl ValueType {
     /// The kind that belongs to the type of the option's field.
     fn of(flag: &Arg) -> Self {
         let value = flag.get_value_parser().type_id();
@@ -40,7 +40,7 @@ impl Kind {
         }
     }
 
-    const fn wanted(self) -> &'static str {
+    const fn expected(self) -> &'static str {
         match self {
             Self::Text => "a string",
             Self::Number => "a whole number that is not negative",
@@ -106,13 +106,13 @@ impl Options {
                 key: key.get_ref().to_string(),
                 suggestion: nearest(key.get_ref()),
             })?;
-            let (key, kind) = (flag.get_id().as_str(), Kind::of(flag));
+            let (key, kind) = (flag.get_id().as_str(), ValueType::of(flag));
             let (at, value) = (value.span().start, value.get_ref());
             let wrong_type = |found| {
-                let (path, wanted) = (path.to_path_buf(), kind.wanted());
+                let (path, wanted) = (path.to_path_buf(), kind.expected());
                 ConfigError::WrongType { path, line: line(at), key, wanted, found }
             };
-            if kind == Kind::Settings && value.is_table() {
+            if kind == ValueType::Settings && value.is_table() {
                 let settings = protection::flatten("", value);
                 options.protection = Some(settings.map_err(|value| wrong_type(describe(value)))?);
                 continue;

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use mainstay_monitoring::{HttpUrl, ReliabilityConfig, WebhookFormat};
 use mainstay_resilience::{breaker::BreakerSettings, error_budget::Objective};
 
-use super::{ConfigError, Options, Percent, Profile, UnknownChoice, choices::word};
+use super::{ConfigError, Options, Percent, Profile, UnknownChoice, choices::normalize};
 use crate::config::option_group::{list, option_group};
 
 /// The most webhooks of a node.
@@ -142,21 +142,21 @@ pub(super) fn resolve(
 }
 
 /// At most four minutes: with rarer checks, the shortest window of a burn rate could be empty.
-fn period(option: &'static str, said: Option<u64>) -> Result<Option<Duration>, ConfigError> {
-    match said {
-        None | Some(500..=240_000) => Ok(said.map(Duration::from_millis)),
+fn period(option: &'static str, given: Option<u64>) -> Result<Option<Duration>, ConfigError> {
+    match given {
+        None | Some(500..=240_000) => Ok(given.map(Duration::from_millis)),
         Some(ms) => Err(ConfigError::invalid(option, &ms.to_string(), "it is 500 to 240000")),
     }
 }
 
-fn objective(option: &'static str, said: Option<Percent>) -> Result<Option<Percent>, ConfigError> {
-    match said {
+fn objective(option: &'static str, given: Option<Percent>) -> Result<Option<Percent>, ConfigError> {
+    match given {
         Some(percent) if Objective::new(percent.share()).is_err() => Err(ConfigError::invalid(
             option,
             &percent.as_f64().to_string(),
             "it is a percentage of at least 95 and below 100, such as 99.9",
         )),
-        _ => Ok(said),
+        _ => Ok(given),
     }
 }
 
@@ -165,7 +165,7 @@ fn url(option: &'static str, text: &str) -> Result<HttpUrl, ConfigError> {
 }
 
 fn webhook_format(text: &str) -> Result<WebhookFormat, UnknownChoice> {
-    match word(text).as_str() {
+    match normalize(text).as_str() {
         "standard" => Ok(WebhookFormat::Standard),
         "alertmanager" => Ok(WebhookFormat::Alertmanager),
         _ => Err(UnknownChoice { choices: &["standard", "alertmanager"] }),
@@ -187,10 +187,10 @@ fn webhook_urls(texts: &[String], format: WebhookFormat) -> Result<Vec<HttpUrl>,
 /// The file that `option` names, unless it is empty or nothing uses it.
 fn file(
     option: &'static str,
-    said: Option<PathBuf>,
+    given: Option<PathBuf>,
     is_used: bool,
 ) -> Result<Option<PathBuf>, ConfigError> {
-    let Some(path) = said.filter(|path| is_used && !path.as_os_str().is_empty()) else {
+    let Some(path) = given.filter(|path| is_used && !path.as_os_str().is_empty()) else {
         return Ok(None);
     };
     Options::check_path(&path)

@@ -11,7 +11,8 @@ use self::auth_token::AuthToken;
 pub(super) use self::options::PeerTlsFlags;
 pub use self::options::{SecurityOptions, TlsOptions};
 use super::{
-    CertAuth, ConfigError, MetricsAccess, Options, TlsMode, addresses::host_and_port, choices::word,
+    CertAuth, ConfigError, MetricsAccess, Options, TlsMode, addresses::host_and_port,
+    choices::normalize,
 };
 
 /// The validated options for TLS and browsers.
@@ -38,19 +39,20 @@ pub struct Security {
 
 impl Security {
     pub(super) fn resolve(options: SecurityOptions) -> Result<Self, ConfigError> {
-        let is_member_list_public = match options.member_list_access.as_deref().map(word).as_deref()
+        let is_member_list_public =
+            match options.member_list_access.as_deref().map(normalize).as_deref() {
+                None | Some("users") => false,
+                Some("all") => true,
+                Some(other) => {
+                    return Err(ConfigError::invalid(
+                        "member_list_access",
+                        other,
+                        "it is users or all",
+                    ));
+                }
+            };
+        let console_administers = match options.console_access.as_deref().map(normalize).as_deref()
         {
-            None | Some("users") => false,
-            Some("all") => true,
-            Some(other) => {
-                return Err(ConfigError::invalid(
-                    "member_list_access",
-                    other,
-                    "it is users or all",
-                ));
-            }
-        };
-        let console_administers = match options.console_access.as_deref().map(word).as_deref() {
             None | Some("read") => false,
             Some("administer") => true,
             Some(other) => {
@@ -117,7 +119,7 @@ impl Security {
 }
 
 /// The names of the options of one listener, for messages.
-struct Names {
+struct TlsOptionNames {
     mode: &'static str,
     cert_file: &'static str,
     key_file: &'static str,
@@ -125,7 +127,7 @@ struct Names {
     crl_file: &'static str,
 }
 
-const CLIENT: Names = Names {
+const CLIENT: TlsOptionNames = TlsOptionNames {
     mode: "tls_mode",
     cert_file: "cert_file",
     key_file: "key_file",
@@ -133,7 +135,7 @@ const CLIENT: Names = Names {
     crl_file: "client_crl_file",
 };
 
-const PEER: Names = Names {
+const PEER: TlsOptionNames = TlsOptionNames {
     mode: "peer_tls_mode",
     cert_file: "peer_cert_file",
     key_file: "peer_key_file",
@@ -142,7 +144,10 @@ const PEER: Names = Names {
 };
 
 /// Validates the options of one listener; `None` if it serves plain text only.
-fn server(options: TlsOptions, names: &Names) -> Result<Option<ServerOptions>, ConfigError> {
+fn server(
+    options: TlsOptions,
+    names: &TlsOptionNames,
+) -> Result<Option<ServerOptions>, ConfigError> {
     let TlsOptions { mode, cert_file, key_file, trusted_ca_file, cert_auth, crl_file } = options;
     let files = [
         (names.cert_file, &cert_file),
@@ -243,8 +248,8 @@ fn peer_client(
 }
 
 /// A port alone is one of loopback, so that other machines are admitted only on purpose.
-fn metrics_addr(said: &str) -> Result<Option<String>, ConfigError> {
-    let address = match said.trim() {
+fn metrics_addr(given: &str) -> Result<Option<String>, ConfigError> {
+    let address = match given.trim() {
         "" => return Ok(None),
         port if port.parse::<u16>().is_ok() => format!("127.0.0.1:{port}"),
         address => address.to_owned(),
@@ -285,7 +290,7 @@ mod tests {
 
     #[test]
     fn a_port_for_metrics_is_one_of_loopback_unless_a_host_is_named() {
-        let address = |said| resolved(&[("metrics_addr", said)]).map(|all| all.metrics_addr);
+        let address = |given| resolved(&[("metrics_addr", given)]).map(|all| all.metrics_addr);
         assert_eq!(address(""), Ok(None));
         assert_eq!(address("2381"), Ok(Some("127.0.0.1:2381".to_owned())));
         assert_eq!(address("0.0.0.0:2381"), Ok(Some("0.0.0.0:2381".to_owned())));

@@ -9,7 +9,7 @@ use mainstay_disaster_recovery::FailoverMode;
 use super::{
     ConfigError, Options,
     archive::{milliseconds, schedule},
-    choices::word,
+    choices::normalize,
 };
 
 /// The times to live of the permit, in milliseconds. A shorter one would not outlast an election.
@@ -50,7 +50,7 @@ impl SitesConfig {
                 )
             })
         };
-        let failover = match options.failover.as_deref().map(word).as_deref() {
+        let failover = match options.failover.as_deref().map(normalize).as_deref() {
             Some("off") => FailoverMode::Off,
             None | Some("observe") => FailoverMode::Observe,
             Some("on") => FailoverMode::On,
@@ -62,7 +62,7 @@ impl SitesConfig {
                 ));
             }
         };
-        let ack = match options.archive_ack.as_deref().map(word).as_deref() {
+        let ack = match options.archive_ack.as_deref().map(normalize).as_deref() {
             None | Some("before") => ArchiveAck::Before,
             Some("bounded") => ArchiveAck::Bounded,
             Some("after") => ArchiveAck::After,
@@ -184,8 +184,8 @@ mod tests {
                 ["archive_interval_ms", "bounded"],
             ),
         ] {
-            let said = SitesConfig::of(&options).expect_err("is refused").to_string();
-            assert!(names.iter().all(|name| said.contains(name)), "{said}");
+            let message = SitesConfig::of(&options).expect_err("is refused").to_string();
+            assert!(names.iter().all(|name| message.contains(name)), "{message}");
         }
     }
 }

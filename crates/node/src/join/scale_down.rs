@@ -18,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const REMOVAL_MAX: Duration = Duration::from_secs(10);
 
 /// Runs until it is dropped.
-pub(crate) async fn look_after(consensus: &Consensus, birth: &Birth) -> Infallible {
+pub(crate) async fn run(consensus: &Consensus, birth: &Birth) -> Infallible {
     if !matches!(birth, Birth::BootstrapOrJoin(..)) {
         return std::future::pending().await;
     }
@@ -27,7 +27,7 @@ pub(crate) async fn look_after(consensus: &Consensus, birth: &Birth) -> Infallib
         sleep(INTERVAL).await;
         let (status, settings) = (consensus.status(), consensus.settings());
         let decides = status.role == Role::Leader && status.has_quorum && settings.autopilot;
-        let silent = if decides { dispensable(&status.members, birth) } else { Vec::new() };
+        let silent = if decides { removable(&status.members, birth) } else { Vec::new() };
         silent_since.retain(|id, _since| silent.contains(id));
         for id in silent {
             silent_since.entry(id).or_insert_with(Instant::now);
@@ -37,6 +37,8 @@ pub(crate) async fn look_after(consensus: &Consensus, birth: &Birth) -> Infallib
         else {
             continue;
         };
+        let name = &status.members[&id].record.name;
+        assert!(!birth.is_founder(name), "a founder is never removed for its silence");
         let request =
             MemberRequest { wish: MemberWish::Remove { id }, force: false, dry_run: false };
         match consensus.change_members(&request, Instant::now() + REMOVAL_MAX).await {
@@ -48,9 +50,9 @@ pub(crate) async fn look_after(consensus: &Consensus, birth: &Birth) -> Infallib
     }
 }
 
-/// The silent members that are not founders, provided that all founders vote and answer: otherwise
+/// The silent members that are not founders, provided that all founders vote and respond: otherwise
 /// the silence is an outage, or the list does not describe this cluster any more.
-fn dispensable(members: &BTreeMap<u64, MemberStatus>, birth: &Birth) -> Vec<u64> {
+fn removable(members: &BTreeMap<u64, MemberStatus>, birth: &Birth) -> Vec<u64> {
     let serves = |name: &str| {
         members.values().any(|member| member.record.name == name && member.voter && member.healthy)
     };
@@ -76,7 +78,7 @@ mod tests {
                 let record = MemberRecord { name: format!("n{id}"), ..MemberRecord::default() };
                 (id, MemberStatus { id, record, voter: true, healthy: !silent.contains(&id) })
             };
-            dispensable(&(1..=5).map(member).collect(), &birth)
+            removable(&(1..=5).map(member).collect(), &birth)
         };
         assert_eq!(of(&[4, 5]), [4, 5]);
         for silent in [&[][..], &[3], &[3, 5]] {

@@ -80,13 +80,13 @@ fn bad_requests_are_refused_with_their_code() {
             ("PUT", "/v1/cluster/settings", r#"{"quota_bytes":8}"#.into(), 400, "bad_setting"),
         ];
         for (method, path, body, status, code) in table {
-            let answer = node.send(method, path, &[], body).await;
+            let response = node.send(method, path, &[], body).await;
             let shown = &path[..path.len().min(60)];
-            assert_eq!(answer.status.as_u16(), status, "{method} {shown}: {:?}", answer.body);
-            assert_eq!(answer.code(), code, "{method} {shown}");
-            assert_eq!(answer.json()["took_effect"], "no", "{method} {shown}");
+            assert_eq!(response.status.as_u16(), status, "{method} {shown}: {:?}", response.body);
+            assert_eq!(response.code(), code, "{method} {shown}");
+            assert_eq!(response.json()["took_effect"], "no", "{method} {shown}");
             if status == 405 {
-                assert!(!answer.header("allow").is_empty(), "{method} {shown}");
+                assert!(!response.header("allow").is_empty(), "{method} {shown}");
             }
         }
         assert_eq!(node.get("/v1/kv/a").await.header("mainstay-version"), "1");
@@ -106,9 +106,9 @@ fn bad_headers_are_refused() {
             ("if-match", "7"),
             ("if-none-match", "\"7\""),
         ] {
-            let answer = node.send("PUT", "/v1/kv/a", &[(name, value)], "x").await;
+            let response = node.send("PUT", "/v1/kv/a", &[(name, value)], "x").await;
             assert_eq!(
-                (answer.status.as_u16(), answer.code().as_str()),
+                (response.status.as_u16(), response.code().as_str()),
                 (400, "bad_header"),
                 "{name}"
             );
@@ -120,8 +120,8 @@ fn bad_headers_are_refused() {
 #[test]
 fn malformed_json_is_reported_with_its_position() {
     with_node(async |node| {
-        let answer = node.post("/v1/txn", "{\n  \"success\": [{\"putt\": {}}]\n}").await;
-        let detail = answer.json()["detail"].as_str().expect("is text").to_owned();
+        let response = node.post("/v1/txn", "{\n  \"success\": [{\"putt\": {}}]\n}").await;
+        let detail = response.json()["detail"].as_str().expect("is text").to_owned();
         assert!(detail.contains("line 2, column 21: unknown variant `putt`"), "{detail}");
         node
     });
@@ -132,13 +132,13 @@ fn a_refusal_names_the_limit_the_setting_or_the_key() {
     with_node(async |node| {
         let twice =
             r#"{"success":[{"put":{"key":"YQ==","value":""}},{"delete":{"prefix":"YQ=="}}]}"#;
-        for (answer, says) in [
+        for (response, says) in [
             (node.put("/v1/kv/a", vec![0; 1_572_865]).await, "1572864"),
             (node.put("/v1/kv/a", vec![0; 1_572_865]).await, "value_bytes_max"),
             (node.put("/v1/cluster/settings", r#"{"quota_bytes":"8"}"#).await, "at least 16777216"),
             (node.post("/v1/txn", twice).await, "the key \"a\" twice"),
         ] {
-            let detail = answer.json()["detail"].as_str().expect("is text").to_owned();
+            let detail = response.json()["detail"].as_str().expect("is text").to_owned();
             assert!(detail.contains(says), "{detail}");
         }
         node
@@ -179,9 +179,12 @@ fn input_that_is_not_http_gets_an_error_and_does_no_harm() {
             (many.as_bytes(), "431"),
             (long.as_bytes(), "431"),
         ] {
-            let answer = String::from_utf8(answer_to(&node.address, garbage).await);
-            let answer = answer.expect("an answer is text");
-            assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{garbage:?}: {answer:?}");
+            let response = String::from_utf8(response_to(&node.address, garbage).await);
+            let response = response.expect("a response is text");
+            assert!(
+                response.starts_with(&format!("HTTP/1.1 {status}")),
+                "{garbage:?}: {response:?}"
+            );
         }
         assert_eq!(node.get("/health/live").await.status, 200);
         node
@@ -189,24 +192,24 @@ fn input_that_is_not_http_gets_an_error_and_does_no_harm() {
 }
 
 /// Sends `bytes`, and returns everything received until the node closes the connection.
-async fn answer_to(address: &str, bytes: &[u8]) -> Vec<u8> {
+async fn response_to(address: &str, bytes: &[u8]) -> Vec<u8> {
     let mut stream = RealNet.connect(address).await.expect("connects");
     // The node may refuse it before all of it is written.
     let _written = stream.write_all(bytes).await;
-    let mut answer = Vec::new();
-    let _broken = stream.read_to_end(&mut answer).await;
-    answer
+    let mut response = Vec::new();
+    let _broken = stream.read_to_end(&mut response).await;
+    response
 }
 
 #[test]
-fn an_answer_does_not_wait_for_the_rest_of_the_next_request() {
+fn a_response_does_not_wait_for_the_rest_of_the_next_request() {
     with_node(async |node| {
         let mut stream = RealNet.connect(&node.address).await.expect("connects");
         let one_and_a_half = b"GET /livez HTTP/1.1\r\nhost: node\r\n\r\nGET /livez HT";
         stream.write_all(one_and_a_half).await.expect("writes");
-        let mut answer = [0; 12];
-        stream.read_exact(&mut answer).await.expect("is answered");
-        assert_eq!(&answer, b"HTTP/1.1 200");
+        let mut response = [0; 12];
+        stream.read_exact(&mut response).await.expect("gets a response");
+        assert_eq!(&response, b"HTTP/1.1 200");
         node
     });
 }
@@ -220,13 +223,13 @@ fn a_duplicate_header_is_refused() {
             ("idempotency-key", "a", "b"),
             ("mainstay-timeout-ms", "1000", "2000"),
         ] {
-            let answer = node.send("PUT", "/v1/kv/a", &[(name, one), (name, other)], "x").await;
+            let response = node.send("PUT", "/v1/kv/a", &[(name, one), (name, other)], "x").await;
             assert_eq!(
-                (answer.status.as_u16(), answer.code().as_str()),
+                (response.status.as_u16(), response.code().as_str()),
                 (400, "bad_header"),
                 "{name}"
             );
-            let detail = answer.json()["detail"].as_str().expect("is text").to_owned();
+            let detail = response.json()["detail"].as_str().expect("is text").to_owned();
             assert!(detail.contains("is given twice"), "{detail}");
         }
         assert_eq!(node.get("/v1/kv/a").await.status, 404);
@@ -251,9 +254,9 @@ fn an_invalid_document_is_reported_in_the_terms_of_the_api() {
             ("/v1/leases", r#"{"ttl_ms":"10000"}"#, "expected a whole number that is not negative"),
             ("/v1/leases", r#"{"ttl_ms":-1}"#, "expected a whole number that is not negative"),
         ] {
-            let answer = node.post(path, body).await;
-            assert_eq!(answer.code(), "malformed_json", "{body}");
-            let detail = answer.json()["detail"].as_str().expect("is text").to_owned();
+            let response = node.post(path, body).await;
+            assert_eq!(response.code(), "malformed_json", "{body}");
+            let detail = response.json()["detail"].as_str().expect("is text").to_owned();
             assert!(detail.contains(says), "{body}: {detail}");
             for inner in ["struct", "enum", "u64", "Form"] {
                 assert!(!detail.contains(inner), "{body}: {detail}");

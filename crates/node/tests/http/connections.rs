@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use crate::harness::{Node, with_node, with_node_on_net};
 
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// A frame of HTTP/2 without settings, and the answer to one (RFC 9113, 6.5).
+/// A frame of HTTP/2 without settings, and the response to one (RFC 9113, 6.5).
 const SETTINGS: &[u8] = b"\0\0\0\x04\0\0\0\0\0";
 const SETTINGS_TAKEN: &[u8] = b"\0\0\0\x04\x01\0\0\0\0";
 
@@ -43,7 +43,7 @@ async fn connect(node: &Node) -> Stream {
 fn a_quiet_json_watch_stays_for_as_long_as_its_client() {
     with_node(async |node| {
         let wanted = Bytes::from_static(br#"{"create_request":{"key":"cXVpZXQ="}}"#);
-        let watch = node.open("POST", "/v3/watch", &[], wanted).await.expect("is answered");
+        let watch = node.open("POST", "/v3/watch", &[], wanted).await.expect("gets a response");
         assert_eq!(watch.headers()["x-accel-buffering"], "no");
         let mut body = watch.into_body();
         let created = body.frame().await.expect("goes on").expect("is whole");
@@ -69,7 +69,7 @@ fn an_http2_client_may_connect_long_before_its_first_call() {
         assert!(!connection.is_finished(), "the connection was dropped");
         let request = http::Request::get(format!("http://{}/livez", node.address));
         let request = request.body(http_body_util::Empty::<Bytes>::new()).expect("is a request");
-        assert_eq!(sender.send_request(request).await.expect("is answered").status(), 200);
+        assert_eq!(sender.send_request(request).await.expect("gets a response").status(), 200);
         node
     });
 }
@@ -147,9 +147,9 @@ fn clients_beyond_the_limit_get_an_error_and_the_others_continue() {
 
         let put = b"PUT /v1/kv/a HTTP/1.1\r\nhost: node\r\ncontent-length: 1\r\n\r\n1";
         kept.write_all(put).await.expect("writes");
-        let mut answer = [0; 12];
-        kept.read_exact(&mut answer).await.expect("is answered");
-        assert_eq!(&answer, b"HTTP/1.1 200");
+        let mut response = [0; 12];
+        kept.read_exact(&mut response).await.expect("gets a response");
+        assert_eq!(&response, b"HTTP/1.1 200");
         drop(silent);
         node.until("there is room again", async |node| node.get("/v1/cluster").await.status == 200)
             .await;

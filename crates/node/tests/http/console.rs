@@ -1,4 +1,4 @@
-//! The web console without a browser: what it answers, with which headers, and how large it is.
+//! The web console without a browser: what it responds, with which headers, and how large it is.
 
 use crate::harness::with_node;
 
@@ -18,9 +18,9 @@ fn the_console_shows_the_state_without_scripts_and_allows_only_its_own_files() {
 
         let mut bytes = page.body.len();
         for file in ["console.css", "overview.js", "keys", "keys.js", "icon.svg", "state"] {
-            let answer = node.get(&format!("/console/{file}")).await;
-            assert_eq!(answer.status, 200, "{file}");
-            bytes += answer.body.len();
+            let response = node.get(&format!("/console/{file}")).await;
+            assert_eq!(response.status, 200, "{file}");
+            bytes += response.body.len();
         }
         assert!(bytes < 100 * 1024, "{bytes} bytes");
         assert_eq!(node.get("/console/README.md").await.status, 200);

@@ -95,8 +95,8 @@ fn bytes(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
 }
 
-fn refused<T: std::fmt::Debug>(answer: Result<T, Status>) -> (Code, String) {
-    let status = answer.expect_err("is refused");
+fn refused<T: std::fmt::Debug>(response: Result<T, Status>) -> (Code, String) {
+    let status = response.expect_err("is refused");
     (status.code(), status.message().to_owned())
 }
 

@@ -22,15 +22,15 @@ pub(crate) struct Node {
     _folder: tempfile::TempDir,
 }
 
-/// What a node answered.
+/// The response of a node.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct TestResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Answer {
+impl TestResponse {
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body)
             .unwrap_or_else(|error| panic!("{error} in {:?}", self.body))
@@ -142,7 +142,7 @@ impl Node {
         let node = Self { address, history, scope, stop: Some(stop), task, _folder: folder };
         node.until("the node is ready", async |node| {
             match node.try_send("GET", "/health/ready", &[], Bytes::new()).await {
-                Some(answer) => answer.status == StatusCode::OK,
+                Some(response) => response.status == StatusCode::OK,
                 None => false,
             }
         })
@@ -184,24 +184,24 @@ impl Node {
         path: &str,
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
-    ) -> Answer {
-        let answer = self.try_send(method, path, headers, body.into()).await;
-        answer.unwrap_or_else(|| panic!("{method} {path} got no answer"))
+    ) -> TestResponse {
+        let response = self.try_send(method, path, headers, body.into()).await;
+        response.unwrap_or_else(|| panic!("{method} {path} got no response"))
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> TestResponse {
         self.send("GET", path, &[], Bytes::new()).await
     }
 
-    pub(crate) async fn put(&self, path: &str, body: impl Into<Bytes>) -> Answer {
+    pub(crate) async fn put(&self, path: &str, body: impl Into<Bytes>) -> TestResponse {
         self.send("PUT", path, &[], body).await
     }
 
-    pub(crate) async fn post(&self, path: &str, body: impl Into<Bytes>) -> Answer {
+    pub(crate) async fn post(&self, path: &str, body: impl Into<Bytes>) -> TestResponse {
         self.send("POST", path, &[], body).await
     }
 
-    pub(crate) async fn delete(&self, path: &str) -> Answer {
+    pub(crate) async fn delete(&self, path: &str) -> TestResponse {
         self.send("DELETE", path, &[], Bytes::new()).await
     }
 
@@ -211,11 +211,11 @@ impl Node {
         path: &str,
         headers: &[(&str, &str)],
         body: Bytes,
-    ) -> Option<Answer> {
+    ) -> Option<TestResponse> {
         let response = self.open(method, path, headers, body).await?;
         let (head, body) = response.into_parts();
         let body = body.collect().await.ok()?.to_bytes();
-        Some(Answer { status: head.status, headers: head.headers, body })
+        Some(TestResponse { status: head.status, headers: head.headers, body })
     }
 
     /// Sends a request and returns the response without reading its body.

@@ -6,8 +6,12 @@ use crate::harness::with_node;
 fn a_node_that_leads_is_live_ready_and_healthy() {
     with_node(async |node| {
         for path in ["/health/live", "/health/live/", "/livez", "/health/ready", "/readyz/"] {
-            let answer = node.get(path).await;
-            assert_eq!((answer.status.as_u16(), &answer.body[..]), (200, &b"ok\n"[..]), "{path}");
+            let response = node.get(path).await;
+            assert_eq!(
+                (response.status.as_u16(), &response.body[..]),
+                (200, &b"ok\n"[..]),
+                "{path}"
+            );
         }
         let verbose = node.get("/readyz?verbose").await;
         assert!(verbose.body.starts_with(b"[+]member ok\n"), "{:?}", verbose.body);
@@ -19,9 +23,9 @@ fn a_node_that_leads_is_live_ready_and_healthy() {
             ("/livez?verbose&exclude=serializable_read", (200, "ok\n")),
             ("/readyz?exclude=a&exclude=b&whatever=1", (200, "ok\n")),
         ] {
-            let answer = node.get(path).await;
-            let body = String::from_utf8(answer.body.to_vec()).expect("is text");
-            assert_eq!((answer.status.as_u16(), &body[..]), wanted, "{path}");
+            let response = node.get(path).await;
+            let body = String::from_utf8(response.body.to_vec()).expect("is text");
+            assert_eq!((response.status.as_u16(), &body[..]), wanted, "{path}");
         }
         for path in ["/readyz/nothing", "/livez/leader", "/livez/serializable_read/more"] {
             assert_eq!(node.get(path).await.code(), "unknown_route", "{path}");
@@ -135,9 +139,9 @@ fn every_documented_route_is_there() {
             for method in methods.as_object().expect("has methods").keys() {
                 // A watch that cannot start ends at once.
                 let path = path.replace("/v1/watch", "/v1/watch?key=");
-                let answer = node.send(&method.to_uppercase(), &path, &[], "").await;
-                let code = if answer.header("content-type") == "application/problem+json" {
-                    answer.code()
+                let response = node.send(&method.to_uppercase(), &path, &[], "").await;
+                let code = if response.header("content-type") == "application/problem+json" {
+                    response.code()
                 } else {
                     String::new()
                 };

@@ -65,12 +65,12 @@ fn head(stream: u32, authority: &str, method: &str, more_fields: usize) -> Vec<u
     frames.collect()
 }
 
-/// A connection that counts the answers on each stream.
+/// A connection that counts the responses on each stream.
 struct Client {
     sending: mpsc::UnboundedSender<Vec<u8>>,
     receiving: BufReader<ReadHalf<Stream>>,
-    /// For each stream, the bytes of an incomplete answer and the number of complete ones.
-    answers: BTreeMap<u32, (Vec<u8>, usize)>,
+    /// For each stream, the bytes of an incomplete response and the number of complete ones.
+    responses: BTreeMap<u32, (Vec<u8>, usize)>,
     expects_goaway: bool,
 }
 
@@ -85,7 +85,7 @@ impl Client {
             {}
         });
         let receiving = BufReader::new(receiving);
-        let client = Self { sending, receiving, answers: BTreeMap::new(), expects_goaway: false };
+        let client = Self { sending, receiving, responses: BTreeMap::new(), expects_goaway: false };
         // Windows that no test fills.
         let window = (1_u32 << 28).to_be_bytes();
         client.send([
@@ -100,9 +100,9 @@ impl Client {
         self.sending.send(frames.into_iter().flatten().collect()).expect("is connected");
     }
 
-    /// Reads until `stream` has had `count` answers, and returns whether it has; it may end before.
+    /// Reads until `stream` has had `count` responses, and returns whether it has; it may end before.
     async fn receives(&mut self, stream: u32, count: usize) -> bool {
-        while self.answers.entry(stream).or_default().1 < count {
+        while self.responses.entry(stream).or_default().1 < count {
             let [a, b, c, kind, flags] = {
                 let mut head = [0; 5];
                 self.receiving.read_exact(&mut head).await.expect("the connection stays open");
@@ -124,7 +124,7 @@ impl Client {
     }
 
     fn count(&mut self, stream: u32, data: &[u8]) {
-        let (unread, count) = self.answers.entry(stream).or_default();
+        let (unread, count) = self.responses.entry(stream).or_default();
         unread.extend(data);
         while let Some(&[_, a, b, c, d]) = unread.first_chunk()
             && let len = 5 + u32::from_be_bytes([a, b, c, d]) as usize
@@ -164,7 +164,7 @@ fn a_watch_survives_any_number_of_calls_that_were_cancelled_during_a_pause() {
 }
 
 #[test]
-fn thousands_of_renewals_at_once_are_all_answered() {
+fn thousands_of_renewals_at_once_are_all_served() {
     const RENEWALS: usize = 5_000;
     with_node(async |node| {
         let grant = node.post("/v3/lease/grant", r#"{"ID":"7","TTL":"600"}"#).await;

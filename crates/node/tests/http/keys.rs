@@ -35,7 +35,7 @@ fn a_key_is_put_read_and_deleted() {
 }
 
 #[test]
-fn every_answer_has_cluster_member_epoch_revision_and_term() {
+fn every_response_has_cluster_member_epoch_revision_and_term() {
     with_node(async |node| {
         node.put("/v1/kv/a", "1").await;
         for (method, path) in [
@@ -49,16 +49,16 @@ fn every_answer_has_cluster_member_epoch_revision_and_term() {
             ("PATCH", "/v1/kv/a"),
             ("GET", "/health/live"),
         ] {
-            let answer = node.send(method, path, &[], "1").await;
+            let response = node.send(method, path, &[], "1").await;
             for name in ["cluster-id", "member-id", "epoch", "revision", "term"] {
-                let value = answer.header(&format!("mainstay-{name}"));
+                let value = response.header(&format!("mainstay-{name}"));
                 assert!(
                     value.parse::<u64>().is_ok_and(|n| n > 0),
                     "{method} {path}: {name} {value:?}"
                 );
             }
-            assert_eq!(answer.header("mainstay-staleness-ms"), "", "{method} {path}");
-            assert!(answer.header("date").ends_with(" GMT"), "{method} {path}");
+            assert_eq!(response.header("mainstay-staleness-ms"), "", "{method} {path}");
+            assert!(response.header("date").ends_with(" GMT"), "{method} {path}");
         }
         let stale = node.get("/v1/kv/a?consistency=stale").await;
         let staleness = stale.header("mainstay-staleness-ms");
@@ -122,7 +122,7 @@ fn conditions_guard_writes() {
 }
 
 #[test]
-fn a_repeated_write_is_answered_again_and_done_once() {
+fn a_repeated_write_gets_the_same_response_and_done_once() {
     with_node(async |node| {
         let key = [("idempotency-key", "k1")];
         let first = node.send("PUT", "/v1/kv/a", &key, "1").await;

@@ -5,16 +5,16 @@ use crate::harness::with_node;
 #[test]
 fn a_node_reports_its_health_and_why_it_leads() {
     with_node(async |node| {
-        let answer = node.get("/v1/failure-detector").await;
-        assert_eq!(answer.status, 200, "{:?}", answer.body);
-        let told = answer.json();
+        let response = node.get("/v1/failure-detector").await;
+        assert_eq!(response.status, 200, "{:?}", response.body);
+        let told = response.json();
         let own = &told["node"];
         assert_eq!((&own["name"], &own["leader_name"]), (&"n1".into(), &"n1".into()));
         assert_eq!(own["id"], node.get("/v1/cluster").await.json()["leader"]);
         assert!(own["stall_budget_ms"].as_f64().is_some_and(|ms| ms >= 300.0), "{own}");
         assert!(own["score"].is_u64() && own["reason"].is_string(), "{own}");
         assert_eq!(told["peers"], serde_json::json!([]));
-        // The election may be recorded a moment after the first answers.
+        // The election may be recorded a moment after the first responses.
         node.until("the first election is told", async |node| {
             let told = node.get("/v1/failure-detector").await.json();
             let first = &told["elections"][0];
@@ -24,8 +24,8 @@ fn a_node_reports_its_health_and_why_it_leads() {
         let none = node.get("/v1/failure-detector?limit=0").await.json();
         assert_eq!(none["elections"], serde_json::json!([]));
         for path in ["?limit=1001", "?limit=x", "?elections=1"] {
-            let answer = node.get(&format!("/v1/failure-detector{path}")).await;
-            assert_eq!(answer.code(), "bad_parameter", "{path}");
+            let response = node.get(&format!("/v1/failure-detector{path}")).await;
+            assert_eq!(response.code(), "bad_parameter", "{path}");
         }
         node
     });
@@ -37,9 +37,9 @@ fn a_leader_without_a_suitable_successor_stays_and_reports_why() {
         let cluster = node.get("/v1/cluster").await.json();
         let id = cluster["leader"].as_str().expect("leads").to_owned();
         for to in [format!("\"{id}\""), id.clone(), "\"n1\"".to_owned()] {
-            let answer = node.post("/v1/cluster/leader", format!("{{\"to\":{to}}}")).await;
-            assert_eq!(answer.status, 200, "{:?}", answer.body);
-            let document = answer.json();
+            let response = node.post("/v1/cluster/leader", format!("{{\"to\":{to}}}")).await;
+            assert_eq!(response.status, 200, "{:?}", response.body);
+            let document = response.json();
             assert_eq!((&document["changed"], &document["took_ms"]), (&false.into(), &0.into()));
             assert_eq!(
                 (&document["leader"], &document["from_name"]),
@@ -54,17 +54,17 @@ fn a_leader_without_a_suitable_successor_stays_and_reports_why() {
             (r#"{"to":""}"#, 404, "unknown_member", "no member \"\""),
             (r#"{"to":7}"#, 404, "unknown_member", "\"7\""),
         ] {
-            let answer = node.post("/v1/cluster/leader", body).await;
-            assert_eq!(answer.status.as_u16(), status, "{body}: {:?}", answer.body);
-            assert_eq!(answer.code(), code, "{body}");
-            let document = answer.json();
+            let response = node.post("/v1/cluster/leader", body).await;
+            assert_eq!(response.status.as_u16(), status, "{body}: {:?}", response.body);
+            assert_eq!(response.code(), code, "{body}");
+            let document = response.json();
             assert_eq!(document["took_effect"], "no", "{body}");
             let detail = document["detail"].as_str().expect("is text");
             assert!(detail.contains(word), "{body}: {detail}");
         }
         let headers = [("idempotency-key", "once")];
-        let answer = node.send("POST", "/v1/cluster/leader", &headers, "").await;
-        assert_eq!(answer.code(), "bad_header");
+        let response = node.send("POST", "/v1/cluster/leader", &headers, "").await;
+        assert_eq!(response.code(), "bad_header");
         // It still leads, and in the same term.
         assert_eq!(node.put("/v1/kv/a", "1").await.status, 200);
         let after = node.get("/v1/cluster").await.json();

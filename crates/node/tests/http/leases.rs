@@ -31,7 +31,7 @@ fn a_lease_is_granted_shown_kept_alive_and_revoked_with_its_keys() {
 }
 
 #[test]
-fn keep_alives_that_wait_together_are_answered_one_by_one() {
+fn keep_alives_that_wait_together_are_served_one_by_one() {
     with_node(async |node| {
         for id in 1..=20 {
             node.post("/v1/leases", format!(r#"{{"ttl_ms":60000,"id":"{id}"}}"#)).await;

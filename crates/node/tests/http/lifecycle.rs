@@ -120,9 +120,9 @@ impl SlowPut {
     async fn finish(&mut self) -> String {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
         self.0.write_all(b"2").await.expect("writes");
-        let mut answer = vec![0; 4096];
-        let read = self.0.read(&mut answer).await.expect("reads");
-        String::from_utf8_lossy(&answer[..read]).into_owned()
+        let mut response = vec![0; 4096];
+        let read = self.0.read(&mut response).await.expect("reads");
+        String::from_utf8_lossy(&response[..read]).into_owned()
     }
 }
 
@@ -139,9 +139,9 @@ fn http2_is_spoken_on_the_same_port() {
         });
         let put = http::Request::put(format!("http://{}/v1/kv/a", node.address));
         let put = put.body(Full::new(Bytes::from_static(b"1"))).expect("is a request");
-        let answer = sender.send_request(put).await.expect("answers");
-        assert_eq!((answer.status().as_u16(), answer.version()), (200, http::Version::HTTP_2));
-        let body = answer.into_body().collect().await.expect("reads").to_bytes();
+        let response = sender.send_request(put).await.expect("responds");
+        assert_eq!((response.status().as_u16(), response.version()), (200, http::Version::HTTP_2));
+        let body = response.into_body().collect().await.expect("reads").to_bytes();
         assert_eq!(body, r#"{"revision":"2","created":true}"#);
         node
     });

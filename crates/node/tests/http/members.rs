@@ -35,10 +35,10 @@ fn an_impossible_membership_change_is_refused_with_a_remedy() {
             ("POST", format!("{members}/99/promote"), "", 404, "unknown_member", "99"),
             ("DELETE", format!("{members}/n1?dry_run=maybe"), "", 400, "bad_parameter", "dry_run"),
         ] {
-            let answer = node.send(method, &path, &[], body.to_owned()).await;
-            assert_eq!(answer.status.as_u16(), status, "{method} {path}: {:?}", answer.body);
-            assert_eq!(answer.code(), code, "{method} {path}");
-            let document = answer.json();
+            let response = node.send(method, &path, &[], body.to_owned()).await;
+            assert_eq!(response.status.as_u16(), status, "{method} {path}: {:?}", response.body);
+            assert_eq!(response.code(), code, "{method} {path}");
+            let document = response.json();
             assert_eq!(document["took_effect"], "no", "{document}");
             let detail = document["detail"].as_str().expect("is text");
             assert!(detail.contains(word), "{method} {path}: {detail}");
@@ -46,8 +46,8 @@ fn an_impossible_membership_change_is_refused_with_a_remedy() {
         let itself = node.post(members, own).await;
         assert_eq!(itself.json()["change"], "unchanged", "{:?}", itself.body);
         let keyed = [("idempotency-key", "once")];
-        let answer = node.send("DELETE", &format!("{members}/n1"), &keyed, "").await;
-        assert_eq!(answer.code(), "bad_header");
+        let response = node.send("DELETE", &format!("{members}/n1"), &keyed, "").await;
+        assert_eq!(response.code(), "bad_header");
         let promoted = node.post(&format!("{members}/n1/promote"), "").await;
         assert_eq!(promoted.status, 200, "{:?}", promoted.body);
         assert_eq!(promoted.json()["change"], "unchanged", "it has a vote already");

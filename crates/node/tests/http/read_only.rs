@@ -1,15 +1,15 @@
 //! Read-only mode as clients see it: refused requests, their errors, and requests that still work.
 
-use crate::harness::{Answer, Node, with_node};
+use crate::harness::{Node, TestResponse, with_node};
 
 const SETTINGS: &str = "/v1/cluster/settings";
 
 /// The reason of a refusal in read-only mode; asserts that the refusal is complete.
-fn refusal(answer: &Answer) -> String {
-    assert_eq!(answer.status, 503, "{:?}", answer.body);
-    assert_eq!(answer.code(), "read_only");
-    assert_ne!(answer.header("retry-after"), "");
-    let document = answer.json();
+fn refusal(response: &TestResponse) -> String {
+    assert_eq!(response.status, 503, "{:?}", response.body);
+    assert_eq!(response.code(), "read_only");
+    assert_ne!(response.header("retry-after"), "");
+    let document = response.json();
     assert_eq!(document["took_effect"], "no");
     let detail = document["detail"].as_str().expect("is text");
     assert!(detail.contains("the data is safe"), "{detail}");
@@ -54,7 +54,7 @@ fn an_operator_switches_read_only_mode_on_and_off_while_leases_stay_alive() {
         ] {
             assert_eq!(refusal(&refused), "operator");
         }
-        // A repeated write gets its earlier answer instead of a refusal.
+        // A repeated write gets its earlier response instead of a refusal.
         assert_eq!(node.send("PUT", "/v1/kv/b", &keyed, "1").await.status, 200);
         assert_eq!(node.get("/v1/kv/a").await.body, "1");
         let renewed = node.post(&format!("/v1/leases/{kept}/keep-alive"), "").await;

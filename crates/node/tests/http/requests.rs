@@ -8,12 +8,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use crate::harness::{Node, Spawn, with_node};
 
 /// Sends `request`, and returns everything received until the node closes the connection.
-async fn answer_to(node: &Node, request: &[u8]) -> String {
+async fn response_to(node: &Node, request: &[u8]) -> String {
     let mut stream = RealNet.connect(&node.address).await.expect("connects");
     stream.write_all(request).await.expect("the node takes all of it");
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await.expect("the node closes in good order");
-    String::from_utf8(answer).expect("is text")
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await.expect("the node closes in good order");
+    String::from_utf8(response).expect("is text")
 }
 
 #[test]
@@ -23,15 +23,18 @@ fn a_request_line_may_have_an_absolute_url() {
         for target in ["http://node/v1/kv/a", "HTTP://Node:2379/v1/kv/a?revision="] {
             let request =
                 format!("GET {target} HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n");
-            let answer = answer_to(&node, request.as_bytes()).await;
-            assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with("here"), "{answer}");
+            let response = response_to(&node, request.as_bytes()).await;
+            assert!(
+                response.starts_with("HTTP/1.1 200") && response.ends_with("here"),
+                "{response}"
+            );
         }
-        let answer = node.send("get", "/v1/kv/a", &[], "").await;
-        assert_eq!(answer.code(), "method_not_allowed");
-        assert!(answer.json()["detail"].as_str().is_some_and(|text| text.contains("capitals")));
-        let answer = node.post("//v1/txn", "{}").await;
-        assert_eq!(answer.code(), "unknown_route");
-        let detail = answer.json()["detail"].as_str().expect("is text").to_owned();
+        let response = node.send("get", "/v1/kv/a", &[], "").await;
+        assert_eq!(response.code(), "method_not_allowed");
+        assert!(response.json()["detail"].as_str().is_some_and(|text| text.contains("capitals")));
+        let response = node.post("//v1/txn", "{}").await;
+        assert_eq!(response.code(), "unknown_route");
+        let detail = response.json()["detail"].as_str().expect("is text").to_owned();
         assert!(detail.ends_with("but at \"/v1/txn\""), "{detail}");
         node
     });
@@ -62,9 +65,9 @@ fn a_client_that_sends_a_large_refused_body_still_gets_the_error() {
                 "PUT {target} HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\
                  content-length: {LEN}\r\n\r\n"
             );
-            let answer = answer_to(&node, &[head.as_bytes(), &body].concat()).await;
-            assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{target}: {answer}");
-            assert!(answer.contains("\"took_effect\":\"no\""), "{target}: {answer}");
+            let response = response_to(&node, &[head.as_bytes(), &body].concat()).await;
+            assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{target}: {response}");
+            assert!(response.contains("\"took_effect\":\"no\""), "{target}: {response}");
         }
         node
     });
@@ -77,19 +80,19 @@ fn a_refused_request_gets_no_100_continue() {
             let expect = "expect: 100-continue\r\n";
             format!("PUT /v1/kv/a HTTP/1.1\r\nhost: node\r\n{expect}content-length: {len}\r\n\r\n")
         };
-        let refused = answer_to(&node, head(5_000_000).as_bytes()).await;
+        let refused = response_to(&node, head(5_000_000).as_bytes()).await;
         assert!(refused.starts_with("HTTP/1.1 413"), "{refused}");
         assert!(refused.contains("1572864"), "it names the limit: {refused}");
 
         let mut stream = RealNet.connect(&node.address).await.expect("connects");
         stream.write_all(head(1).as_bytes()).await.expect("writes");
-        let mut answer = [0; 25];
-        stream.read_exact(&mut answer).await.expect("is invited");
-        assert_eq!(&answer, b"HTTP/1.1 100 Continue\r\n\r\n");
+        let mut response = [0; 25];
+        stream.read_exact(&mut response).await.expect("is invited");
+        assert_eq!(&response, b"HTTP/1.1 100 Continue\r\n\r\n");
         stream.write_all(b"1").await.expect("writes");
-        let mut answer = [0; 12];
-        stream.read_exact(&mut answer).await.expect("is answered");
-        assert_eq!(&answer, b"HTTP/1.1 200");
+        let mut response = [0; 12];
+        stream.read_exact(&mut response).await.expect("gets a response");
+        assert_eq!(&response, b"HTTP/1.1 200");
         node
     });
 }
@@ -112,10 +115,10 @@ fn over_http2_a_refusal_leaves_the_connection_as_it_was() {
             let uri = format!("http://{}{path}", node.address);
             let body = Full::new(Bytes::from(vec![b'x'; len]));
             let request = http::Request::builder().method(method).uri(uri).body(body);
-            let answer = sender.send_request(request.expect("is a request")).await;
-            let answer = answer.unwrap_or_else(|error| panic!("{method} {path}: {error}"));
-            assert_eq!(answer.status().as_u16(), status, "{method} {path}");
-            let body = answer.into_body().collect().await;
+            let response = sender.send_request(request.expect("is a request")).await;
+            let response = response.unwrap_or_else(|error| panic!("{method} {path}: {error}"));
+            assert_eq!(response.status().as_u16(), status, "{method} {path}");
+            let body = response.into_body().collect().await;
             let body = body.unwrap_or_else(|error| panic!("{method} {path}: {error}")).to_bytes();
             assert_eq!(body.is_empty(), method == "HEAD", "{method} {path}: {body:?}");
         }
@@ -142,22 +145,23 @@ fn over_http2_a_value_that_is_cut_off_by_a_reset_is_not_written() {
     with_node(async |node| {
         let (mut sender, mut pings) = http2(&node).await;
         for reason in [h2::Reason::NO_ERROR, h2::Reason::CANCEL] {
-            let (_answer, mut body) = sender.send_request(put_of(&node, "a"), false).expect("asks");
+            let (_response, mut body) =
+                sender.send_request(put_of(&node, "a"), false).expect("asks");
             body.send_data(Bytes::from_static(b"half"), false).expect("sends");
             // A ping may overtake the frames before it, but not those before an earlier ping.
             for _twice in 0..2 {
-                pings.ping(h2::Ping::opaque()).await.expect("is answered");
+                pings.ping(h2::Ping::opaque()).await.expect("gets a response");
             }
             body.send_reset(reason);
             for _twice in 0..2 {
-                pings.ping(h2::Ping::opaque()).await.expect("is answered");
+                pings.ping(h2::Ping::opaque()).await.expect("gets a response");
             }
         }
         // Writes are applied in the order of their arrival.
         let mut request = put_of(&node, "a");
         request.headers_mut().insert("if-none-match", http::HeaderValue::from_static("*"));
-        let (answer, _body) = sender.send_request(request, true).expect("asks");
-        assert_eq!(answer.await.expect("is answered").status(), 200, "the key exists");
+        let (response, _body) = sender.send_request(request, true).expect("asks");
+        assert_eq!(response.await.expect("gets a response").status(), 200, "the key exists");
         node
     });
 }
@@ -166,15 +170,15 @@ fn over_http2_a_value_that_is_cut_off_by_a_reset_is_not_written() {
 fn over_http2_a_body_may_end_with_trailers_and_a_large_one_is_refused_before_it_is_sent() {
     with_node(async |node| {
         let (mut sender, _pings) = http2(&node).await;
-        let (answer, mut body) = sender.send_request(put_of(&node, "a"), false).expect("asks");
+        let (response, mut body) = sender.send_request(put_of(&node, "a"), false).expect("asks");
         body.send_data(Bytes::from_static(b"whole"), false).expect("sends");
         body.send_trailers(http::HeaderMap::new()).expect("sends");
-        assert_eq!(answer.await.expect("is answered").status(), 200);
+        assert_eq!(response.await.expect("gets a response").status(), 200);
 
         let mut request = put_of(&node, "a");
         request.headers_mut().insert("content-length", 5_000_000.into());
-        let (answer, _unsent) = sender.send_request(request, false).expect("asks");
-        assert_eq!(answer.await.expect("is answered").status(), 413);
+        let (response, _unsent) = sender.send_request(request, false).expect("asks");
+        assert_eq!(response.await.expect("gets a response").status(), 413);
         assert_eq!(node.get("/v1/kv/a").await.body, "whole");
         node
     });

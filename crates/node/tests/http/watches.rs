@@ -26,7 +26,7 @@ struct Event {
 impl Events {
     async fn open(node: &Node, query: &str, headers: &[(&str, &str)]) -> Self {
         let path = format!("/v1/watch?{query}");
-        let response = node.open("GET", &path, headers, Bytes::new()).await.expect("answers");
+        let response = node.open("GET", &path, headers, Bytes::new()).await.expect("responds");
         assert_eq!(response.status(), 200);
         assert_eq!(response.headers()["content-type"], "text/event-stream");
         assert_eq!(response.headers()["x-accel-buffering"], "no");

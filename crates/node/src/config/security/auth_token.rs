@@ -6,7 +6,7 @@ use mainstay_service::{JwtKey, TokenPolicy};
 use mainstay_tls::{SignMethod, SigningKey};
 use tracing::warn;
 
-use crate::config::{ConfigError, choices::word, option_group::list, parse_duration};
+use crate::config::{ConfigError, choices::normalize, option_group::list, parse_duration};
 
 /// The longest time to live, in seconds: a year.
 const TTL_MAX: u64 = 365 * 24 * 3_600;
@@ -15,7 +15,7 @@ const TTL_MAX: u64 = 365 * 24 * 3_600;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AuthToken {
     ttl: Duration,
-    key: Option<Arc<Key>>,
+    key: Option<Arc<JwtSigningKey>>,
     /// What etcd accepts and has no effect here. The log does not exist yet when options are read.
     warnings: Vec<String>,
 }
@@ -31,7 +31,7 @@ impl AuthToken {
         let invalid = |why| ConfigError::invalid("auth_token", text, why);
         let parts = list(text);
         let Some((kind, pairs)) = parts.split_first() else { return Ok(Self::default()) };
-        let is_jwt = match word(kind).as_str() {
+        let is_jwt = match normalize(kind).as_str() {
             "simple" => false,
             "jwt" => true,
             _ => return Err(invalid("it begins with simple or jwt")),
@@ -40,7 +40,7 @@ impl AuthToken {
         let (mut has_public_key, mut warnings) = (false, Vec::new());
         for pair in pairs {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            match (word(name).as_str(), value.trim()) {
+            match (normalize(name).as_str(), value.trim()) {
                 ("ttl", value) => {
                     let why = "ttl is between 1s and a year, written as 90s, 10m, 1.5h or 1h30m";
                     let allowed = Duration::from_secs(1)..=Duration::from_secs(TTL_MAX);
@@ -79,7 +79,7 @@ impl AuthToken {
         let why = "priv-key is a private key in PEM without a passphrase that fits sign-method: \
             Ed25519, P-256, P-384, or RSA of 2048 to 4096 bits";
         let key = SigningKey::from_pem(&pem, method).ok_or_else(|| invalid(why))?;
-        Ok(Self { ttl, key: Some(Arc::new(Key(key))), warnings })
+        Ok(Self { ttl, key: Some(Arc::new(JwtSigningKey(key))), warnings })
     }
 
     /// The policy for a node that starts; logs what was ignored.
@@ -92,9 +92,9 @@ impl AuthToken {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Key(SigningKey);
+struct JwtSigningKey(SigningKey);
 
-impl JwtKey for Key {
+impl JwtKey for JwtSigningKey {
     fn algorithm(&self) -> &'static str {
         self.0.method().name()
     }
@@ -124,19 +124,19 @@ mod tests {
 
     #[test]
     fn what_etcd_accepts_and_has_no_effect_here_is_a_warning() {
-        for (text, wanted) in [
+        for (text, expected) in [
             ("simple,colour=red", "\"colour\""),
             ("simple,priv-key=a", "for jwt"),
             ("jwt,pub-key=a,sign-method=RS256", "simple tokens"),
         ] {
             let AuthToken { key, warnings, .. } = AuthToken::resolve(text).expect(text);
-            assert!(key.is_none() && warnings.concat().contains(wanted), "{text}: {warnings:?}");
+            assert!(key.is_none() && warnings.concat().contains(expected), "{text}: {warnings:?}");
         }
     }
 
     #[test]
     fn an_invalid_value_is_refused_with_a_hint() {
-        for (text, wanted) in [
+        for (text, expected) in [
             ("oauth", "simple or jwt"),
             ("simple,ttl=300", "10m"),
             ("simple,ttl=5ms", "10m"),
@@ -151,8 +151,8 @@ mod tests {
             ("jwt,priv-key=missing.key", "missing.key cannot be read"),
             ("jwt,priv-key=/dev/null", "in PEM"),
         ] {
-            let said = AuthToken::resolve(text).expect_err(text).to_string();
-            assert!(said.contains(wanted), "{text}: {said}");
+            let message = AuthToken::resolve(text).expect_err(text).to_string();
+            assert!(message.contains(expected), "{text}: {message}");
         }
     }
 }

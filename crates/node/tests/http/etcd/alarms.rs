@@ -17,7 +17,7 @@ impl Api {
         kind: AlarmType,
     ) -> Vec<AlarmMember> {
         let request = AlarmRequest { action: action.into(), member_id, alarm: kind.into() };
-        self.maintenance.alarm(request).await.expect("is answered").into_inner().alarms
+        self.maintenance.alarm(request).await.expect("gets a response").into_inner().alarms
     }
 }
 

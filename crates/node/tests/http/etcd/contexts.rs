@@ -45,9 +45,9 @@ fn the_trace_id_reaches_the_store_on_every_path() {
         let lock = LockRequest { name: name.clone(), lease: NO_LEASE };
         let campaign = CampaignRequest { name, lease: NO_LEASE, value: Bytes::new() };
 
-        let answer =
+        let response =
             node.send("PUT", "/v1/kv/a?lease=77", &[("traceparent", &traceparent(1))], "1").await;
-        assert_eq!(answer.code(), "lease_not_found");
+        assert_eq!(response.code(), "lease_not_found");
         let revoke = ("/v1/leases/77", &[("traceparent", &traceparent(2)[..])]);
         assert_eq!(node.send("DELETE", revoke.0, revoke.1, "").await.code(), "lease_not_found");
         api.kv.put(traced(3, put)).await.expect_err("there is no such lease");
@@ -56,9 +56,9 @@ fn the_trace_id_reaches_the_store_on_every_path() {
         api.lock.lock(traced(5, lock)).await.expect_err("there is no such lease");
         api.election.campaign(traced(6, campaign)).await.expect_err("there is no such lease");
         let json = r#"{"key":"YQ==","value":"MQ==","lease":"77"}"#;
-        let answer =
+        let response =
             node.send("POST", "/v3/kv/put", &[("traceparent", &traceparent(7))], json).await;
-        assert_eq!(answer.status.as_u16(), 404);
+        assert_eq!(response.status.as_u16(), 404);
 
         for (number, path) in
             (1..).zip(["key", "route", "hot call", "call", "lock", "election", "JSON"])

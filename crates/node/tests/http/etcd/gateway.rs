@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use crate::harness::{Node, with_node};
 
 async fn call(node: &Node, path: &str, request: Value) -> Value {
-    let answer = node.post(path, request.to_string()).await;
-    assert_eq!(answer.status.as_u16(), 200, "{path}: {:?}", answer.body);
-    assert_eq!(answer.header("content-type"), "application/json");
-    answer.json()
+    let response = node.post(path, request.to_string()).await;
+    assert_eq!(response.status.as_u16(), 200, "{path}: {:?}", response.body);
+    assert_eq!(response.header("content-type"), "application/json");
+    response.json()
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn a_watch_sends_one_line_per_message() {
         let request =
             json!({"create_request": {"key": "YQ==", "start_revision": "2", "filters": []}});
         let body = request.to_string().into();
-        let response = node.open("POST", "/v3/watch", &[], body).await.expect("is answered");
+        let response = node.open("POST", "/v3/watch", &[], body).await.expect("gets a response");
         assert_eq!(response.status().as_u16(), 200);
         let mut body = response.into_body();
         let mut read = Vec::new();
@@ -102,12 +102,12 @@ fn a_watch_sends_one_line_per_message() {
 fn errors_have_the_fields_of_both_old_and_new_clients() {
     with_node(async |node| {
         let failed = async |path: &str, body: &'static str| {
-            let answer = node.post(path, body).await;
-            let document = answer.json();
+            let response = node.post(path, body).await;
+            let document = response.json();
             assert_eq!(document["error"], document["message"]);
             assert_eq!(document["details"], json!([]));
             let message = document["message"].as_str().expect("is text").to_owned();
-            (answer.status.as_u16(), document["code"].as_i64().expect("is a number"), message)
+            (response.status.as_u16(), document["code"].as_i64().expect("is a number"), message)
         };
         let told = |status, code, message: &str| (status, code, message.to_owned());
         assert_eq!(
@@ -134,8 +134,8 @@ fn errors_have_the_fields_of_both_old_and_new_clients() {
         let (status, code, message) = failed("/v3/watch", "{nonsense").await;
         assert_eq!((status, code), (400, 3), "{message}");
         assert_eq!(failed("/v3/nothing", "{}").await, told(404, 5, "Not Found"));
-        let answer = node.get("/v3/kv/range").await;
-        assert_eq!(answer.status.as_u16(), 501);
+        let response = node.get("/v3/kv/range").await;
+        assert_eq!(response.status.as_u16(), 501);
         node
     });
 }

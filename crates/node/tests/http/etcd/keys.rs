@@ -127,7 +127,7 @@ fn a_streamed_range_equals_the_unary_range() {
             assert_eq!(last.header, whole.header);
             assert!(whole.kvs.len() < 15 || request.keys_only || count > 1, "{count} pieces");
         }
-        // Without a sort order, the pairs are sorted by the sort target, as in a unary answer.
+        // Without a sort order, the pairs are sorted by the sort target, as in a unary response.
         api.put("k00", "twice").await;
         let by_version = RangeRequest {
             range_end: bytes("k03"),

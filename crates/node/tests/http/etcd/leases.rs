@@ -48,7 +48,7 @@ fn a_lease_is_granted_renewed_shown_and_ends_with_its_keys() {
 }
 
 #[test]
-fn renewals_are_answered_in_order_and_missing_leases_get_a_ttl_of_zero() {
+fn renewals_are_served_in_order_and_missing_leases_get_a_ttl_of_zero() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         for id in [1, 2] {
@@ -58,16 +58,16 @@ fn renewals_are_answered_in_order_and_missing_leases_get_a_ttl_of_zero() {
         let revision = api.put("a", "v").await;
         let ids = [1, 99, 2, 1, 2, 98];
         let asked = stream::iter(ids.map(|id| LeaseKeepAliveRequest { id }));
-        let answers = api.lease.lease_keep_alive(asked).await.expect("is a stream").into_inner();
-        let answers: Vec<(i64, i64)> = answers
-            .map(|answer| {
-                let answer = answer.expect("is answered");
-                assert_eq!(answer.header.expect("has a header").revision, revision);
-                (answer.id, answer.ttl)
+        let responses = api.lease.lease_keep_alive(asked).await.expect("is a stream").into_inner();
+        let responses: Vec<(i64, i64)> = responses
+            .map(|response| {
+                let response = response.expect("gets a response");
+                assert_eq!(response.header.expect("has a header").revision, revision);
+                (response.id, response.ttl)
             })
             .collect()
             .await;
-        assert_eq!(answers, [(1, 30), (99, 0), (2, 60), (1, 30), (2, 60), (98, 0)]);
+        assert_eq!(responses, [(1, 30), (99, 0), (2, 60), (1, 30), (2, 60), (98, 0)]);
         node
     });
 }

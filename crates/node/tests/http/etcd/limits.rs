@@ -52,20 +52,20 @@ fn raised_limits_on_keys_and_values_apply_to_the_etcd_api() {
 }
 
 #[test]
-fn compressed_requests_are_served_and_answered_in_kind() {
+fn compressed_requests_are_served_with_compressed_responses() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         let plain = api.kv.clone();
         api.kv = api.kv.send_compressed(CompressionEncoding::Gzip);
         api.kv = api.kv.accept_compressed(CompressionEncoding::Gzip);
         assert_eq!(api.put("a", "1").await, 2);
-        let encoding = |answer: &Response<RangeResponse>| {
-            answer.metadata().get("grpc-encoding").map(|encoding| encoding.as_bytes().to_vec())
+        let encoding = |response: &Response<RangeResponse>| {
+            response.metadata().get("grpc-encoding").map(|encoding| encoding.as_bytes().to_vec())
         };
         let read = api.kv.range(get("a")).await.expect("is read");
         assert_eq!(encoding(&read).as_deref(), Some(&b"gzip"[..]));
         assert_eq!(read.into_inner().kvs[0].value, "1");
-        // A client that only accepts compression gets an uncompressed answer.
+        // A client that only accepts compression gets an uncompressed response.
         let mut plain = plain.accept_compressed(CompressionEncoding::Gzip);
         assert_eq!(encoding(&plain.range(get("a")).await.expect("is read")), None);
         // A small compressed message that exceeds the limit when it is decompressed.
@@ -109,15 +109,15 @@ fn unknown_services_and_methods_are_unimplemented() {
         for path in ["/etcdserverpb.KV/Nothing", "/nothing.Here/At", "/etcdserverpb.Nothing/Range"]
         {
             let headers = [("content-type", "application/grpc")];
-            let answer = node.send("POST", path, &headers, Bytes::new()).await;
+            let response = node.send("POST", path, &headers, Bytes::new()).await;
             assert_eq!(
-                (answer.status.as_u16(), answer.header("grpc-status")),
+                (response.status.as_u16(), response.header("grpc-status")),
                 (200, "12"),
                 "{path}"
             );
         }
-        let answer = node.post("/etcdserverpb.KV/Range", "{}").await;
-        assert_eq!(answer.status.as_u16(), 415);
+        let response = node.post("/etcdserverpb.KV/Range", "{}").await;
+        assert_eq!(response.status.as_u16(), 415);
         let mut api = Api::of(&node);
         assert_eq!(api.put("a", "1").await, 2);
         node
@@ -132,8 +132,8 @@ fn a_malformed_message_gets_the_standard_grpc_code() {
         let packed = &[("content-type", "application/grpc"), ("grpc-encoding", "gzip")];
         let send = async |headers: &[(&str, &str)], frame: &'static [u8]| {
             let body = Bytes::from_static(frame);
-            let answer = node.send("POST", "/etcdserverpb.KV/Range", headers, body).await;
-            (answer.status.as_u16(), answer.header("grpc-status").to_owned())
+            let response = node.send("POST", "/etcdserverpb.KV/Range", headers, body).await;
+            (response.status.as_u16(), response.header("grpc-status").to_owned())
         };
         for (what, frame, code) in [
             ("no protobuf", &b"\0\0\0\0\x03\xff\xff\xff"[..], "13"),
@@ -175,7 +175,7 @@ fn frame(kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_client_that_pings_constantly_is_answered_and_not_disconnected() {
+fn a_client_that_pings_constantly_is_served_and_not_disconnected() {
     const SETTINGS: u8 = 4;
     const PING: u8 = 6;
     const GOAWAY: u8 = 7;

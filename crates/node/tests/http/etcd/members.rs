@@ -109,7 +109,7 @@ fn the_key_hash_depends_on_the_revision_and_not_on_the_time_of_the_call() {
 }
 
 #[test]
-fn maintenance_answers_supported_calls_and_refuses_the_rest_with_a_reason() {
+fn maintenance_serves_supported_calls_and_refuses_the_rest_with_a_reason() {
     with_node(async |node| {
         let mut api = Api::of(&node);
         let defragmented = api.maintenance.defragment(DefragmentRequest {}).await;

@@ -92,8 +92,8 @@ fn waiting_for_a_lock_ends_at_the_clients_deadline() {
         let began = Instant::now();
         let headers = [("grpc-timeout", "300m")];
         let body = r#"{"name":"ZG9vcg==","lease":"2"}"#;
-        let answer = node.send("POST", "/v3/lock/lock", &headers, body).await;
-        assert_eq!((answer.status.as_u16(), answer.json()["code"].as_i64()), (504, Some(4)));
+        let response = node.send("POST", "/v3/lock/lock", &headers, body).await;
+        assert_eq!((response.status.as_u16(), response.json()["code"].as_i64()), (504, Some(4)));
         assert!(began.elapsed() >= Duration::from_millis(300));
         // Its place in the queue is free again.
         until_keys(&mut api, 1).await;
@@ -124,8 +124,8 @@ fn an_election_has_one_leader_who_proclaims_and_resigns() {
         let mut observed = observed.into_inner();
         let mut next = async || {
             let waited = mainstay_world::timeout(Duration::from_secs(10), observed.message()).await;
-            let answer = waited.expect("comes in time").expect("goes on").expect("has not ended");
-            answer.kv.expect("has a pair").value
+            let response = waited.expect("comes in time").expect("goes on").expect("has not ended");
+            response.kv.expect("has a pair").value
         };
         let first = api.election.campaign(campaign(16, "one")).await.expect("leads").into_inner();
         let title = first.leader.expect("has a title");

@@ -171,9 +171,9 @@ fn a_snapshot_is_served_in_read_only_mode_and_refused_during_an_import() {
 fn the_gateway_sends_a_snapshot_line_by_line() {
     with_node(async |node| {
         Api::of(&node).put("a", "1").await;
-        let answer = node.post("/v3/maintenance/snapshot", "{}").await;
-        assert_eq!(answer.status.as_u16(), 200);
-        let text = String::from_utf8(answer.body.to_vec()).expect("is text");
+        let response = node.post("/v3/maintenance/snapshot", "{}").await;
+        assert_eq!(response.status.as_u16(), 200);
+        let text = String::from_utf8(response.body.to_vec()).expect("is text");
         let lines = text.lines().map(|line| serde_json::from_str(line).expect("is JSON"));
         let lines: Vec<Value> = lines.collect();
         let blob = |line: &Value| {

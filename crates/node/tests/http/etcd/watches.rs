@@ -20,7 +20,7 @@ use crate::harness::with_node;
 /// One stream, as its client holds it.
 struct Stream {
     requests: mpsc::Sender<WatchRequest>,
-    answers: Streaming<WatchResponse>,
+    responses: Streaming<WatchResponse>,
 }
 
 impl Stream {
@@ -29,8 +29,8 @@ impl Stream {
         let asked = stream::unfold(asked, |mut asked: mpsc::Receiver<_>| async move {
             Some((asked.recv().await?, asked))
         });
-        let answers = api.watch.watch(Box::pin(asked)).await.expect("is a stream").into_inner();
-        Self { requests, answers }
+        let responses = api.watch.watch(Box::pin(asked)).await.expect("is a stream").into_inner();
+        Self { requests, responses }
     }
 
     async fn ask(&mut self, request: RequestUnion) {
@@ -40,13 +40,13 @@ impl Stream {
 
     async fn create(&mut self, request: WatchCreateRequest) -> WatchResponse {
         self.ask(RequestUnion::CreateRequest(request)).await;
-        let answer = self.next().await;
-        assert!(answer.created && answer.events.is_empty(), "{answer:?}");
-        answer
+        let response = self.next().await;
+        assert!(response.created && response.events.is_empty(), "{response:?}");
+        response
     }
 
     async fn next(&mut self) -> WatchResponse {
-        let waited = mainstay_world::timeout(Duration::from_secs(10), self.answers.message());
+        let waited = mainstay_world::timeout(Duration::from_secs(10), self.responses.message());
         waited.await.expect("comes in time").expect("goes on").expect("has not ended")
     }
 }
@@ -102,10 +102,10 @@ fn a_watcher_starts_at_a_past_revision_and_receives_only_matching_events() {
         let created = stream.create(past).await.header.expect("has a header").revision;
         let mut told = Vec::new();
         while told.len() < 3 {
-            let answer = stream.next().await;
+            let response = stream.next().await;
             // The revision in the header does not decrease for old changes.
-            assert!(answer.header.expect("has a header").revision >= created);
-            told.extend(answer.events);
+            assert!(response.header.expect("has a header").revision >= created);
+            told.extend(response.events);
         }
         let values: Vec<_> =
             told.iter().map(|event| event.kv.as_ref().expect("has a pair").value.clone()).collect();
@@ -162,7 +162,7 @@ fn a_cancelled_watcher_is_silent_and_its_stream_goes_on() {
         let mut stream = Stream::open(&mut api).await;
         stream.create(watch("a")).await;
         stream.create(watch("b")).await;
-        // Cancelling an unknown watcher gets no answer, as in etcd.
+        // Cancelling an unknown watcher gets no response, as in etcd.
         stream.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 77 })).await;
         stream.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 0 })).await;
         let told = stream.next().await;
@@ -190,19 +190,19 @@ fn progress_is_reported_for_all_watchers_and_never_before_their_events() {
             stream.ask(progress()).await;
             let (mut seen, mut told) = (false, 0);
             while told < revision {
-                let answer = stream.next().await;
-                told = answer.header.as_ref().expect("has a header").revision;
-                if answer.watch_id == -1 {
-                    assert!(answer.events.is_empty() && (seen || told < revision), "{round}");
+                let response = stream.next().await;
+                told = response.header.as_ref().expect("has a header").revision;
+                if response.watch_id == -1 {
+                    assert!(response.events.is_empty() && (seen || told < revision), "{round}");
                     if told < revision {
                         stream.ask(progress()).await;
                     }
                 } else {
                     seen = true;
                     if told == revision {
-                        // The answer to the request is still to come, at this revision.
-                        let answer = stream.next().await;
-                        assert_eq!(answer.watch_id, -1);
+                        // The response to the request is still to come, at this revision.
+                        let response = stream.next().await;
+                        assert_eq!(response.watch_id, -1);
                     }
                 }
             }
@@ -332,8 +332,11 @@ fn ten_thousand_watchers_share_a_stream_and_one_more_is_refused() {
                 stream.ask(RequestUnion::CreateRequest(watch("a"))).await;
             }
             for id in at..at + 16 {
-                let answer = stream.next().await;
-                assert!(answer.created && !answer.canceled && answer.watch_id == id, "{answer:?}");
+                let response = stream.next().await;
+                assert!(
+                    response.created && !response.canceled && response.watch_id == id,
+                    "{response:?}"
+                );
             }
         }
         let refused = stream.create(watch("a")).await;
@@ -364,7 +367,7 @@ fn a_stream_ends_with_an_error_when_the_node_stops() {
         let mut stream = Stream::open(&mut api).await;
         stream.create(watch("a")).await;
         node.begin_to_stop();
-        let ended = stream.answers.message().await.expect_err("has ended");
+        let ended = stream.responses.message().await.expect_err("has ended");
         assert_eq!(
             (ended.code(), ended.message()),
             (Code::Unavailable, "etcdserver: server stopped")
