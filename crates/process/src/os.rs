@@ -186,11 +186,10 @@ mod tests {
 
     #[test]
     fn cpu_time_grows_with_work() {
-        let before = cpu_time();
-        let mut sum = 0_u64;
-        while cpu_time() <= before + Duration::from_millis(20) {
-            sum = std::hint::black_box(sum.wrapping_mul(31).wrapping_add(7));
-        }
+        let wanted = cpu_time() + Duration::from_millis(20);
+        // Each reading is a system call, so all of them take seconds of processor time.
+        let has_grown = (0..10_000_000).any(|_reading| cpu_time() > wanted);
+        assert!(has_grown, "the CPU time stays at {:?}", cpu_time());
     }
 
     #[test]
