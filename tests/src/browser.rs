@@ -1,15 +1,14 @@
 //! A real browser: Debian's chromium, driven by chromedriver over the WebDriver protocol.
 
-use std::{path::Path, time::Duration};
+use std::{os::unix::fs::MetadataExt as _, path::Path, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{client::Client, patience::until, port::free_port, process::Process};
-
-/// The program that drives the browser.
-const DRIVER: &str = "chromedriver";
+use crate::{
+    client::Client, patience::until, port::free_port, process::Process, skip::find_program,
+};
 
 /// The longest time for one command.
 const COMMAND_MAX: Duration = Duration::from_secs(30);
@@ -24,29 +23,34 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Opens a headless browser. `None` if chromedriver is not installed.
+    /// Opens a headless browser.
+    ///
+    /// # Errors
+    /// The reason to skip, if chromedriver is not installed.
     ///
     /// # Panics
     /// If the browser does not start.
-    pub async fn open() -> Option<Self> {
-        let path = std::env::var_os("PATH")?;
-        let program = std::env::split_paths(&path).map(|folder| folder.join(DRIVER));
-        let program = program.into_iter().find(|program| program.exists())?;
+    pub async fn open() -> Result<Self, String> {
+        let program = find_program("CHROMEDRIVER", "chromedriver")?;
         let folder = tempfile::tempdir().expect("the system has a temporary folder");
         let (log, port) = (folder.path().join("driver.log"), free_port());
         let process = Process::start(&program, [format!("--port={port}")], &log, &log);
         let driver = Client::new(&format!("http://127.0.0.1:{port}"));
-        let arguments = [
+        let mut arguments = vec![
             "--headless=new",
-            // Tests may run as root, and only open pages of their own nodes.
-            "--no-sandbox",
             "--disable-dev-shm-usage",
             "--disable-background-networking",
             "--disable-component-update",
+            "--disable-quic",
+            "--disable-sync",
             "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
             "--remote-debugging-pipe",
             "--window-size=1200,1600",
         ];
+        // Chromium does not start as root with its sandbox. A new folder belongs to this user.
+        if folder.path().metadata().is_ok_and(|metadata| metadata.uid() == 0) {
+            arguments.push("--no-sandbox");
+        }
         let wanted = json!({"capabilities": {"alwaysMatch": {
             "browserName": "chrome",
             "goog:chromeOptions": {"args": arguments},
@@ -59,7 +63,7 @@ impl Browser {
         })
         .await;
         let session = answer.json()["value"]["sessionId"].as_str().expect("has an id").to_owned();
-        Some(Self { driver, session, _process: process, _folder: folder })
+        Ok(Self { driver, session, _process: process, _folder: folder })
     }
 
     async fn command(&self, name: &str, parameters: &Value) -> Value {

@@ -5,6 +5,7 @@
 //! tests compare the program with `docs/http-api.md`, not with its own client. A [`Writer`]
 //! generates a load and records the outcomes in a [`Ledger`], which is then compared with the
 //! content of the cluster. Conditions are awaited with [`until`], which fails after [`PATIENCE`].
+//! A test that needs a program or a privilege gets it through [`or_skip`].
 //!
 //! The harness does not depend on the internals of a node. Errors and unmet expectations panic,
 //! because all callers are tests.
@@ -26,6 +27,7 @@ mod peer_route;
 mod port;
 mod process;
 mod s3_server;
+mod skip;
 mod small_disk;
 mod throttle;
 mod watch;
@@ -48,6 +50,7 @@ pub use peer_route::PeerRoute;
 pub use port::{free_port, free_stretch};
 pub use process::{Process, Signal, send};
 pub use s3_server::S3Server;
+pub use skip::{find_program, or_skip};
 pub use small_disk::SmallDisk;
 pub use throttle::Throttle;
 pub use watch::{Change, Event, Message, ResumingWatch, Watch};

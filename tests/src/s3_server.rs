@@ -3,15 +3,12 @@
 use std::{
     fs::File,
     io,
-    path::{Path, PathBuf},
+    path::Path,
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
 
-use crate::{client::Client, patience::pause, port::free_port};
-
-/// The script that installs the server, or says why it cannot.
-const INSTALL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/s3-for-tests.sh");
+use crate::{client::Client, patience::pause, port::free_port, skip::find_program};
 
 /// How long the server may take to start: it imports much, and other tests are busy meanwhile.
 const START_MAX: Duration = Duration::from_secs(180);
@@ -27,19 +24,15 @@ impl S3Server {
     /// Starts a server with an empty bucket. Its output goes to a file in `folder`.
     ///
     /// # Errors
-    /// The reason why the server is not available, as a sentence.
+    /// The reason to skip, if the server is not installed.
     ///
     /// # Panics
     /// If the server is installed and does not start.
     pub async fn start(folder: &Path, bucket: &str) -> Result<Self, String> {
-        let installed = Command::new(INSTALL).output().map_err(|error| error.to_string())?;
-        let python = String::from_utf8_lossy(&installed.stdout).trim().to_owned();
-        if python.is_empty() {
-            return Err(String::from_utf8_lossy(&installed.stderr).trim().to_owned());
-        }
+        let program = find_program("MOTO_SERVER", "moto_server")?;
         let port = free_port();
         let client = Client::new(&format!("http://127.0.0.1:{port}"));
-        let process = run(&PathBuf::from(python), port, folder).expect("the server starts");
+        let process = run(&program, port, folder).expect("the server starts");
         let server = Self { process, client };
         let started = Instant::now();
         loop {
@@ -59,10 +52,10 @@ impl S3Server {
     }
 }
 
-fn run(python: &Path, port: u16, folder: &Path) -> io::Result<Child> {
+fn run(program: &Path, port: u16, folder: &Path) -> io::Result<Child> {
     let log = File::create(folder.join("s3.log"))?;
-    Command::new(python)
-        .args(["-m", "moto.server", "-H", "127.0.0.1", "-p", &port.to_string()])
+    Command::new(program)
+        .args(["-H", "127.0.0.1", "-p", &port.to_string()])
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
         .stderr(log)

@@ -24,18 +24,22 @@ impl SmallDisk {
     /// Mounts a file system with this size.
     ///
     /// # Errors
-    /// The reason why it cannot be mounted.
+    /// The reason to skip, if it cannot be mounted.
+    ///
+    /// # Panics
+    /// If there is no temporary folder.
     pub fn mount(mebibytes: u64) -> Result<Self, String> {
-        let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
+        let folder = tempfile::tempdir().expect("the system has a temporary folder");
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={mebibytes}m"), "mainstay-tests"])
             .arg(folder.path())
             .output()
-            .map_err(|error| format!("there is no mount: {error}"))?;
+            .map_err(|error| format!("`mount` does not start: {error}"))?;
         if mounted.status.success() {
             return Ok(Self { folder });
         }
-        Err(String::from_utf8_lossy(&mounted.stderr).trim().to_owned())
+        let error = String::from_utf8_lossy(&mounted.stderr);
+        Err(format!("mounting a tmpfs needs root ({})", error.lines().next().unwrap_or_default()))
     }
 
     /// The path of the file system.

@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path};
 
-use mainstay_tests::{Cluster, CommandLine, S3Server, Writer, free_port, until};
+use mainstay_tests::{Cluster, CommandLine, S3Server, Writer, free_port, or_skip, until};
 use serde_json::Value;
 
 use crate::{PROGRAM, bad_starts::assert_refused};
@@ -121,34 +121,27 @@ async fn an_unavailable_archive_is_reported_and_catches_up_afterwards() {
     assert!(number(&base["revision"]) > 1, "{base}");
 }
 
-#[expect(
-    clippy::print_stdout,
-    reason = "whoever reads the test's output is told what was left out"
-)]
 #[tokio::test]
 async fn an_s3_bucket_is_an_archive() {
     let folder = tempfile::tempdir().expect("the system has a temporary folder");
-    let server = match S3Server::start(folder.path(), "backups").await {
-        Ok(server) => server,
-        Err(why) => {
-            println!("skipped: archive in S3 ({why})");
-            return;
-        }
-    };
+    let Some(server) = or_skip(S3Server::start(folder.path(), "backups").await) else { return };
     let url = format!("s3://backups/mainstay?endpoint={}", server.url());
     let mut cluster = archived(1, |_folder| url.clone()).await;
-    let keys = "export AWS_ACCESS_KEY_ID=hunter1 AWS_SECRET_ACCESS_KEY=hunter2";
-    keys.clone_into(&mut cluster[0].plan.prelude);
+    // Nothing listens at the default endpoint, so the one in the URL must be used.
+    let variables = format!(
+        "export AWS_ACCESS_KEY_ID=hunter1 AWS_SECRET_ACCESS_KEY=hunter2 \
+         AWS_ENDPOINT_URL=http://127.0.0.1:{}",
+        free_port()
+    );
+    cluster[0].plan.prelude.clone_from(&variables);
     cluster.start_all();
     cluster.serves().await;
     wait_until_archived(&cluster).await;
     let state = backup(&cluster, 0).await;
     assert_eq!(state["archive"], "s3://backups/mainstay");
-    // The default endpoint is one at which nothing listens.
     let script = format!(
-        "{keys} AWS_ENDPOINT_URL=http://127.0.0.1:{} MAINSTAY_ENDPOINTS={}; \"$0\" backup verify && \
+        "{variables} MAINSTAY_ENDPOINTS={}; \"$0\" backup verify && \
          \"$0\" backup list && \"$0\" restore-keys --prefix '' --time '1ms ago' --dry-run",
-        free_port(),
         cluster.endpoints()
     );
     CommandLine::new("/bin/sh").run(&["-c", &script, PROGRAM]).await.expect_exit(0);

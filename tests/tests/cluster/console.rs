@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use mainstay_tests::{Browser, Cluster, Signal, until};
+use mainstay_tests::{Browser, Cluster, Signal, or_skip, until};
 
 use crate::PROGRAM;
 
@@ -11,13 +11,9 @@ const HOSTILE: &str = "<img src=x onerror=document.title='owned'>";
 
 const ADMINISTER: &str = "--console-access=administer";
 
-#[expect(clippy::print_stderr, reason = "the test runner shows it beside the test")]
 #[tokio::test]
 async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
-    let Some(browser) = Browser::open().await else {
-        eprintln!("skipped: the console in a browser (there is no chromedriver)");
-        return;
-    };
+    let Some(browser) = or_skip(Browser::open().await) else { return };
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     for at in 0..3 {
         cluster[at].plan.extra.push(ADMINISTER.to_owned());

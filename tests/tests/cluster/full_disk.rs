@@ -1,7 +1,7 @@
 //! A full disk: writes are refused, reads continue, and the cluster recovers by itself when there
 //! is free space.
 
-use mainstay_tests::{Cluster, SmallDisk, Writer, until};
+use mainstay_tests::{Cluster, SmallDisk, Writer, or_skip, until};
 use serde_json::Value;
 
 use crate::PROGRAM;
@@ -11,13 +11,7 @@ const DISK_MIB: u64 = 320;
 
 #[tokio::test]
 async fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
-    let disk = match SmallDisk::mount(DISK_MIB) {
-        Ok(disk) => disk,
-        Err(why) => {
-            skip(&why);
-            return;
-        }
-    };
+    let Some(disk) = or_skip(SmallDisk::mount(DISK_MIB)) else { return };
     let folder = tempfile::tempdir().expect("the system has a temporary folder");
     let mut cluster = Cluster::planned_in(PROGRAM, 3, folder, disk.path()).await;
     cluster.start_all();
@@ -67,12 +61,4 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
         assert!(cluster[at].process().ended().is_none(), "a full disk ended a node");
         ledger.assert_kept_by(&clients[at]).await;
     }
-}
-
-#[expect(
-    clippy::print_stdout,
-    reason = "whoever reads the test's output is told what was left out"
-)]
-pub(crate) fn skip(why: &str) {
-    println!("skipped: no small disk can be mounted here ({why})");
 }

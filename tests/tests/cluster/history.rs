@@ -8,11 +8,10 @@ use std::{
 };
 
 use mainstay_api::MonitorCheck;
-use mainstay_tests::{Cluster, Signal, SmallDisk, until};
+use mainstay_tests::{Cluster, Signal, SmallDisk, or_skip, until};
 
 use crate::{
     PROGRAM,
-    full_disk::skip,
     reliability::{reported, started},
 };
 
@@ -58,10 +57,7 @@ fn modified(file: &Path) -> SystemTime {
 
 #[tokio::test]
 async fn a_full_disk_costs_no_record_even_if_the_node_starts_on_it() {
-    let disk = match SmallDisk::mount(16) {
-        Ok(disk) => disk,
-        Err(why) => return skip(&why),
-    };
+    let Some(disk) = or_skip(SmallDisk::mount(16)) else { return };
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     cluster[0].plan.extra.push(FREQUENT_CHECKS.to_owned());
     fs::create_dir_all(&cluster[0].plan.data_dir).expect("the directory is ours");

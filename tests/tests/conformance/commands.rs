@@ -8,10 +8,10 @@ use std::{
     path::PathBuf,
 };
 
-use mainstay_tests::{Process, Signal, until};
+use mainstay_tests::{Process, Signal, find_program, until};
 use tempfile::TempDir;
 
-use crate::{messages::relative, side::named_or_on_path};
+use crate::messages::relative;
 
 /// A running command.
 pub(crate) struct RunningCommand {
@@ -26,7 +26,7 @@ pub(crate) struct RunningCommand {
 /// # Errors
 /// Why it is not available.
 pub(crate) fn etcdctl() -> Result<PathBuf, String> {
-    named_or_on_path("ETCDCTL", "etcdctl")
+    find_program("ETCDCTL", "etcdctl")
 }
 
 /// Runs a command until its end. Returns its output, and its exit code if that is not 0.

@@ -1,10 +1,8 @@
 //! Compares the answers of Mainstay and etcd: they must be equal, or the difference must be listed.
 
-use std::{
-    collections::BTreeSet,
-    io::{self, Write as _},
-    sync::{Mutex, PoisonError},
-};
+use std::collections::BTreeSet;
+
+use mainstay_tests::or_skip;
 
 use crate::{
     differences::{DIFFERENCES, Difference},
@@ -23,15 +21,10 @@ impl Comparison {
     /// Starts Mainstay, and etcd if it is installed.
     pub(crate) async fn start() -> Self {
         let mainstay = Side::mainstay().await;
-        let etcd = match Etcd::find() {
-            Ok(etcd) => {
-                say(&format!("compared with etcd {} ({})", etcd.version, etcd.program.display()));
-                Some((Side::etcd(&etcd).await, etcd.version))
-            }
-            Err(why) => {
-                say(&format!("skipped: comparison with etcd ({why})"));
-                None
-            }
+        let consequence = |reason| format!("{reason}; only recorded responses were compared");
+        let etcd = match or_skip(Etcd::find().map_err(consequence)) {
+            Some(etcd) => Some((Side::etcd(&etcd).await, etcd.version)),
+            None => None,
         };
         Self { mainstay, etcd }
     }
@@ -65,12 +58,16 @@ impl Comparison {
     /// if a listed difference does not occur.
     pub(crate) async fn hold(&self, text: &str) {
         let cases = script::cases(text);
+        assert!(!cases.is_empty(), "the file has no case");
         let mut wrong = Vec::new();
         for (at, case) in cases.iter().enumerate() {
             let (ours, theirs) = tokio::join!(played(&self.mainstay, at, case), async {
                 let (etcd, version) = self.etcd_for(case)?;
                 Some((played(etcd, at, case).await, version))
             });
+            // So the case checks something also if etcd is missing or too old for it.
+            let is_recorded = case.steps.iter().any(|step| step.expected.is_some());
+            assert!(is_recorded, "case {} has no recorded response", case.name);
             wrong.extend(unexpected(case, &ours));
             if let Some((theirs, version)) = theirs {
                 wrong.extend(differing(case, &ours, &theirs, version));
@@ -82,12 +79,7 @@ impl Comparison {
     /// The etcd for a case, if there is one whose version supports it.
     fn etcd_for(&self, case: &Case) -> Option<(&Side, Version)> {
         let (etcd, version) = self.etcd.as_ref()?;
-        let since = case.since?;
-        if *version < since {
-            say(&format!("skipped: {} (etcd {version} is before {since})", case.name));
-            return None;
-        }
-        Some((etcd, *version))
+        (*version >= case.since?).then_some((etcd, *version))
     }
 }
 
@@ -177,14 +169,4 @@ pub(crate) fn report(
         }
     }
     text
-}
-
-/// Prints a message once. It is not captured by the test runner.
-pub(crate) fn say(text: &str) {
-    static SAID: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    let mut said = SAID.lock().unwrap_or_else(PoisonError::into_inner);
-    if said.insert(text.to_owned()) {
-        // An error of standard error is ignored.
-        let _told = writeln!(io::stderr(), "{text}");
-    }
 }

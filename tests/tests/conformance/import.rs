@@ -19,15 +19,12 @@ use mainstay_etcd_protocol::{
     },
     mvccpb::KeyValue,
 };
-use mainstay_tests::{Cluster, CommandLine, Finished, base64, free_port, until};
+use mainstay_tests::{Cluster, CommandLine, Finished, base64, free_port, or_skip, until};
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, MutexGuard};
 use tonic::body::Body;
 
-use crate::{
-    comparison::say,
-    side::{Etcd, Side},
-};
+use crate::side::{Etcd, Side};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_mainstay-under-test");
 
@@ -265,22 +262,18 @@ async fn all_data_of_mainstay_is_imported_with_its_revisions() {
 
 #[tokio::test]
 async fn all_data_of_etcd_is_imported_with_its_revisions() {
-    match Etcd::find() {
-        Ok(etcd) => {
-            let alone = ONE_AT_A_TIME.lock().await;
-            let migration = Migration::new(Side::etcd(&etcd).await, alone).await;
-            everything_comes_along(&migration).await;
-        }
-        Err(why) => say(&format!("skipped: an import from etcd ({why})")),
-    }
+    let Some(etcd) = or_skip(Etcd::find()) else { return };
+    let alone = ONE_AT_A_TIME.lock().await;
+    everything_comes_along(&Migration::new(Side::etcd(&etcd).await, alone).await).await;
 }
 
 #[tokio::test]
 async fn users_are_imported_with_their_passwords_and_permissions() {
     let alone = ONE_AT_A_TIME.lock().await;
-    let source = match Etcd::find() {
-        Ok(etcd) => Side::etcd(&etcd).await,
-        Err(_absent) => Side::mainstay().await,
+    let source = match or_skip(Etcd::find().map_err(|reason| reason + "; the source was Mainstay"))
+    {
+        Some(etcd) => Side::etcd(&etcd).await,
+        None => Side::mainstay().await,
     };
     let migration = Migration::new(source, alone).await;
     migration.source.takes_users().await;

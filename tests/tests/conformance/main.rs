@@ -24,6 +24,8 @@ mod snapshots;
 mod stage;
 
 use comparison::Comparison;
+use mainstay_tests::{find_program, or_skip};
+use side::{Etcd, Side};
 
 macro_rules! files {
     ($($name:ident = $file:literal;)*) => {$(
@@ -48,24 +50,18 @@ files! {
 
 #[tokio::test]
 async fn etcdctl_prints_the_same_output_as_with_etcd() {
-    match commands::etcdctl() {
-        Ok(_program) => Comparison::start().await.hold(include_str!("cases/etcdctl.txt")).await,
-        Err(why) => comparison::say(&format!("skipped: etcdctl ({why})")),
-    }
+    let Some(_etcdctl) = or_skip(commands::etcdctl()) else { return };
+    Comparison::start().await.hold(include_str!("cases/etcdctl.txt")).await;
 }
 
 #[tokio::test]
 async fn users_have_the_same_permissions_as_in_etcd() {
-    match commands::etcdctl() {
-        Ok(_program) => {
-            let comparison = Comparison::start().await;
-            for side in comparison.sides() {
-                side.takes_users().await;
-            }
-            comparison.hold(include_str!("cases/users.txt")).await;
-        }
-        Err(why) => comparison::say(&format!("skipped: users ({why})")),
+    let Some(_etcdctl) = or_skip(commands::etcdctl()) else { return };
+    let comparison = Comparison::start().await;
+    for side in comparison.sides() {
+        side.takes_users().await;
     }
+    comparison.hold(include_str!("cases/users.txt")).await;
 }
 
 #[tokio::test]
@@ -87,17 +83,16 @@ async fn with_authentication_the_answers_are_still_those_of_etcd() {
 
 #[tokio::test]
 async fn patronis_json_requests_work_as_on_etcd() {
-    match patroni::python() {
-        Ok(python) => patroni::hold(&Comparison::start().await, &python).await,
-        Err(why) => comparison::say(&format!("skipped: Patroni's calls ({why})")),
-    }
+    let Some(python) = or_skip(find_program("PYTHON", "python3")) else { return };
+    patroni::hold(&Comparison::start().await, &python).await;
 }
 
 #[tokio::test]
 async fn random_histories_are_the_same_as_in_etcd() {
-    let comparison = Comparison::start().await;
+    let Some(etcd) = or_skip(Etcd::find()) else { return };
+    let (mainstay, etcd) = (Side::mainstay().await, Side::etcd(&etcd).await);
     for seed in 1..=12 {
-        random::hold(&comparison, seed).await;
+        random::hold(&mainstay, &etcd, seed).await;
     }
 }
 

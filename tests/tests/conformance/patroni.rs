@@ -1,10 +1,10 @@
 //! Executes the store operations of Patroni, implemented in a Python program without dependencies.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use mainstay_tests::Process;
 
-use crate::{comparison::Comparison, side::named_or_on_path};
+use crate::comparison::Comparison;
 
 /// The Python program, which documents its operations.
 const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conformance/patroni.py");
@@ -30,14 +30,6 @@ left: /service/demo/status {\"optime\": 1}
 seen: deleted leader deleted leader deleted members/one end=1 leader=one leader=one leader=two \
 leader=two members/one=running members/two=running status={\"optime\": 1}
 ";
-
-/// The path of Python, if it is installed.
-///
-/// # Errors
-/// Why it is not available.
-pub(crate) fn python() -> Result<PathBuf, String> {
-    named_or_on_path("PYTHON", "python3")
-}
 
 /// Runs the program against both systems.
 ///

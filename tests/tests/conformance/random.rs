@@ -6,7 +6,7 @@
 
 use futures_util::future::join_all;
 
-use crate::{comparison::Comparison, script::Action, stage::Stage};
+use crate::{script::Action, side::Side, stage::Stage};
 
 /// The number of operations in a history.
 const OPERATIONS: usize = 300;
@@ -70,11 +70,8 @@ impl Dice {
 ///
 /// # Panics
 /// At the first difference.
-pub(crate) async fn hold(comparison: &Comparison, seed: u64) {
-    let mut stages = Vec::new();
-    for side in comparison.sides() {
-        stages.push(Stage::set(side, 0).await);
-    }
+pub(crate) async fn hold(mainstay: &Side, etcd: &Side, seed: u64) {
+    let mut stages = [Stage::set(mainstay, 0).await, Stage::set(etcd, 0).await];
     let mut dice = Dice(seed);
     let mut history = Vec::new();
     for stage in &mut stages {
@@ -132,21 +129,20 @@ fn take(name: &str, lines: usize) -> Action {
 }
 
 fn compare(seed: u64, history: &[String], answers: &[Vec<String>]) {
-    let Some((ours, others)) = answers.split_first() else { return };
-    for theirs in others {
-        if tells_another_error(ours, theirs) {
-            continue;
-        }
-        let first = ours.iter().zip(theirs).position(|(ours, theirs)| ours != theirs);
-        let first = first.unwrap_or_else(|| ours.len().min(theirs.len()));
-        assert!(
-            ours == theirs,
-            "seed {seed}, after\n  {}\nMainstay says, from line {first} on\n  {}\nand etcd\n  {}",
-            history.join("\n  "),
-            ours[first..].join("\n  "),
-            theirs[first..].join("\n  "),
-        );
+    let [ours, theirs] = answers else { panic!("not one response of each system: {answers:?}") };
+    assert!(!theirs.is_empty(), "seed {seed}: etcd gave nothing to compare with");
+    if tells_another_error(ours, theirs) {
+        return;
     }
+    let first = ours.iter().zip(theirs).position(|(ours, theirs)| ours != theirs);
+    let first = first.unwrap_or_else(|| ours.len().min(theirs.len()));
+    assert!(
+        ours == theirs,
+        "seed {seed}, after\n  {}\nMainstay says, from line {first} on\n  {}\nand etcd\n  {}",
+        history.join("\n  "),
+        ours[first..].join("\n  "),
+        theirs[first..].join("\n  "),
+    );
 }
 
 /// If a request has several errors, either may be reported; this is documented.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! # A remark.
-//! case a-put-tells-what-was-there            (`since 3.6.0`: skipped for older versions of etcd;
+//! case a-put-tells-what-was-there            (`since 3.6.0`: not compared with an older etcd;
 //!                                            `only here`: never compared with etcd)
 //! KV/Put key: "a" value: "1"                 a call: method and message
 //!   prev_kv: true                            (continued)

@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use mainstay_tests::{Cluster, Process, free_port, http_client, until};
+use mainstay_tests::{Cluster, Process, find_program, free_port, http_client, until};
 use tempfile::TempDir;
 
 use crate::calls::{Calls, Came};
@@ -122,8 +122,8 @@ impl Etcd {
     /// # Errors
     /// Why there is none.
     pub(crate) fn find() -> Result<Self, String> {
-        let program = named_or_on_path("ETCD", "etcd")?;
-        let version = Version::of(&program)?;
+        let program = find_program("ETCD", "etcd")?;
+        let version = Version::of(&program).expect("an installed etcd works");
         Ok(Self { program, version })
     }
 }
@@ -165,23 +165,4 @@ impl fmt::Display for Version {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}.{}.{}", self.0, self.1, self.2)
     }
-}
-
-/// The program given by an environment variable, or else found in the path.
-///
-/// # Errors
-/// Why there is none.
-pub(crate) fn named_or_on_path(variable: &str, program: &str) -> Result<PathBuf, String> {
-    if let Some(named) = std::env::var_os(variable) {
-        let named = PathBuf::from(named);
-        return if named.is_file() {
-            Ok(named)
-        } else {
-            Err(format!("{variable} names {}, which is not there", named.display()))
-        };
-    }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&path).map(|folder| folder.join(program));
-    let found = found.into_iter().find(|candidate| candidate.is_file());
-    found.ok_or_else(|| format!("no {program} found; {variable} names one"))
 }

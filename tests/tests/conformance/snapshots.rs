@@ -9,14 +9,13 @@ use bytes::Bytes;
 use mainstay_etcd_protocol::etcdserverpb::{
     CompactionRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, RangeRequest,
 };
-use mainstay_tests::{Process, free_port};
+use mainstay_tests::{Process, free_port, or_skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tonic::Code;
 
 use crate::{
     commands::etcdctl,
-    comparison::say,
     import::{Api, ONE_AT_A_TIME},
     side::{Etcd, Side},
 };
@@ -132,12 +131,8 @@ async fn compare(source: &mut Api, restored: &mut Api, compacted: i64) {
 
 #[tokio::test]
 async fn a_real_etcd_restored_from_a_snapshot_has_every_key_revision_and_lease() {
-    let (etcdctl, etcd) = match (etcdctl(), Etcd::find()) {
-        (Ok(etcdctl), Ok(etcd)) => (etcdctl, etcd),
-        (Err(why), _) | (_, Err(why)) => {
-            return say(&format!("skipped: an etcd restored from a snapshot ({why})"));
-        }
-    };
+    let Some(etcd) = or_skip(Etcd::find()) else { return };
+    let Some(etcdctl) = or_skip(etcdctl()) else { return };
     let _alone = ONE_AT_A_TIME.lock().await;
     let source = Side::mainstay().await;
     let keeper = Keeper::new(etcdctl);

@@ -2,9 +2,9 @@
 
 use std::{fs::OpenOptions, path::Path};
 
-use mainstay_tests::{Cluster, LogPipe, Signal, until};
+use mainstay_tests::{Cluster, LogPipe, Signal, or_skip, until};
 
-use crate::{PROGRAM, small_disks::skip};
+use crate::PROGRAM;
 
 /// The number of requested snapshots. Each produces a line in the log.
 const SNAPSHOTS: usize = 10;
@@ -66,9 +66,10 @@ async fn an_unread_log_pipe_does_not_block_the_node_and_loses_no_lines() {
 #[tokio::test]
 async fn a_full_disk_for_the_log_stops_no_node() {
     let full = Path::new("/dev/full");
-    if OpenOptions::new().append(true).open(full).is_err() {
-        return skip("there is no /dev/full");
-    }
+    let opened = OpenOptions::new().append(true).open(full);
+    let Some(_file) = or_skip(opened.map_err(|error| format!("/dev/full: {error}"))) else {
+        return;
+    };
     let cluster = logging_to(full).await;
     logs_and_writes(&cluster).await;
     ends_in_good_order(cluster).await;

@@ -9,10 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mainstay_tests::{Client, Cluster, Signal, SmallDisk, Writer, outage, until};
+use mainstay_tests::{Client, Cluster, Signal, SmallDisk, Writer, or_skip, outage, until};
 use tokio::task::JoinHandle;
 
-use crate::{PROGRAM, small_disks::skip};
+use crate::PROGRAM;
 
 /// The maximum time for which a healthy node may refuse writes.
 const OUTAGE_MAX: Duration = Duration::from_secs(2);
@@ -126,10 +126,7 @@ async fn a_frozen_follower_disturbs_nobody() {
 #[tokio::test]
 async fn a_leader_whose_disk_alone_is_full_hands_over_to_a_node_with_room() {
     let disks = [(); 3].map(|()| SmallDisk::mount(DISK_MIB));
-    let disks = match disks.into_iter().collect::<Result<Vec<_>, _>>() {
-        Ok(disks) => disks,
-        Err(why) => return skip(&why),
-    };
+    let Some(disks) = or_skip(disks.into_iter().collect::<Result<Vec<_>, _>>()) else { return };
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     for (at, disk) in disks.iter().enumerate() {
         cluster[at].plan.data_dir = disk.path().join("data");

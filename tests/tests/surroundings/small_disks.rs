@@ -1,6 +1,6 @@
 //! A disk that is filled by the node's own data: the operator can free space.
 
-use mainstay_tests::{Client, Cluster, Problem, SmallDisk, until};
+use mainstay_tests::{Client, Cluster, Problem, SmallDisk, or_skip, until};
 use serde_json::json;
 
 use crate::PROGRAM;
@@ -9,15 +9,6 @@ use crate::PROGRAM;
 const DISK_MIB: u64 = 160;
 
 const VALUE_BYTES: usize = 1024 * 1024;
-
-/// Reports a skipped test with the reason.
-#[expect(
-    clippy::print_stdout,
-    reason = "whoever reads the test's output is told what was left out"
-)]
-pub(crate) fn skip(why: &str) {
-    println!("skipped: {why}");
-}
 
 /// Writes new keys below `prefix` until the node refuses. Returns the number of written keys and
 /// the error.
@@ -34,10 +25,7 @@ pub(crate) async fn fill(client: &Client, prefix: &str, values_max: usize) -> (u
 
 #[tokio::test]
 async fn a_disk_full_of_own_data_takes_deletes_and_then_writes_again() {
-    let disk = match SmallDisk::mount(DISK_MIB) {
-        Ok(disk) => disk,
-        Err(why) => return skip(&format!("no small disk can be mounted here ({why})")),
-    };
+    let Some(disk) = or_skip(SmallDisk::mount(DISK_MIB)) else { return };
     let folder = tempfile::tempdir().expect("the system has a temporary folder");
     let mut cluster = Cluster::planned_in(PROGRAM, 1, folder, disk.path()).await;
     // The quota is far above the size of the disk, so that only the disk limits the store.

@@ -1,0 +1,58 @@
+#!/usr/bin/env bash
+# Installs the programs that some tests need, and prints the directory to add to PATH.
+#
+#   PATH="$(scripts/install-test-tools.sh):$PATH" cargo test --workspace
+#
+#   etcd, etcdctl   Debian's packages, extracted below the target folder, so no service is started
+#   moto_server     an S3 server, in a Python environment below the target folder
+#   chromedriver    Debian's package, installed with Chromium on the system; this needs root
+#
+# An etcd or a chromedriver in PATH is used as it is. If a program cannot be installed, the script
+# still installs the others, and then fails.
+
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+tools=${CARGO_TARGET_DIR:-target}/tools
+[[ "$tools" == /* ]] || tools=$PWD/$tools
+mkdir -p "$tools/bin"
+echo "$tools/bin"
+exec >&2
+PATH=$tools/bin:$PATH
+
+# Runs apt-get, and once more after updating the package lists, which may be missing or outdated.
+apt_get() {
+  local apt=(timeout 600 env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=120)
+  "${apt[@]}" "$@" || { "${apt[@]}" update && "${apt[@]}" "$@"; }
+}
+
+install_etcd() {
+  etcd --version &>/dev/null && etcdctl version &>/dev/null && return
+  rm -rf "$tools/etcd" && mkdir "$tools/etcd" &&
+    (cd "$tools/etcd" && apt_get download etcd-server etcd-client) &&
+    dpkg-deb --extract "$tools"/etcd/etcd-server*.deb "$tools/etcd" &&
+    dpkg-deb --extract "$tools"/etcd/etcd-client*.deb "$tools/etcd" &&
+    ln -sf "$tools"/etcd/usr/bin/etcd* "$tools/bin"
+}
+
+install_moto() {
+  [[ -x "$tools/bin/moto_server" ]] && return
+  python3 -m venv "$tools/moto" &&
+    timeout 600 "$tools/moto/bin/pip" install --quiet --disable-pip-version-check --no-compile \
+      "moto[s3]==5.2.7" "flask==3.1.3" "flask-cors==6.0.5" &&
+    ln -sf "$tools/moto/bin/moto_server" "$tools/bin"
+}
+
+install_chromedriver() {
+  command -v chromedriver >/dev/null ||
+    apt_get install --yes --no-install-recommends chromium chromium-driver >/dev/null
+}
+
+missing=()
+install_etcd || missing+=(etcd)
+install_moto || missing+=(moto)
+install_chromedriver || missing+=(chromedriver)
+if ((${#missing[@]})); then
+  echo "could not install ${missing[*]}; see docs/testing.md for the tests that need them"
+  exit 1
+fi

@@ -1,0 +1,53 @@
+//! The one way for a test not to run, when the machine lacks a program or a privilege.
+//!
+//! A skip is printed past the capture of the test runner, and added to a list that `.cargo/rustdoc`
+//! prints at the end of `cargo test --workspace`. With `MAINSTAY_TEST_NO_SKIP=1`, which `.ci/run`
+//! sets, the test fails instead.
+
+use std::{
+    env,
+    fs::OpenOptions,
+    io::{self, Write as _},
+    os::unix::process::parent_id,
+    path::PathBuf,
+    thread,
+};
+
+/// Returns what the calling test needs, or reports why it is skipped and returns `None`.
+///
+/// # Panics
+/// Instead of returning `None`, if skips are forbidden.
+#[must_use]
+pub fn or_skip<T>(prerequisite: Result<T, String>) -> Option<T> {
+    let reason = match prerequisite {
+        Ok(value) => return Some(value),
+        Err(reason) => reason,
+    };
+    let is_forbidden = env::var_os("MAINSTAY_TEST_NO_SKIP").is_some_and(|value| value == "1");
+    assert!(!is_forbidden, "MAINSTAY_TEST_NO_SKIP forbids skipping this test: {reason}");
+    let line = format!("{}: {reason}\n", thread::current().name().unwrap_or("a test"));
+    io::stderr().write_all(format!("skipped {line}").as_bytes()).expect("the skip is printed");
+    // The parent is cargo, so each run has a list of its own.
+    let test_program = env::current_exe().expect("the test has a program");
+    let list = test_program.with_file_name(format!("skipped-tests.{}", parent_id()));
+    let file = OpenOptions::new().create(true).append(true).open(list);
+    file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the skip is listed");
+    None
+}
+
+/// The program that the environment variable names, or else `name` in the `PATH`.
+///
+/// # Errors
+/// The reason to skip, if there is none.
+///
+/// # Panics
+/// If the variable names a file that does not exist.
+pub fn find_program(variable: &str, name: &str) -> Result<PathBuf, String> {
+    if let Some(named) = env::var_os(variable).map(PathBuf::from) {
+        assert!(named.is_file(), "{variable} names {}, which is no file", named.display());
+        return Ok(named);
+    }
+    let path = env::var_os("PATH").unwrap_or_default();
+    let found = env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.is_file());
+    found.ok_or_else(|| format!("{name} is not in PATH and {variable} is not set"))
+}
