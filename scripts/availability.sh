@@ -10,33 +10,12 @@
 # it is shown separately, for independent failures that take an hour to repair.
 # Programs that are not given are built first.
 
-set -euo pipefail
-
-seeds=40
-rounds=5
-mainstay=""
-chaos=""
-
-while (($#)); do
-  case "$1" in
-    --seeds) seeds="${2:?--seeds needs a number}"; shift 2 ;;
-    --rounds) rounds="${2:?--rounds needs a number}"; shift 2 ;;
-    --binary) mainstay="$(realpath "${2:?--binary needs a file}")"; shift 2 ;;
-    --chaos) chaos="$(realpath "${2:?--chaos needs a file}")"; shift 2 ;;
-    *) sed -n '2,11s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
-  esac
-done
-
-cd "$(dirname "$0")/.."
 # shellcheck source=scripts/measuring.sh
-source scripts/measuring.sh
-trap clean_up EXIT
-trap 'exit 130' INT TERM
+source "$(dirname "$0")/measuring.sh"
+seeds=40 rounds=5 chaos=""
+read_options "$@"
 build_mainstay
-if [[ -z "$chaos" ]]; then
-  cargo build --quiet --locked --release -p mainstay-chaos
-  chaos="${CARGO_TARGET_DIR:-target}/release/chaos"
-fi
+[[ -n "$chaos" ]] || chaos="$(build mainstay-chaos chaos)"
 
 "$chaos" run --scenario swarm --seeds "1..$seeds" --jobs "$(nproc)" --json "$work/runs.json" >&2
 # Its second program is only for stalled disks, which the simulator covers here.

@@ -5,33 +5,13 @@
 #   scripts/bench-console.sh [--seconds N] [--binary MAINSTAY]
 #
 # The charts are full, and the page has its largest size, with --seconds 900. It needs chromedriver
-# and jq (Debian: chromium-driver, jq), and ends every process that it starts, by process id.
+# and jq (Debian: chromium-driver, jq).
 
-set -euo pipefail
-
-seconds=20
-mainstay=""
-
-usage() {
-  sed -n '2,/^$/s/^# \{0,1\}//p' "$0" >&2
-  exit 2
-}
-
-while (($#)); do
-  case "$1" in
-    --seconds) seconds="${2:?--seconds needs a number}"; shift 2 ;;
-    --binary) mainstay="$(realpath "${2:?--binary needs a file}")"; shift 2 ;;
-    *) usage ;;
-  esac
-done
-
-cd "$(dirname "$0")/.."
 # shellcheck source=scripts/measuring.sh
-source scripts/measuring.sh
-trap clean_up EXIT
-trap 'exit 130' INT TERM
-MAINSTAY_PORT="${MAINSTAY_PORT:-25940}"
-build_mainstay
+source "$(dirname "$0")/measuring.sh"
+seconds=20
+read_options "$@"
+use_ports 25940
 
 driver="http://127.0.0.1:$((MAINSTAY_PORT + 32))"
 drive() { curl -sf --data "$2" "$driver/$1" | jq -r "${3:-empty}"; } # PATH JSON [FILTER]
@@ -49,11 +29,8 @@ cpu_percent() {
   awk -v ns=$(($(cpu_ns) - before)) -v s="$seconds" 'BEGIN { printf "%.2f", ns / s / 1e7 }'
 }
 
-for n in 0 1 2; do start_mainstay_node "$n" "$work"; done
-chromedriver "--port=${driver##*:}" >"$work/driver.log" 2>&1 &
-running[$!]=1
-disown "$!"
-wait_for "$mainstay" health --endpoints "$(mainstay_endpoints)"
+start_cluster
+daemon "$work/driver.log" chromedriver "--port=${driver##*:}"
 wait_for curl -sf "$driver/status"
 # With the pipe, the browser ends with its driver.
 flags=(--headless=new --remote-debugging-pipe --disable-background-networking

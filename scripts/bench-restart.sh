@@ -4,39 +4,25 @@
 #   scripts/bench-restart.sh [MAINSTAY]
 #
 # One node is killed every 8 s of load until it has applied three million, so the log that it replays
-# has many lengths. Without MAINSTAY the dist profile is built first. The script ends every process
-# that it starts, by process id.
+# has many lengths.
 
-set -euo pipefail
-
-mainstay="${1:+$(realpath "$1")}"
-cd "$(dirname "$0")/.."
 # shellcheck source=scripts/measuring.sh
-source scripts/measuring.sh
-trap clean_up EXIT
-trap 'exit 130' INT TERM
-MAINSTAY_PORT="${MAINSTAY_PORT:-25690}"
-export MAINSTAY_ENDPOINTS="127.0.0.1:$MAINSTAY_PORT"
-peer="127.0.0.1:$((MAINSTAY_PORT + 1))"
+source "$(dirname "$0")/measuring.sh"
+operands=mainstay read_options "$@"
+use_ports 25690 1
+build_mainstay
 
-serve() {
-  "$mainstay" serve --name m0 --data-dir "$work/m0" --client-addr "$MAINSTAY_ENDPOINTS" \
-    --peer-addr "$peer" --bootstrap "m0=$peer" >>"$work/m0.log" 2>&1 &
-  node=$!
-  running[$node]=1
-  disown "$node"
-  "$mainstay" bench --mode first-write >"$work/start.json"
+start() {
+  serve 0 "$work" --bootstrap "$(founder 0)"
+  first_write_ms="$(bench --mode first-write | field first_write_ms)"
 }
 
-build_mainstay
-serve
+start
 applied=0
 while ((applied < 3000000)); do
-  json="$("$mainstay" bench --mode cas --keys 100000 --value-size 8 --clients 512 --warm-up 0s \
-    --seconds 8 --output json 2>"$work/bench.log")"
-  applied=$((applied + $(field operations <<<"$json")))
-  end_process "$node" KILL
-  serve
-  printf 'after %d transactions: first write %.0f ms after the start\n' "$applied" \
-    "$(field first_write_ms <"$work/start.json")"
+  bench --mode cas --keys 100000 --value-size 8 --clients 512 --warm-up 0s --seconds 8 >"$work/load.json"
+  applied=$((applied + $(result operations)))
+  end_process "${mainstay_pids[0]}" KILL
+  start
+  printf 'after %d transactions: first write %.0f ms after the start\n' "$applied" "$first_write_ms"
 done

@@ -1,30 +1,17 @@
 #!/usr/bin/env bash
 # Measures failover and switchover between two sites of real processes, with the default settings.
 #
-#   scripts/bench-sites.sh [--binary PATH] [--rounds N] [--base-port PORT]
+#   scripts/bench-sites.sh [--binary MAINSTAY] [--rounds N] [--base-port PORT]
 #
 # In each round one client writes numbered keys as fast as it can. The sites switch over and back;
 # then all processes in the primary's place are killed at once.
-set -euo pipefail
-cd "$(dirname "$0")/.."
-source scripts/measuring.sh
-trap clean_up EXIT
 
-mainstay="" rounds=10 port=24379
-while (($#)); do
-  case "$1" in
-    --binary) mainstay="$(realpath "$2")" ;;
-    --rounds) rounds="$2" ;;
-    --base-port) port="$2" ;;
-    *) echo "unknown option $1; there are --binary, --rounds and --base-port" >&2; exit 2 ;;
-  esac
-  shift 2
-done
+# shellcheck source=scripts/measuring.sh
+source "$(dirname "$0")/measuring.sh"
+rounds=10 base_port=24379
+read_options "$@"
+use_ports "$base_port" 6
 build_mainstay
-MAINSTAY_ENDPOINTS="$(seq -s, -f '127.0.0.1:%g' "$port" 10 $((port + 50)))"
-export MAINSTAY_ENDPOINTS
-
-now_ms() { echo $((${EPOCHREALTIME/[.,]/} / 1000)); }
 
 write_keys() { # prints the time and key of each acknowledged write
   for n in $(seq 100000); do
@@ -32,24 +19,15 @@ write_keys() { # prints the time and key of each acknowledged write
   done
 }
 
-wait_for() { # COMMAND...: for up to a minute
-  for _ in $(seq 600); do
-    if "$@" >/dev/null 2>&1; then return 0; fi
-    sleep 0.1
-  done
-  echo "gave up waiting for: $*" >&2
-  return 1
-}
-
 first_write_after() { awk -v at="$1" '$1 > at { print $1; found = 1; exit } END { exit !found }' "$work/acks"; }
 
 round() {
   local dev writer killed predicted kept
-  "$mainstay" dev --sites 2 --base-port "$port" --data-dir "$work/data" >"$work/dev.log" 2>&1 &
-  dev=$! running[$!]=1
+  background "$mainstay" dev --sites 2 --base-port "$MAINSTAY_PORT" --data-dir "$work/data" >"$work/dev.log" 2>&1
+  dev=$!
   wait_for grep 'kill -9' "$work/dev.log"
-  write_keys >"$work/acks" &
-  writer=$! running[$!]=1
+  background write_keys >"$work/acks"
+  writer=$!
   "$mainstay" dr drill >/dev/null
   sleep "2.$((RANDOM % 10))"
   awk 'NR > 1 { print $1 - last } { last = $1 }' "$work/acks" | worst >>"$work/switchover"
@@ -67,14 +45,13 @@ round() {
   awk -v killed="$killed" 'NR == FNR { has[$1]; next } !($2 in has) { age = killed - $1; exit }
     END { print age + 0 }' "$work/keys" "$work/acks" >>"$work/rpo"
   kept="$("$mainstay" dr history | sed -n 's/.* up to revision \([0-9]*\).*/\1/p')"
-  [[ -n "$kept" && "$kept" == "$predicted" ]] ||
-    { echo "dr status predicted revision $predicted, and $kept was kept" >&2; exit 1; }
+  [[ -n "$kept" && "$kept" == "$predicted" ]] || fail "dr status predicted revision $predicted, and $kept was kept"
   end_process "$dev"
   rm -r "$work/data" "$work/dev.log"
 }
 
 for _ in $(seq "$rounds"); do round; done
-row() { echo "| $1 | $(median <"$work/$2") | $(worst <"$work/$2") | $3 |"; }
+row() { echo "| $1 | $(of "$2") | $(of "$2" worst) | $3 |"; }
 echo "| ms, $rounds rounds | median | worst | target |"
 echo "|---|---:|---:|---:|"
 row "site killed to the first write at the other (RTO)" rto "< 15,000"

@@ -5,32 +5,26 @@
 #   scripts/check-kubernetes.sh PROGRAM [PORT]
 #
 # It uses 33 ports of loopback from PORT on (default: 26800), needs kube-apiserver, kubectl and
-# openssl, and ends every process that it starts, by process id.
+# openssl.
 
-set -euo pipefail
-
+# shellcheck source=scripts/measuring.sh
+source "$(dirname "$0")/measuring.sh"
 mainstay="$(realpath "${1:?PROGRAM is the file mainstay}")"
 MAINSTAY_PORT="${2:-26800}"
 cd "$(dirname "$0")/.."
-# shellcheck source=scripts/measuring.sh
-source scripts/measuring.sh
-trap clean_up EXIT
-trap 'exit 130' INT TERM
 
-for n in 0 1 2; do start_mainstay_node "$n" "$work"; done
-wait_for "$mainstay" health --endpoints "$(mainstay_endpoints)"
+start_cluster
 
 port=$((MAINSTAY_PORT + 32))
 token="$(openssl rand -hex 16)"
 echo "$token,admin,admin,system:masters" >"$work/tokens"
 openssl genrsa -out "$work/key" 2>/dev/null
-kube-apiserver --etcd-servers "$(mainstay_endpoints | sed 's|[^,]*|http://&|g')" \
+daemon "$work/apiserver.log" kube-apiserver \
+  --etcd-servers "$(mainstay_endpoints | sed 's|[^,]*|http://&|g')" \
   --bind-address 127.0.0.1 --advertise-address 127.0.0.1 --secure-port "$port" \
   --endpoint-reconciler-type none --cert-dir "$work" --token-auth-file "$work/tokens" \
   --service-account-key-file "$work/key" --service-account-signing-key-file "$work/key" \
-  --service-account-issuer https://localhost >"$work/apiserver.log" 2>&1 &
-running[$!]=1
-disown "$!"
+  --service-account-issuer https://localhost
 
 kube() {
   kubectl --kubeconfig /dev/null --cache-dir "$work/cache" --server "https://127.0.0.1:$port" \

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks the dashboard and the alerts in deploy/ against real nodes.
 #
-#   scripts/check-monitoring.sh [--binary PROGRAM] [--port FIRST] [--dashboard JSON]
+#   scripts/check-monitoring.sh [--binary MAINSTAY] [--port FIRST] [--dashboard FILE]
 #
 # A real Prometheus scrapes three nodes under load. Every query of the dashboard must return data and
 # no alert may fire. Then nodes are killed and frozen, the cluster is made read-only, store and memory
@@ -9,32 +9,14 @@
 #
 # --dashboard checks the queries of another dashboard as well, such as that of etcd's mixin.
 # It takes four minutes and 33 ports from FIRST on (default: 26900). It needs Prometheus, promtool and
-# jq (Debian: prometheus, jq), and ends every process that it starts, by process id.
+# jq (Debian: prometheus, jq).
 
-set -euo pipefail
-
-usage() {
-  sed -n '2,/^$/s/^# \{0,1\}//p' "$0" >&2
-  exit 2
-}
-
-mainstay=""
-dashboards=(deploy/grafana/mainstay.json)
-MAINSTAY_PORT=26900
-while (($#)); do
-  case "$1" in
-    --binary) mainstay="$(realpath "${2:?--binary needs a program}")"; shift 2 ;;
-    --dashboard) dashboards+=("$(realpath "${2:?--dashboard needs a file}")"); shift 2 ;;
-    --port) MAINSTAY_PORT="${2:?--port needs a number}"; shift 2 ;;
-    *) usage ;;
-  esac
-done
-
-cd "$(dirname "$0")/.."
 # shellcheck source=scripts/measuring.sh
-source scripts/measuring.sh
-trap clean_up EXIT
-trap 'exit 130' INT TERM
+source "$(dirname "$0")/measuring.sh"
+port=26900 dashboard=""
+read_options "$@"
+MAINSTAY_PORT="$port"
+dashboards=(deploy/grafana/mainstay.json ${dashboard:+"$dashboard"})
 for tool in prometheus promtool jq; do
   command -v "$tool" >/dev/null || { echo "$tool is missing: apt-get install prometheus jq" >&2; exit 2; }
 done
@@ -61,10 +43,8 @@ scrape_configs:
 CONFIG
 
 for n in 0 1 2; do start_mainstay_node "$n" "$work"; done
-prometheus --config.file="$work/prometheus.yml" --storage.tsdb.path="$work/tsdb" \
-  --web.listen-address="${prometheus_url#http://}" >"$work/prometheus.log" 2>&1 &
-running[$!]=1
-disown "$!"
+daemon "$work/prometheus.log" prometheus --config.file="$work/prometheus.yml" --storage.tsdb.path="$work/tsdb" \
+  --web.listen-address="${prometheus_url#http://}"
 
 # ---- expectations -----------------------------------------------------------------------------------
 
@@ -101,7 +81,7 @@ expect() { # STATE SECONDS [ALERT...]: these alerts fire before the time is over
   exit 1
 }
 
-start() { # COMMAND...: runs until `end_load`
+start() { # COMMAND...: runs until `end_clients`
   "$@" >/dev/null 2>&1 &
   running[$!]=1
   load+=("$!")
@@ -116,7 +96,7 @@ call_etcd_api() {
   done
 }
 
-start_load() { # both APIs are used, and a watch stays open
+start_clients() { # both APIs are used, and a watch stays open
   local url
   url="http://127.0.0.1:$(mainstay_port 0)"
   load=()
@@ -125,7 +105,7 @@ start_load() { # both APIs are used, and a watch stays open
   start call_etcd_api "$url"
 }
 
-end_load() {
+end_clients() {
   local pid
   for pid in "${load[@]}"; do end_process "$pid"; done
 }
@@ -133,7 +113,7 @@ end_load() {
 # ---- a healthy cluster ------------------------------------------------------------------------------
 
 until "$mainstay" health >/dev/null 2>&1; do sleep 0.2; done
-start_load
+start_clients
 sleep 20
 empty=0
 while IFS=$'\t' read -r title expression; do
@@ -146,7 +126,7 @@ while IFS=$'\t' read -r title expression; do
     empty=$((empty + 1))
   fi
 done < <(jq -r '.panels[] | .title as $title | .targets[]? | [$title, .expr] | @tsv' "${dashboards[@]}")
-end_load
+end_clients
 ((empty == 0)) || exit 1
 echo "ok    every query of the dashboard has data"
 expect "healthy" 10

@@ -1,33 +1,97 @@
-# Shared functions of the scripts that measure: started processes, a cluster of three nodes, and
-# figures.
+# The harness of the scripts that run real nodes: options, processes, a cluster, load and figures.
 #
-# To be sourced by bash. It starts nothing by itself. The calling script sets `mainstay` to the path
-# of the program and must set `trap clean_up EXIT`.
+# A script sources it, assigns the defaults of its options, and calls `read_options "$@"`. Without
+# --binary, the program is built in the profile release. Files go to `$work`. When the script exits,
+# they are removed, and every process that it started through this harness is ended by its id.
 
 # shellcheck shell=bash
 
+set -euo pipefail
+
 work="$(mktemp -d)"
-declare -A running=() # process id -> 1, for each process that was started and has not ended
-logs=""               # a folder that keeps the logs, if one is wanted
+mainstay="${mainstay:-}" # the program: --binary, or what `build_mainstay` builds
+logs=""                  # --keep-logs
+declare -A running=()    # process id -> 1, for each process that was started and has not ended
+trap clean_up EXIT
+trap 'exit 130' INT TERM
+
+# ---- options ------------------------------------------------------------------------------------
+
+header="$(sed -n '2,/^$/s/^# \{0,1\}//p' "$0")"
+usage() { echo "$header" >&2; exit 2; }
+fail() { echo "$*" >&2; exit 1; }
+
+# Accepts the options in the synopsis of the script's first comment: `[--value-size BYTES]` sets
+# `value_size`, and `[--profiled]` sets `profiled=1`. Other arguments set the variables that
+# `operands` names. Paths are made absolute, because the script goes on in the repository's root.
+read_options() {
+  local name names synopsis
+  read -ra names <<<"${operands:-}"
+  while (($#)); do
+    synopsis="(\[|\| )$1( ([A-Za-z]+)|\]| \|)"
+    if [[ "$1" != -* ]]; then
+      ((${#names[@]})) || usage
+      printf -v "${names[0]}" %s "$(realpath -m "$1")"
+      names=("${names[@]:1}")
+    elif [[ "$1" =~ ^--[a-z-]+$ && "$header" =~ $synopsis ]]; then
+      name="${1:2}"
+      case "$name" in binary) name=mainstay ;; keep-logs) name=logs ;; esac
+      [[ -z "${BASH_REMATCH[3]}" ]] || { shift && [[ -n "${1:-}" ]]; } || usage
+      case "${BASH_REMATCH[3]}" in
+        "") printf -v "${name//-/_}" 1 ;;
+        MAINSTAY | CHAOS | FILE | FOLDER | DIR) printf -v "${name//-/_}" %s "$(realpath -m "$1")" ;;
+        *) printf -v "${name//-/_}" %s "$1" ;;
+      esac
+    else
+      usage
+    fi
+    shift
+  done
+  cd "$(dirname "$0")/.." || exit
+}
+
+# Calls the function section_NAME for each word, after `prepare`.
+run_sections() { # WORDS [PREPARE]
+  local section
+  for section in $1; do declare -F "section_$section" >/dev/null || usage; done
+  "${2:-build_mainstay}"
+  for section in $1; do "section_$section"; done
+}
+
+build() { # PACKAGE PROGRAM: builds it in the profile release, and prints its path
+  echo "building $2" >&2
+  cargo build --quiet --locked --release -p "$1" --bin "$2" &&
+    realpath "${CARGO_TARGET_DIR:-target}/release/$2"
+}
+
+build_mainstay() { [[ -n "$mainstay" ]] || mainstay="$(build mainstay-cli mainstay)"; }
 
 # ---- processes ----------------------------------------------------------------------------------
 
-end_process() { # PID [SIGNAL]: waits for up to 40 s, longer than the shutdown of a node
-  kill "-${2:-TERM}" "$1" 2>/dev/null || true
-  for _ in $(seq 800); do
-    kill -0 "$1" 2>/dev/null || break
-    sleep 0.05
-  done
-  kill -KILL "$1" 2>/dev/null || true
+background() { "$@" & running[$!]=1; } # COMMAND...: its process id is $!
+daemon() { background "${@:2}" >>"$1" 2>&1; disown "$!"; } # LOG COMMAND...: its death is not reported
+is_alive() { kill -0 "$1" 2>/dev/null; }
+
+await_process() { # PID
   wait "$1" 2>/dev/null || true
   unset "running[$1]"
 }
 
-wait_for() { # COMMAND...: repeats it until it succeeds, for up to two minutes
+end_process() { # PID [SIGNAL]: waits for up to 40 s, longer than the shutdown of a node
+  kill "-${2:-TERM}" "$1" 2>/dev/null || true
+  for _ in $(seq 800); do
+    is_alive "$1" || break
+    sleep 0.05
+  done
+  kill -KILL "$1" 2>/dev/null || true
+  await_process "$1"
+}
+
+wait_for() { # COMMAND...: repeats it every `poll` seconds until it succeeds, for up to two minutes
   local deadline=$((SECONDS + 120))
   until "$@" >/dev/null 2>&1; do
-    ((SECONDS < deadline)) || { echo "waited in vain for: $*" >&2; exit 1; }
-    sleep 0.1
+    ((SECONDS < deadline)) || { tail -n 5 "$work"/*.log >&2 || true; fail "timed out waiting for: $*"; }
+    sleep "${poll:-0.1}"
   done
 }
 
@@ -41,58 +105,122 @@ clean_up() {
   rm -rf "$work"
 }
 
-# ---- three nodes of mainstay, m0 to m2 ----------------------------------------------------------
+# ---- nodes of mainstay, m0 to m2 ----------------------------------------------------------------
 
 declare -a mainstay_pids=() # by number, from 0
 
-# The client port of node N (0 to 2). The peer port is the next one. MAINSTAY_PORT is the first
-# port.
+# The client port of node N. The peer port is the next one.
 mainstay_port() { echo $((MAINSTAY_PORT + $1 * 10)); }
+mainstay_url() { echo "http://127.0.0.1:$(mainstay_port "$1")$2"; } # N PATH
+mainstay_endpoints() { seq -s, -f '127.0.0.1:%g' "$MAINSTAY_PORT" 10 "$(mainstay_port $((${1:-3} - 1)))"; }
 
-mainstay_endpoints() {
-  echo "127.0.0.1:$(mainstay_port 0),127.0.0.1:$(mainstay_port 1),127.0.0.1:$(mainstay_port 2)"
+use_ports() { # FIRST [NODES]: unless MAINSTAY_PORT is set; commands then go to these nodes
+  MAINSTAY_PORT="${MAINSTAY_PORT:-$1}"
+  MAINSTAY_ENDPOINTS="$(mainstay_endpoints "${2:-3}")"
+  export MAINSTAY_ENDPOINTS
 }
 
-start_mainstay_node() { # N FOLDER [PROGRAM]: data and log in FOLDER
-  local n port cluster=""
+serve() { # N FOLDER OPTION...: data and log in FOLDER
+  local port
   port="$(mainstay_port "$1")"
-  for n in 0 1 2; do cluster+="${cluster:+,}m$n=127.0.0.1:$(($(mainstay_port "$n") + 1))"; done
-  "${3:-$mainstay}" serve --name "m$1" --data-dir "$2/m$1" --client-addr "127.0.0.1:$port" \
-    --peer-addr "127.0.0.1:$((port + 1))" --bootstrap "$cluster" >>"$2/m$1.log" 2>&1 &
+  daemon "$2/m$1.log" "$mainstay" serve --name "m$1" --data-dir "$2/m$1" \
+    --client-addr "127.0.0.1:$port" --peer-addr "127.0.0.1:$((port + 1))" "${@:3}"
   mainstay_pids[$1]=$!
-  running[$!]=1
-  disown "$!" # or the shell tells of each that is killed
 }
 
-build_mainstay() { # builds the dist profile, unless `mainstay` is set
-  [[ -z "$mainstay" ]] || return 0
-  echo "building" >&2
-  cargo build --quiet --locked --profile dist -p mainstay-cli --bin mainstay
-  mainstay="$(realpath "${CARGO_TARGET_DIR:-target}/dist/mainstay")"
+founder() { echo "m$1=127.0.0.1:$(($(mainstay_port "$1") + 1))"; } # N: as in --bootstrap
+
+start_mainstay_node() { # N [FOLDER [PROGRAM]]: one of three founders
+  mainstay="${3:-$mainstay}" serve "$1" "${2:-$work}" --bootstrap "$(founder 0),$(founder 1),$(founder 2)"
 }
 
-mainstay_revision() { # prints nothing if no node answers
-  "$mainstay" status --endpoints "$(mainstay_endpoints)" 2>/dev/null |
-    sed -n 's/^cluster .* revision \([0-9]*\) .*$/\1/p'
+# shellcheck disable=SC2120
+start_cluster() { # [FOLDER [PROGRAM]]: and waits until every node accepts writes
+  local n
+  build_mainstay
+  mkdir -p "${1:-$work}"
+  for n in 0 1 2; do start_mainstay_node "$n" "$@"; done
+  await_health
 }
 
-mainstay_resident_mib() { # the memory of the largest node
+remove_cluster() { # kills the nodes, and removes their data in $work
   local pid
-  for pid in "${mainstay_pids[@]}"; do awk '/VmRSS/ { print $2 }' "/proc/$pid/status"; done |
-    awk '{ if ($1 > most) most = $1 } END { printf "%.0f", most / 1024 }'
+  for pid in "${mainstay_pids[@]}"; do end_process "$pid" KILL; done
+  rm -rf "$work"/m[0-9]
 }
 
-mainstay_leader() { # its number, from 0
-  "$mainstay" status --endpoints "$(mainstay_endpoints)" |
-    awk '/ leader m/ { sub(/.* leader m/, ""); print; exit }'
+await_health() { wait_for "$mainstay" health --endpoints "$(mainstay_endpoints)"; }
+
+cluster_status() { # NAME of a value in the first line of `mainstay status`; nothing without a response
+  "$mainstay" status --endpoints "$(mainstay_endpoints)" 2>/dev/null |
+    sed -n "s/^cluster .* $1 \([^ ]*\).*/\1/p"
+}
+
+mainstay_revision() { cluster_status revision; }
+mainstay_leader() { cluster_status leader | sed -n 's/^m//p'; } # its number, from 0
+compact() { "$mainstay" compact "$(mainstay_revision)" >/dev/null 2>&1 || true; } # the next one covers a failure
+
+# ---- load ---------------------------------------------------------------------------------------
+
+bench() { # OPTION...: prints one line of JSON
+  "$mainstay" bench --output json "$@" 2>"$work/bench.log" || fail "$(<"$work/bench.log")"
+}
+
+start_load() { # OPTION...: `bench` in the background; its process id is `load`
+  background "$mainstay" bench --output json "$@" >"$work/load.json" 2>"$work/load.log"
+  load=$!
+}
+
+await_load() {
+  await_process "$load"
+  [[ -s "$work/load.json" ]] || fail "the load gave no report: $(<"$work/load.log")"
+}
+
+result() { field "$1" <"$work/load.json"; } # NAME of a number in the report of the last load
+
+# Runs a load, and appends its figures to $work/NAME.FIELD, and to $work/NAME.cpu the processor
+# time of the nodes in microseconds for each operation.
+measure() { # NAME COMMAND...
+  local before name
+  before="$(cpu_us "${mainstay_pids[@]}")"
+  "${@:2}" >"$work/load.json"
+  calculate "($(cpu_us "${mainstay_pids[@]}") - $before) / ($(result operations) + 1e-9)" 3 >>"$work/$1.cpu"
+  for name in throughput p50 p99 failed missing cpu_seconds_per_100000; do
+    result "$name" >>"$work/$1.$name"
+  done
+}
+
+in_turns() { # ROUNDS FUNCTION A B: calls it with A and with B in each round, in alternating order
+  local round
+  for round in $(seq "$1"); do
+    if ((round % 2)); then "$2" "$3"; "$2" "$4"; else "$2" "$4"; "$2" "$3"; fi
+  done
 }
 
 # ---- figures ------------------------------------------------------------------------------------
 
-field() { # NAME of a number in one line of JSON on standard input
-  sed -n "s/.*\"$1\":\([0-9.eE+-]*\).*/\1/p"
+field() { # NAME of a number, quoted or not, in one line of JSON on standard input
+  sed -n "s/.*\"$1\":\"\{0,1\}\([0-9.eE+-]*\).*/\1/p"
 }
+
+now_ms() { echo $((${EPOCHREALTIME/[.,]/} / 1000)); }
+calculate() { awk "BEGIN { printf \"%.${2:-0}f\\n\", $1 }"; } # EXPRESSION [DECIMALS]
+machine() { echo "$("$mainstay" --version); $(nproc) cores, Linux $(uname -r), $(date -u +%F)"; }
+
+cpu_us() { # PID...: the processor time of them all
+  local pid
+  for pid; do sed 's/.*) //' "/proc/$pid/stat"; done |
+    awk -v hz="$(getconf CLK_TCK)" '{ ticks += $12 + $13 } END { printf "%.0f", ticks * 1e6 / hz }'
+}
+
+memory_mib() { # VmRSS|VmHWM PID...: the present or the peak memory, a line for each
+  local pid
+  for pid in "${@:2}"; do awk "/$1/ { printf \"%.0f\\n\", \$2 / 1024 }" "/proc/$pid/status"; done
+}
+
+mainstay_resident_mib() { memory_mib VmRSS "${mainstay_pids[@]}" | worst; } # of the largest node
 
 median() { sort -g | awk '{ v[NR] = $1 } END { print (v[int((NR + 1) / 2)] + v[int(NR / 2) + 1]) / 2 }'; }
 worst() { sort -g | tail -1; }
-median_ratio() { paste "$1" "$2" | awk '{ print $1 / $2 }' | median; } # of two files, line by line
+of() { "${2:-median}" <"$work/$1"; } # FILE [STATISTIC]
+median_ratio() { paste "$work/$1" "$work/$2" | awk '{ print $1 / $2 }' | median; } # of two files, line by line
