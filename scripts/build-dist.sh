@@ -10,34 +10,13 @@
 # container image, an SBOM and checksums.
 #
 # It needs llvm-profdata of the toolchain (rustup component add llvm-tools), and takes three times
-# as long as `cargo build --profile dist`, which builds the same program without PGO. The script
-# ends every process that it starts, by process id.
+# as long as `cargo build --profile dist`, which builds the same program without PGO.
 
-set -euo pipefail
-
-seconds=12
-packages=""
-
-usage() {
-  sed -n '2,16s/^# \{0,1\}//p' "$0" >&2
-  exit 2
-}
-
-while (($#)); do
-  case "$1" in
-    --seconds) seconds="${2:?--seconds needs a number}"; shift 2 ;;
-    --packages) packages="${2:?--packages needs a folder}"; shift 2 ;;
-    *) usage ;;
-  esac
-done
-
-cd "$(dirname "$0")/.."
 # shellcheck source=scripts/measuring.sh
-source scripts/measuring.sh
-trap clean_up EXIT
-trap 'exit 130' INT TERM
-MAINSTAY_PORT=26990
-endpoints="$(mainstay_endpoints)"
+source "$(dirname "$0")/measuring.sh"
+seconds=12 packages=""
+read_options "$@"
+use_ports 26990
 
 host="$(rustc -vV | sed -n 's/^host: //p')"
 profdata="${LLVM_PROFDATA:-$(rustc --print target-libdir)/../bin/llvm-profdata}"
@@ -48,14 +27,14 @@ fi
 target="$(realpath -m "${CARGO_TARGET_DIR:-target}")"
 counts="$target/counts"
 
-build() { # FOLDER FLAGS: with an explicit target, so that the flags do not apply to build scripts
+build_dist() { # FOLDER FLAGS: with an explicit target, so that the flags do not apply to build scripts
   CARGO_TARGET_DIR="$1" RUSTFLAGS="--cfg tokio_unstable $2" cargo build --quiet --locked \
     --profile dist --target "$host" -p mainstay-cli --bin mainstay
 }
 
 echo "building a program that counts" >&2
 rm -rf "$counts"
-build "$target/counting" "-Cprofile-generate=$counts"
+build_dist "$target/counting" "-Cprofile-generate=$counts"
 mainstay="$target/counting/$host/dist/mainstay"
 
 scripts/etcd-client.sh build --quiet --release --bin mainstay-etcd-client-load
@@ -63,43 +42,33 @@ ordinary_client="$target/etcd-client/release/mainstay-etcd-client-load"
 
 echo "counting" >&2
 # Code that does not run here is optimised for size, so the loads include the archive and TLS.
-for n in 0 1 2; do MAINSTAY_ARCHIVE="$work/archive" start_mainstay_node "$n" "$work"; done
-"$mainstay" bench --endpoints "$endpoints" --output json --clients 1 --mode first-write >/dev/null
-for load in "put --clients 256 --preload" "get --clients 256" "mixed --clients 256" \
-  "put --clients 1" "watch --clients 32"; do
+MAINSTAY_ARCHIVE="$work/archive" start_cluster
+for options in "put --clients 256 --preload" "get --clients 256" "mixed --clients 256" \
+  "put --clients 1" "watch --clients 32" "put --clients 256 --api etcd" \
+  "get --clients 256 --api etcd" "watch --clients 100 --writers 256 --api etcd"; do
   # shellcheck disable=SC2086
-  "$mainstay" bench --endpoints "$endpoints" --output json --seconds "$seconds" --mode $load \
-    >/dev/null
-done
-for load in "put --clients 256" "get --clients 256" "watch --clients 100 --writers 256"; do
-  # shellcheck disable=SC2086
-  "$mainstay" bench --api etcd --endpoints "$endpoints" --output json --seconds "$seconds" \
-    --mode $load >/dev/null
+  bench --seconds "$seconds" --mode $options >/dev/null
 done
 # A gRPC library sends other frames and headers than our generator, on a connection for each client.
-for load in put get "watch --clients 1"; do
+for options in put get "watch --clients 1"; do
   # shellcheck disable=SC2086
-  "$ordinary_client" --endpoints "$endpoints" --seconds "$seconds" --mode $load >/dev/null
+  "$ordinary_client" --endpoints "$MAINSTAY_ENDPOINTS" --seconds "$seconds" --mode $options >/dev/null
 done
 # The profile is written when a process exits normally.
 for n in 0 1 2; do end_process "${mainstay_pids[$n]}"; done
-"$mainstay" dev --tls --base-port "$MAINSTAY_PORT" --data-dir "$work/tls" >"$work/tls.log" 2>&1 &
+daemon "$work/tls.log" "$mainstay" dev --tls --base-port "$MAINSTAY_PORT" --data-dir "$work/tls"
 dev=$!
-running[$dev]=1
-over_tls=(--endpoints "https://${endpoints//,/,https://}" --cacert "$work/tls/tls/ca.crt")
+over_tls=(--endpoints "https://${MAINSTAY_ENDPOINTS//,/,https://}" --cacert "$work/tls/tls/ca.crt")
 wait_for "$mainstay" health "${over_tls[@]}"
-for load in "put --preload" get; do
-  # shellcheck disable=SC2086
-  "$mainstay" bench "${over_tls[@]}" --output json --clients 256 --seconds "$seconds" --mode $load \
-    >/dev/null
-done
+bench "${over_tls[@]}" --clients 256 --seconds "$seconds" --mode put --preload >/dev/null
+bench "${over_tls[@]}" --clients 256 --seconds "$seconds" --mode get >/dev/null
 end_process "$dev"
 "$profdata" merge -o "$counts/merged.profdata" "$counts"/*.profraw
 
 echo "building the program" >&2
 # cargo does not detect changes of the profile, so the last build is removed.
 rm -rf "$target/profiled"
-build "$target/profiled" "-Cprofile-use=$counts/merged.profdata"
+build_dist "$target/profiled" "-Cprofile-use=$counts/merged.profdata"
 if [[ -n "$packages" ]]; then
   echo "packaging" >&2
   scripts/package.sh --binary "$target/profiled/$host/dist/mainstay" --into "$packages" >&2
