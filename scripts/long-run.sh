@@ -29,7 +29,7 @@ case "${1:-}" in
         "$chaos" run --scenario all --seeds 1..50 --jobs "$jobs" --json "$out/scenarios.json"
         ;;
     plants)
-        cargo test --release --locked -p mainstay-chaos --test simulations plants -- --nocapture
+        cargo test --release --locked -p mainstay-chaos --test simulations planted_bugs -- --nocapture
         ;;
     recovery)
         "$chaos" run --scenario all --seeds 1..30 --report "$out/recovery" --json "$out/recovery.json"

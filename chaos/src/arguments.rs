@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand};
 use mainstay_chaos::{
-    plants::{self, PLANTS, Plant},
+    planted_bugs::{self, PLANTS, Plant},
     scenarios::{self, LONG_SCENARIOS, SCENARIOS, Scenario},
 };
 
@@ -122,7 +122,7 @@ fn scenario(text: &str) -> Result<&'static Scenario, String> {
 }
 
 fn plant(text: &str) -> Result<&'static Plant, String> {
-    plants::find(text).ok_or_else(|| {
+    planted_bugs::find(text).ok_or_else(|| {
         let known: Vec<_> = PLANTS.iter().map(|plant| plant.name).collect();
         format!("unknown bug; the bugs are {}", known.join(", "))
     })

@@ -16,30 +16,20 @@ compile_error!(
      unset it or add the flag to it"
 );
 
-mod archive_check;
-pub mod bucket;
 pub mod checkers;
 pub mod cluster;
-pub mod console;
-pub mod crowd;
-pub mod dice;
-pub mod disk;
-pub mod etcd_record;
+pub mod driver;
 pub mod history;
-pub mod hosts;
-pub mod network;
+pub mod output;
 pub mod panics;
-pub mod plants;
-pub mod processes;
-mod processor;
+pub mod planted_bugs;
 pub mod record;
 pub mod report;
+pub mod rng;
 pub mod run;
-pub mod saboteur;
 pub mod scenarios;
+pub mod simulated;
 pub mod sites;
-pub mod story;
 pub mod timeline;
-pub mod trace;
 pub mod watchdog;
 pub mod workload;

@@ -5,7 +5,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use crate::console;
+use crate::output;
 
 static FIRST: Mutex<Option<String>> = Mutex::new(None);
 
@@ -17,8 +17,8 @@ pub fn keep() {
         // The standard library's messages for a panic during unwinding; there is no stable API to
         // detect one.
         if text.contains("panic in a destructor") || text.contains("cannot unwind") {
-            console::complain(first.as_deref().unwrap_or_default());
-            console::complain(&text);
+            output::complain(first.as_deref().unwrap_or_default());
+            output::complain(&text);
         }
         first.get_or_insert(text);
     }));

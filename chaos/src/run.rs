@@ -4,6 +4,8 @@
 //! In the second one all faults have ended, and within a time limit the nodes must agree, serve
 //! requests and have every acknowledged write.
 
+pub mod worker_pool;
+
 use std::{
     collections::BTreeMap,
     sync::{Mutex, PoisonError},
@@ -17,14 +19,14 @@ use crate::{
         self, Bounds, Coverage, Rule, Violation, durability::Loss, recovery_time::Recovery,
     },
     cluster::{Cluster, Shape},
-    dice::Dice,
+    driver::{Story, Stuck},
     history::History,
     record::SharedRecord,
+    rng::Dice,
     scenarios::Scenario,
-    sites::{clients, pair::Pair},
-    story::{Story, Stuck},
+    simulated::trace::Trace,
+    sites::{clients, pair_driver::Pair},
     timeline::{EventKind, Timeline},
-    trace::Trace,
     watchdog,
     workload::{self, Orders},
 };

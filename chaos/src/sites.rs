@@ -4,6 +4,6 @@
 //! failover may lose writes; these runs have their own clients and rules.
 
 pub(crate) mod clients;
-pub(crate) mod episodes;
-pub(crate) mod mistakes;
-pub(crate) mod pair;
+pub(crate) mod failure_episodes;
+pub(crate) mod operator_mistakes;
+pub(crate) mod pair_driver;

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{console, record::SharedRecord};
+use crate::{output, record::SharedRecord};
 
 /// The maximum real time of a step. Normal steps take far less than a millisecond.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -63,9 +63,9 @@ fn watch() {
 
 fn give_up(scenario: &str, seed: u64, record: &SharedRecord) -> ! {
     if let Some(record) = record.try_lock() {
-        console::complain(&record.timeline);
+        output::complain(&record.timeline);
     }
-    console::complain(format_args!(
+    output::complain(format_args!(
         "FAILED no progress: a step of simulated time takes longer than {} s\n       \
          chaos replay --scenario {scenario} --seed {seed}",
         PATIENCE.as_secs()

@@ -154,7 +154,7 @@ const fn event_name(kind: &EventKind) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkers::story::{created, get, history, nothing, put};
+    use crate::checkers::test_histories::{created, get, history, nothing, put};
 
     #[test]
     fn events_are_counted_and_absent_ones_count_as_zero() {

@@ -10,8 +10,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::{Rule, Violation, writes::Writes};
-use crate::history::{Found, History, Operation, Shown};
+use super::{Rule, Violation};
+use crate::{
+    checkers::known_writes::Writes,
+    history::{Found, History, Operation, Shown},
+};
 
 /// The content of a replica at the end of the run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -114,7 +117,9 @@ fn lacks<'a>(
 mod tests {
     use super::*;
     use crate::{
-        checkers::story::{bytes, created, delete, deleted, history, leased, overwritten, put},
+        checkers::test_histories::{
+            bytes, created, delete, deleted, history, leased, overwritten, put,
+        },
         history::Outcome,
     };
 

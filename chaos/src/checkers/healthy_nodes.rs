@@ -156,7 +156,7 @@ impl Span<'_> {
 mod tests {
     use super::*;
     use crate::{
-        checkers::story::{created, history, put},
+        checkers::test_histories::{created, history, put},
         history::Outcome,
         timeline::Fault,
     };

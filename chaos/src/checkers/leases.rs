@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{
-    Bounds, Rule, Violation,
-    writes::{Witness, Writes},
+use super::{Bounds, Rule, Violation};
+use crate::{
+    checkers::known_writes::{Witness, Writes},
+    history::{Answer, Call, Consistency, Expected, History, Operation, Outcome, Shown},
 };
-use crate::history::{Answer, Call, Consistency, Expected, History, Operation, Outcome, Shown};
 
 /// The earliest possible end of each lease in simulated microseconds: its first revocation, or the
 /// expiry after its last acknowledged renewal.
@@ -323,7 +323,7 @@ fn too_short(id: u64, operation: &Operation, end_us: u64, told: String) -> Viola
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkers::story::{
+    use crate::checkers::test_histories::{
         Told, compared, created, delete, deleted, found, get, granted, history, kept_alive, leased,
         lock, ok, watch,
     };

@@ -113,7 +113,7 @@ fn same_replicas(at_us: u64, replicas: &[Replica]) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkers::story::{created, found, get, history, put};
+    use crate::checkers::test_histories::{created, found, get, history, put};
 
     const BOUNDS: Bounds = Bounds {
         clock_error_per_mille: 0,

@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{
-    Rule, Violation,
-    writes::{Witness, Write, Writes},
+use super::{Rule, Violation};
+use crate::{
+    checkers::known_writes::{Witness, Write, Writes},
+    history::{Answer, Call, Consistency, History, Operation, Origin, Outcome, Shown},
 };
-use crate::history::{Answer, Call, Consistency, History, Operation, Origin, Outcome, Shown};
 
 /// Checks the revisions of a history.
 #[must_use]
@@ -276,7 +276,7 @@ fn has_deleter<'a>(
 mod tests {
     use super::*;
     use crate::{
-        checkers::story::{
+        checkers::test_histories::{
             Told, created, delete, deleted, found, get, history, keyed, leased, nothing,
             overwritten, put, refused, repeated, stale, stale_get, watch,
         },

@@ -69,7 +69,7 @@ impl<'a> Newest<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkers::story::{created, history, overwritten, put, stale, stale_get};
+    use crate::checkers::test_histories::{created, history, overwritten, put, stale, stale_get};
 
     fn broken(invoked_ms: u64, revision: u64, staleness: Staleness) -> bool {
         let invoked_us = invoked_ms * 1_000;

@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::{
-    Rule, Violation,
-    writes::{Write, Writes, shown},
+use super::{Rule, Violation};
+use crate::{
+    checkers::known_writes::{Write, Writes, shown},
+    history::{History, Shown, WatchEvent, WatchMessage, Watched, Watcher},
 };
-use crate::history::{History, Shown, WatchEvent, WatchMessage, Watched, Watcher};
 
 /// Checks the watches of a history.
 #[must_use]
@@ -176,7 +176,7 @@ impl<'a> Follower<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkers::story::{bytes, created, history, overwritten, put, watch};
+    use crate::checkers::test_histories::{bytes, created, history, overwritten, put, watch};
 
     /// Four writes, three of them in the range of watch 0.
     fn written() -> History {

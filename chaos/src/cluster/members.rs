@@ -7,7 +7,7 @@
 use mainstay_consensus::{Birth, MemberStatus};
 
 use super::{Cluster, at};
-use crate::{checkers::Configuration, hosts::client_url};
+use crate::{checkers::Configuration, simulated::addresses::client_url};
 
 impl Cluster {
     /// The node id in the data folder, as reported by the node's process.

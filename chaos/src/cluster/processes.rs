@@ -1,7 +1,7 @@
 //! Starts and ends the process of a simulated node: kills, power loss, lost disks.
 
 use super::{CLIENTS, Cluster, at};
-use crate::{checkers::NodeEvent, hosts::host_name, timeline::EventKind};
+use crate::{checkers::NodeEvent, simulated::addresses::host_name, timeline::EventKind};
 
 impl Cluster {
     /// Starts the process of a node that is down.

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use mainstay_chaos::{
-    console, panics,
+    output, panics,
     run::{Plan, run},
 };
 
@@ -18,8 +18,8 @@ pub(crate) fn replay(arguments: &ReplayArguments) -> anyhow::Result<ExitCode> {
         planted: arguments.plant.map(|plant| plant.name),
         log: arguments.trace.is_some(),
     });
-    console::say(&report.timeline);
-    console::say(format_args!(
+    output::say(&report.timeline);
+    output::say(format_args!(
         "{} with seed {}: {} ms, trace {:032x}, toolchain {}",
         report.scenario,
         report.seed,
@@ -28,10 +28,10 @@ pub(crate) fn replay(arguments: &ReplayArguments) -> anyhow::Result<ExitCode> {
         env!("CHAOS_TOOLCHAIN"),
     ));
     for (name, count) in report.coverage.iter() {
-        console::say(format_args!("  {name} {count}"));
+        output::say(format_args!("  {name} {count}"));
     }
     for violation in &report.violations {
-        console::say(format_args!("VIOLATION {violation}"));
+        output::say(format_args!("VIOLATION {violation}"));
     }
     if let Some(path) = &arguments.trace {
         std::fs::write(path, &report.log).with_context(|| format!("write {}", path.display()))?;

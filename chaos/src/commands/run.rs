@@ -17,14 +17,13 @@ use std::{
 use anyhow::{Context, bail};
 use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_chaos::{
-    console, panics,
-    processes::Processes,
+    output, panics,
     report::{Provenance, Report, junit},
-    run::{Plan, RunJson, SIMULATED_MS, run as carry_out},
+    run::{Plan, RunJson, SIMULATED_MS, run as carry_out, worker_pool::Processes},
 };
 use serde::Serialize;
 
-use super::agenda::Agenda;
+use super::run_list::Agenda;
 use crate::arguments::RunArguments;
 
 /// The JSON document of `--json`.
@@ -50,7 +49,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
     if let Some(duration) = arguments.duration {
         let (seconds, first) = (duration.as_secs(), agenda.first_seed());
-        console::say(format_args!("runs begin for {seconds} s, with seeds from {first} on"));
+        output::say(format_args!("runs begin for {seconds} s, with seeds from {first} on"));
     }
     let progress = progress_bar(agenda.len());
     let cases = if let Some(folder) = &arguments.report {
@@ -138,7 +137,7 @@ fn tell(plan: &Plan, run: RunJson, took: Duration, progress: &ProgressBar) -> ju
     let replay = plan.replay_command();
     if let Some(first) = run.violations.first() {
         let line = format_args!("FAILED {first}\n       {replay}").to_string();
-        progress.suspend(|| console::say(line));
+        progress.suspend(|| output::say(line));
     }
     junit::Case { run, replay, took }
 }
@@ -151,9 +150,9 @@ fn summarise(cases: &[junit::Case], failed: usize, took: Duration) {
     let simulated_ms = coverage.remove(SIMULATED_MS).unwrap_or(0);
     let seen: Vec<_> = coverage.iter().map(|(name, count)| format!("{name} {count}")).collect();
     let (runs, seen) = (cases.len(), seen.join(", "));
-    console::say(format_args!("{runs} runs, {failed} with violations; {seen}"));
+    output::say(format_args!("{runs} runs, {failed} with violations; {seen}"));
     let (simulated_s, took_s) = (simulated_ms / 1_000, took.as_secs_f64());
-    console::say(format_args!("{simulated_s} s of simulated time in {took_s:.1} s"));
+    output::say(format_args!("{simulated_s} s of simulated time in {took_s:.1} s"));
 }
 
 fn progress_bar(runs: Option<u64>) -> ProgressBar {

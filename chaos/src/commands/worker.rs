@@ -3,10 +3,10 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
-use mainstay_chaos::{panics, processes};
+use mainstay_chaos::{panics, run::worker_pool};
 
 pub(crate) fn work() -> anyhow::Result<ExitCode> {
     panics::keep();
-    processes::answer(std::io::stdin().lock(), std::io::stdout().lock()).context("answer")?;
+    worker_pool::answer(std::io::stdin().lock(), std::io::stdout().lock()).context("answer")?;
     Ok(ExitCode::SUCCESS)
 }

@@ -5,12 +5,14 @@
 
 use super::{Scenario, usual};
 use crate::{
-    archive_check::{restore_all, restore_cluster},
-    bucket::BucketHardship,
     checkers::Rule,
     cluster::Shape,
-    dice::Dice,
-    story::{Story, Stuck},
+    driver::{
+        Story, Stuck,
+        archive_check::{restore_all, restore_cluster},
+    },
+    rng::Dice,
+    simulated::bucket::BucketHardship,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -8,13 +8,17 @@ use mainstay_disaster_recovery::{Archive, Target};
 
 use super::{Scenario, usual};
 use crate::{
-    archive_check::{demand_status_is_true, restored_revision},
-    bucket::{BucketHardship, Quirks, Requests},
     checkers::Rule,
     cluster::Shape,
-    dice::Dice,
-    hosts::EPOCH_MS,
-    story::{Story, Stuck},
+    driver::{
+        Story, Stuck,
+        archive_check::{demand_status_is_true, restored_revision},
+    },
+    rng::Dice,
+    simulated::{
+        addresses::EPOCH_MS,
+        bucket::{BucketHardship, Quirks, Requests},
+    },
     workload::Workload,
 };
 
@@ -51,7 +55,7 @@ fn damage(story: &mut Story) -> Result<(), Stuck> {
     story.begin()?;
     let cluster_id = story.consensus(0).map_or(0, |node| node.status().cluster_id);
     let archive = Archive::new(story.bucket().for_a_command(), cluster_id)
-        .with_buggify(crate::saboteur::planting(story.shape().planted));
+        .with_buggify(crate::simulated::buggify_hook::planting(story.shape().planted));
     wait_for_repair(story, &archive)?;
     story.bucket().set(BucketHardship::default());
     let repairs = repairs(story);

@@ -2,7 +2,7 @@
 //! continue.
 
 use super::{Scenario, three_nodes, usual};
-use crate::story::{Story, Stuck};
+use crate::driver::{Story, Stuck};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "bit-rot",

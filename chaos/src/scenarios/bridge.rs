@@ -2,7 +2,7 @@
 //! both groups compete.
 
 use super::{Scenario, five_nodes, usual};
-use crate::story::{Story, Stuck};
+use crate::driver::{Story, Stuck};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "bridge",

@@ -4,8 +4,8 @@
 use super::{Scenario, three_nodes};
 use crate::{
     cluster::Shape,
-    dice::Dice,
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
+    rng::Dice,
     timeline::FaultKind,
     workload::{Errand, Protocol, Workload},
 };

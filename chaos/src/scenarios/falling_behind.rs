@@ -5,8 +5,8 @@ use super::{Scenario, usual};
 use crate::{
     checkers::Rule,
     cluster::Shape,
-    dice::Dice,
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
+    rng::Dice,
     timeline::FaultKind,
     workload::{Errand, Workload},
 };

@@ -6,8 +6,8 @@ use mainstay_consensus::ElectionCause;
 use super::{Scenario, three_nodes, usual};
 use crate::{
     checkers::Rule,
-    dice::Dice,
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
+    rng::Dice,
     timeline::FaultKind,
     workload::Workload,
 };

@@ -3,7 +3,7 @@
 
 use super::{Scenario, three_nodes, usual};
 use crate::{
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
     timeline::FaultKind,
 };
 

@@ -4,8 +4,8 @@
 use super::{Scenario, usual};
 use crate::{
     cluster::Shape,
-    dice::Dice,
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
+    rng::Dice,
     workload::Workload,
 };
 

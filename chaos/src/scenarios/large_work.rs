@@ -8,8 +8,8 @@
 use super::{Scenario, usual};
 use crate::{
     cluster::Shape,
-    dice::Dice,
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
+    rng::Dice,
     workload::{Errand, ErrandOutcome, Workload},
 };
 

@@ -4,8 +4,8 @@
 use super::{Scenario, three_nodes, usual};
 use crate::{
     checkers::Rule,
-    dice::Dice,
-    story::{Story, Stuck, Title},
+    driver::{Story, Stuck, Title},
+    rng::Dice,
     timeline::FaultKind,
     workload::{Errand, ErrandOutcome, Workload},
 };

@@ -1,7 +1,7 @@
 //! A disk is lost with its content, and the node returns with a new node id.
 
 use super::{Scenario, three_nodes, usual};
-use crate::story::{Story, Stuck};
+use crate::driver::{Story, Stuck};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "lost-disk",

@@ -8,8 +8,8 @@ use super::{Scenario, membership, usual};
 use crate::{
     checkers::Rule,
     cluster::{FaultId, Shape},
-    dice::Dice,
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
+    rng::Dice,
     timeline::FaultKind,
     workload::{Errand, ErrandOutcome, Workload},
 };

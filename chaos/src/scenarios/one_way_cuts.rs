@@ -1,7 +1,7 @@
 //! Links that fail in one direction: a leader that can send but not receive, and vice versa.
 
 use super::{Scenario, three_nodes, usual};
-use crate::story::{Story, Stuck};
+use crate::driver::{Story, Stuck};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "one-way-cuts",

@@ -4,13 +4,15 @@
 
 use super::{Scenario, five_nodes, three_nodes, usual};
 use crate::{
-    bucket::BucketHardship,
     checkers::Rule,
     cluster::Shape,
-    crowd::{Crowd, Deed, Tally},
-    dice::Dice,
-    story::{Story, Stuck},
-    workload::Errand,
+    driver::{Story, Stuck},
+    rng::Dice,
+    simulated::bucket::BucketHardship,
+    workload::{
+        Errand,
+        open_loop::{Crowd, Deed, Tally},
+    },
 };
 
 pub(super) const STACK_UNDER_LOAD: Scenario = Scenario {

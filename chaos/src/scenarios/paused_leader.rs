@@ -1,7 +1,7 @@
 //! The leader's process is paused, and still considers itself the leader when it resumes.
 
 use super::{Scenario, three_nodes, usual};
-use crate::story::{Story, Stuck};
+use crate::driver::{Story, Stuck};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "paused-leader",

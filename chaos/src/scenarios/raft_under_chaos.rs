@@ -2,7 +2,7 @@
 
 use super::{Scenario, five_nodes, usual};
 use crate::{
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
     timeline::FaultKind,
 };
 

@@ -1,7 +1,7 @@
 //! Processes are restarted repeatedly, first all at once and then one after the other.
 
 use super::{Scenario, three_nodes, usual};
-use crate::story::{Story, Stuck};
+use crate::driver::{Story, Stuck};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "restart-storm",

@@ -1,7 +1,7 @@
 //! Slow, jittery and lossy links, and links that delay all messages for a while.
 
 use super::{Scenario, three_nodes, usual};
-use crate::story::{Story, Stuck};
+use crate::driver::{Story, Stuck};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "shaky-links",

@@ -3,8 +3,8 @@
 
 use super::{Scenario, three_nodes, usual};
 use crate::{
-    dice::Dice,
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
+    rng::Dice,
     workload::Workload,
 };
 

@@ -8,17 +8,13 @@ use mainstay_world::whole_ms;
 
 use super::{Scenario, archive_damage::demand_price, usual};
 use crate::{
-    bucket::{BucketHardship, Quirks},
     checkers::Rule,
     cluster::{Shape, SitesShape, WITNESS},
-    dice::Dice,
+    driver::{Story, Stuck},
     history::Call,
-    sites::{
-        episodes::{self, Episode},
-        mistakes,
-        pair::Pair,
-    },
-    story::{Story, Stuck},
+    rng::Dice,
+    simulated::bucket::{BucketHardship, Quirks},
+    sites::{failure_episodes, failure_episodes::Episode, operator_mistakes, pair_driver::Pair},
 };
 
 pub(super) const SITES: Scenario = Scenario {
@@ -27,7 +23,7 @@ pub(super) const SITES: Scenario = Scenario {
     shape: |dice| shape(3, any_ack(dice)),
     workload: usual,
     story: |story| {
-        play(story, &[episodes::lose_the_quorum], 1)?;
+        play(story, &[failure_episodes::lose_the_quorum], 1)?;
         play(story, &[FAILOVERS, OTHERS].concat(), 3)
     },
 };
@@ -37,7 +33,7 @@ pub(super) const LOST_SITE: Scenario = Scenario {
     summary: "the primary site is lost with its node of the witness, and comes back as the standby",
     shape: |_dice| shape(3, ArchiveAck::Before),
     workload: usual,
-    story: |story| play(story, &[episodes::lose_the_site], 1),
+    story: |story| play(story, &[failure_episodes::lose_the_site], 1),
 };
 
 pub(super) const MANY_FAILOVERS: Scenario = Scenario {
@@ -46,7 +42,7 @@ pub(super) const MANY_FAILOVERS: Scenario = Scenario {
     shape: |dice| shape(1, any_ack(dice)),
     workload: usual,
     story: |story| {
-        episodes::lose_a_young_site(&mut Pair::of(story));
+        failure_episodes::lose_a_young_site(&mut Pair::of(story));
         play(story, FAILOVERS, 5)?;
         play(story, OTHERS, 2)?;
         play(story, FAILOVERS, 5)
@@ -66,8 +62,13 @@ pub(super) const MISTAKES: Scenario = Scenario {
     story: |story| {
         let quirks = Quirks::any(story.dice());
         story.bucket().set_quirks(quirks);
-        let all =
-            [FAILOVERS, FAILOVERS, OTHERS, MISTAKES_OF_ANY_SITE, &[mistakes::clone_the_primary]];
+        let all = [
+            FAILOVERS,
+            FAILOVERS,
+            OTHERS,
+            MISTAKES_OF_ANY_SITE,
+            &[operator_mistakes::clone_the_primary],
+        ];
         play(story, &all.concat(), 12)
     },
 };
@@ -90,7 +91,7 @@ pub(super) const SHORT_PERMIT: Scenario = Scenario {
     workload: usual,
     story: |story| {
         keep_the_roles(story, 10_000)?;
-        play(story, &[episodes::lose_the_site], 1)
+        play(story, &[failure_episodes::lose_the_site], 1)
     },
 };
 
@@ -135,35 +136,35 @@ pub(super) const STRETCHED: Scenario = Scenario {
 };
 
 const FAILOVERS: &[Episode] = &[
-    episodes::lose_the_site,
-    episodes::isolate_the_site,
-    episodes::pause_the_site,
-    episodes::race_for_the_chain,
-    episodes::interrupt_a_failover,
+    failure_episodes::lose_the_site,
+    failure_episodes::isolate_the_site,
+    failure_episodes::pause_the_site,
+    failure_episodes::race_for_the_chain,
+    failure_episodes::interrupt_a_failover,
 ];
 
 const OTHERS: &[Episode] = &[
-    episodes::lose_the_witness,
-    episodes::lose_the_store,
-    episodes::cut_at_random,
-    episodes::switch_over,
-    episodes::interrupt_a_switchover,
+    failure_episodes::lose_the_witness,
+    failure_episodes::lose_the_store,
+    failure_episodes::cut_at_random,
+    failure_episodes::switch_over,
+    failure_episodes::interrupt_a_switchover,
 ];
 
 const MISTAKES_OF_ANY_SITE: &[Episode] = &[
-    mistakes::restore_beside_the_standby,
-    mistakes::rebuild_the_site,
-    mistakes::roll_back_the_primary,
-    mistakes::roll_back_a_part,
-    mistakes::roll_back_a_change_of_roles,
-    mistakes::move_the_primary,
-    mistakes::divert_the_standby,
-    mistakes::empty_the_store,
-    mistakes::force_a_moved_primary_out,
-    mistakes::cut_the_primary_from_the_store,
-    mistakes::strand_a_failover,
-    mistakes::hang_a_call,
-    mistakes::set_clocks_wrong,
+    operator_mistakes::restore_beside_the_standby,
+    operator_mistakes::rebuild_the_site,
+    operator_mistakes::roll_back_the_primary,
+    operator_mistakes::roll_back_a_part,
+    operator_mistakes::roll_back_a_change_of_roles,
+    operator_mistakes::move_the_primary,
+    operator_mistakes::divert_the_standby,
+    operator_mistakes::empty_the_store,
+    operator_mistakes::force_a_moved_primary_out,
+    operator_mistakes::cut_the_primary_from_the_store,
+    operator_mistakes::strand_a_failover,
+    operator_mistakes::hang_a_call,
+    operator_mistakes::set_clocks_wrong,
 ];
 
 const LATENCIES_MS: [u64; 3] = [5, 20, 50];

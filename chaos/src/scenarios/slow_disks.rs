@@ -4,8 +4,8 @@
 use super::{Scenario, three_nodes, usual};
 use crate::{
     cluster::FaultId,
-    disk::Hardship,
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
+    simulated::disk::Hardship,
     timeline::FaultKind,
 };
 

@@ -8,8 +8,8 @@ use mainstay_consensus::ElectionCause;
 use super::{Scenario, three_nodes, usual};
 use crate::{
     checkers::Rule,
-    dice::Dice,
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
+    rng::Dice,
     workload::Workload,
 };
 

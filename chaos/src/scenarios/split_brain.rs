@@ -1,7 +1,7 @@
 //! The leader is cut off while clients reach both sides: only one side may acknowledge writes.
 
 use super::{Scenario, five_nodes, three_nodes, usual};
-use crate::story::{Story, Stuck};
+use crate::driver::{Story, Stuck};
 
 pub(super) const ISOLATE_THE_LEADER: Scenario = Scenario {
     name: "isolate-the-leader",

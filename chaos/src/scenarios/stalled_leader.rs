@@ -6,7 +6,7 @@ use mainstay_consensus::ElectionCause;
 use super::{Scenario, three_nodes, usual};
 use crate::{
     checkers::Rule,
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
     timeline::{FaultKind, Role},
 };
 

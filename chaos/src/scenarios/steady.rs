@@ -1,7 +1,7 @@
 //! No faults: the cluster must serve requests, and the leader must stay in office.
 
 use super::{Scenario, three_nodes, usual};
-use crate::story::{Story, Stuck};
+use crate::driver::{Story, Stuck};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "steady",

@@ -9,8 +9,8 @@ use mainstay_node::Profile;
 use super::Scenario;
 use crate::{
     cluster::{FaultId, Shape},
-    dice::Dice,
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
+    rng::Dice,
     timeline::FaultKind,
     workload::{Protocol, Workload},
 };

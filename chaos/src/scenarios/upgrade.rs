@@ -18,8 +18,8 @@ use super::{
 use crate::{
     checkers::Rule,
     cluster::Shape,
-    dice::Dice,
-    story::{Story, Stuck},
+    driver::{Story, Stuck},
+    rng::Dice,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -11,12 +11,14 @@ use mainstay_world::{self as world, Net, NodeClock, Scope};
 use crate::{
     checkers::sites::HeldLock,
     cluster::SitesShape,
-    dice::Dice,
-    hosts::{EPOCH_MS, client_url},
-    network::SimulatedNet,
     record::SharedRecord,
+    rng::Dice,
+    simulated::{
+        addresses::{EPOCH_MS, client_url},
+        network::SimulatedNet,
+        trace::Trace,
+    },
     timeline::EventKind,
-    trace::Trace,
     workload::{CLIENTS_IN_TRACE, Orders},
 };
 

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use mainstay_client::{EventKind, WatchError, WatchMessage as Told, WatchRequest};
 use mainstay_world as world;
 
-use super::{
-    Orders,
-    caller::{Caller, now_us},
+use super::Orders;
+use crate::{
+    history::{WatchEvent, WatchMessage, Watched},
+    workload::recording_client::{Caller, now_us},
 };
-use crate::history::{WatchEvent, WatchMessage, Watched};
 
 /// The watched prefix: the keys of the workers and the lock.
 const PREFIX: &[u8] = b"k/";

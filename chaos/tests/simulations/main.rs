@@ -6,7 +6,7 @@
 
 mod command_line;
 mod determinism;
-mod plants;
+mod planted_bugs;
 mod scenarios;
 
 use std::{
@@ -16,8 +16,7 @@ use std::{
 };
 
 use mainstay_chaos::{
-    processes::Processes,
-    run::{Plan, RunJson},
+    run::{Plan, RunJson, worker_pool::Processes},
     scenarios::find,
 };
 

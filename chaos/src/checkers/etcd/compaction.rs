@@ -177,7 +177,7 @@ impl<'a> Compactions<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkers::story::{bytes, created, history, ok, overwritten, put};
+    use crate::checkers::test_histories::{bytes, created, history, ok, overwritten, put};
 
     fn past(revision: u64) -> Call {
         Call::Get { key: bytes("a"), consistency: Consistency::Past(revision) }

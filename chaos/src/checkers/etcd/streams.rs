@@ -99,7 +99,7 @@ impl Stream {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{checkers::story::bytes, history::StreamPair};
+    use crate::{checkers::test_histories::bytes, history::StreamPair};
 
     fn events(revisions: &[u64]) -> StreamMessage {
         let event = |revision: &u64| StreamEvent {

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use super::{ask, come_and_go::stays_away, voters};
 use crate::{
     checkers::Rule,
+    driver::{Story, Stuck},
     scenarios::{Scenario, three_nodes, usual},
-    story::{Story, Stuck},
     workload::{Errand, ErrandOutcome},
 };
 

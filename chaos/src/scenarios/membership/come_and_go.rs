@@ -4,9 +4,9 @@ use super::{another_that_runs, ask, has_vote, revive, settle, voters};
 use crate::{
     checkers::Rule,
     cluster::Shape,
-    dice::Dice,
+    driver::{Story, Stuck},
+    rng::Dice,
     scenarios::{Scenario, maintenance::trouble, usual},
-    story::{Story, Stuck},
     workload::{Errand, ErrandOutcome},
 };
 

@@ -5,9 +5,9 @@ use super::{another_that_runs, come_and_go::stays_away, voters, wait_for_vote};
 use crate::{
     checkers::Rule,
     cluster::Shape,
-    dice::Dice,
+    driver::{Story, Stuck},
+    rng::Dice,
     scenarios::Scenario,
-    story::{Story, Stuck},
     workload::Workload,
 };
 

@@ -6,9 +6,9 @@ use super::{
 };
 use crate::{
     cluster::Shape,
-    dice::Dice,
+    driver::{Story, Stuck},
+    rng::Dice,
     scenarios::{Scenario, usual},
-    story::{Story, Stuck},
     timeline::FaultKind,
     workload::Errand,
 };

@@ -4,9 +4,9 @@
 use super::{another_that_runs, settle, wait_for_vote};
 use crate::{
     cluster::Shape,
-    dice::Dice,
+    driver::{Story, Stuck},
+    rng::Dice,
     scenarios::{Scenario, maintenance::trouble, usual},
-    story::{Story, Stuck},
     workload::{Errand, Workload},
 };
 

@@ -3,8 +3,8 @@
 use super::{another_that_runs, demand_that_it_ends, voters, wait_for_vote};
 use crate::{
     checkers::Rule,
+    driver::{Story, Stuck},
     scenarios::{Scenario, maintenance::trouble, three_nodes, usual},
-    story::{Story, Stuck},
 };
 
 pub(in crate::scenarios) const REPLACE_A_LOST_DISK: Scenario = Scenario {

@@ -12,12 +12,12 @@ use super::{
 use crate::{
     checkers::Rule,
     cluster::Shape,
-    dice::Dice,
+    driver::{Story, Stuck},
+    rng::Dice,
     scenarios::{
         Scenario,
         maintenance::{stop, transfer},
     },
-    story::{Story, Stuck},
 };
 
 pub(in crate::scenarios) const RESTLESS_LEADERS: Scenario = Scenario {

@@ -15,10 +15,10 @@ use tonic::{Code, Request, Status};
 
 use super::channel::{Broken, Channel};
 use crate::{
-    dice::Dice,
     history::{self, Answer, Call, Consistency, Expected, Found, Outcome, Staleness},
     record::SharedRecord,
-    workload::caller::now_us,
+    rng::Dice,
+    workload::recording_client::now_us,
 };
 
 /// The timeout of a call, as sent to the node.

@@ -18,7 +18,7 @@ use hyper_util::rt::TokioIo;
 use mainstay_world::{self as world, Net};
 use tonic::body::Body;
 
-use crate::hosts::client_address;
+use crate::simulated::addresses::client_address;
 
 /// The timeout for connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);

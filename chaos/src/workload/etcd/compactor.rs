@@ -6,7 +6,7 @@ use mainstay_world as world;
 
 use crate::{
     history::Call,
-    workload::{Orders, caller::Caller},
+    workload::{Orders, recording_client::Caller},
 };
 
 /// Compacts until the clients are stopped.

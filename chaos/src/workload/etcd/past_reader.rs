@@ -7,7 +7,7 @@ use mainstay_world as world;
 
 use crate::{
     history::{Call, Consistency},
-    workload::{Orders, caller::Caller},
+    workload::{Orders, recording_client::Caller},
 };
 
 /// Reads until the clients are stopped.

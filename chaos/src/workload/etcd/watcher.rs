@@ -7,11 +7,12 @@ use bytes::Bytes;
 use mainstay_world::{self as world, Instant};
 use tonic::Status;
 
-use super::{
-    calls::note_status,
-    stream::{Manner, Told, WatchStream},
+use super::calls::note_status;
+use crate::workload::{
+    Orders,
+    etcd::watch_stream::{Manner, Told, WatchStream},
+    recording_client::Caller,
 };
-use crate::workload::{Orders, caller::Caller};
 
 /// The watched prefix: the keys of the workers and the lock.
 const PREFIX: &[u8] = b"k/";

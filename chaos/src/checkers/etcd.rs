@@ -1,0 +1,26 @@
+//! Guarantees of the etcd API that the native API does not have.
+//!
+//! Watch streams are checked message by message. Missing and repeated events are covered by the
+//! checker for all watches. Compaction is checked by the requests that fail because of it, and
+//! errors by their status codes.
+
+mod compaction;
+mod prev_kv;
+mod status_codes;
+mod streams;
+
+use super::Violation;
+use crate::{checkers::known_writes::Writes, history::History};
+
+/// Checks all calls and watches over the etcd API.
+#[must_use]
+pub fn check(history: &History) -> Vec<Violation> {
+    let mut violations = streams::check(history);
+    violations.extend(compaction::check(history));
+    violations.extend(status_codes::check(history));
+    if !history.streamed.is_empty() {
+        let (writes, _contradictions) = Writes::gather(history);
+        violations.extend(prev_kv::check(history, &writes));
+    }
+    violations
+}

@@ -1,0 +1,173 @@
+//! The parameters of a cluster, and the configuration of its nodes.
+
+use std::time::Duration;
+
+use mainstay_consensus::{ArchiveAck, Birth, BootstrapPeer, Versions};
+use mainstay_disaster_recovery::{ARCHIVE_INTERVAL_DEFAULT, FailoverMode, RetentionRule};
+use mainstay_node::{
+    ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Profile, Protection,
+    ReliabilityConfig, RuntimeKind, Security, SitesConfig, StorageOptions,
+    WATCH_PROGRESS_INTERVAL_DEFAULT,
+};
+
+use crate::simulated::addresses::{client_address, client_url, host_name, peer_address};
+
+/// The number of the witness among the clusters; the sites are 0 and 1.
+pub(crate) const WITNESS: u32 = 2;
+
+/// The parameters of a cluster.
+#[derive(Debug, Clone)]
+pub struct Shape {
+    /// The number of founding nodes.
+    pub nodes: u32,
+    /// The number of spare hosts for nodes that join later.
+    pub spares: u32,
+    /// The profile, which determines the timings.
+    pub profile: Profile,
+    /// The minimum latency of a message in milliseconds.
+    pub link_ms_min: u64,
+    /// The maximum latency of a message in milliseconds.
+    pub link_ms_max: u64,
+    /// The steepness of the exponential distribution of latencies between the two: 5 makes long
+    /// ones rare, 1 spreads them over the whole range.
+    pub link_curve: f64,
+    /// The minimum size of the log before a snapshot is taken, in bytes. Small values make
+    /// snapshots frequent.
+    pub log_bytes_min: u64,
+    /// The maximum error of the clock rates, in thousandths.
+    pub clock_error_per_mille: u64,
+    /// The CPU time for each changed key in microseconds; 0 disables the model.
+    pub us_per_change: u64,
+    /// The protocol and format versions that the first processes support.
+    pub versions: Versions,
+    /// Whether the cluster has an archive.
+    pub is_archived: bool,
+    /// If set, the nodes form two sites and a witness instead of one cluster.
+    pub sites: Option<SitesShape>,
+    /// The planted bug, if any.
+    pub planted: Option<&'static str>,
+}
+
+impl Default for Shape {
+    fn default() -> Self {
+        Self {
+            nodes: 3,
+            spares: 0,
+            profile: Profile::Lan,
+            link_ms_min: 0,
+            link_ms_max: 2,
+            link_curve: 5.0,
+            log_bytes_min: 64 * 1024 * 1024,
+            clock_error_per_mille: 0,
+            us_per_change: 0,
+            versions: Versions::default(),
+            is_archived: false,
+            sites: None,
+            planted: None,
+        }
+    }
+}
+
+impl Shape {
+    pub(super) fn has_archive(&self, node: u32) -> bool {
+        self.is_archived || self.sites.is_some_and(|sites| node / sites.nodes_each != WITNESS)
+    }
+}
+
+fn sites_config(sites: SitesShape, node: u32) -> SitesConfig {
+    let witness = sites.cluster(WITNESS).into_iter().map(client_url);
+    SitesConfig {
+        begins_as_standby: node >= sites.nodes_each,
+        witness: witness.map(|url| url.parse().expect("a simulated host has a URL")).collect(),
+        failover: FailoverMode::On,
+        permit_ttl: Some(Duration::from_millis(sites.permit_ms)),
+        ack: sites.ack,
+        ..SitesConfig::default()
+    }
+}
+
+/// The configuration of a founding node or of a spare one.
+pub(super) fn config(shape: &Shape, node: u32) -> Config {
+    let founders = shape.sites.map(|sites| sites.cluster(node / sites.nodes_each));
+    let sites = shape.sites.filter(|_sites| shape.has_archive(node));
+    let peers = founders
+        .unwrap_or_else(|| (0..shape.nodes).collect())
+        .into_iter()
+        .map(|node| BootstrapPeer { name: host_name(node), peer_address: peer_address(node) })
+        .collect();
+    Config {
+        name: host_name(node),
+        data_dir: "simulated".into(),
+        client_addr: client_address(node),
+        peer_addr: peer_address(node),
+        advertise_client_urls: vec![client_url(node)],
+        advertise_peer_addr: peer_address(node),
+        birth: Birth::Bootstrap(peers),
+        zone: String::new(),
+        site: sites.map(|sites| format!("site-{}", node / sites.nodes_each)).unwrap_or_default(),
+        profile: shape.profile,
+        quota_bytes: Some(64 * 1024 * 1024),
+        join_timeout: JOIN_TIMEOUT_DEFAULT,
+        join_user_file: None,
+        watch_progress_interval: WATCH_PROGRESS_INTERVAL_DEFAULT,
+        log: String::new(),
+        sites: sites.map(|sites| sites_config(sites, node)).unwrap_or_default(),
+        archive: shape.has_archive(node).then(|| ArchiveConfig {
+            url: "simulated://bucket".to_owned(),
+            retention: RetentionRule::default(),
+            interval: ARCHIVE_INTERVAL_DEFAULT,
+            log_bytes: 64 * 1024 * 1024,
+            drills: None,
+            key_file: None,
+        }),
+        program: None,
+        log_format: LogFormat::Text,
+        audit_log: None,
+        audit_detail: AuditDetail::default(),
+        runtime: RuntimeKind::CurrentThread,
+        security: Security::default(),
+        protection: Protection::default(),
+        reliability: ReliabilityConfig::default(),
+        versions: shape.versions,
+    }
+}
+
+/// Small files, so that segments are rotated and snapshots taken within seconds.
+pub(crate) fn storage_options(shape: &Shape) -> StorageOptions {
+    StorageOptions {
+        segment_bytes: 64 * 1024,
+        first_segment_bytes: 16 * 1024,
+        preallocate_step_bytes: 16 * 1024,
+        snapshot_reserve_bytes: 64 * 1024,
+        snapshot_sync_bytes: 16 * 1024,
+        log_bytes_min: shape.log_bytes_min,
+        ..StorageOptions::default()
+    }
+}
+
+/// The parameters of a pair of sites.
+#[derive(Debug, Clone, Copy)]
+pub struct SitesShape {
+    /// The nodes of each site and of the witness: 1 or 3.
+    pub nodes_each: u32,
+    /// When writes are acknowledged.
+    pub ack: ArchiveAck,
+    /// The time to live of the permit in milliseconds.
+    pub permit_ms: u64,
+}
+
+impl SitesShape {
+    /// The hosts of a site, or of the witness.
+    pub(crate) fn cluster(self, number: u32) -> Vec<u32> {
+        (number * self.nodes_each..(number + 1) * self.nodes_each).collect()
+    }
+
+    /// The hosts at a location: a site and its node of the witness, or the rest of the witness.
+    pub(crate) fn place(self, number: u32) -> Vec<u32> {
+        if number == WITNESS {
+            return vec![3 * self.nodes_each - 1];
+        }
+        let witness = (self.nodes_each > 1).then_some(WITNESS * self.nodes_each + number);
+        self.cluster(number).into_iter().chain(witness).collect()
+    }
+}

@@ -1,0 +1,307 @@
+//! Restores every point of an archive at the end of a run, and compares the state with the one that
+//! the cluster had there.
+//!
+//! The replay here is independent of the product's restore, which is compared with it at random
+//! revisions.
+
+use std::{collections::BTreeMap, error::Error, sync::Arc};
+
+use mainstay_client::Backup;
+use mainstay_consensus::{MemberRecord, NewCluster, Seed, Survivor};
+use mainstay_disaster_recovery::{
+    Archive, Base, Restored, Segment, Target, restore as restore_point,
+};
+use mainstay_kv::{Envelope, KeyRange, KeyValue, RangeQuery, Reached, Store, StoreRestore};
+use mainstay_storage::FolderReading;
+use mainstay_world::{MemoryObjects, NodeClock, ObjectStore, Scope, with_causes};
+
+use crate::{
+    checkers::Rule,
+    cluster::{Shape, storage_options, task_ids},
+    driver::Story,
+    rng::Dice,
+    simulated::{
+        addresses::{EPOCH_MS, host_name},
+        buggify_hook::planting,
+        disk::{DiskImage, SimulatedDisk},
+        trace::Trace,
+    },
+};
+
+/// The maximum number of random revisions per run that are checked with the product's restore.
+const RANDOM_POINTS: usize = 50;
+
+/// All pairs of the store, by revision.
+type States = BTreeMap<u64, Vec<KeyValue>>;
+
+/// The result of checking an archive.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Held {
+    /// The highest revision that can be restored.
+    pub(crate) revision: u64,
+    /// The number of points whose state was compared.
+    pub(crate) points: u64,
+}
+
+/// Restores the archive in `objects` from each of its bases.
+///
+/// # Errors
+/// The first point that cannot be restored, as a sentence.
+pub(crate) fn restore_all(objects: Arc<MemoryObjects>) -> Result<Held, String> {
+    on_the_side(restore_each(objects))
+}
+
+/// Restores `revision` into a new data folder as `mainstay restore` does, and returns the store
+/// that a node finds in that folder.
+///
+/// # Errors
+/// The step that failed, as a sentence.
+pub(crate) fn restore_cluster(
+    objects: Arc<MemoryObjects>,
+    revision: u64,
+    shape: &Shape,
+) -> Result<Store, String> {
+    let archive = on_the_side(only_archive(objects))?;
+    let (image, _revision) =
+        restored_image(&archive, Target::Revision(revision), revision, shape, 0)?;
+    with_a_disk(revision, async |disk| {
+        disk.put_back(&image);
+        let folder = FolderReading::open(disk.lane()).await.map_err(explained)?;
+        Ok(Survivor::of(&folder).await.map_err(explained)?.store)
+    })
+}
+
+/// The disk of `node` as `mainstay restore` writes it, and the revision that was restored.
+pub(crate) fn restored_image(
+    archive: &Archive,
+    target: Target,
+    seed: u64,
+    shape: &Shape,
+    node: u32,
+) -> Result<(DiskImage, u64), String> {
+    with_a_disk(seed, async |disk| {
+        let restored = restore_point(archive, target, &|_step| {}).await.map_err(explained)?;
+        let Restored { mut store, last, epoch, reached, newest, .. } = restored;
+        store.note_origin(archive.cluster_id());
+        let (term, member) = (newest.position.term, member(node));
+        found(disk, Seed { store, last, term, reached, epoch, member }, shape).await
+    })
+}
+
+/// The same as `mainstay recover` writes it from the disk `old`.
+pub(crate) fn recovered_image(
+    old: &DiskImage,
+    seed: u64,
+    shape: &Shape,
+    node: u32,
+) -> Result<(DiskImage, u64), String> {
+    with_a_disk(seed, async |disk| {
+        disk.put_back(old);
+        let reading = FolderReading::open(disk.lane()).await.map_err(explained)?;
+        let Survivor { mut store, last, .. } = Survivor::of(&reading).await.map_err(explained)?;
+        store.note_origin(reading.folder().cluster_id);
+        let (term, epoch) = (reading.vote().map_or(0, |vote| vote.term), reading.folder().epoch);
+        disk.lose_everything();
+        let (reached, member) = (Reached::default(), member(node));
+        found(disk, Seed { store, last, term, reached, epoch, member }, shape).await
+    })
+}
+
+fn member(node: u32) -> MemberRecord {
+    MemberRecord { name: host_name(node), ..MemberRecord::default() }
+}
+
+async fn found(
+    disk: &SimulatedDisk,
+    seed: Seed,
+    shape: &Shape,
+) -> Result<(DiskImage, u64), String> {
+    let (options, buggify) = (storage_options(shape), planting(shape.planted));
+    let revision = seed.store.revision();
+    NewCluster::write(&disk.lane(), seed, options, buggify, &|_bytes| {})
+        .await
+        .map_err(explained)?;
+    Ok((disk.image(), revision))
+}
+
+/// Runs a command with an empty disk between two steps of a simulation.
+fn with_a_disk<T>(seed: u64, command: impl AsyncFnOnce(&SimulatedDisk) -> T) -> T {
+    let disk = SimulatedDisk::new(seed, 0, Trace::default());
+    let result = on_the_side(async {
+        let clock = Arc::new(NodeClock::simulated(EPOCH_MS, 1.0));
+        Scope::simulated(seed, clock).run(Box::pin(command(&disk))).await
+    });
+    // The number of tasks that the storage has started must not influence the rest of the run.
+    task_ids::align();
+    result
+}
+
+/// The revision that `mainstay restore` reaches, or why it fails.
+pub(crate) fn restored_revision(archive: &Archive, target: Target) -> Result<u64, String> {
+    let restored = on_the_side(restore_point(archive, target, &|_step| {}));
+    restored.map(|restored| restored.store.revision()).map_err(explained)
+}
+
+/// Demands that the first and the last point that a node calls restorable can be restored.
+pub(crate) fn demand_status_is_true(story: &Story, archive: &Archive, status: &Backup) {
+    for revision in [status.oldest, status.newest].iter().filter_map(|point| (*point)?.revision) {
+        let restored = restored_revision(archive, Target::Revision(revision));
+        story.demand(restored == Ok(revision), Rule::StatusTruth, || {
+            format!("the status calls revision {revision} restorable; a restore gives {restored:?}")
+        });
+    }
+}
+
+/// Reads an archive between two steps of a simulation.
+pub(crate) fn on_the_side<T>(reading: impl Future<Output = T>) -> T {
+    // The objects are in memory, so nothing blocks; the runtime only provides timers for timeouts.
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    runtime.expect("a runtime without I/O needs nothing that could fail").block_on(reading)
+}
+
+async fn only_archive(objects: Arc<dyn ObjectStore>) -> Result<Archive, String> {
+    let clusters = Archive::clusters(Arc::clone(&objects)).await.map_err(explained)?;
+    let [cluster] = clusters[..] else {
+        return Err(format!("there are chains of {} clusters", clusters.len()));
+    };
+    Ok(Archive::new(objects, cluster).without_patience())
+}
+
+async fn restore_each(objects: Arc<dyn ObjectStore>) -> Result<Held, String> {
+    let archive = only_archive(objects).await?;
+    let segments = segments(&archive).await?;
+    let first = segments.first().ok_or("there is no segment")?;
+    let mut bases = Vec::new();
+    for name in archive.bases().await.map_err(explained)? {
+        bases.push(archive.base(&name).await.map_err(explained)?);
+    }
+    let start = first.from.position.index;
+    if !bases.iter().any(|base| base.at.position.index <= start) {
+        return Err(format!("no base is left for the points after entry {start}"));
+    }
+    let mut held = Held::default();
+    let mut states = States::new();
+    for base in &bases {
+        let restored = restore(&archive, base, &segments, &mut states).await?;
+        held.revision = held.revision.max(restored.revision);
+        held.points += restored.points;
+    }
+    restore_random_points(&archive, &states, &mut Dice::new(archive.cluster_id())).await?;
+    Ok(held)
+}
+
+async fn restore_random_points(
+    archive: &Archive,
+    states: &States,
+    dice: &mut Dice,
+) -> Result<(), String> {
+    let mut points: Vec<_> = states.iter().collect();
+    dice.shuffle(&mut points);
+    for (&revision, wanted) in points.into_iter().take(RANDOM_POINTS) {
+        let restored = restore_point(archive, Target::Revision(revision), &|_step| {});
+        let store = restored.await.map_err(|error| format!("revision {revision}: {error}"))?.store;
+        if store.revision() != revision || pairs(&store) != *wanted {
+            let reached = store.revision();
+            return Err(format!(
+                "the restore of revision {revision} is another state, at {reached}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn pairs(store: &Store) -> Vec<KeyValue> {
+    store.range(&RangeQuery::new(KeyRange::all())).expect("the present can be read").pairs
+}
+
+/// All segments, which must follow each other.
+async fn segments(archive: &Archive) -> Result<Vec<Segment>, String> {
+    let mut segments: Vec<Segment> = Vec::new();
+    let mut digest = None;
+    while let Some(number) = next_number(archive, &segments).await? {
+        let found = archive.segment(number).await.map_err(explained)?;
+        let (segment, own) = found.ok_or("a listed segment is not there")?;
+        if digest.is_some_and(|digest| digest != segment.previous) {
+            return Err(format!("segment {number} does not refer to the one before it"));
+        }
+        digest = Some(own);
+        segments.push(segment);
+    }
+    Ok(segments)
+}
+
+async fn next_number(archive: &Archive, known: &[Segment]) -> Result<Option<u64>, String> {
+    let last = known.last().map_or(0, |last| last.number);
+    let next = archive.segments_after(last).await.map_err(explained)?.first().copied();
+    match next {
+        Some(next) if last > 0 && next != last + 1 => {
+            Err(format!("segment {} is missing before segment {next}", last + 1))
+        }
+        next => Ok(next),
+    }
+}
+
+/// Applies everything after `base`, and compares the state wherever it is known.
+async fn restore(
+    archive: &Archive,
+    base: &Base,
+    segments: &[Segment],
+    states: &mut States,
+) -> Result<Held, String> {
+    let mut reader = archive.read_base(base);
+    let mut restoring = StoreRestore::new();
+    while let Some(chunk) = reader.next_chunk().await.map_err(explained)? {
+        restoring.push(&chunk).map_err(|error| error.to_string())?;
+    }
+    let mut store = restoring.finish().map_err(|error| error.to_string())?;
+    let mut reached = base.at.position.index;
+    let mut points = 1;
+    check(&store, base.at.state, reached)?;
+    for segment in segments.iter().filter(|segment| segment.number >= base.next_segment) {
+        if segment.from.position.index > reached {
+            return Err(format!(
+                "segment {} begins after entry {}, and entry {reached} was the last before it",
+                segment.number, segment.from.position.index
+            ));
+        }
+        let before = reached;
+        for entry in segment.entries().iter().filter(|entry| entry.index > before) {
+            if !entry.payload.is_empty() {
+                let envelope = Envelope::from_bytes(&entry.payload);
+                store.apply(envelope.map_err(|error| error.to_string())?, entry.term);
+                states.entry(store.revision()).or_insert_with(|| pairs(&store));
+            }
+            reached = entry.index;
+        }
+        if reached == segment.to.position.index {
+            check(&store, segment.to.state, reached)?;
+            points += u64::from(segment.to.state.is_some());
+        }
+    }
+    Ok(Held { revision: store.revision(), points })
+}
+
+fn check(
+    store: &Store,
+    known: Option<mainstay_disaster_recovery::StoreState>,
+    index: u64,
+) -> Result<(), String> {
+    match known {
+        Some(known) if known.hash != store.hash() || known.revision != store.revision() => {
+            Err(format!(
+                "after entry {index} the restored store is at revision {} with hash {:032x}, the \
+                 cluster's was at {} with {:032x}",
+                store.revision(),
+                store.hash(),
+                known.revision,
+                known.hash
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn explained(error: impl Error) -> String {
+    with_causes(&error)
+}

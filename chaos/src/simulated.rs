@@ -1,0 +1,10 @@
+//! The simulated environment of a node: its disk, network, object store and CPU, and the hook that
+//! delays its tasks and switches planted bugs on. [`trace`] hashes all that passes through them.
+
+pub mod addresses;
+pub mod bucket;
+pub mod buggify_hook;
+pub(crate) mod cpu;
+pub mod disk;
+pub mod network;
+pub mod trace;

@@ -1,0 +1,233 @@
+//! The simulator's hook inside a node: it activates planted bugs, delays tasks where their order
+//! matters, blocks tasks at crash points, and collects the notes for the checkers.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use mainstay_world::{Buggify, Saboteur};
+
+use crate::{rng::Dice, simulated::cpu::Processor};
+
+/// How long a task blocks at a crash point: longer than any scenario lasts.
+const TRAPPED: Duration = Duration::from_secs(3600);
+
+/// The maximum delay of a task in milliseconds.
+const DELAY_MS_MAX: u64 = 20;
+
+/// The hook of one node. It exists for the whole run.
+#[derive(Clone)]
+pub struct NodeSaboteur {
+    state: Arc<Mutex<State>>,
+}
+
+/// An event that the node's code reported.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Note {
+    /// Its number among the notes of all nodes, which run in one thread.
+    pub order: u64,
+    /// The name of the event.
+    pub step: &'static str,
+    /// Its parameters, which are defined where the note is taken.
+    pub numbers: Vec<u64>,
+}
+
+struct State {
+    dice: Dice,
+    seed: u64,
+    planted: Option<&'static str>,
+    /// The probability of a delay at an active site, in thousandths.
+    delays_per_mille: u64,
+    delays: u64,
+    passes: BTreeMap<&'static str, u64>,
+    trap: Option<&'static str>,
+    sprung: Option<&'static str>,
+    notes: Vec<Note>,
+    order: Arc<AtomicU64>,
+    processor: Arc<Processor>,
+}
+
+/// The note with the number of keys that the store changed since its last yield.
+const WORKED: &str = "store.worked";
+
+impl NodeSaboteur {
+    /// Creates the hook of `node` with the planted bug of this run, if any. `order` numbers the
+    /// notes of all nodes; `processor` models the CPU time of this node.
+    #[must_use]
+    pub(crate) fn new(
+        seed: u64,
+        node: u32,
+        planted: Option<&'static str>,
+        order: Arc<AtomicU64>,
+        processor: Arc<Processor>,
+    ) -> Self {
+        let state = State {
+            dice: Dice::derive(seed, "saboteur", u64::from(node)),
+            seed,
+            planted,
+            delays_per_mille: 0,
+            delays: 0,
+            passes: BTreeMap::new(),
+            trap: None,
+            sprung: None,
+            notes: Vec::new(),
+            order,
+            processor,
+        };
+        Self { state: Arc::new(Mutex::new(state)) }
+    }
+
+    /// The handle for the node's code.
+    #[must_use]
+    pub fn buggify(&self) -> Buggify {
+        Buggify::with(Arc::new(self.clone()))
+    }
+
+    /// Sets the probability of delays. Only a quarter of all sites, selected by the seed, is
+    /// active.
+    pub fn delay(&self, per_mille: u64) {
+        self.state().delays_per_mille = per_mille;
+    }
+
+    /// Sets a crash point: the next task that reaches `site` blocks there, and [`Self::sprung`]
+    /// returns the site.
+    pub fn set_trap(&self, site: &'static str) {
+        let mut state = self.state();
+        state.trap = Some(site);
+        state.sprung = None;
+    }
+
+    /// The crash point at which a task has blocked. Each is returned once.
+    #[must_use]
+    pub fn sprung(&self) -> Option<&'static str> {
+        self.state().sprung.take()
+    }
+
+    /// Removes the crash point.
+    pub fn disarm(&self) {
+        let mut state = self.state();
+        state.trap = None;
+        state.sprung = None;
+    }
+
+    /// The notes since the last call, in order.
+    #[must_use]
+    pub fn take_notes(&self) -> Vec<Note> {
+        std::mem::take(&mut self.state().notes)
+    }
+
+    /// How often a task was delayed, without crash points.
+    #[must_use]
+    pub fn delays(&self) -> u64 {
+        self.state().delays
+    }
+
+    /// How often each site was reached.
+    #[must_use]
+    pub fn passes(&self) -> BTreeMap<&'static str, u64> {
+        self.state().passes.clone()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Saboteur for NodeSaboteur {
+    fn is_planted(&self, bug: &'static str) -> bool {
+        self.state().planted == Some(bug)
+    }
+
+    fn delay(&self, site: &'static str) -> Option<Duration> {
+        let mut state = self.state();
+        *state.passes.entry(site).or_default() += 1;
+        if state.trap == Some(site) {
+            state.trap = None;
+            state.sprung = Some(site);
+            return Some(TRAPPED);
+        }
+        if state.delays_per_mille == 0 || !is_active(state.seed, site) {
+            return None;
+        }
+        let per_mille = state.delays_per_mille;
+        if !state.dice.per_mille(per_mille) {
+            return None;
+        }
+        state.delays += 1;
+        Some(Duration::from_millis(state.dice.between(1..=DELAY_MS_MAX)))
+    }
+
+    fn note(&self, step: &'static str, numbers: &[u64]) {
+        let mut state = self.state();
+        if let (WORKED, &[changes]) = (step, numbers) {
+            state.processor.worked(changes);
+            return;
+        }
+        let order = state.order.fetch_add(1, Ordering::Relaxed);
+        state.notes.push(Note { order, step, numbers: numbers.to_vec() });
+    }
+}
+
+impl std::fmt::Debug for NodeSaboteur {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("NodeSaboteur").finish_non_exhaustive()
+    }
+}
+
+fn is_active(seed: u64, site: &str) -> bool {
+    Dice::derive(seed, site, 0).percent(25)
+}
+
+/// A hook that only activates the planted bug.
+pub(crate) fn planting(bug: Option<&'static str>) -> Buggify {
+    Buggify::with(Arc::new(Planted(bug)))
+}
+
+/// The planted bug of the run, for code that runs outside the nodes.
+struct Planted(Option<&'static str>);
+
+impl Saboteur for Planted {
+    fn is_planted(&self, bug: &'static str) -> bool {
+        self.0 == Some(bug)
+    }
+
+    fn delay(&self, _site: &'static str) -> Option<Duration> {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crash_point_blocks_one_task_and_reports_it() {
+        let saboteur = NodeSaboteur::new(1, 0, None, Arc::default(), Arc::default());
+        saboteur.set_trap("here");
+        assert_eq!(Saboteur::delay(&saboteur, "there"), None);
+        assert_eq!(saboteur.sprung(), None);
+        assert_eq!(Saboteur::delay(&saboteur, "here"), Some(TRAPPED));
+        assert_eq!(Saboteur::delay(&saboteur, "here"), None);
+        assert_eq!((saboteur.sprung(), saboteur.sprung()), (Some("here"), None));
+        assert_eq!(saboteur.passes()["here"], 2);
+    }
+
+    #[test]
+    fn only_some_of_the_delay_sites_are_active_in_a_run() {
+        let sites = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
+        let active = sites.iter().filter(|site| is_active(3, site)).count();
+        assert!((1..8).contains(&active), "{active} of 12");
+    }
+
+    #[test]
+    fn only_the_planted_bug_is_active() {
+        let saboteur = NodeSaboteur::new(1, 0, Some("forget-vote"), Arc::default(), Arc::default());
+        assert!(saboteur.is_planted("forget-vote"));
+        assert!(!saboteur.is_planted("skip-dir-sync"));
+    }
+}

@@ -1,0 +1,166 @@
+//! An administrator who grants and revokes a permission, and the user who tries to use it.
+//!
+//! As soon as a revocation is acknowledged, the user sends a write and a read through every node.
+//! None may succeed, however far behind the node is and whoever leads.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use mainstay_client::{
+    AuthChange, CallError, Client, ClientOptions, Credentials, GetRequest, KeyAccess, Password,
+    Permission, PutRequest, command::KeyRange,
+};
+use mainstay_world::{self as world, Net};
+
+use crate::{
+    checkers::{Rule, Violation},
+    record::SharedRecord,
+    simulated::addresses::client_url,
+    workload::{Orders, recording_client::now_us},
+};
+
+/// Both the user name and the password with which all other clients log in.
+pub(super) const ROOT: &str = "root";
+
+const USER: &str = "ann";
+const ROLE: &str = "guarded";
+const KEY: &[u8] = b"guarded/key";
+
+/// The timeout of one attempt.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(800);
+
+/// The pause between two attempts of the administrator.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// See the module comment.
+pub(super) struct Revoker {
+    root: Client,
+    /// A client of the user for each node.
+    user: Vec<Client>,
+    record: SharedRecord,
+    orders: Orders,
+}
+
+impl Revoker {
+    pub(super) fn new(
+        places: u32,
+        net: &Arc<dyn Net>,
+        record: SharedRecord,
+        orders: Orders,
+    ) -> Self {
+        let client = |name: &str, nodes: &[u32]| {
+            let endpoints = nodes
+                .iter()
+                .map(|node| client_url(*node).parse().expect("a simulated address is well formed"))
+                .collect();
+            let options = ClientOptions {
+                discover: false,
+                sessions: false,
+                timeout: ATTEMPT_TIMEOUT * 3,
+                attempt_timeout: ATTEMPT_TIMEOUT,
+                ..ClientOptions::new(endpoints)
+            };
+            Client::new(Arc::clone(net), options)
+                .with_credentials(Some(Credentials::new(name, name)))
+        };
+        let all: Vec<u32> = (0..places).collect();
+        Self {
+            root: client(ROOT, &all),
+            user: all.iter().map(|node| client(USER, &[*node])).collect(),
+            record,
+            orders,
+        }
+    }
+
+    pub(super) async fn run(self) {
+        self.enable().await;
+        while !self.orders.is_stopped() {
+            self.change(self.permission(true)).await;
+            // Waits until the permission works, so that later refusals are due to the revocation.
+            while !self.orders.is_stopped() && !self.attempts().await.contains(&true) {
+                world::sleep(PAUSE).await;
+            }
+            if self.change(self.permission(false)).await {
+                self.demand_refusals().await;
+            }
+        }
+        self.orders.one_stopped();
+    }
+
+    /// Adds the users and enables authentication.
+    async fn enable(&self) {
+        let add_user = |name: &str| AuthChange::AddUser {
+            name: name.to_owned(),
+            password: Some(Password::new(name.to_owned())),
+        };
+        let grant = |user: &str, role: &str| AuthChange::GrantRole {
+            user: user.to_owned(),
+            role: role.to_owned(),
+        };
+        for change in [
+            add_user(ROOT),
+            grant(ROOT, ROOT),
+            add_user(USER),
+            AuthChange::AddRole { name: ROLE.to_owned() },
+            grant(USER, ROLE),
+            AuthChange::Enable {},
+        ] {
+            self.change(change).await;
+        }
+    }
+
+    fn permission(&self, granted: bool) -> AuthChange {
+        let (role, range) = (ROLE.to_owned(), KeyRange::key(Bytes::from_static(KEY)));
+        if granted {
+            let permission = Permission { range, access: KeyAccess::ReadWrite };
+            AuthChange::GrantPermission { role, permission }
+        } else {
+            AuthChange::RevokePermission { role, keys: range }
+        }
+    }
+
+    /// Repeats a change until it is acknowledged; returns false if the clients stop before.
+    async fn change(&self, change: AuthChange) -> bool {
+        while !self.orders.is_stopped() {
+            match self.root.change_auth(&change).await {
+                Ok(_changed) => return true,
+                // An earlier attempt without an answer took effect.
+                Err(error) if is_done(&error) => return true,
+                Err(_temporary) => world::sleep(PAUSE).await,
+            }
+        }
+        false
+    }
+
+    async fn demand_refusals(&self) {
+        for (node, succeeded) in (0..).zip(self.attempts().await) {
+            if succeeded {
+                let what = "a request began after the permission was revoked, and was carried out";
+                self.record.lock().violations.push(Violation {
+                    at_us: now_us(),
+                    rule: Rule::RevokedHolds,
+                    node: Some(node),
+                    what: what.to_owned(),
+                });
+            }
+        }
+    }
+
+    /// Writes and reads the key through all nodes at once. Returns for each node whether either
+    /// call succeeded.
+    async fn attempts(&self) -> Vec<bool> {
+        let key = Bytes::from_static(KEY);
+        join_all(self.user.iter().map(|client| async {
+            let written = client.put(PutRequest::new(key.clone(), key.clone()));
+            let read = client.get(GetRequest::new(key.clone()));
+            let (written, read) = futures_util::future::join(written, read).await;
+            written.is_ok() || read.is_ok()
+        }))
+        .await
+    }
+}
+
+fn is_done(error: &CallError) -> bool {
+    matches!(error.code(), Some("user_exists" | "role_exists" | "not_granted"))
+}

@@ -1,0 +1,65 @@
+//! A resident: a client that always writes to the same node and renews a lease there, even after
+//! errors.
+//!
+//! Clients that change nodes after an error hide the nodes that do not serve requests. A resident
+//! shows for how long its node was unavailable. It retries soon after an error, and otherwise sends
+//! few requests.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use mainstay_world as world;
+
+use crate::{
+    history::{Answer, Call, Origin, Outcome},
+    workload::{Orders, recording_client::Caller},
+};
+
+/// The time to live of its lease: twice the time for which a healthy node may refuse requests, plus
+/// a second.
+pub(crate) const TTL_MS: u64 = 5_000;
+
+/// The number of writes between two renewals of the lease.
+const WRITES_PER_RENEWAL: u64 = 3;
+
+/// Sends requests until the clients are stopped.
+pub(super) async fn run(mut caller: Caller, orders: Orders) {
+    let mut lease = None;
+    let mut calls = 0_u64;
+    while !orders.is_stopped() {
+        let call = match lease {
+            None => Call::LeaseGrant { ttl_ms: TTL_MS },
+            Some(lease) if calls.is_multiple_of(WRITES_PER_RENEWAL + 1) => {
+                Call::LeaseKeepAlive { lease }
+            }
+            Some(_) => put(&caller, calls),
+        };
+        let outcome = caller.call(call).await;
+        let think_ms = match &outcome {
+            // The same call is retried, so that the renewal of the lease is not delayed by a whole
+            // cycle.
+            Outcome::Refused { .. } | Outcome::Unknown => 20..=60,
+            Outcome::Ok { answer, .. } => {
+                match answer {
+                    Answer::LeaseGranted { lease: granted, .. } => lease = Some(*granted),
+                    Answer::LeaseKeptAlive { ttl_ms: None } => lease = None,
+                    _ => {}
+                }
+                calls += 1;
+                200..=300
+            }
+        };
+        let think_ms = caller.dice.between(think_ms);
+        world::sleep(Duration::from_millis(think_ms)).await;
+    }
+    orders.one_stopped();
+}
+
+fn put(caller: &Caller, calls: u64) -> Call {
+    Call::Put {
+        key: Bytes::from(format!("resident/{}", caller.number)),
+        value: Bytes::from(format!("{}-{calls}", caller.number)),
+        lease: 0,
+        origin: Origin::Unnumbered,
+    }
+}

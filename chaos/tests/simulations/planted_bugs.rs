@@ -1,0 +1,92 @@
+//! Tests that the checkers detect the planted bugs: each is detected within a number of seeds, in
+//! the scenario that triggers it best and by a rule that it breaks. The same seeds pass without it.
+
+use std::collections::BTreeMap;
+
+use mainstay_chaos::{
+    checkers::Rule,
+    planted_bugs::{self, PLANTS, Plant, etcd_record::ENTRIES},
+};
+
+use crate::{carry_out, complaint, on_all_cores, plan};
+
+#[test]
+fn every_planted_bug_is_detected_within_50_seeds_and_clean_runs_pass() {
+    let cases = PLANTS.iter().map(|plant| {
+        let Plant { name, scenario, rules, .. } = plant;
+        Case { name, scenario, plant, rules }
+    });
+    assert_eq!(missed(cases.collect(), 50), [""; 0], "not caught within 50 seeds");
+}
+
+/// Bugs that break an additional rule, or that another scenario triggers, too.
+const FURTHER: [(&str, &str, &[Rule]); 2] = [
+    ("wait-for-deposed-leader", "silent-leader", &[Rule::LeaseKept]),
+    ("keep-title", "full-leader", &[Rule::TitleKept]),
+];
+
+#[test]
+fn a_bug_that_breaks_several_rules_is_detected_by_each() {
+    let cases = FURTHER.into_iter().map(|(name, scenario, rules)| {
+        let plant = planted_bugs::find(name).expect("the bug exists");
+        Case { name, scenario, plant, rules }
+    });
+    assert_eq!(missed(cases.collect(), 10), [""; 0], "not caught within 10 seeds");
+}
+
+/// Every applicable bug of etcd, in the scenario that `etcd_record` names.
+#[test]
+fn every_bug_of_etcds_record_is_detected_in_its_scenario() {
+    let cases = ENTRIES.iter().filter_map(|entry| {
+        let plant = planted_bugs::find(entry.plant).expect("the record names planted bugs");
+        let (name, scenario, rules) = (entry.name, entry.scenario, plant.rules);
+        let case = Case { name, scenario, plant, rules };
+        // The others are covered by the test for all planted bugs.
+        (plant.scenario != entry.scenario).then_some(case)
+    });
+    assert_eq!(missed(cases.collect(), 30), [""; 0], "not caught within 30 seeds");
+}
+
+/// A planted bug and a scenario that triggers it.
+#[derive(Debug, Clone, Copy)]
+struct Case {
+    name: &'static str,
+    scenario: &'static str,
+    plant: &'static Plant,
+    /// The rules that must detect it. Violations of other rules do not count.
+    rules: &'static [Rule],
+}
+
+impl Case {
+    /// The first seed in which one of these rules detects the bug.
+    fn first_seed(self, seeds_max: u64) -> Option<u64> {
+        let shows = |violation: &String| {
+            let rule = violation.split(' ').next();
+            self.rules.iter().any(|broken| Some(broken.as_str()) == rule)
+        };
+        (1..=seeds_max).find(|seed| {
+            let run = carry_out(&plan(self.scenario, *seed, Some(self.plant.name)));
+            run.violations.iter().any(shows)
+        })
+    }
+}
+
+/// The names of the bugs that are not detected within `seeds_max` seeds.
+///
+/// # Panics
+/// If one of the tested seeds has a violation without the planted bug.
+fn missed(cases: Vec<Case>, seeds_max: u64) -> Vec<&'static str> {
+    let caught = on_all_cores(cases, |case| (case, case.first_seed(seeds_max)));
+    // Bugs with the same scenario share the runs without a planted bug.
+    let mut clean = BTreeMap::new();
+    for (case, seed) in caught.iter().filter_map(|(case, seed)| Some((case, (*seed)?))) {
+        let last = clean.entry(case.scenario).or_default();
+        *last = seed.max(*last);
+    }
+    let seeds =
+        clean.into_iter().flat_map(|(scenario, last)| (1..=last).map(move |at| (scenario, at)));
+    let complaints = on_all_cores(seeds.collect(), |(scenario, seed)| complaint(scenario, seed));
+    let complaints: Vec<_> = complaints.into_iter().flatten().collect();
+    assert!(complaints.is_empty(), "without a bug: {}", complaints.join("\n"));
+    caught.iter().filter(|(_, seed)| seed.is_none()).map(|(case, _)| case.name).collect()
+}
