@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand};
 use mainstay_chaos::{
-    planted_bugs::{self, PLANTS, Plant},
+    planted_bugs::{self, PLANTED_BUGS, PlantedBug},
     scenarios::{self, LONG_SCENARIOS, SCENARIOS, Scenario},
 };
 
@@ -47,7 +47,7 @@ pub(crate) struct RunArguments {
     pub(crate) duration: Option<Duration>,
     /// Plant this bug in the node, to check that a violation is reported
     #[arg(long, value_name = "BUG", value_parser = plant)]
-    pub(crate) plant: Option<&'static Plant>,
+    pub(crate) plant: Option<&'static PlantedBug>,
     /// Write the results of all runs to this file as JSON
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
@@ -72,7 +72,7 @@ pub(crate) struct ReplayArguments {
     pub(crate) scenario: &'static Scenario,
     /// The bug that was planted
     #[arg(long, value_name = "BUG", value_parser = plant)]
-    pub(crate) plant: Option<&'static Plant>,
+    pub(crate) plant: Option<&'static PlantedBug>,
     /// Write every message, disk call and event to this file, one a line
     #[arg(long, value_name = "FILE")]
     pub(crate) trace: Option<PathBuf>,
@@ -121,9 +121,9 @@ fn scenario(text: &str) -> Result<&'static Scenario, String> {
     })
 }
 
-fn plant(text: &str) -> Result<&'static Plant, String> {
+fn plant(text: &str) -> Result<&'static PlantedBug, String> {
     planted_bugs::find(text).ok_or_else(|| {
-        let known: Vec<_> = PLANTS.iter().map(|plant| plant.name).collect();
+        let known: Vec<_> = PLANTED_BUGS.iter().map(|plant| plant.name).collect();
         format!("unknown bug; the bugs are {}", known.join(", "))
     })
 }

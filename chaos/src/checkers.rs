@@ -1,6 +1,6 @@
 //! The checkers: pure functions that find violations in the record of a run.
 //!
-//! They use no clock, network or randomness. [`Cluster`] processes the events of the nodes while
+//! They use no clock, network or randomness. [`RaftChecker`] processes the events of the nodes while
 //! they run, and finds a violation when it happens. The others read the
 //! [`History`](crate::history::History) and the [`Timeline`](crate::timeline::Timeline) after the
 //! run. Each has tests with planted violations, which show that it detects them.
@@ -35,13 +35,13 @@ use serde::Serialize;
 use crate::timeline::Seconds;
 
 pub use self::{
-    bounds::Bounds,
+    bounds::CheckBounds,
     coverage::Coverage,
     raft::{
-        Cluster, VoterChange,
-        events::{Ballot, Configuration, EntryMark, Evidence, NodeEvent, NodeState},
+        RaftChecker, VoterChange,
+        events::{Configuration, DurabilitySource, EntryDigest, NodeEvent, NodeState, Vote},
     },
-    whole_run::{Judgement, judge},
+    whole_run::{CheckResults, check_run},
 };
 
 /// A violation of a rule.
@@ -152,7 +152,7 @@ rules! {
     WatchComplete => "watch-complete",
     /// A watch receives only changes that were written.
     WatchTruth => "watch-truth",
-    /// Answers of an etcd watch stream are in order, and the revision in headers never decreases.
+    /// Responses of an etcd watch stream are in order, and the revision in headers never decreases.
     WatchStream => "watch-stream",
     /// The previous value in an event is the one that the write replaced.
     WatchPrevious => "watch-previous",
@@ -208,7 +208,7 @@ rules! {
     RevokedHolds => "revoked-holds",
     /// A transfer of leadership reports its true outcome, and a refused one changes nothing.
     TransferTruth => "transfer-truth",
-    /// A site answers no write or linearizable read that was sent after the other site opened.
+    /// A site serves no write or linearizable read that was sent after the other site opened.
     OneSiteAnswers => "one-site-answers",
     /// A site opens at the END of the chain that it followed, and nothing behind that END counts.
     NothingBehindEnd => "nothing-behind-end",

@@ -29,16 +29,16 @@ use mainstay_kv::{
 use turmoil::Sim;
 
 use self::{
-    faults::{Links, OpenFaults},
-    host::Seat,
-    node_observer::{Observation, Seen},
+    faults::{ActiveFaults, LinkFaults},
+    host::Host,
+    node_observer::{NodeObserver, StepObservation},
 };
 use crate::{
     checkers::{NodeState, durability::Replica},
-    history::Found,
+    history::FoundValue,
     planted_bugs,
     record::SharedRecord,
-    rng::Dice,
+    rng::Rng,
     simulated::{
         addresses::{EPOCH_MS, host_name},
         bucket::SimulatedBucket,
@@ -49,7 +49,7 @@ use crate::{
 };
 
 pub use self::faults::FaultId;
-pub use self::spec::{Shape, SitesShape};
+pub use self::spec::{ClusterSpec, SitesSpec};
 pub(crate) use self::spec::{WITNESS, storage_options};
 
 /// The host name of all clients.
@@ -57,34 +57,34 @@ pub(crate) const CLIENTS: &str = "clients";
 
 /// Why a run ended before its scenario was complete.
 #[derive(Debug)]
-enum Over {
+enum EarlyEnd {
     /// A node panicked, with this message.
-    Broken(String),
+    Panicked(String),
     /// The planted bug was detected, so the run need not continue.
-    Caught,
+    BugDetected,
 }
 
-/// A simulated cluster; see the module comment.
+/// A simulated cluster: its hosts, its network, and the faults that are active.
 pub struct Cluster {
     sim: Sim<'static>,
-    shape: Shape,
-    seats: Vec<Seat>,
+    spec: ClusterSpec,
+    hosts: Vec<Host>,
     bucket: SimulatedBucket,
     up: Vec<bool>,
     paused: Vec<bool>,
-    observations: Vec<Observation>,
+    observers: Vec<NodeObserver>,
     identities: BTreeMap<u64, u32>,
     trace: Trace,
     record: SharedRecord,
-    dice: Dice,
+    rng: Rng,
     next_fault: u32,
     /// Whether the operator runs a node on each host.
     in_use: Vec<bool>,
     /// Node ids whose disk was lost or damaged.
     lost_ids: BTreeSet<u64>,
-    links: Links,
-    open_faults: OpenFaults,
-    over: Option<Over>,
+    links: LinkFaults,
+    active_faults: ActiveFaults,
+    over: Option<EarlyEnd>,
     crash_points: BTreeMap<&'static str, u64>,
     operator_calls: Option<tokio::sync::mpsc::UnboundedSender<operator_actions::OperatorCall>>,
 }
@@ -92,64 +92,64 @@ pub struct Cluster {
 impl Cluster {
     /// Creates a cluster. Its processes start with the first step.
     #[must_use]
-    pub fn new(seed: u64, shape: Shape, trace: Trace, record: SharedRecord) -> Self {
+    pub fn new(seed: u64, spec: ClusterSpec, trace: Trace, record: SharedRecord) -> Self {
         task_ids::align();
         let mut sim = turmoil::Builder::new()
-            .rng_seed(Dice::derive(seed, "network", 0).next_u64())
+            .rng_seed(Rng::derive(seed, "network", 0).next_u64())
             .epoch(UNIX_EPOCH + Duration::from_millis(EPOCH_MS))
             .simulation_duration(Duration::from_secs(1_000_000))
             .tick_duration(Duration::from_millis(1))
-            .min_message_latency(Duration::from_millis(shape.link_ms_min))
-            .max_message_latency(Duration::from_millis(shape.link_ms_max))
+            .min_message_latency(Duration::from_millis(spec.link_ms_min))
+            .max_message_latency(Duration::from_millis(spec.link_ms_max))
             .tcp_capacity(65_536)
             .enable_random_order()
             .build();
-        sim.set_message_latency_curve(shape.link_curve);
+        sim.set_message_latency_curve(spec.link_curve);
         let order = Arc::default();
         let bucket = SimulatedBucket::new(seed);
-        let founders = shape.nodes as usize;
-        let seats: Vec<Seat> = (0..shape.nodes + shape.spares)
+        let bootstrap_nodes = spec.nodes as usize;
+        let hosts: Vec<Host> = (0..spec.nodes + spec.spares)
             .map(|number| {
-                Seat::new(seed, number, &shape, trace.clone(), &bucket, Arc::clone(&order))
+                Host::new(seed, number, &spec, trace.clone(), &bucket, Arc::clone(&order))
             })
             .collect();
-        for seat in &seats {
-            let seat = seat.clone();
-            sim.host(host_name(seat.number), move || seat.clone().run());
+        for host in &hosts {
+            let host = host.clone();
+            sim.host(host_name(host.number), move || host.clone().run());
         }
-        for spare in seats.iter().skip(founders) {
+        for spare in hosts.iter().skip(bootstrap_nodes) {
             // Spare hosts are stopped before their first step.
             sim.crash(host_name(spare.number));
         }
-        let count = seats.len();
-        let founds: Vec<bool> = (0..count).map(|number| number < founders).collect();
+        let count = hosts.len();
+        let bootstraps: Vec<bool> = (0..count).map(|number| number < bootstrap_nodes).collect();
         {
             let mut record = record.lock();
-            if shape.sites.is_none() {
-                record.watch_over();
+            if spec.sites.is_none() {
+                record.start_raft_checker();
             }
-            record.in_use = (0..shape.nodes).collect();
+            record.in_use = (0..spec.nodes).collect();
         }
         Self {
             sim,
-            seats,
+            hosts,
             bucket,
-            up: founds.clone(),
+            up: bootstraps.clone(),
             paused: vec![false; count],
-            observations: (0..count).map(|_seat| Observation::default()).collect(),
+            observers: (0..count).map(|_host| NodeObserver::default()).collect(),
             identities: BTreeMap::new(),
             trace,
             record,
-            dice: Dice::derive(seed, "scenario", 0),
+            rng: Rng::derive(seed, "scenario", 0),
             next_fault: 0,
-            in_use: founds,
+            in_use: bootstraps,
             lost_ids: BTreeSet::new(),
-            links: Links::default(),
-            open_faults: OpenFaults::default(),
+            links: LinkFaults::default(),
+            active_faults: ActiveFaults::default(),
             over: None,
             crash_points: BTreeMap::new(),
             operator_calls: None,
-            shape,
+            spec,
         }
     }
 
@@ -163,8 +163,8 @@ impl Cluster {
 
     /// The parameters of the cluster.
     #[must_use]
-    pub const fn shape(&self) -> &Shape {
-        &self.shape
+    pub const fn spec(&self) -> &ClusterSpec {
+        &self.spec
     }
 
     /// The object store of the archive, if the cluster has one.
@@ -174,8 +174,8 @@ impl Cluster {
     }
 
     /// The random numbers of the scenario.
-    pub const fn dice(&mut self) -> &mut Dice {
-        &mut self.dice
+    pub const fn rng(&mut self) -> &mut Rng {
+        &mut self.rng
     }
 
     /// The simulated time in microseconds.
@@ -186,10 +186,10 @@ impl Cluster {
 
     /// The message of a panic that ended the run.
     #[must_use]
-    pub fn broken(&self) -> Option<&str> {
+    pub fn panic_message(&self) -> Option<&str> {
         match &self.over {
-            Some(Over::Broken(text)) => Some(text),
-            Some(Over::Caught) | None => None,
+            Some(EarlyEnd::Panicked(text)) => Some(text),
+            Some(EarlyEnd::BugDetected) | None => None,
         }
     }
 
@@ -203,13 +203,13 @@ impl Cluster {
     /// The nodes that the operator runs, whether they are up or not. Initially these are the
     /// founding nodes.
     pub fn nodes(&self) -> impl Iterator<Item = u32> + use<> {
-        let used: Vec<u32> = self.places().filter(|node| self.in_use[at(*node)]).collect();
+        let used: Vec<u32> = self.all_hosts().filter(|node| self.in_use[at(*node)]).collect();
         used.into_iter()
     }
 
     /// All hosts, including spare ones.
-    fn places(&self) -> impl Iterator<Item = u32> + use<> {
-        0..self.shape.nodes + self.shape.spares
+    fn all_hosts(&self) -> impl Iterator<Item = u32> + use<> {
+        0..self.spec.nodes + self.spec.spares
     }
 
     /// Whether the node's process is running.
@@ -221,12 +221,12 @@ impl Cluster {
     /// The Raft state of the node, while its process is running.
     #[must_use]
     pub fn state(&self, node: u32) -> Option<NodeState> {
-        self.observations[at(node)].state()
+        self.observers[at(node)].state()
     }
 
     /// The consensus of the node, while its process is running.
     pub(crate) fn consensus(&self, node: u32) -> Option<Consensus> {
-        self.seats[at(node)].consensus()
+        self.hosts[at(node)].consensus()
     }
 
     /// The leader with the highest term, if there is one.
@@ -243,38 +243,38 @@ impl Cluster {
     /// running.
     #[must_use]
     pub fn newest_election(&self, node: u32) -> Option<Election> {
-        self.seats[at(node)].consensus()?.elections(1).pop()
+        self.hosts[at(node)].consensus()?.elections(1).pop()
     }
 
     /// The number of voters according to the leader; `None` without a leader.
     #[must_use]
     pub fn voters(&self) -> Option<usize> {
-        let status = self.seats[at(self.leader()?)].consensus()?.status();
+        let status = self.hosts[at(self.leader()?)].consensus()?.status();
         Some(status.members.values().filter(|member| member.voter).count())
     }
 
     /// Sets the supported protocol and format versions of the node, from its next start on.
     pub fn set_versions(&self, node: u32, versions: Versions) {
-        self.seats[at(node)].set_versions(versions);
+        self.hosts[at(node)].set_versions(versions);
     }
 
     /// The replicated format that is in force on the node; `None` until it has applied a command.
     #[must_use]
     pub fn format(&self, node: u32) -> Option<u64> {
-        let consensus = self.seats[at(node)].consensus()?;
+        let consensus = self.hosts[at(node)].consensus()?;
         consensus.read(|store| (store.sequence() > 0).then(|| store.settings().format))
     }
 
     /// Why the node's process ended by itself; `None` if it did not.
     #[must_use]
     pub fn ended(&self, node: u32) -> Option<String> {
-        self.seats[at(node)].ended()
+        self.hosts[at(node)].ended()
     }
 
     /// Whether the node's storage has failed. It stays so until the process is restarted.
     #[must_use]
     pub fn storage_failed(&self, node: u32) -> bool {
-        let consensus = self.seats[at(node)].consensus();
+        let consensus = self.hosts[at(node)].consensus();
         consensus.is_some_and(|consensus| consensus.storage_failure().borrow().is_some())
     }
 
@@ -282,7 +282,7 @@ impl Cluster {
     /// running.
     #[must_use]
     pub fn log_and_state_bytes(&self, node: u32) -> Option<(u64, u64)> {
-        let consensus = self.seats[at(node)].consensus()?;
+        let consensus = self.hosts[at(node)].consensus()?;
         let log = consensus.storage()?.log_bytes();
         Some((log, consensus.read(|store| store.space().bytes)))
     }
@@ -290,13 +290,13 @@ impl Cluster {
     /// The counters of the node's disk.
     #[must_use]
     pub fn disk_counters(&self, node: u32) -> DiskCounters {
-        self.seats[at(node)].disk.counters()
+        self.hosts[at(node)].disk.counters()
     }
 
     /// The crash point at which a task of the node has blocked. Each is reported once.
     #[must_use]
-    pub fn sprung(&mut self, node: u32) -> Option<&'static str> {
-        let site = self.seats[at(node)].saboteur.sprung()?;
+    pub fn reached_crash_point(&mut self, node: u32) -> Option<&'static str> {
+        let site = self.hosts[at(node)].hook.reached_crash_point()?;
         *self.crash_points.entry(site).or_default() += 1;
         Some(site)
     }
@@ -304,7 +304,7 @@ impl Cluster {
     /// How often a task of the node was delayed at a point where order matters.
     #[must_use]
     pub fn delays(&self, node: u32) -> u64 {
-        self.seats[at(node)].saboteur.delays()
+        self.hosts[at(node)].hook.delays()
     }
 
     /// How often each crash point was reached.
@@ -342,10 +342,10 @@ impl Cluster {
             return false;
         }
         self.trace.set_now_us(self.now_us());
-        self.seats.iter().for_each(Seat::step_begins);
+        self.hosts.iter().for_each(Host::step_begins);
         let sim = &mut self.sim;
         let stepped = catch_unwind(AssertUnwindSafe(|| sim.step()));
-        let broken = match stepped {
+        let panic_text = match stepped {
             Ok(Ok(_all_clients_done)) => None,
             Ok(Err(error)) => Some(error.to_string()),
             Err(panic) => {
@@ -353,19 +353,20 @@ impl Cluster {
                 Some(text.unwrap_or_else(|| "a node panicked".to_owned()))
             }
         };
-        let broken = self.seats.iter().find_map(Seat::panicked).or(broken);
+        let panic_text = self.hosts.iter().find_map(Host::panicked).or(panic_text);
         // The panic hook also records the location.
-        self.over = broken.map(|text| Over::Broken(crate::panics::take().unwrap_or(text)));
-        self.look();
-        if !self.is_over() && self.shape.planted.is_some_and(|bug| self.was_seen(bug)) {
-            self.over = Some(Over::Caught);
+        self.over =
+            panic_text.map(|text| EarlyEnd::Panicked(crate::panics::take().unwrap_or(text)));
+        self.observe();
+        if !self.is_over() && self.spec.planted.is_some_and(|bug| self.is_detected(bug)) {
+            self.over = Some(EarlyEnd::BugDetected);
         }
         crate::watchdog::step_ended();
         !self.is_over()
     }
 
     /// Whether a rule that the planted bug breaks was violated.
-    fn was_seen(&self, bug: &str) -> bool {
+    fn is_detected(&self, bug: &str) -> bool {
         self.record.lock().violations.iter().any(|violation| {
             planted_bugs::find(bug).is_some_and(|plant| plant.rules.contains(&violation.rule))
         })
@@ -373,15 +374,16 @@ impl Cluster {
 
     /// Processes the events of all nodes before their states, because the state of one node may
     /// depend on events of another in the same step.
-    fn look(&mut self) {
-        let looks: Vec<_> = self.places().map(|node| (node, self.look_at(node))).collect();
+    fn observe(&mut self) {
+        let observed: Vec<_> =
+            self.all_hosts().map(|node| (node, self.observe_node(node))).collect();
         let now_us = self.now_us();
         let mut record = self.record.lock();
         let (mut events, mut states) = (Vec::new(), Vec::new());
-        for (node, seen) in looks {
+        for (node, seen) in observed {
             events.extend(seen.events.into_iter().map(|(order, event)| (order, node, event)));
             for kind in seen.kinds {
-                record.happened(now_us, Some(node), kind);
+                record.record_event(now_us, Some(node), kind);
             }
             states.extend(seen.state.map(|state| (node, state)));
         }
@@ -397,20 +399,20 @@ impl Cluster {
         record.step_ended(now_us);
     }
 
-    fn look_at(&mut self, node: u32) -> Seen {
-        let seat = &self.seats[at(node)];
-        let notes = seat.saboteur.take_notes();
+    fn observe_node(&mut self, node: u32) -> StepObservation {
+        let host = &self.hosts[at(node)];
+        let notes = host.hook.take_notes();
         if !self.up[at(node)] {
-            return Seen::default();
+            return StepObservation::default();
         }
         for note in &notes {
             self.trace.record(note.step, node, &note.numbers, &[]);
         }
-        let consensus = seat.consensus();
-        let observation = &mut self.observations[at(node)];
+        let consensus = host.consensus();
+        let observer = &mut self.observers[at(node)];
         let seen =
-            observation.look(seat.incarnation(), consensus.as_ref(), notes, &self.identities);
-        let identity = self.observations[at(node)].identity();
+            observer.observe(host.incarnation(), consensus.as_ref(), notes, &self.identities);
+        let identity = self.observers[at(node)].identity();
         if identity != 0 && !self.identities.contains_key(&identity) {
             self.identities.insert(identity, node);
             self.record.lock().members.insert(identity, node);
@@ -418,23 +420,23 @@ impl Cluster {
         seen
     }
 
-    fn happened(&self, node: Option<u32>, kind: EventKind) {
-        self.record.lock().happened(self.now_us(), node, kind);
+    fn record_event(&self, node: Option<u32>, kind: EventKind) {
+        self.record.lock().record_event(self.now_us(), node, kind);
     }
 
     /// Adds a comment of the scenario to the timeline.
     pub fn note(&self, text: impl Into<String>) {
-        self.happened(None, EventKind::Note(text.into()));
+        self.record_event(None, EventKind::Note(text.into()));
     }
 
     /// The complete store of a running node.
     #[must_use]
     pub fn replica(&self, node: u32) -> Option<Replica> {
-        let consensus = self.seats[at(node)].consensus()?;
+        let consensus = self.hosts[at(node)].consensus()?;
         consensus.read(|store| {
             let pairs = store.range(&RangeQuery::new(KeyRange::all())).ok()?.pairs;
             let found =
-                |pair: KeyValue| Found { value: pair.value, mod_revision: pair.mod_revision };
+                |pair: KeyValue| FoundValue { value: pair.value, mod_revision: pair.mod_revision };
             Some(Replica {
                 node,
                 sequence: store.sequence(),

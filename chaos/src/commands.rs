@@ -7,21 +7,21 @@ pub(crate) mod worker;
 
 use std::process::ExitCode;
 
-use mainstay_chaos::{output, planted_bugs::PLANTS, scenarios};
+use mainstay_chaos::{output, planted_bugs::PLANTED_BUGS, scenarios};
 
 /// Prints the scenarios and the bugs that can be planted, with their summaries.
 #[expect(clippy::unnecessary_wraps, reason = "commands have one shape")]
 pub(crate) fn list() -> anyhow::Result<ExitCode> {
     for scenario in scenarios::every() {
-        output::say(format_args!("scenario {}\n    {}", scenario.name, scenario.summary));
+        output::print_line(format_args!("scenario {}\n    {}", scenario.name, scenario.summary));
     }
-    for plant in PLANTS {
-        output::say(format_args!("plant {}\n    {}", plant.name, plant.summary));
+    for plant in PLANTED_BUGS {
+        output::print_line(format_args!("plant {}\n    {}", plant.name, plant.summary));
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Prints an error of the command itself.
-pub(crate) fn complain(error: &anyhow::Error) {
-    output::complain(format_args!("chaos: {error:#}"));
+pub(crate) fn print_error(error: &anyhow::Error) {
+    output::print_error(format_args!("chaos: {error:#}"));
 }

@@ -2,7 +2,7 @@
 //!
 //! A scenario is a sequence of steps such as: find the leader, cut it off, wait, heal. Every wait
 //! has a limit in simulated time. If the condition is not met by then, the scenario fails with
-//! [`Stuck`], which counts as a violation of liveness and ends the run.
+//! [`WaitTimeout`], which counts as a violation of liveness and ends the run.
 
 pub(crate) mod archive_check;
 
@@ -13,12 +13,12 @@ use crate::{
     cluster::Cluster,
     record::SharedRecord,
     timeline::{EventKind, Role},
-    workload::{Errand, ErrandId, ErrandOutcome, Orders},
+    workload::{AdminOp, AdminOpId, AdminOutcome, ClientControl},
 };
 
 /// A leader and its term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Title {
+pub struct Leadership {
     /// The leader.
     pub leader: u32,
     /// Its term.
@@ -28,7 +28,7 @@ pub struct Title {
 /// A wait that exceeded its time limit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("no {what} within {ms} ms")]
-pub struct Stuck {
+pub struct WaitTimeout {
     /// The condition.
     pub what: &'static str,
     /// The time limit in simulated milliseconds.
@@ -36,18 +36,22 @@ pub struct Stuck {
 }
 
 /// The time limit for a leader or a write while a majority works, in milliseconds.
-const PATIENCE_MS: u64 = 30_000;
+const WAIT_MS_MAX: u64 = 30_000;
 
-/// The interface for scenarios; see the module comment.
-pub struct Story {
+/// What the script of a scenario uses to control the cluster and its clients.
+pub struct Driver {
     cluster: Cluster,
     record: SharedRecord,
-    orders: Orders,
+    control: ClientControl,
 }
 
-impl Story {
-    pub(crate) const fn new(cluster: Cluster, record: SharedRecord, orders: Orders) -> Self {
-        Self { cluster, record, orders }
+impl Driver {
+    pub(crate) const fn new(
+        cluster: Cluster,
+        record: SharedRecord,
+        control: ClientControl,
+    ) -> Self {
+        Self { cluster, record, control }
     }
 
     pub(crate) const fn record(&self) -> &SharedRecord {
@@ -57,8 +61,8 @@ impl Story {
     /// Waits for a leader and a first write. Returns the leader.
     ///
     /// # Errors
-    /// [`Stuck`] after the time limit.
-    pub fn begin(&mut self) -> Result<u32, Stuck> {
+    /// [`WaitTimeout`] after the time limit.
+    pub fn begin(&mut self) -> Result<u32, WaitTimeout> {
         self.wait_for_writes(1)?;
         self.wait_for_leader()
     }
@@ -66,32 +70,32 @@ impl Story {
     /// Waits for a leader and returns it.
     ///
     /// # Errors
-    /// [`Stuck`] after the time limit.
-    pub fn wait_for_leader(&mut self) -> Result<u32, Stuck> {
-        self.wait("leader", PATIENCE_MS, |story| story.leader().is_some())?;
-        self.leader().ok_or(Stuck { what: "leader", ms: PATIENCE_MS })
+    /// [`WaitTimeout`] after the time limit.
+    pub fn wait_for_leader(&mut self) -> Result<u32, WaitTimeout> {
+        self.wait("leader", WAIT_MS_MAX, |driver| driver.leader().is_some())?;
+        self.leader().ok_or(WaitTimeout { what: "leader", ms: WAIT_MS_MAX })
     }
 
     /// Waits for `count` more acknowledged writes.
     ///
     /// # Errors
-    /// [`Stuck`] after the time limit.
-    pub fn wait_for_writes(&mut self, count: u64) -> Result<(), Stuck> {
+    /// [`WaitTimeout`] after the time limit.
+    pub fn wait_for_writes(&mut self, count: u64) -> Result<(), WaitTimeout> {
         let wanted = self.acknowledged() + count;
-        self.wait("acknowledged write", PATIENCE_MS, |story| story.acknowledged() >= wanted)
+        self.wait("acknowledged write", WAIT_MS_MAX, |driver| driver.acknowledged() >= wanted)
     }
 
     /// Waits until all intact members are in the same term and have applied the whole log.
     ///
     /// # Errors
-    /// [`Stuck`] after the time limit.
-    pub fn wait_for_agreement(&mut self) -> Result<(), Stuck> {
-        self.wait("agreement of all nodes", PATIENCE_MS, |story| {
-            let Some(leader) = story.leader().and_then(|leader| story.state(leader)) else {
+    /// [`WaitTimeout`] after the time limit.
+    pub fn wait_for_agreement(&mut self) -> Result<(), WaitTimeout> {
+        self.wait("agreement of all nodes", WAIT_MS_MAX, |driver| {
+            let Some(leader) = driver.leader().and_then(|leader| driver.state(leader)) else {
                 return false;
             };
-            story.nodes().filter(|node| story.takes_part(*node)).all(|node| {
-                story.state(node).is_some_and(|state| {
+            driver.nodes().filter(|node| driver.is_intact_member(*node)).all(|node| {
+                driver.state(node).is_some_and(|state| {
                     state.term == leader.term
                         && state.applied == leader.last
                         && matches!(state.role, Role::Leader | Role::Follower | Role::Learner)
@@ -103,13 +107,13 @@ impl Story {
     /// Waits until `done` returns true, for at most `ms` milliseconds of simulated time.
     ///
     /// # Errors
-    /// [`Stuck`] after the time limit.
+    /// [`WaitTimeout`] after the time limit.
     pub fn wait(
         &mut self,
         what: &'static str,
         ms: u64,
         mut done: impl FnMut(&Self) -> bool,
-    ) -> Result<(), Stuck> {
+    ) -> Result<(), WaitTimeout> {
         for _step in 0..ms {
             if done(self) {
                 return Ok(());
@@ -119,13 +123,13 @@ impl Story {
                 break;
             }
         }
-        if done(self) { Ok(()) } else { Err(Stuck { what, ms }) }
+        if done(self) { Ok(()) } else { Err(WaitTimeout { what, ms }) }
     }
 
     /// Waits until a task of the node blocks at the crash point. Returns whether it did within
     /// `ms`.
-    pub fn wait_for_trap(&mut self, node: u32, ms: u64) -> bool {
-        self.cluster.run_until(ms, |cluster| cluster.sprung(node).is_some())
+    pub fn wait_for_crash_point(&mut self, node: u32, ms: u64) -> bool {
+        self.cluster.run_until(ms, |cluster| cluster.reached_crash_point(node).is_some())
     }
 
     /// The number of acknowledged writes.
@@ -134,98 +138,101 @@ impl Story {
         self.record.lock().acknowledged()
     }
 
-    /// The highest revision in any answer.
+    /// The highest revision in any response.
     #[must_use]
     pub fn newest_revision(&self) -> u64 {
         self.record.lock().newest_revision()
     }
 
     /// A random node other than `node`.
-    pub fn another(&mut self, node: u32) -> u32 {
+    pub fn other_node(&mut self, node: u32) -> u32 {
         let others: Vec<_> = self.nodes().filter(|other| *other != node).collect();
-        *self.dice().pick(&others)
+        *self.rng().pick(&others)
     }
 
     /// A random node.
-    pub fn any_node(&mut self) -> u32 {
+    pub fn random_node(&mut self) -> u32 {
         let nodes: Vec<_> = self.nodes().collect();
-        *self.dice().pick(&nodes)
+        *self.rng().pick(&nodes)
     }
 
     /// Waits for a leader and returns it with its term.
     ///
     /// # Errors
-    /// [`Stuck`] after the time limit.
-    pub fn title(&mut self) -> Result<Title, Stuck> {
+    /// [`WaitTimeout`] after the time limit.
+    pub fn leadership(&mut self) -> Result<Leadership, WaitTimeout> {
         let leader = self.wait_for_leader()?;
         let term = self.state(leader).map_or(0, |state| state.term);
-        Ok(Title { leader, term })
+        Ok(Leadership { leader, term })
     }
 
-    /// Demands that the leader and its term are still `title`. `why` describes the event that does
-    /// not justify an election.
-    pub fn demand_same_title(&self, title: Title, why: &str) {
+    /// Requires that the leader and its term are still `leadership`. `why` describes the event that
+    /// does not justify an election.
+    pub fn require_same_leader(&self, leadership: Leadership, why: &str) {
         let now = self.leader().map(|leader| {
             let term = self.state(leader).map_or(0, |state| state.term);
-            Title { leader, term }
+            Leadership { leader, term }
         });
-        self.demand(now == Some(title), Rule::NeedlessElection, || {
-            format!("node {} led in term {}, then {why}; now {now:?}", title.leader, title.term)
+        self.require(now == Some(leadership), Rule::NeedlessElection, || {
+            format!(
+                "node {} led in term {}, then {why}; now {now:?}",
+                leadership.leader, leadership.term
+            )
         });
     }
 
     /// Reports a violation unless `holds`. For conditions that are specific to a scenario.
-    pub fn demand(&self, holds: bool, rule: Rule, what: impl FnOnce() -> String) {
+    pub fn require(&self, holds: bool, rule: Rule, what: impl FnOnce() -> String) {
         if holds || self.cluster.is_over() {
             return;
         }
         let violation = Violation { at_us: self.now_us(), rule, node: None, what: what() };
         let mut record = self.record.lock();
         let kind = EventKind::Violation { what: violation.to_string() };
-        record.happened(violation.at_us, None, kind);
+        record.record_event(violation.at_us, None, kind);
         record.violations.push(violation);
     }
 
     /// Sends a request to the operator. From then on, a transfer or the removal of the leader
     /// counts as the reason of an election. Whether a refused request had an effect is checked by
     /// the scenario.
-    pub fn send(&self, errand: Errand) -> ErrandId {
-        let to = match errand {
-            Errand::Transfer { through, to } => Some((through, to.unwrap_or(through))),
+    pub fn send(&self, op: AdminOp) -> AdminOpId {
+        let to = match op {
+            AdminOp::Transfer { through, to } => Some((through, to.unwrap_or(through))),
             // A leader that is to be removed transfers its leadership first.
-            Errand::RemoveMember { through, id, .. } => self
-                .place_of(id)
+            AdminOp::RemoveMember { through, id, .. } => self
+                .host_of(id)
                 .filter(|node| self.leader() == Some(*node))
                 .map(|_| (through, through)),
             _ => None,
         };
         if let Some((through, to)) = to {
             let kind = EventKind::LeadershipTransferred { to };
-            self.record.lock().happened(self.now_us(), Some(through), kind);
+            self.record.lock().record_event(self.now_us(), Some(through), kind);
         }
-        if let Errand::RemoveMember { through, id, force: true } = errand {
+        if let AdminOp::RemoveMember { through, id, force: true } = op {
             let kind = EventKind::RemovalForced { id };
-            self.record.lock().happened(self.now_us(), Some(through), kind);
+            self.record.lock().record_event(self.now_us(), Some(through), kind);
         }
-        self.orders.send(errand)
+        self.control.send(op)
     }
 
     /// Waits for the outcome of a request to the operator.
     ///
     /// # Errors
-    /// [`Stuck`] after the time limit.
-    pub fn wait_for_errand(&mut self, errand: ErrandId) -> Result<ErrandOutcome, Stuck> {
-        let stuck = Stuck { what: "end of the errand", ms: PATIENCE_MS };
-        self.wait(stuck.what, stuck.ms, |story| story.orders.outcome(errand).is_some())?;
-        self.orders.outcome(errand).ok_or(stuck)
+    /// [`WaitTimeout`] after the time limit.
+    pub fn wait_for_admin_op(&mut self, op: AdminOpId) -> Result<AdminOutcome, WaitTimeout> {
+        let timeout = WaitTimeout { what: "end of the errand", ms: WAIT_MS_MAX };
+        self.wait(timeout.what, timeout.ms, |driver| driver.control.outcome(op).is_some())?;
+        self.control.outcome(op).ok_or(timeout)
     }
 
-    pub(crate) const fn orders(&self) -> &Orders {
-        &self.orders
+    pub(crate) const fn control(&self) -> &ClientControl {
+        &self.control
     }
 }
 
-impl Deref for Story {
+impl Deref for Driver {
     type Target = Cluster;
 
     fn deref(&self) -> &Cluster {
@@ -233,7 +240,7 @@ impl Deref for Story {
     }
 }
 
-impl DerefMut for Story {
+impl DerefMut for Driver {
     fn deref_mut(&mut self) -> &mut Cluster {
         &mut self.cluster
     }

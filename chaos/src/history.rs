@@ -1,12 +1,12 @@
 //! The history of client calls and watches, which the checkers evaluate.
 //!
-//! A client records each call before sending it and again when the answer arrives, so the order in
-//! real time is known. A refused call had no effect. Without an answer, or with an ambiguous one,
-//! the outcome is unknown: the call may have taken effect, may do so later, or never. Watches
+//! A client records each call before sending it and again when the response arrives, so the order
+//! in real time is known. A refused call had no effect. Without a response, or with an ambiguous
+//! one, the outcome is unknown: the call may have taken effect, may do so later, or never. Watches
 //! record every message as received.
 //!
 //! This module checks nothing, and is independent of the protocol. Retries by a client library
-//! count as one operation, from the first attempt to the last answer. A call that the scenario
+//! count as one operation, from the first attempt to the last response. A call that the scenario
 //! repeats with the same [`Origin`] counts as two.
 
 mod text;
@@ -17,10 +17,10 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 pub use self::{
-    text::Shown,
+    text::Escaped,
     watches::{
-        StreamEvent, StreamMessage, StreamPair, Streamed, WatchEvent, WatchMessage, Watched,
-        Watcher,
+        ReceivedStreamMessage, ReceivedWatchMessage, StreamEvent, StreamMessage, StreamPair,
+        WatchEvent, WatchMessage, Watcher,
     },
 };
 
@@ -30,18 +30,18 @@ pub struct History {
     /// The calls, in the order of their invocation.
     pub operations: Vec<Operation>,
     /// The clients that always use the same node, even after errors.
-    pub residents: BTreeSet<u32>,
+    pub pinned_clients: BTreeSet<u32>,
     /// The watches that were opened.
     pub watchers: Vec<Watcher>,
     /// The messages of the watches, in the order of their arrival.
-    pub watched: Vec<Watched>,
+    pub watched: Vec<ReceivedWatchMessage>,
     /// All messages on watch streams of the etcd API, in the order of arrival.
-    pub streamed: Vec<Streamed>,
+    pub streamed: Vec<ReceivedStreamMessage>,
     /// All errors returned by the etcd API.
-    pub statuses: Vec<Status>,
+    pub statuses: Vec<GrpcError>,
 }
 
-/// The index of an operation, for recording its answer.
+/// The index of an operation, for recording its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OperationId(usize);
 
@@ -70,7 +70,7 @@ impl History {
     /// may still take effect.
     ///
     /// # Panics
-    /// If the answer was already recorded, or `id` belongs to another history.
+    /// If the response was already recorded, or `id` belongs to another history.
     pub fn returned(&mut self, at_us: u64, id: OperationId, outcome: Outcome) {
         let operation = &mut self.operations[id.0];
         assert!(operation.returned_us.is_none(), "a call is answered once");
@@ -97,7 +97,7 @@ impl History {
     }
 
     /// Records a message of a watch.
-    pub fn watched(&mut self, message: Watched) {
+    pub fn watched(&mut self, message: ReceivedWatchMessage) {
         self.watched.push(message);
     }
 }
@@ -121,8 +121,8 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// The time by which the call must have taken effect: that of the answer, or `u64::MAX` if the
-    /// outcome is unknown.
+    /// The time by which the call must have taken effect: that of the response, or `u64::MAX` if
+    /// the outcome is unknown.
     #[must_use]
     pub const fn settled_us(&self) -> u64 {
         match (&self.outcome, self.returned_us) {
@@ -131,11 +131,11 @@ impl Operation {
         }
     }
 
-    /// The revision and the answer, if the call succeeded.
+    /// The revision and the response, if the call succeeded.
     #[must_use]
-    pub const fn answer(&self) -> Option<(u64, &Answer)> {
+    pub const fn response(&self) -> Option<(u64, &Response)> {
         match &self.outcome {
-            Outcome::Ok { revision, answer, .. } => Some((*revision, answer)),
+            Outcome::Ok { revision, response, .. } => Some((*revision, response)),
             Outcome::Refused { .. } | Outcome::Unknown => None,
         }
     }
@@ -143,13 +143,13 @@ impl Operation {
     /// The revision that this call wrote; `None` if it wrote nothing or the outcome is unknown.
     #[must_use]
     pub const fn wrote_at(&self) -> Option<u64> {
-        match self.answer() {
+        match self.response() {
             Some((
                 revision,
-                Answer::Put { .. }
-                | Answer::Deleted { deleted: true }
-                | Answer::Compared { succeeded: true }
-                | Answer::LeaseRevoked { deleted: 1.. },
+                Response::Put { .. }
+                | Response::Deleted { deleted: true }
+                | Response::Compared { succeeded: true }
+                | Response::LeaseRevoked { deleted: 1.. },
             )) => Some(revision),
             _ => None,
         }
@@ -189,7 +189,7 @@ pub enum Call {
         /// The key.
         key: Bytes,
         /// The expected state of the key.
-        expected: Expected,
+        expected: ExpectedState,
         /// The new value.
         value: Bytes,
         /// The lease to attach, 0 for none.
@@ -285,15 +285,15 @@ pub enum Origin {
 pub enum Consistency {
     /// Includes every write acknowledged before the call.
     Linearizable,
-    /// May be outdated, by at most the staleness in the answer.
+    /// May be outdated, by at most the staleness in the response.
     Stale,
-    /// The state at this revision. The header of the answer is linearizable.
+    /// The state at this revision. The header of the response is linearizable.
     Past(u64),
 }
 
 /// The expectation of a compare-and-set.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Expected {
+pub enum ExpectedState {
     /// The key does not exist.
     Absent,
     /// The key has this mod revision.
@@ -307,12 +307,12 @@ pub enum Expected {
 pub enum Outcome {
     /// The call succeeded; this includes compares that did not hold.
     Ok {
-        /// The store's revision in the answer: that of the write, or of the state that was read.
+        /// The store's revision in the response: that of the write, or of the state that was read.
         revision: u64,
         /// Whether the store reports that it has applied the request before.
         repeated: bool,
-        /// The content of the answer.
-        answer: Answer,
+        /// The content of the response.
+        response: Response,
     },
     /// The call had no effect and will have none.
     Refused {
@@ -323,58 +323,58 @@ pub enum Outcome {
     Unknown,
 }
 
-/// The content of the answer to a successful call.
+/// The content of the response to a successful call.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
-    /// The answer to a put.
+pub enum Response {
+    /// The response to a put.
     Put {
         /// Whether the put created the key.
         created: bool,
     },
-    /// The answer to a get.
+    /// The response to a get.
     Got {
         /// The value; `None` if the key does not exist.
-        found: Option<Found>,
+        found: Option<FoundValue>,
         /// The reported staleness; `None` for a linearizable read.
         staleness: Option<Staleness>,
     },
-    /// The answer to a delete.
+    /// The response to a delete.
     Deleted {
         /// Whether the key existed.
         deleted: bool,
     },
-    /// The answer to a compare-and-set.
+    /// The response to a compare-and-set.
     Compared {
         /// Whether the key was as expected, and was written.
         succeeded: bool,
     },
-    /// The answer to a lease grant.
+    /// The response to a lease grant.
     LeaseGranted {
         /// The lease.
         lease: u64,
         /// The granted time to live in milliseconds.
         ttl_ms: u64,
     },
-    /// The answer to a keep-alive.
+    /// The response to a keep-alive.
     LeaseKeptAlive {
         /// The new time to live in milliseconds; `None` if the lease does not exist.
         ttl_ms: Option<u64>,
     },
-    /// The answer to a revocation.
+    /// The response to a revocation.
     LeaseRevoked {
-        /// The number of deleted keys; 0 if the answer does not contain it.
+        /// The number of deleted keys; 0 if the response does not contain it.
         deleted: u64,
     },
-    /// The answer to a request for the remaining time to live.
-    LeaseTold {
+    /// The response to a request for the remaining time to live.
+    LeaseTimeToLive {
         /// The remaining time in milliseconds; `None` if the lease does not exist.
         left_ms: Option<u64>,
     },
-    /// The answer to a compaction.
+    /// The response to a compaction.
     Compacted,
 }
 
-/// The maximum age of a stale answer, as reported by the node.
+/// The maximum age of a stale response, as reported by the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Staleness {
     /// At most this many milliseconds.
@@ -385,7 +385,7 @@ pub enum Staleness {
 
 /// The value of a key as returned by a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
+pub struct FoundValue {
     /// The value.
     pub value: Bytes,
     /// Its mod revision.
@@ -394,7 +394,7 @@ pub struct Found {
 
 /// An error returned by the etcd API.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Status {
+pub struct GrpcError {
     /// The time of arrival in simulated microseconds.
     pub at_us: u64,
     /// The node that returned it.
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_without_an_answer_never_settles() {
+    fn a_call_without_a_response_never_settles() {
         let mut history = History::default();
         let id = history.invoked(5, 0, 1, get());
         assert_eq!(history.operations[0].settled_us(), u64::MAX);
@@ -423,12 +423,12 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_settles_the_call() {
+    fn a_response_settles_the_call() {
         let mut history = History::default();
         let id = history.invoked(5, 0, 1, get());
         history.returned(9, id, Outcome::Refused { code: "no_leader".to_owned() });
         assert_eq!(history.operations[0].settled_us(), 9);
-        assert_eq!(history.operations[0].answer(), None);
+        assert_eq!(history.operations[0].response(), None);
     }
 
     #[test]
@@ -440,7 +440,7 @@ mod tests {
             returned_us: Some(1_512_000),
             call: Call::CompareAndSet {
                 key: Bytes::from_static(b"lock"),
-                expected: Expected::Absent,
+                expected: ExpectedState::Absent,
                 value: Bytes::from_static(b"me\n"),
                 lease: 7,
                 origin: Origin::Key(Bytes::from_static(b"k1")),
@@ -448,7 +448,7 @@ mod tests {
             outcome: Outcome::Ok {
                 revision: 9,
                 repeated: true,
-                answer: Answer::Compared { succeeded: true },
+                response: Response::Compared { succeeded: true },
             },
         };
         assert_eq!(

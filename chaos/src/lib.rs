@@ -6,7 +6,11 @@
 //! is defined by a scenario and a seed. It returns the violations and a hash of all events, which
 //! are the same for every run with this seed.
 //!
-//! The rules are defined in `checkers`, which is pure.
+//! Start at [`run::run`]. It builds a [`cluster`] on the [`simulated`] devices, starts the clients
+//! of the [`workload`] (or of two [`sites`]), and lets one of the [`scenarios`] inject faults
+//! through the [`driver`]. The [`record`] collects the [`history`] of calls and the [`timeline`] of
+//! events, which the pure [`checkers`] evaluate and the [`report`] shows. [`planted_bugs`] prove
+//! that the checkers detect what they should.
 
 // The flag is passed only to rustc. Rustdoc and documentation tests do not run the simulation.
 #[cfg(not(any(tokio_unstable, doc, doctest)))]

@@ -18,7 +18,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     if let Err(error) = watchdog::start() {
-        commands::complain(&error.into());
+        commands::print_error(&error.into());
         return ExitCode::from(2);
     }
     let outcome = match Arguments::parse().command {
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
     match outcome {
         Ok(code) => code,
         Err(error) => {
-            commands::complain(&error);
+            commands::print_error(&error);
             ExitCode::from(2)
         }
     }

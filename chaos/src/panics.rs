@@ -17,8 +17,8 @@ pub fn keep() {
         // The standard library's messages for a panic during unwinding; there is no stable API to
         // detect one.
         if text.contains("panic in a destructor") || text.contains("cannot unwind") {
-            output::complain(first.as_deref().unwrap_or_default());
-            output::complain(&text);
+            output::print_error(first.as_deref().unwrap_or_default());
+            output::print_error(&text);
         }
         first.get_or_insert(text);
     }));

@@ -9,7 +9,7 @@ use crate::checkers::Rule;
 
 /// A bug that can be planted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Plant {
+pub struct PlantedBug {
     /// Its name.
     pub name: &'static str,
     /// The incorrect behaviour, in one line.
@@ -24,398 +24,398 @@ pub struct Plant {
 pub(crate) const ERRORS_LAST: &str = "errors-last";
 
 /// All bugs.
-pub const PLANTS: &[Plant] = &[
-    Plant {
+pub const PLANTED_BUGS: &[PlantedBug] = &[
+    PlantedBug {
         name: "ack-before-sync",
         summary: "the log reports entries as durable before they are",
         scenario: "power-loss-of-all",
         rules: &[Rule::PromiseKept, Rule::DurableOnMajority],
     },
-    Plant {
+    PlantedBug {
         name: "skip-dir-sync",
         summary: "the folder is not synced after files are created or renamed",
         scenario: "power-loss-of-all",
         rules: &[Rule::PromiseKept, Rule::LostWrite],
     },
-    Plant {
+    PlantedBug {
         name: "count-vote-twice",
         summary: "a candidate counts its own vote once for each peer that it asks",
         scenario: "isolate-the-leader",
         rules: &[Rule::OneLeaderPerTerm, Rule::LeaderCompleteness, Rule::ElectedByMajority],
     },
-    Plant {
+    PlantedBug {
         name: "read-without-index",
         summary: "a leader answers reads without confirming that it still leads",
         scenario: "isolate-the-leader",
         rules: &[Rule::Linearizable, Rule::Revisions],
     },
-    Plant {
+    PlantedBug {
         name: "lease-on-local-clock",
         summary: "a new leader continues with its own wall clock instead of the replicated one",
         scenario: "skewed-clocks",
         rules: &[Rule::LeaseTooShort, Rule::TwoHolders],
     },
-    Plant {
+    PlantedBug {
         name: "permit-from-answer",
         summary: "a node counts the permit from the answer to its renewal",
         scenario: "failovers",
         rules: &[Rule::OneSiteAnswers],
     },
-    Plant {
+    PlantedBug {
         name: "permit-without-quorum",
         summary: "a node renews the permit although its site has no quorum",
         scenario: "sites",
         rules: &[Rule::RecoveryTime],
     },
-    Plant {
+    PlantedBug {
         name: "failover-without-end",
         summary: "a standby opens without ending the chain",
         scenario: "failovers",
         rules: &[Rule::NothingBehindEnd],
     },
-    Plant {
+    PlantedBug {
         name: "failover-without-jump",
         summary: "a standby that takes over goes on with the next revision",
         scenario: "failovers",
         rules: &[Rule::Revisions],
     },
-    Plant {
+    PlantedBug {
         name: "failover-not-resumed",
         summary: "a failover that is interrupted after its END stays unfinished",
         scenario: "failovers",
         rules: &[Rule::SitesConverge],
     },
-    Plant {
+    PlantedBug {
         name: "ack-before-archive",
         summary: "a write that is to wait for the archive is acknowledged at once",
         scenario: "failovers",
         rules: &[Rule::LostWrite, Rule::StatusTruth],
     },
-    Plant {
+    PlantedBug {
         name: "lag-unbounded",
         summary: "a primary acknowledges writes however far its archive lags",
         scenario: "failovers",
         rules: &[Rule::LossBounded],
     },
-    Plant {
+    PlantedBug {
         name: "lock-before-archive",
         summary: "a lock is granted before the archive has it",
         scenario: "failovers",
         rules: &[Rule::TwoHolders],
     },
-    Plant {
+    PlantedBug {
         name: "closed-site-ticks",
         summary: "leases expire at a site whose gate is closed",
         scenario: "failovers",
         rules: &[Rule::ClosedSiteRests],
     },
-    Plant {
+    PlantedBug {
         name: "skip-auth-revision",
         summary: "a write is applied whatever happened to the permissions since it was checked",
         scenario: "revoked-permissions",
         rules: &[Rule::RevokedHolds],
     },
-    Plant {
+    PlantedBug {
         name: "stale-permissions",
         summary: "a node goes on with the permissions that it has seen first",
         scenario: "revoked-permissions",
         rules: &[Rule::RevokedHolds],
     },
-    Plant {
+    PlantedBug {
         name: "forget-vote",
         summary: "a vote is promised but not written",
         scenario: "restart-storm",
         rules: &[Rule::PromiseKept, Rule::OneVotePerTerm],
     },
-    Plant {
+    PlantedBug {
         name: "apply-out-of-order",
         summary: "two entries of a batch are swapped before they are applied",
         scenario: "steady",
         rules: &[Rule::ApplyOrder],
     },
-    Plant {
+    PlantedBug {
         name: "drop-watch-event",
         summary: "watches miss some changes",
         scenario: "steady",
         rules: &[Rule::WatchComplete],
     },
-    Plant {
+    PlantedBug {
         name: "trust-recovered-tail",
         summary: "a start treats the end of the log as durable because it can be read",
         scenario: "failed-sync-then-power-loss",
         rules: &[Rule::PromiseKept, Rule::LostWrite],
     },
-    Plant {
+    PlantedBug {
         name: "reuse-wiped-id",
         summary: "a node whose folder was lost takes part under its old id",
         scenario: "lost-disk",
         rules: &[Rule::IdentityReused],
     },
-    Plant {
+    PlantedBug {
         name: "campaign-in-haste",
         summary: "a follower campaigns without failure detector, leader lease or pre-vote",
         scenario: "jitter",
         rules: &[Rule::NeedlessElection],
     },
-    Plant {
+    PlantedBug {
         name: "keep-title",
         summary: "a leader that cannot write does not hand over",
         scenario: "stalled-leader",
         rules: &[Rule::TitleKept],
     },
-    Plant {
+    PlantedBug {
         name: "wait-for-deposed-leader",
         summary: "a follower that waits for a deposed leader sends nothing to the next one",
         scenario: "silent-leader",
         rules: &[Rule::HealthyNodeServes],
     },
-    Plant {
+    PlantedBug {
         name: ERRORS_LAST,
         summary: "a temporary disk error ends the storage of a node",
         scenario: "passing-errors",
         rules: &[Rule::PassingErrorPasses],
     },
-    Plant {
+    PlantedBug {
         name: "keep-log-for-slow-member",
         summary: "the log is kept for a follower that responds, however far behind it is",
         scenario: "falling-behind",
         rules: &[Rule::LogBounded],
     },
-    Plant {
+    PlantedBug {
         name: "apply-in-one-slice",
         summary: "a command that deletes many keys blocks all other tasks while it is applied",
         scenario: "large-work",
         rules: &[Rule::NeedlessElection],
     },
-    Plant {
+    PlantedBug {
         name: "transfer-unchecked",
         summary: "leadership is handed over without checking whether the target can take it",
         scenario: "leadership-transfers",
         rules: &[Rule::TransferTruth, Rule::NeedlessElection],
     },
-    Plant {
+    PlantedBug {
         name: "raise-format-early",
         summary: "a newer format takes effect before all members support it",
         scenario: "rolling-upgrade",
         rules: &[Rule::FormatInForce],
     },
-    Plant {
+    PlantedBug {
         name: "promote-unready",
         summary: "a learner becomes a voter without having caught up",
         scenario: "join-under-load",
         rules: &[Rule::VoterKeepsUp],
     },
-    Plant {
+    PlantedBug {
         name: "change-without-joint",
         summary: "voters are replaced in one step, without a joint configuration",
         scenario: "members-come-and-go",
         rules: &[Rule::JointChange],
     },
-    Plant {
+    PlantedBug {
         name: "always-force",
         summary: "members are changed even if fewer failures are tolerated then",
         scenario: "members-come-and-go",
         rules: &[Rule::ToleranceKept],
     },
-    Plant {
+    PlantedBug {
         name: "answer-before-change",
         summary: "a change of members is acknowledged as soon as it is proposed",
         scenario: "members-come-and-go",
         rules: &[Rule::ChangeTruth],
     },
-    Plant {
+    PlantedBug {
         name: "leave-half-done",
         summary: "a change of voters whose leader failed is never completed",
         scenario: "change-interrupted",
         rules: &[Rule::ChangeEnds],
     },
-    Plant {
+    PlantedBug {
         name: "count-silence-anew",
         summary: "a new leader forgets how long the previous one has not heard a voter",
         scenario: "restless-leaders",
         rules: &[Rule::Liveness],
     },
-    Plant {
+    PlantedBug {
         name: "remember-silence",
         summary: "a voter that did not answer once counts as silent for ever",
         scenario: "restless-leaders",
         rules: &[Rule::ToleranceKept],
     },
-    Plant {
+    PlantedBug {
         name: "forget-removed",
         summary: "the ids of removed nodes are forgotten",
         scenario: "members-come-and-go",
         rules: &[Rule::IdentityReused],
     },
-    Plant {
+    PlantedBug {
         name: "apply-again-after-start",
         summary: "the first command after a start from a snapshot is applied twice",
         scenario: "etcd-crashes",
         rules: &[Rule::SameState, Rule::ApplyOrder],
     },
-    Plant {
+    PlantedBug {
         name: "skip-after-start",
         summary: "the first command after a start from a snapshot is not applied",
         scenario: "etcd-alone",
         rules: &[Rule::LostWrite, Rule::Revisions, Rule::ApplyOrder],
     },
-    Plant {
+    PlantedBug {
         name: "one-snapshot-only",
         summary: "a node panics when it receives a second snapshot before it has applied an entry",
         scenario: "etcd-snapshots",
         rules: &[Rule::NodePanicked],
     },
-    Plant {
+    PlantedBug {
         name: "forgive-compacted-read",
         summary: "only the leader refuses a transaction that reads a compacted revision",
         scenario: "etcd-steady",
         rules: &[Rule::SameState, Rule::RefusedHadNoEffect],
     },
-    Plant {
+    PlantedBug {
         name: "progress-ahead",
         summary: "a progress notification is sent before all earlier events",
         scenario: "etcd-steady",
         rules: &[Rule::WatchOrder, Rule::WatchComplete, Rule::WatchStream],
     },
-    Plant {
+    PlantedBug {
         name: "watch-ignores-start",
         summary: "a watch receives changes from before its start revision",
         scenario: "etcd-partitions",
         rules: &[Rule::WatchOrder, Rule::WatchStream],
     },
-    Plant {
+    PlantedBug {
         name: "repeat-watch-event",
         summary: "a watch that reads old changes receives a revision twice",
         scenario: "etcd-steady",
         rules: &[Rule::WatchOrder],
     },
-    Plant {
+    PlantedBug {
         name: "lose-slow-watch",
         summary: "a watch that was too slow continues after a revision that it did not receive",
         scenario: "etcd-slow-watchers",
         rules: &[Rule::WatchComplete],
     },
-    Plant {
+    PlantedBug {
         name: "drop-delete-at-compaction",
         summary: "a watch misses a deletion at the compaction revision",
         scenario: "etcd-steady",
         rules: &[Rule::WatchComplete],
     },
-    Plant {
+    PlantedBug {
         name: "index-before-first-entry",
         summary: "a new leader answers reads before the first entry of its term is committed",
         scenario: "etcd-young-leaders",
         rules: &[Rule::Linearizable, Rule::Revisions],
     },
-    Plant {
+    PlantedBug {
         name: "renew-revoked",
         summary: "the renewal of a lease that does not exist is reported as successful",
         scenario: "etcd-steady",
         rules: &[Rule::LeaseRevived],
     },
-    Plant {
+    PlantedBug {
         name: "one-lane",
         summary: "renewals of leases wait in the same queues as other writes",
         scenario: "protective-stack-under-load",
         rules: &[Rule::UrgentPasses],
     },
-    Plant {
+    PlantedBug {
         name: "free-retries",
         summary: "a client retries when its budget is exhausted",
         scenario: "failing-dependencies",
         rules: &[Rule::RetriesBounded],
     },
-    Plant {
+    PlantedBug {
         name: "breaker-stays-open",
         summary: "the circuit breaker of an endpoint never lets a probe through",
         scenario: "failing-dependencies",
         rules: &[Rule::CascadeEnds],
     },
-    Plant {
+    PlantedBug {
         name: "archive-exists-is-success",
         summary: "a segment whose number is taken in the archive counts as written",
         scenario: "archive",
         rules: &[Rule::ArchiveTruth, Rule::ArchiveComplete],
     },
-    Plant {
+    PlantedBug {
         name: "archive-uncommitted",
         summary: "entries are archived before they are committed",
         scenario: "archive",
         rules: &[Rule::ArchiveTruth, Rule::ArchiveComplete],
     },
-    Plant {
+    PlantedBug {
         name: "archive-delete-needed-base",
         summary: "the base is deleted from which the oldest wanted points are restored",
         scenario: "archive",
         rules: &[Rule::ArchiveTruth],
     },
-    Plant {
+    PlantedBug {
         name: "restore-without-jump",
         summary: "a restored cluster uses the revisions after its restored point again",
         scenario: "archive",
         rules: &[Rule::Revisions],
     },
-    Plant {
+    PlantedBug {
         name: "second-primary",
         summary: "a new cluster does not look whether its site's name is taken",
         scenario: "mistakes",
         rules: &[Rule::OneSiteAnswers],
     },
-    Plant {
+    PlantedBug {
         name: "takeover-unproven",
         summary: "a standby takes over without the proofs that both sites use one store",
         scenario: "mistakes",
         rules: &[Rule::OneSiteAnswers, Rule::NothingBehindEnd, Rule::LostWrite],
     },
-    Plant {
+    PlantedBug {
         name: "store-change-unreported",
         summary: "a leader uses another store without telling the witness",
         scenario: "mistakes",
         rules: &[Rule::OneSiteAnswers, Rule::LostWrite],
     },
-    Plant {
+    PlantedBug {
         name: "forget-higher-epoch",
         summary: "a primary that has seen its successor at the witness does not close",
         scenario: "mistakes",
         rules: &[Rule::OneSiteAnswers],
     },
-    Plant {
+    PlantedBug {
         name: "adopt-fork",
         summary: "a cluster whose disks were put back takes the chain for its own",
         scenario: "mistakes",
         rules: &[Rule::Revisions, Rule::LostWrite],
     },
-    Plant {
+    PlantedBug {
         name: "keep-permit",
         summary: "a site keeps the permit although only the other one can use the store",
         scenario: "mistakes",
         rules: &[Rule::RecoveryTime],
     },
-    Plant {
+    PlantedBug {
         name: "wait-for-hanging-call",
         summary: "a call to the store is not made again before its deadline",
         scenario: "mistakes",
         rules: &[Rule::RecoveryTime],
     },
-    Plant {
+    PlantedBug {
         name: "trust-listing",
         summary: "the last listed segment counts as the end of the chain",
         scenario: "archive-damage",
         rules: &[Rule::StatusTruth],
     },
-    Plant {
+    PlantedBug {
         name: "trust-conflict",
         summary: "an object counts as written when the store reports a conflict",
         scenario: "archive-damage",
         rules: &[Rule::StatusTruth, Rule::ArchiveComplete],
     },
-    Plant {
+    PlantedBug {
         name: "restore-assumes-end",
         summary: "a base without segments counts as the newest point",
         scenario: "archive-damage",
         rules: &[Rule::StatusTruth],
     },
-    Plant {
+    PlantedBug {
         name: "audit-once",
         summary: "objects that were in the archive once count as being there",
         scenario: "archive-damage",
@@ -425,6 +425,6 @@ pub const PLANTS: &[Plant] = &[
 
 /// The bug with this name.
 #[must_use]
-pub fn find(name: &str) -> Option<&'static Plant> {
-    PLANTS.iter().find(|plant| plant.name == name)
+pub fn find(name: &str) -> Option<&'static PlantedBug> {
+    PLANTED_BUGS.iter().find(|plant| plant.name == name)
 }

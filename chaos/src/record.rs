@@ -11,8 +11,10 @@ use std::{
 use mainstay_client::Credentials;
 
 use crate::{
-    checkers::{self, Configuration, Evidence, NodeEvent, NodeState, Violation, sites::Ledger},
-    history::{Answer, Call, History, OperationId, Outcome},
+    checkers::{
+        self, Configuration, DurabilitySource, NodeEvent, NodeState, Violation, sites::SitesRecord,
+    },
+    history::{Call, History, OperationId, Outcome, Response},
     timeline::{EventKind, Timeline, Voter},
 };
 
@@ -32,7 +34,7 @@ impl SharedRecord {
     }
 }
 
-/// The record of a run; see the module comment.
+/// All that the checkers evaluate of a run.
 #[derive(Default)]
 pub struct Record {
     /// The calls and watches of the clients.
@@ -42,9 +44,9 @@ pub struct Record {
     /// The violations found so far.
     pub violations: Vec<Violation>,
     /// The record of a run with two sites.
-    pub(crate) sites: Ledger,
+    pub(crate) sites: SitesRecord,
     /// Checks the rules of consensus during the run.
-    consensus: Option<checkers::Cluster>,
+    consensus: Option<checkers::RaftChecker>,
     /// Acknowledged writes of the current step as (node, revision). They are checked after the
     /// events of the nodes.
     fresh: Vec<(u32, u64)>,
@@ -65,27 +67,28 @@ impl Record {
     /// Records an event of a node.
     pub fn node_event(&mut self, at_us: u64, node: u32, event: NodeEvent) {
         if let Some(consensus) = &mut self.consensus {
-            consensus.happened(at_us, node, event);
+            consensus.record_event(at_us, node, event);
         }
     }
 
     /// Records a changed state of a node.
     pub fn node_state(&mut self, at_us: u64, node: u32, state: NodeState) {
         if let Some(consensus) = &mut self.consensus {
-            consensus.stands(at_us, node, state);
+            consensus.observe_state(at_us, node, state);
         }
     }
 
     /// Starts checking the rules of consensus.
-    pub fn watch_over(&mut self) {
-        self.consensus = Some(checkers::Cluster::new(Evidence::Disks));
+    pub fn start_raft_checker(&mut self) {
+        self.consensus = Some(checkers::RaftChecker::new(DurabilitySource::Disks));
     }
 
     /// The configurations that may decide about entries; empty before the first one.
     #[must_use]
     pub fn configurations(&self) -> Vec<Configuration> {
         let consensus = self.consensus.as_ref();
-        let configurations = consensus.map(checkers::Cluster::configurations).unwrap_or_default();
+        let configurations =
+            consensus.map(checkers::RaftChecker::configurations).unwrap_or_default();
         configurations.into_iter().cloned().collect()
     }
 
@@ -97,10 +100,10 @@ impl Record {
         }
         consensus.step_ended(at_us);
         for change in consensus.take_voter_changes() {
-            let place = |id: &u64| self.members.get(id).map(|node| Voter { id: *id, node: *node });
-            let places = |ids: &BTreeSet<u64>| ids.iter().filter_map(place).collect();
+            let voter = |id: &u64| self.members.get(id).map(|node| Voter { id: *id, node: *node });
+            let voters = |ids: &BTreeSet<u64>| ids.iter().filter_map(voter).collect();
             let kind =
-                EventKind::VotersChange { from: places(&change.from), to: places(&change.to) };
+                EventKind::VotersChange { from: voters(&change.from), to: voters(&change.to) };
             self.timeline.record(at_us, Some(change.leader), kind);
         }
         for violation in consensus.take_violations() {
@@ -111,7 +114,7 @@ impl Record {
     }
 
     /// Adds an event to the timeline.
-    pub fn happened(&mut self, at_us: u64, node: Option<u32>, kind: EventKind) {
+    pub fn record_event(&mut self, at_us: u64, node: Option<u32>, kind: EventKind) {
         self.timeline.record(at_us, node, kind);
     }
 
@@ -127,25 +130,26 @@ impl Record {
         if let Some(node) = node {
             operation.node = node;
         }
-        if let Some((revision, answer)) = operation.answer() {
+        if let Some((revision, response)) = operation.response() {
             self.newest_revision = self.newest_revision.max(revision);
-            match (&operation.call, answer) {
-                (_, Answer::Deleted { deleted: true }) => {
+            match (&operation.call, response) {
+                (_, Response::Deleted { deleted: true }) => {
                     self.newest_deletion = self.newest_deletion.max(revision);
                 }
                 (Call::Compact { revision }, _) => self.compacted = self.compacted.max(*revision),
                 _ => {}
             }
         }
-        let (client, asked, invoked_us) = (operation.client, operation.node, operation.invoked_us);
+        let (client, node_asked, invoked_us) =
+            (operation.client, operation.node, operation.invoked_us);
         let is_read = matches!(operation.call, Call::Get { .. } | Call::LeaseTimeToLive { .. });
         if let Some(revision) = operation.wrote_at() {
             self.acknowledged += 1;
-            self.fresh.push((asked, revision));
+            self.fresh.push((node_asked, revision));
             let kind = EventKind::Acknowledged { client, invoked_us, revision };
-            self.timeline.record(at_us, Some(asked), kind);
+            self.timeline.record(at_us, Some(node_asked), kind);
         } else if operation.outcome == Outcome::Unknown && !is_read {
-            self.timeline.record(at_us, Some(asked), EventKind::OutcomeUnknown { client });
+            self.timeline.record(at_us, Some(node_asked), EventKind::OutcomeUnknown { client });
         }
     }
 
@@ -155,7 +159,7 @@ impl Record {
         self.members.get(&member).copied()
     }
 
-    /// The highest revision in any answer.
+    /// The highest revision in any response.
     #[must_use]
     pub const fn newest_revision(&self) -> u64 {
         self.newest_revision

@@ -22,7 +22,7 @@ use std::{
 use maud::{Markup, html};
 
 use crate::{
-    checkers::{Coverage, Violation, durability::Loss, recovery_time::Recovery},
+    checkers::{Coverage, Violation, durability::WriteLoss, recovery_time::Recovery},
     run::{RunReport, replay_command},
     timeline::Timeline,
 };
@@ -38,7 +38,7 @@ const FILE_NAME: &str = "index.html";
 
 /// The version of the simulated program.
 #[derive(Debug, Clone, Default)]
-pub struct Provenance {
+pub struct BuildInfo {
     /// The commit of the code.
     pub commit: String,
     /// The version of the compiler.
@@ -65,7 +65,7 @@ pub struct Run {
     /// The faults, and the time to recover from each.
     pub recoveries: Vec<Recovery>,
     /// The number of lost acknowledged writes.
-    pub loss: Loss,
+    pub loss: WriteLoss,
     /// The timeline to draw; optional.
     pub timeline: Option<Timeline>,
 }
@@ -92,7 +92,7 @@ pub struct WriteReportError {
 /// A report to which runs are added.
 #[derive(Debug, Default)]
 pub struct Report {
-    provenance: Provenance,
+    build_info: BuildInfo,
     /// The runs. The timeline is kept only if it will be drawn.
     runs: Vec<Run>,
     failing_pictures: usize,
@@ -103,8 +103,8 @@ pub struct Report {
 impl Report {
     /// Creates a report without runs.
     #[must_use]
-    pub const fn new(provenance: Provenance) -> Self {
-        Self { provenance, runs: Vec::new(), failing_pictures: 0, clean_pictures: BTreeMap::new() }
+    pub const fn new(build_info: BuildInfo) -> Self {
+        Self { build_info, runs: Vec::new(), failing_pictures: 0, clean_pictures: BTreeMap::new() }
     }
 
     /// Adds a run. Its timeline is dropped unless it will be drawn.
@@ -120,7 +120,7 @@ impl Report {
     #[must_use]
     pub fn page(&self) -> String {
         let body = html! {
-            (overview::head(&self.provenance, &self.runs))
+            (overview::head(&self.build_info, &self.runs))
             (violations::section(&self.runs))
             (recovery::section(&self.runs))
             (self.pictures())
@@ -199,10 +199,10 @@ impl Report {
 /// As [`Report::write`].
 pub fn write(
     dir: &Path,
-    provenance: Provenance,
+    build_info: BuildInfo,
     runs: impl IntoIterator<Item = Run>,
 ) -> Result<PathBuf, WriteReportError> {
-    let mut report = Report::new(provenance);
+    let mut report = Report::new(build_info);
     for run in runs {
         report.add(run);
     }

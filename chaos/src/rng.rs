@@ -7,11 +7,11 @@ use std::ops::RangeInclusive;
 
 /// A sequence of random numbers, determined by its seed.
 #[derive(Debug, Clone)]
-pub struct Dice {
+pub struct Rng {
     state: u64,
 }
 
-impl Dice {
+impl Rng {
     /// The sequence of `seed`.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
@@ -97,14 +97,14 @@ mod tests {
 
     #[test]
     fn the_stream_is_the_one_every_recorded_seed_relies_on() {
-        let mut dice = Dice::new(0);
-        assert_eq!(dice.next_u64(), 0xe220_a839_7b1d_cdaf);
-        assert_eq!(dice.next_u64(), 0x6e78_9e6a_a1b9_65f4);
+        let mut rng = Rng::new(0);
+        assert_eq!(rng.next_u64(), 0xe220_a839_7b1d_cdaf);
+        assert_eq!(rng.next_u64(), 0x6e78_9e6a_a1b9_65f4);
     }
 
     #[test]
     fn derived_streams_differ_by_purpose_and_number() {
-        let first = |purpose, number| Dice::derive(7, purpose, number).next_u64();
+        let first = |purpose, number| Rng::derive(7, purpose, number).next_u64();
         assert_ne!(first("disk", 1), first("disk", 2));
         assert_ne!(first("disk", 1), first("clock", 1));
         assert_eq!(first("disk", 1), first("disk", 1));
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn a_shuffle_keeps_every_item() {
         let mut items: Vec<u32> = (0..20).collect();
-        Dice::new(3).shuffle(&mut items);
+        Rng::new(3).shuffle(&mut items);
         assert_ne!(items, (0..20).collect::<Vec<_>>());
         items.sort_unstable();
         assert_eq!(items, (0..20).collect::<Vec<_>>());

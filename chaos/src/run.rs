@@ -16,19 +16,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     checkers::{
-        self, Bounds, Coverage, Rule, Violation, durability::Loss, recovery_time::Recovery,
+        self, CheckBounds, Coverage, Rule, Violation, durability::WriteLoss,
+        recovery_time::Recovery,
     },
-    cluster::{Cluster, Shape},
-    driver::{Story, Stuck},
+    cluster::{Cluster, ClusterSpec},
+    driver::{Driver, WaitTimeout},
     history::History,
     record::SharedRecord,
-    rng::Dice,
+    rng::Rng,
     scenarios::Scenario,
     simulated::trace::Trace,
-    sites::{clients, pair_driver::Pair},
+    sites::{clients, pair_driver::PairDriver},
     timeline::{EventKind, Timeline},
     watchdog,
-    workload::{self, Orders},
+    workload::{self, ClientControl},
 };
 
 /// The time limit for ten acknowledged writes after the last fault, in milliseconds.
@@ -42,7 +43,7 @@ pub const SIMULATED_MS: &str = "simulated-ms";
 
 /// The parameters of a run.
 #[derive(Debug, Clone, Copy)]
-pub struct Plan {
+pub struct RunPlan {
     /// The scenario.
     pub scenario: &'static Scenario,
     /// The seed.
@@ -53,7 +54,7 @@ pub struct Plan {
     pub log: bool,
 }
 
-impl Plan {
+impl RunPlan {
     /// The command that replays the run.
     #[must_use]
     pub fn replay_command(&self) -> String {
@@ -84,7 +85,7 @@ pub struct RunReport {
     /// The faults, and the time to recover from each.
     pub recoveries: Vec<Recovery>,
     /// The number of lost acknowledged writes.
-    pub loss: Loss,
+    pub loss: WriteLoss,
     /// The events of the run.
     pub timeline: Timeline,
     /// The calls and watches of the clients.
@@ -108,7 +109,7 @@ pub struct RunJson {
     pub violations: Vec<String>,
     /// The number of events of each kind.
     pub coverage: BTreeMap<String, u64>,
-    /// The longest time from a fault that struck alone to the next acknowledged write.
+    /// The longest time from a fault that overlaps no other to the next acknowledged write.
     pub longest_recovery_ms: Option<u64>,
 }
 
@@ -116,14 +117,14 @@ impl RunReport {
     /// Converts the result for the JSON document.
     #[must_use]
     pub fn to_json(&self) -> RunJson {
-        let alone = self.recoveries.iter().filter(|recovery| recovery.alone);
+        let is_single = self.recoveries.iter().filter(|recovery| recovery.is_single);
         RunJson {
             scenario: self.scenario.to_owned(),
             seed: self.seed,
             trace_hash: format!("{:032x}", self.trace_hash),
             violations: self.violations.iter().map(ToString::to_string).collect(),
             coverage: self.coverage.iter().map(|(name, count)| (name.to_owned(), count)).collect(),
-            longest_recovery_ms: alone.filter_map(Recovery::took_us).max().map(|us| us / 1_000),
+            longest_recovery_ms: is_single.filter_map(Recovery::took_us).max().map(|us| us / 1_000),
         }
     }
 }
@@ -135,62 +136,61 @@ static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// Executes a run. Concurrent calls wait for each other.
 #[must_use]
-pub fn run(plan: Plan) -> RunReport {
+pub fn run(plan: RunPlan) -> RunReport {
     // The mutex protects no data, so a panic of an earlier run does not matter.
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    let Plan { scenario, seed, planted, log } = plan;
+    let RunPlan { scenario, seed, planted, log } = plan;
     let trace = if log { Trace::with_log() } else { Trace::default() };
     let record = SharedRecord::default();
     watchdog::run_begins(scenario.name, seed, &record);
-    let orders = Orders::default();
-    let mut dice = Dice::derive(seed, "shape", 0);
-    let mut shape = (scenario.shape)(&mut dice);
-    shape.planted = planted;
-    let workload = (scenario.workload)(&mut dice);
-    let bounds = bounds(&shape);
-    let places = shape.nodes + shape.spares;
-    let mut cluster = Cluster::new(seed, shape, trace.clone(), record.clone());
-    let sites = cluster.shape().sites;
+    let control = ClientControl::default();
+    let mut rng = Rng::derive(seed, "shape", 0);
+    let mut spec = (scenario.spec)(&mut rng);
+    spec.planted = planted;
+    let workload = (scenario.workload)(&mut rng);
+    let bounds = bounds(&spec);
+    let host_count = spec.nodes + spec.spares;
+    let mut cluster = Cluster::new(seed, spec, trace.clone(), record.clone());
+    let sites = cluster.spec().sites;
     {
-        let (orders, record, trace) = (orders.clone(), record.clone(), trace.clone());
+        let (control, record, trace) = (control.clone(), record.clone(), trace.clone());
         match sites {
-            Some(sites) => cluster.add_clients(clients::run(seed, sites, orders, record, trace)),
-            None => {
-                cluster.add_clients(workload::run(seed, workload, places, orders, record, trace))
-            }
+            Some(sites) => cluster.add_clients(clients::run(seed, sites, control, record, trace)),
+            None => cluster
+                .add_clients(workload::run(seed, workload, host_count, control, record, trace)),
         }
     }
-    let mut story = Story::new(cluster, record.clone(), orders);
-    let outcome = (scenario.story)(&mut story).and_then(|()| recover(&mut story));
-    if let Some(panic) = story.broken() {
-        violate(&record, story.now_us(), Rule::NodePanicked, panic.to_owned());
-    } else if !story.is_over()
-        && let Err(stuck) = &outcome
+    let mut driver = Driver::new(cluster, record.clone(), control);
+    let outcome = (scenario.script)(&mut driver).and_then(|()| recover(&mut driver));
+    if let Some(panic) = driver.panic_message() {
+        violate(&record, driver.now_us(), Rule::NodePanicked, panic.to_owned());
+    } else if !driver.is_over()
+        && let Err(timeout) = &outcome
     {
-        violate(&record, story.now_us(), Rule::Liveness, stuck.to_string());
+        violate(&record, driver.now_us(), Rule::Liveness, timeout.to_string());
     }
     // The final state is checked only if the run was completed.
-    let ended = !story.is_over() && outcome.is_ok();
-    let replicas: Vec<_> = story
+    let ended = !driver.is_over() && outcome.is_ok();
+    let replicas: Vec<_> = driver
         .nodes()
-        .filter(|node| ended && story.takes_part(*node))
-        .filter_map(|node| story.replica(node))
+        .filter(|node| ended && driver.is_intact_member(*node))
+        .filter_map(|node| driver.replica(node))
         .collect();
-    let counters = world_counters(&story);
-    let simulated_ms = story.now_us() / 1000;
-    drop(story);
+    let counters = world_counters(&driver);
+    let simulated_ms = driver.now_us() / 1000;
+    drop(driver);
     watchdog::run_ended();
     let record = std::mem::take(&mut *record.lock());
-    let mut judgement = match sites {
-        Some(_) => record.sites.judgement(&record.timeline),
-        None => checkers::judge(&record.history, &record.timeline, &replicas, &bounds),
+    let mut results = match sites {
+        Some(_) => record.sites.results(&record.timeline),
+        None => checkers::check_run(&record.history, &record.timeline, &replicas, &bounds),
     };
     let mut violations = record.violations;
-    violations.append(&mut judgement.violations);
+    violations.append(&mut results.violations);
     violations.sort();
-    judgement.coverage.add(SIMULATED_MS, simulated_ms);
+    results.coverage.add(SIMULATED_MS, simulated_ms);
     for (name, count) in counters {
-        judgement.coverage.add(name, count);
+        results.coverage.add(name, count);
     }
     RunReport {
         scenario: scenario.name,
@@ -198,9 +198,9 @@ pub fn run(plan: Plan) -> RunReport {
         planted,
         trace_hash: trace.hash(),
         violations,
-        coverage: judgement.coverage,
-        recoveries: judgement.recoveries,
-        loss: judgement.loss,
+        coverage: results.coverage,
+        recoveries: results.recoveries,
+        loss: results.loss,
         timeline: record.timeline,
         history: record.history,
         simulated_ms,
@@ -209,41 +209,41 @@ pub fn run(plan: Plan) -> RunReport {
 }
 
 /// The tolerances of the checkers for a cluster with these parameters.
-fn bounds(shape: &Shape) -> Bounds {
-    let (recovery_ms, stalled_leader_ms, healthy_node_ms) = match shape.profile {
+fn bounds(spec: &ClusterSpec) -> CheckBounds {
+    let (recovery_ms, stalled_leader_ms, healthy_node_ms) = match spec.profile {
         Profile::Lan => (6_000, 1_500, 2_000),
         Profile::Wan => (15_000, 15_000, 15_000),
     };
-    Bounds {
-        clock_error_per_mille: shape.clock_error_per_mille,
+    CheckBounds {
+        clock_error_per_mille: spec.clock_error_per_mille,
         recovery_ms,
         stalled_leader_ms,
         healthy_node_ms,
         liveness_ms: LIVENESS_MS,
-        ..Bounds::default()
+        ..CheckBounds::default()
     }
 }
 
 /// The second phase of a run: ends all faults and waits for the cluster to recover.
-fn recover(story: &mut Story) -> Result<(), Stuck> {
-    if story.orders().is_stopped() {
+fn recover(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    if driver.control().is_stopped() {
         // The scenario has ended its clients, to measure an idle cluster.
         return Ok(());
     }
-    if story.shape().sites.is_some() {
-        return Pair::of(story).finish();
+    if driver.spec().sites.is_some() {
+        return PairDriver::of(driver).finish();
     }
-    story.heal();
-    let wanted = story.acknowledged() + 10;
-    story.wait("ten acknowledged writes after the last fault", LIVENESS_MS, |story| {
-        story.acknowledged() >= wanted
+    driver.heal();
+    let wanted = driver.acknowledged() + 10;
+    driver.wait("ten acknowledged writes after the last fault", LIVENESS_MS, |driver| {
+        driver.acknowledged() >= wanted
     })?;
-    story.orders().stop();
-    story.wait("end of all calls", DRAIN_MS, |story| story.orders().busy() == 0)?;
-    story.wait_for_agreement()?;
-    story.orders().check();
-    story.wait("end of the last reads", DRAIN_MS, |story| story.orders().is_checked())?;
-    story.wait_for_agreement()
+    driver.control().stop();
+    driver.wait("end of all calls", DRAIN_MS, |driver| driver.control().busy() == 0)?;
+    driver.wait_for_agreement()?;
+    driver.control().check();
+    driver.wait("end of the last reads", DRAIN_MS, |driver| driver.control().is_checked())?;
+    driver.wait_for_agreement()
 }
 
 fn violate(record: &SharedRecord, at_us: u64, rule: Rule, what: String) {
@@ -254,11 +254,11 @@ fn violate(record: &SharedRecord, at_us: u64, rule: Rule, what: String) {
 }
 
 /// The counters of the disks, and the crash points that were reached.
-fn world_counters(story: &Story) -> BTreeMap<&'static str, u64> {
+fn world_counters(driver: &Driver) -> BTreeMap<&'static str, u64> {
     let mut counters = BTreeMap::new();
     let mut add = |name, count| *counters.entry(name).or_insert(0) += count;
-    for node in story.nodes() {
-        let disk = story.disk_counters(node);
+    for node in driver.nodes() {
+        let disk = driver.disk_counters(node);
         add("syncs", disk.syncs);
         add("failed-syncs", disk.failed_syncs);
         add("dropped-writes", disk.dropped_writes);
@@ -266,11 +266,11 @@ fn world_counters(story: &Story) -> BTreeMap<&'static str, u64> {
         add("lost-names", disk.lost_names);
         add("refused-for-space", disk.refused_for_space);
         add("failed-disk-calls", disk.failed_calls);
-        add("passing-disk-errors", disk.passing_errors);
+        add("passing-disk-errors", disk.transient_errors);
     }
-    add("reads-at-the-end", u64::from(story.orders().checked()));
-    add("delays", story.nodes().map(|node| story.delays(node)).sum());
-    for (site, count) in story.crash_points() {
+    add("reads-at-the-end", u64::from(driver.control().checked()));
+    add("delays", driver.nodes().map(|node| driver.delays(node)).sum());
+    for (site, count) in driver.crash_points() {
         add(site, *count);
     }
     counters

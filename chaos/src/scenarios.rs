@@ -47,9 +47,9 @@ mod swarm;
 mod upgrade;
 
 use crate::{
-    cluster::Shape,
-    driver::{Story, Stuck},
-    rng::Dice,
+    cluster::ClusterSpec,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
     workload::Workload,
 };
 
@@ -60,11 +60,11 @@ pub struct Scenario {
     /// A summary in one line.
     pub summary: &'static str,
     /// The parameters of its cluster.
-    pub shape: fn(&mut Dice) -> Shape,
+    pub spec: fn(&mut Rng) -> ClusterSpec,
     /// The parameters of its clients.
-    pub workload: fn(&mut Dice) -> Workload,
+    pub workload: fn(&mut Rng) -> Workload,
     /// The steps of the scenario.
-    pub story: fn(&mut Story) -> Result<(), Stuck>,
+    pub script: fn(&mut Driver) -> Result<(), WaitTimeout>,
 }
 
 impl std::fmt::Debug for Scenario {
@@ -167,15 +167,15 @@ pub fn find(name: &str) -> Option<&'static Scenario> {
     every().find(|scenario| scenario.name == name)
 }
 
-fn three_nodes(_dice: &mut Dice) -> Shape {
-    Shape::default()
+fn three_nodes(_rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec::default()
 }
 
-fn five_nodes(_dice: &mut Dice) -> Shape {
-    Shape { nodes: 5, ..Shape::default() }
+fn five_nodes(_rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { nodes: 5, ..ClusterSpec::default() }
 }
 
-fn usual(_dice: &mut Dice) -> Workload {
+fn default_workload(_rng: &mut Rng) -> Workload {
     Workload::default()
 }
 
@@ -187,7 +187,7 @@ mod tests {
     fn names_are_unique_and_plants_name_scenarios_that_exist() {
         let names: std::collections::BTreeSet<_> = every().map(|scenario| scenario.name).collect();
         assert_eq!(names.len(), every().count());
-        for plant in crate::planted_bugs::PLANTS {
+        for plant in crate::planted_bugs::PLANTED_BUGS {
             assert!(find(plant.scenario).is_some(), "{} is shown by no scenario", plant.name);
         }
         for entry in crate::planted_bugs::etcd_record::ENTRIES {

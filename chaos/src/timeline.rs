@@ -16,7 +16,7 @@ use serde::Serialize;
 
 pub use self::{
     fault::{Fault, FaultKind, FaultWindow},
-    lanes::{Span, Standing},
+    lanes::{LaneState, Span},
 };
 
 /// The events of a run in order.

@@ -16,7 +16,7 @@ use std::{
 use crate::{output, record::SharedRecord};
 
 /// The maximum real time of a step. Normal steps take far less than a millisecond.
-const PATIENCE: Duration = Duration::from_secs(60);
+const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 
 static STEPS: AtomicU64 = AtomicU64::new(0);
 static CURRENT: Mutex<Option<(&'static str, u64, SharedRecord)>> = Mutex::new(None);
@@ -49,7 +49,7 @@ pub(crate) fn run_ended() {
 fn watch() {
     let mut seen = None;
     loop {
-        thread::sleep(PATIENCE);
+        thread::sleep(STEP_TIME_MAX);
         let steps = STEPS.load(Ordering::Relaxed);
         let current = CURRENT.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((scenario, seed, record)) = &*current
@@ -63,12 +63,12 @@ fn watch() {
 
 fn give_up(scenario: &str, seed: u64, record: &SharedRecord) -> ! {
     if let Some(record) = record.try_lock() {
-        output::complain(&record.timeline);
+        output::print_error(&record.timeline);
     }
-    output::complain(format_args!(
+    output::print_error(format_args!(
         "FAILED no progress: a step of simulated time takes longer than {} s\n       \
          chaos replay --scenario {scenario} --seed {seed}",
-        PATIENCE.as_secs()
+        STEP_TIME_MAX.as_secs()
     ));
     std::process::exit(1);
 }

@@ -29,17 +29,17 @@ use mainstay_client::Credentials;
 use mainstay_world::{self as world, Net, NodeClock, Scope};
 
 use self::{
-    admin_client::{Errands, Operator},
-    permission_revoker::Revoker,
-    recording_client::Caller,
+    admin_client::{AdminClient, AdminQueue},
+    permission_revoker::PermissionRevoker,
+    recording_client::RecordingClient,
 };
 use crate::{
     record::SharedRecord,
-    rng::Dice,
+    rng::Rng,
     simulated::{addresses::EPOCH_MS, network::SimulatedNet, trace::Trace},
 };
 
-pub use self::admin_client::{Errand, ErrandId, ErrandOutcome};
+pub use self::admin_client::{AdminOp, AdminOpId, AdminOutcome};
 
 /// The number of the clients' host in the trace.
 pub(crate) const CLIENTS_IN_TRACE: u32 = 1000;
@@ -62,7 +62,7 @@ pub struct Workload {
     /// The number of clients that compete for a lock with a lease.
     pub holders: u32,
     /// The number of clients for each founding node that always use this node, over the HTTP API.
-    pub residents: u32,
+    pub pinned_clients: u32,
     /// The API that all other clients use.
     pub protocol: Protocol,
     /// The number of clients that compact, over the etcd API.
@@ -70,9 +70,9 @@ pub struct Workload {
     /// The number of clients that read old revisions, over the etcd API.
     pub past_readers: u32,
     /// The duration of the occasional pauses in reading of an etcd watcher, in milliseconds.
-    pub naps_ms: RangeInclusive<u64>,
+    pub read_pause_ms: RangeInclusive<u64>,
     /// Whether authentication is enabled and a permission is repeatedly granted and revoked.
-    pub is_guarded: bool,
+    pub has_auth: bool,
 }
 
 /// The API that clients use.
@@ -94,33 +94,33 @@ impl Default for Workload {
             value_len: 16,
             watchers: 1,
             holders: 2,
-            residents: 1,
+            pinned_clients: 1,
             protocol: Protocol::Native,
             compactors: 0,
             past_readers: 0,
-            naps_ms: 200..=1_500,
-            is_guarded: false,
+            read_pause_ms: 200..=1_500,
+            has_auth: false,
         }
     }
 }
 
 /// The communication between the scenario and the clients.
 #[derive(Clone, Default)]
-pub struct Orders {
-    inner: Arc<Inner>,
+pub struct ClientControl {
+    inner: Arc<ControlState>,
 }
 
 #[derive(Default)]
-struct Inner {
+struct ControlState {
     stop: AtomicBool,
     check: AtomicBool,
     busy: AtomicU32,
     checked: AtomicU32,
     check_done: AtomicBool,
-    errands: Errands,
+    admin_ops: AdminQueue,
 }
 
-impl Orders {
+impl ClientControl {
     /// Tells the clients to finish their current calls and stop.
     pub fn stop(&self) {
         self.inner.stop.store(true, Ordering::Relaxed);
@@ -160,81 +160,81 @@ impl Orders {
 pub(crate) async fn run(
     seed: u64,
     workload: Workload,
-    places: u32,
-    orders: Orders,
+    host_count: u32,
+    control: ClientControl,
     record: SharedRecord,
     trace: Trace,
 ) -> turmoil::Result {
     let clock = Arc::new(NodeClock::simulated(EPOCH_MS, 1.0));
     let net: Arc<dyn Net> = Arc::new(SimulatedNet::new(CLIENTS_IN_TRACE, trace));
-    let seed_of_host = Dice::derive(seed, "clients", 0).next_u64();
+    let seed_of_host = Rng::derive(seed, "clients", 0).next_u64();
     let scope = Scope::simulated(seed_of_host, Arc::clone(&clock));
-    if workload.is_guarded {
+    if workload.has_auth {
         record.lock().credentials =
             Some(Credentials::new(permission_revoker::ROOT, permission_revoker::ROOT));
     }
-    let life = async move {
+    let clients = async move {
         let native = |client: u32| {
-            let dice = Dice::derive(seed, "client", u64::from(client));
-            Caller::new(client, places, dice, Arc::clone(&net), record.clone())
+            let rng = Rng::derive(seed, "client", u64::from(client));
+            RecordingClient::new(client, host_count, rng, Arc::clone(&net), record.clone())
         };
         let caller = |client: u32| match workload.protocol {
             Protocol::Native => native(client),
-            Protocol::Etcd => native(client).over_etcd(places, Arc::clone(&net)),
+            Protocol::Etcd => native(client).over_etcd(host_count, Arc::clone(&net)),
         };
         let client = Cell::new(0);
         let next_number = || {
-            orders.inner.busy.fetch_add(1, Ordering::Relaxed);
+            control.inner.busy.fetch_add(1, Ordering::Relaxed);
             client.replace(client.get() + 1)
         };
         let next = || caller(next_number());
         for _worker in 0..workload.workers {
-            world::spawn(key_value_client::run(next(), workload.clone(), orders.clone()));
+            world::spawn(key_value_client::run(next(), workload.clone(), control.clone()));
         }
         for _holder in 0..workload.holders {
-            world::spawn(lock_holder::run(next(), orders.clone()));
+            world::spawn(lock_holder::run(next(), control.clone()));
         }
         for _watcher in 0..workload.watchers {
             match workload.protocol {
-                Protocol::Native => world::spawn(watcher::run(next(), orders.clone())),
+                Protocol::Native => world::spawn(watcher::run(next(), control.clone())),
                 Protocol::Etcd => {
-                    let naps_ms = workload.naps_ms.clone();
-                    world::spawn(etcd::watcher::run(next(), naps_ms, orders.clone()))
+                    let read_pause_ms = workload.read_pause_ms.clone();
+                    world::spawn(etcd::watcher::run(next(), read_pause_ms, control.clone()))
                 }
             };
         }
         for _compactor in 0..workload.compactors {
-            world::spawn(etcd::compactor::run(next(), orders.clone()));
+            world::spawn(etcd::compactor::run(next(), control.clone()));
         }
         for _reader in 0..workload.past_readers {
-            world::spawn(etcd::past_reader::run(next(), workload.keys, orders.clone()));
+            world::spawn(etcd::past_reader::run(next(), workload.keys, control.clone()));
         }
-        let founders = record.lock().in_use.clone();
-        for node in founders {
-            for _resident in 0..workload.residents {
+        let bootstrap_nodes = record.lock().in_use.clone();
+        for node in bootstrap_nodes {
+            for _resident in 0..workload.pinned_clients {
                 let caller = native(next_number()).of(node, Arc::clone(&net));
-                world::spawn(pinned_client::run(caller, orders.clone()));
+                world::spawn(pinned_client::run(caller, control.clone()));
             }
         }
-        if workload.is_guarded {
+        if workload.has_auth {
             next_number();
-            let revoker = Revoker::new(places, &net, record.clone(), orders.clone());
+            let revoker = PermissionRevoker::new(host_count, &net, record.clone(), control.clone());
             world::spawn(revoker.run());
         }
-        let operator = Operator::new(places, &net, record.clone(), orders.clone());
-        while !orders.inner.check.load(Ordering::Relaxed) {
-            while let Some(errand) = orders.next_errand() {
-                world::spawn(operator.clone().carry_out(errand));
+        let operator = AdminClient::new(host_count, &net, record.clone(), control.clone());
+        while !control.inner.check.load(Ordering::Relaxed) {
+            while let Some(op) = control.next_admin_op() {
+                world::spawn(operator.clone().execute(op));
             }
             world::sleep(Duration::from_millis(10)).await;
         }
-        key_value_client::read_all(caller(client.get()), &workload, &orders).await;
+        key_value_client::read_all(caller(client.get()), &workload, &control).await;
         std::future::pending::<()>().await;
     };
     tokio::select! {
         biased;
         text = panicked(&clock) => Err(text.into()),
-        () = scope.run(Box::pin(life)) => Ok(()),
+        () = scope.run(Box::pin(clients)) => Ok(()),
     }
 }
 
@@ -248,8 +248,8 @@ async fn panicked(clock: &NodeClock) -> String {
     }
 }
 
-impl Orders {
-    fn one_stopped(&self) {
+impl ClientControl {
+    fn client_stopped(&self) {
         self.inner.busy.fetch_sub(1, Ordering::Relaxed);
     }
 

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::elections::Election;
 use crate::{
-    history::{Answer, Call, Consistency, History, Outcome, StreamMessage, WatchMessage},
+    history::{Call, Consistency, History, Outcome, Response, StreamMessage, WatchMessage},
     timeline::{EventKind, Timeline},
 };
 
@@ -69,13 +69,13 @@ impl Coverage {
                 (_, Outcome::Ok { repeated: true, .. }) => "repeated-writes",
                 (Call::Get { consistency: Consistency::Linearizable, .. }, _) => "reads",
                 (Call::Get { consistency: Consistency::Stale, .. }, _) => "stale-reads",
-                (_, Outcome::Ok { answer: Answer::Compared { succeeded: false }, .. }) => {
+                (_, Outcome::Ok { response: Response::Compared { succeeded: false }, .. }) => {
                     "failed-compares"
                 }
                 (Call::Get { consistency: Consistency::Past(_), .. }, _) => "reads-of-the-past",
                 (Call::CompareAndSet { .. }, _) => "succeeded-compares",
                 (Call::LeaseGrant { .. }, _) => "leases-granted",
-                (_, Outcome::Ok { answer: Answer::LeaseKeptAlive { ttl_ms: None }, .. }) => {
+                (_, Outcome::Ok { response: Response::LeaseKeptAlive { ttl_ms: None }, .. }) => {
                     "leases-found-ended"
                 }
                 (Call::LeaseKeepAlive { .. }, _) => "leases-kept-alive",

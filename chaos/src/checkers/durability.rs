@@ -12,8 +12,8 @@ use serde::Serialize;
 
 use super::{Rule, Violation};
 use crate::{
-    checkers::known_writes::Writes,
-    history::{Found, History, Operation, Shown},
+    checkers::known_writes::KnownWrites,
+    history::{Escaped, FoundValue, History, Operation},
 };
 
 /// The content of a replica at the end of the run.
@@ -28,12 +28,12 @@ pub struct Replica {
     /// The hash of its state.
     pub state_hash: u128,
     /// The keys and values.
-    pub pairs: BTreeMap<Bytes, Found>,
+    pub pairs: BTreeMap<Bytes, FoundValue>,
 }
 
 /// The number of lost acknowledged writes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub struct Loss {
+pub struct WriteLoss {
     /// The number of acknowledged writes.
     pub acknowledged: u64,
     /// The number of acknowledged writes that are missing on at least one replica.
@@ -45,12 +45,12 @@ pub struct Loss {
 
 /// Looks up every acknowledged write in every replica. Without replicas nothing is checked.
 #[must_use]
-pub fn check(history: &History, replicas: &[Replica]) -> (Loss, Vec<Violation>) {
+pub fn check(history: &History, replicas: &[Replica]) -> (WriteLoss, Vec<Violation>) {
     if replicas.is_empty() {
-        return (Loss::default(), Vec::new());
+        return (WriteLoss::default(), Vec::new());
     }
-    let (writes, _contradictions) = Writes::gather(history);
-    let mut loss = Loss::default();
+    let (writes, _contradictions) = KnownWrites::gather(history);
+    let mut loss = WriteLoss::default();
     let mut oldest_lost_us: Option<u64> = None;
     let mut newest_us = 0;
     let mut violations = Vec::new();
@@ -86,7 +86,7 @@ fn lacks<'a>(
     replica: &Replica,
     operation: &'a Operation,
     revision: u64,
-    writes: &Writes<'a>,
+    writes: &KnownWrites<'a>,
 ) -> Option<String> {
     if replica.revision < revision {
         return Some(format!("the store is at revision {} only", replica.revision));
@@ -96,18 +96,18 @@ fn lacks<'a>(
     match (replica.pairs.get(key), written) {
         (Some(found), _) if found.mod_revision < revision => Some(format!(
             "{} is still {} of revision {}",
-            Shown(key),
-            Shown(&found.value),
+            Escaped(key),
+            Escaped(&found.value),
             found.mod_revision
         )),
         (Some(found), Some(value)) if found.mod_revision == revision && found.value != *value => {
-            Some(format!("{} is {} at this revision", Shown(key), Shown(&found.value)))
+            Some(format!("{} is {} at this revision", Escaped(key), Escaped(&found.value)))
         }
         (None, Some(_)) => {
             // Whether the key may be missing depends on its newest known write.
             let (newest, write) = writes.newest(key, u64::MAX)?;
             let may_be_gone = write.value.is_none_or(|value| writes.can_vanish(key, value));
-            (newest <= revision && !may_be_gone).then(|| format!("{} is gone", Shown(key)))
+            (newest <= revision && !may_be_gone).then(|| format!("{} is gone", Escaped(key)))
         }
         _ => None,
     }
@@ -125,7 +125,7 @@ mod tests {
 
     fn replica(revision: u64, pairs: &[(&str, &str, u64)]) -> Replica {
         let pairs = pairs.iter().map(|(key, value, mod_revision)| {
-            (bytes(key), Found { value: bytes(value), mod_revision: *mod_revision })
+            (bytes(key), FoundValue { value: bytes(value), mod_revision: *mod_revision })
         });
         Replica { node: 2, sequence: 9, revision, state_hash: 1, pairs: pairs.collect() }
     }
@@ -143,7 +143,7 @@ mod tests {
     fn a_write_is_kept_if_the_replica_has_it_or_a_later_one() {
         let (loss, violations) = check(&written(), &[replica(5, &[("a", "2", 3)])]);
         assert_eq!(violations, []);
-        assert_eq!(loss, Loss { acknowledged: 4, lost: 0, lost_span_us: 0 });
+        assert_eq!(loss, WriteLoss { acknowledged: 4, lost: 0, lost_span_us: 0 });
         let (loss, _) = check(&written(), &[replica(7, &[("a", "9", 7)])]);
         assert_eq!(loss.lost, 0);
     }
@@ -168,11 +168,11 @@ mod tests {
     }
 
     #[test]
-    fn a_key_may_be_gone_with_its_lease_or_an_unanswered_delete() {
+    fn a_key_may_be_gone_with_its_lease_or_a_delete_without_a_response() {
         let lease = history(vec![(0, 1, leased("a", "1", 7), created(2))]);
         assert_eq!(check(&lease, &[replica(3, &[])]).0.lost, 0);
-        let unanswered =
+        let unresolved =
             history(vec![(0, 1, put("a", "1"), created(2)), (2, 3, delete("a"), Outcome::Unknown)]);
-        assert_eq!(check(&unanswered, &[replica(3, &[])]).0.lost, 0);
+        assert_eq!(check(&unresolved, &[replica(3, &[])]).0.lost, 0);
     }
 }

@@ -23,7 +23,7 @@ pub struct Election {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
     /// The cluster had no leader before.
-    Birth,
+    Bootstrap,
     /// A fault of this kind was active, or had ended shortly before.
     Fault(FaultKind),
     /// A process had started or stopped.
@@ -89,7 +89,7 @@ pub fn elections(timeline: &Timeline) -> Vec<Election> {
                         && window.touches(at_us.saturating_sub(AFTERMATH_US), at_us)
                 });
                 let reason = if elections.is_empty() {
-                    Some(Reason::Birth)
+                    Some(Reason::Bootstrap)
                 } else if recent(last_transfer_us) {
                     Some(Reason::Transfer)
                 } else if let Some(window) = fault {
@@ -139,7 +139,7 @@ mod tests {
         lead(&mut timeline, 20 * S, 1, 4);
         let reasons: Vec<_> = elections(&timeline).iter().map(|one| one.reason).collect();
         let partition = Some(Reason::Fault(FaultKind::Partition));
-        assert_eq!(reasons, [Some(Reason::Birth), partition, partition, None]);
+        assert_eq!(reasons, [Some(Reason::Bootstrap), partition, partition, None]);
         let violations = check(&elections(&timeline));
         assert_eq!(violations.len(), 1, "{violations:?}");
         assert_eq!((violations[0].rule, violations[0].at_us), (Rule::NeedlessElection, 20 * S));
@@ -178,6 +178,9 @@ mod tests {
         // A repeated report of the same term is not another election.
         lead(&mut timeline, 22 * S, 2, 3);
         let reasons: Vec<_> = elections(&timeline).iter().map(|one| one.reason).collect();
-        assert_eq!(reasons, [Some(Reason::Birth), Some(Reason::Process), Some(Reason::Transfer)]);
+        assert_eq!(
+            reasons,
+            [Some(Reason::Bootstrap), Some(Reason::Process), Some(Reason::Transfer)]
+        );
     }
 }

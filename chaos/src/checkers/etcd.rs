@@ -10,7 +10,7 @@ mod status_codes;
 mod streams;
 
 use super::Violation;
-use crate::{checkers::known_writes::Writes, history::History};
+use crate::{checkers::known_writes::KnownWrites, history::History};
 
 /// Checks all calls and watches over the etcd API.
 #[must_use]
@@ -19,7 +19,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     violations.extend(compaction::check(history));
     violations.extend(status_codes::check(history));
     if !history.streamed.is_empty() {
-        let (writes, _contradictions) = Writes::gather(history);
+        let (writes, _contradictions) = KnownWrites::gather(history);
         violations.extend(prev_kv::check(history, &writes));
     }
     violations

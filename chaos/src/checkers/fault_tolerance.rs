@@ -1,11 +1,11 @@
 //! Checks that no change of members reduces the number of tolerated failures.
 //!
 //! This number is the working voters minus the quorum. The node computes it from the voters that
-//! answer the leader at that moment, the checker from the timeline. The timeline does not show what
-//! the leader could know. So a voter with a fault shortly before the change counts in favour of the
-//! change: as not working before it, and as working after it. A voter that was down the whole time
-//! counts as down. A reduction by a fault is no violation, nor is the forced removal of voters by
-//! an operator.
+//! response the leader at that moment, the checker from the timeline. The timeline does not show
+//! what the leader could know. So a voter with a fault shortly before the change counts in favour
+//! of the change: as not working before it, and as working after it. A voter that was down the
+//! whole time counts as down. A reduction by a fault is no violation, nor is the forced removal of
+//! voters by an operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,13 +15,13 @@ use crate::{
 };
 
 /// For how long a voter must have worked to count as working with certainty, in simulated
-/// microseconds. The leader asks the voters with a timeout of 300 ms, considers their answers of
+/// microseconds. The leader asks the voters with a timeout of 300 ms, considers their responses of
 /// the last second, and then proposes the change.
 const CERTAIN_US: u64 = 3_000_000;
 
 /// The state of a host at one time.
 #[derive(Debug, Clone, Copy, Default)]
-struct Place {
+struct HostState {
     /// The node id in its data folder.
     id: Option<u64>,
     /// The time since which the process has been up or down.
@@ -35,29 +35,33 @@ struct Place {
 #[must_use]
 pub fn check(timeline: &Timeline) -> Vec<Violation> {
     let faults = timeline.faults();
-    let mut places: BTreeMap<u32, Place> = BTreeMap::new();
+    let mut hosts: BTreeMap<u32, HostState> = BTreeMap::new();
     let mut forced = BTreeSet::new();
     let mut violations = Vec::new();
     for event in timeline.events() {
         let Some(node) = event.node else { continue };
-        let place = places.entry(node).or_default();
+        let host = hosts.entry(node).or_default();
         match &event.kind {
             EventKind::Started { .. } => {
                 // The node reports its id after the start. It differs if the data folder was lost.
-                *place = Place { up: true, since_us: event.at_us, ..Place::default() };
+                *host = HostState { up: true, since_us: event.at_us, ..HostState::default() };
             }
-            EventKind::Named { id } => (place.id, place.up) = (Some(*id), true),
-            EventKind::Stopped => (place.up, place.since_us) = (false, event.at_us),
-            EventKind::StorageFailed => place.failed = true,
+            EventKind::Named { id } => (host.id, host.up) = (Some(*id), true),
+            EventKind::Stopped => (host.up, host.since_us) = (false, event.at_us),
+            EventKind::StorageFailed => host.failed = true,
             EventKind::RemovalForced { id } => {
                 forced.insert(*id);
             }
             EventKind::VotersChange { from, to } if is_forced(from, to, &forced) => {}
             EventKind::VotersChange { from, to } => {
-                let moment =
-                    Moment { at_us: event.at_us, leader: node, places: &places, faults: &faults };
-                let before = tolerated(from, |voter| moment.is_well_for_certain(voter));
-                let after = tolerated(to, |voter| moment.may_be_well(voter));
+                let moment = ChangeContext {
+                    at_us: event.at_us,
+                    leader: node,
+                    hosts: &hosts,
+                    faults: &faults,
+                };
+                let before = tolerated(from, |voter| moment.is_certainly_working(voter));
+                let after = tolerated(to, |voter| moment.may_be_working(voter));
                 if after < before {
                     violations.push(Violation {
                         at_us: event.at_us,
@@ -78,22 +82,22 @@ pub fn check(timeline: &Timeline) -> Vec<Violation> {
     violations
 }
 
-struct Moment<'a> {
+struct ChangeContext<'a> {
     at_us: u64,
     leader: u32,
-    places: &'a BTreeMap<u32, Place>,
+    hosts: &'a BTreeMap<u32, HostState>,
     faults: &'a [FaultWindow],
 }
 
-impl Moment<'_> {
-    fn place(&self, voter: &Voter) -> Option<&Place> {
-        self.places.get(&voter.node).filter(|place| place.id == Some(voter.id))
+impl ChangeContext<'_> {
+    fn host(&self, voter: &Voter) -> Option<&HostState> {
+        self.hosts.get(&voter.node).filter(|host| host.id == Some(voter.id))
     }
 
-    fn is_well_for_certain(&self, voter: &Voter) -> bool {
+    fn is_certainly_working(&self, voter: &Voter) -> bool {
         let since_us = self.at_us.saturating_sub(CERTAIN_US);
-        let is_well = |place: &Place| place.up && !place.failed && place.since_us <= since_us;
-        let is_troubled = |window: &FaultWindow| {
+        let is_working = |host: &HostState| host.up && !host.failed && host.since_us <= since_us;
+        let has_fault = |window: &FaultWindow| {
             let fault = &window.fault;
             // A fault of a link concerns both of its nodes.
             let concerns = fault.nodes.contains(&voter.node)
@@ -101,19 +105,19 @@ impl Moment<'_> {
                 || fault.kind == FaultKind::BridgePartition;
             concerns && window.touches(since_us, self.at_us)
         };
-        self.place(voter).is_some_and(is_well) && !self.faults.iter().any(is_troubled)
+        self.host(voter).is_some_and(is_working) && !self.faults.iter().any(has_fault)
     }
 
-    fn may_be_well(&self, voter: &Voter) -> bool {
+    fn may_be_working(&self, voter: &Voter) -> bool {
         let since_us = self.at_us.saturating_sub(CERTAIN_US);
-        let is_away = |window: &FaultWindow| {
+        let is_unreachable = |window: &FaultWindow| {
             let away = matches!(window.fault.kind, FaultKind::Partition | FaultKind::Pause);
             away && window.fault.nodes == [voter.node]
                 && window.began_us <= since_us
                 && window.ended_us.is_none_or(|ended_us| ended_us > self.at_us)
         };
-        self.place(voter).is_some_and(|place| place.up || place.since_us > since_us)
-            && !self.faults.iter().any(is_away)
+        self.host(voter).is_some_and(|host| host.up || host.since_us > since_us)
+            && !self.faults.iter().any(is_unreachable)
     }
 }
 
@@ -124,10 +128,10 @@ fn is_forced(from: &[Voter], to: &[Voter], forced: &BTreeSet<u64>) -> bool {
     gone.peek().is_some() && !gains && gone.all(|voter| forced.contains(&voter.id))
 }
 
-fn tolerated(voters: &[Voter], is_well: impl Fn(&Voter) -> bool) -> i64 {
-    let well = voters.iter().filter(|voter| is_well(voter)).count();
+fn tolerated(voters: &[Voter], is_working: impl Fn(&Voter) -> bool) -> i64 {
+    let working = voters.iter().filter(|voter| is_working(voter)).count();
     let quorum = voters.len() / 2 + 1;
-    i64::try_from(well).unwrap_or(i64::MAX) - i64::try_from(quorum).unwrap_or(i64::MAX)
+    i64::try_from(working).unwrap_or(i64::MAX) - i64::try_from(quorum).unwrap_or(i64::MAX)
 }
 
 fn show(voters: &[Voter]) -> String {
@@ -160,9 +164,9 @@ mod tests {
         timeline.record(20 * S, Some(0), kind);
     }
 
-    fn is_found(happened: impl FnOnce(&mut Timeline), from: &[u32], to: &[u32]) -> bool {
+    fn is_found(prepare: impl FnOnce(&mut Timeline), from: &[u32], to: &[u32]) -> bool {
         let mut timeline = timeline();
-        happened(&mut timeline);
+        prepare(&mut timeline);
         change(&mut timeline, from, to);
         !check(&timeline).is_empty()
     }

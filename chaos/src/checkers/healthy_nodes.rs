@@ -1,17 +1,17 @@
 //! Checks that every healthy node serves requests after a single fault.
 //!
 //! A client that changes nodes after an error would hide nodes that do not serve, so only writes of
-//! residents count, which stay at one node. A fault is single if no other was active in the seconds
-//! before; it is checked until the next one begins. A fault during a requested leadership transfer
-//! does not count as single, because the leader has already stopped accepting writes. Slow, jittery
-//! and lossy links are excluded: the leader stays in office while a quorum answers, and commits at
-//! the speed of the links.
+//! pinned clients count, which stay at one node. A fault is single if no other was active in the
+//! seconds before; it is checked until the next one begins. A fault during a requested leadership
+//! transfer does not count as single, because the leader has already stopped accepting writes.
+//! Slow, jittery and lossy links are excluded: the leader stays in office while a quorum responds,
+//! and commits at the speed of the links.
 
 use std::collections::BTreeMap;
 
-use super::{Bounds, Rule, Violation};
+use super::{CheckBounds, Rule, Violation};
 use crate::{
-    history::{Answer, Call, History, Operation},
+    history::{Call, History, Operation, Response},
     timeline::{EventKind, FaultKind, FaultWindow, Seconds, Timeline},
 };
 
@@ -19,14 +19,14 @@ use crate::{
 const CALM_US: u64 = 3_000_000;
 
 /// The maximum duration of a leadership transfer, in simulated microseconds.
-const HAND_OVER_US: u64 = 1_000_000;
+const TRANSFER_US: u64 = 1_000_000;
 
 /// Checks the time after every single fault.
 #[must_use]
-pub fn check(timeline: &Timeline, history: &History, bounds: &Bounds) -> Vec<Violation> {
+pub fn check(timeline: &Timeline, history: &History, bounds: &CheckBounds) -> Vec<Violation> {
     let mut calls: BTreeMap<u32, Vec<&Operation>> = BTreeMap::new();
     for operation in &history.operations {
-        if history.residents.contains(&operation.client) {
+        if history.pinned_clients.contains(&operation.client) {
             calls.entry(operation.node).or_default().push(operation);
         }
     }
@@ -37,7 +37,7 @@ pub fn check(timeline: &Timeline, history: &History, bounds: &Bounds) -> Vec<Vio
     let transfers_us: Vec<u64> = transfers.collect();
     let mut violations = Vec::new();
     for (number, window) in faults.iter().enumerate() {
-        let just_before = window.began_us.saturating_sub(HAND_OVER_US)..=window.began_us;
+        let just_before = window.began_us.saturating_sub(TRANSFER_US)..=window.began_us;
         if transfers_us.iter().any(|at_us| just_before.contains(at_us)) {
             continue;
         }
@@ -49,7 +49,7 @@ pub fn check(timeline: &Timeline, history: &History, bounds: &Bounds) -> Vec<Vio
                 (ended && event.at_us > window.began_us).then_some(event.at_us)
             });
             let until_us = single_until_us.min(removed_us.unwrap_or(u64::MAX));
-            let span = Span { window, until_us, bounds };
+            let span = SingleFault { window, until_us, bounds };
             let calls = calls.get(node).map_or(&[][..], Vec::as_slice);
             violations.extend(span.serves(*node, calls));
             violations.extend(span.keeps_leases(*node, calls));
@@ -62,7 +62,7 @@ pub fn check(timeline: &Timeline, history: &History, bounds: &Bounds) -> Vec<Vio
 /// links.
 fn single_until_us(faults: &[FaultWindow], number: usize) -> Option<u64> {
     let window = &faults[number];
-    let limps = matches!(
+    let degrades_links = matches!(
         window.fault.kind,
         FaultKind::SlowLinks | FaultKind::JitteryLinks | FaultKind::LossyLinks
     );
@@ -70,19 +70,19 @@ fn single_until_us(faults: &[FaultWindow], number: usize) -> Option<u64> {
     let others = || faults.iter().enumerate().filter(|(at, _)| *at != number).map(|(_, at)| at);
     let is_single = !others().any(|at| at.touches(began_us.saturating_sub(CALM_US), began_us));
     let next_us = others().map(|at| at.began_us).filter(|at_us| *at_us > began_us).min();
-    (is_single && !limps).then_some(next_us.unwrap_or(u64::MAX))
+    (is_single && !degrades_links).then_some(next_us.unwrap_or(u64::MAX))
 }
 
 /// A single fault, and the time until which it is the only one and the node is a member.
-struct Span<'a> {
+struct SingleFault<'a> {
     window: &'a FaultWindow,
     until_us: u64,
-    bounds: &'a Bounds,
+    bounds: &'a CheckBounds,
 }
 
-impl Span<'_> {
+impl SingleFault<'_> {
     /// After the fault, a write through the node must be acknowledged within the bound. This is
-    /// checked only if a client waited for an answer during that time.
+    /// checked only if a client waited for a response during that time.
     fn serves(&self, node: u32, calls: &[&Operation]) -> Option<Violation> {
         let began_us = self.window.began_us;
         let due_us = began_us + self.bounds.longest_us(self.bounds.healthy_node_ms);
@@ -115,13 +115,13 @@ impl Span<'_> {
         // By lease: the time of the last acknowledged renewal, and the time to live.
         let mut renewed: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
         for call in calls.iter().filter(|call| call.settled_us() < self.until_us) {
-            match (&call.call, call.answer()) {
-                (_, Some((_, Answer::LeaseGranted { lease, ttl_ms }))) => {
+            match (&call.call, call.response()) {
+                (_, Some((_, Response::LeaseGranted { lease, ttl_ms }))) => {
                     renewed.insert(*lease, (call.settled_us(), *ttl_ms));
                 }
                 (Call::LeaseKeepAlive { lease }, Some((_, kept))) => {
                     let Some(known) = renewed.get_mut(lease) else { continue };
-                    if matches!(kept, Answer::LeaseKeptAlive { ttl_ms: Some(_) }) {
+                    if matches!(kept, Response::LeaseKeptAlive { ttl_ms: Some(_) }) {
                         known.0 = call.settled_us();
                         continue;
                     }
@@ -180,14 +180,14 @@ mod tests {
         for operation in &mut history.operations {
             operation.client = 7;
         }
-        history.residents.insert(7);
-        let violations = check(timeline, &history, &Bounds::default());
+        history.pinned_clients.insert(7);
+        let violations = check(timeline, &history, &CheckBounds::default());
         violations.into_iter().map(|violation| violation.rule).collect()
     }
 
     /// A write that is sent half a second after a fault at 10 s.
-    fn write(answered_us: u64) -> Vec<(u64, u64, Call, Outcome)> {
-        vec![(10 * S + S / 2, answered_us, put("a", "1"), created(2))]
+    fn write(completed_us: u64) -> Vec<(u64, u64, Call, Outcome)> {
+        vec![(10 * S + S / 2, completed_us, put("a", "1"), created(2))]
     }
 
     #[test]
@@ -239,9 +239,9 @@ mod tests {
     #[test]
     fn a_lease_that_ends_although_it_is_renewed_is_found() {
         let lease = |granted_s: u64, ttl_ms: u64, gone_s: u64| {
-            let ok = |answer| Outcome::Ok { revision: 1, repeated: false, answer };
-            let granted = ok(Answer::LeaseGranted { lease: 1, ttl_ms });
-            let gone = ok(Answer::LeaseKeptAlive { ttl_ms: None });
+            let ok = |response| Outcome::Ok { revision: 1, repeated: false, response };
+            let granted = ok(Response::LeaseGranted { lease: 1, ttl_ms });
+            let gone = ok(Response::LeaseKeptAlive { ttl_ms: None });
             vec![
                 (granted_s * S, granted_s * S + 1, Call::LeaseGrant { ttl_ms }, granted),
                 (gone_s * S, gone_s * S + 1, Call::LeaseKeepAlive { lease: 1 }, gone),

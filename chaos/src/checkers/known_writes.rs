@@ -12,43 +12,44 @@ use bytes::Bytes;
 use crate::{
     checkers::{Rule, Violation},
     history::{
-        Answer, Call, History, Operation, Outcome, Shown, WatchEvent, WatchMessage, Watched,
+        Call, Escaped, History, Operation, Outcome, ReceivedWatchMessage, Response, WatchEvent,
+        WatchMessage,
     },
 };
 
 /// The known writes by key and revision.
 #[derive(Debug, Default)]
-pub(super) struct Writes<'a> {
-    keys: BTreeMap<&'a Bytes, BTreeMap<u64, Write<'a>>>,
+pub(super) struct KnownWrites<'a> {
+    keys: BTreeMap<&'a Bytes, BTreeMap<u64, KnownWrite<'a>>>,
     /// The calls that may have written a value to a key.
     writers: BTreeMap<(&'a Bytes, &'a Bytes), Vec<&'a Operation>>,
     /// By key, the time of the first call with an unknown outcome that may have led to its
     /// deletion: a delete, or a write with a lease.
-    unanswered_us: BTreeMap<&'a Bytes, u64>,
+    unresolved_us: BTreeMap<&'a Bytes, u64>,
 }
 
 /// A known write.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Write<'a> {
+pub(super) struct KnownWrite<'a> {
     /// The value; `None` for a deletion.
     pub(super) value: Option<&'a Bytes>,
     /// The source of this information.
-    pub(super) witness: Witness<'a>,
+    pub(super) source: WriteSource<'a>,
 }
 
 /// The source of the information about a write.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Witness<'a> {
+pub(super) enum WriteSource<'a> {
     /// A call that wrote or read the value.
     Operation(&'a Operation),
     /// A watch that reported the change.
-    Watch(&'a Watched),
+    Watch(&'a ReceivedWatchMessage),
 }
 
-impl Witness<'_> {
+impl WriteSource<'_> {
     pub(super) const fn at_us(&self) -> u64 {
         match self {
-            // Only answered calls are witnesses.
+            // Only completed calls prove a write.
             Self::Operation(operation) => operation.settled_us(),
             Self::Watch(watched) => watched.at_us,
         }
@@ -62,7 +63,7 @@ impl Witness<'_> {
     }
 }
 
-impl fmt::Display for Witness<'_> {
+impl fmt::Display for WriteSource<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Operation(operation) => operation.fmt(formatter),
@@ -73,7 +74,7 @@ impl fmt::Display for Witness<'_> {
     }
 }
 
-impl<'a> Writes<'a> {
+impl<'a> KnownWrites<'a> {
     /// Collects the known writes, and reports contradictions as violations.
     pub(super) fn gather(history: &'a History) -> (Self, Vec<Violation>) {
         let mut writes = Self::default();
@@ -85,53 +86,54 @@ impl<'a> Writes<'a> {
             if operation.outcome == Outcome::Unknown
                 && let Some(key) = may_leave_no_key(&operation.call)
             {
-                writes.unanswered_us.entry(key).or_insert(operation.invoked_us);
+                writes.unresolved_us.entry(key).or_insert(operation.invoked_us);
             }
-            if let Some((key, revision, value)) = told(operation) {
-                let write = Write { value, witness: Witness::Operation(operation) };
+            if let Some((key, revision, value)) = proven_write(operation) {
+                let write = KnownWrite { value, source: WriteSource::Operation(operation) };
                 violations.extend(writes.note(key, revision, write));
             }
         }
         for watched in &history.watched {
             let WatchMessage::Changed { revision, events } = &watched.message else { continue };
             for WatchEvent { key, value } in events {
-                let write = Write { value: value.as_ref(), witness: Witness::Watch(watched) };
+                let write =
+                    KnownWrite { value: value.as_ref(), source: WriteSource::Watch(watched) };
                 violations.extend(writes.note(key, *revision, write));
             }
         }
         (writes, violations)
     }
 
-    fn note(&mut self, key: &'a Bytes, revision: u64, write: Write<'a>) -> Option<Violation> {
+    fn note(&mut self, key: &'a Bytes, revision: u64, write: KnownWrite<'a>) -> Option<Violation> {
         let known = self.keys.entry(key).or_default().entry(revision).or_insert(write);
         if known.value == write.value {
             return None;
         }
         Some(Violation {
-            at_us: write.witness.at_us(),
-            rule: match write.witness {
-                Witness::Operation(_) => Rule::Revisions,
-                Witness::Watch(_) => Rule::WatchTruth,
+            at_us: write.source.at_us(),
+            rule: match write.source {
+                WriteSource::Operation(_) => Rule::Revisions,
+                WriteSource::Watch(_) => Rule::WatchTruth,
             },
-            node: Some(write.witness.node()),
+            node: Some(write.source.node()),
             what: format!(
                 "revision {revision} of {} is {} by {}, but {} by {}",
-                Shown(key),
+                Escaped(key),
                 shown(write.value),
-                write.witness,
+                write.source,
                 shown(known.value),
-                known.witness
+                known.source
             ),
         })
     }
 
     /// All keys with their known writes.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&'a Bytes, &BTreeMap<u64, Write<'a>>)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&'a Bytes, &BTreeMap<u64, KnownWrite<'a>>)> {
         self.keys.iter().map(|(key, writes)| (*key, writes))
     }
 
     /// The newest known write of a key at or before a revision.
-    pub(super) fn newest(&self, key: &Bytes, revision: u64) -> Option<(u64, &Write<'a>)> {
+    pub(super) fn newest(&self, key: &Bytes, revision: u64) -> Option<(u64, &KnownWrite<'a>)> {
         let (revision, write) = self.keys.get(key)?.range(..=revision).next_back()?;
         Some((*revision, write))
     }
@@ -143,25 +145,25 @@ impl<'a> Writes<'a> {
 
     /// Whether a call with an unknown outcome, sent before `by_us`, may have deleted the key.
     pub(super) fn may_be_deleted(&self, key: &Bytes, by_us: u64) -> bool {
-        self.unanswered_us.get(key).is_some_and(|sent_us| *sent_us <= by_us)
+        self.unresolved_us.get(key).is_some_and(|sent_us| *sent_us <= by_us)
     }
 
     /// Whether a key with this value may be missing without a known deletion: because of an
-    /// unanswered call, or the end of a lease.
+    /// call without a response, or the end of a lease.
     pub(super) fn can_vanish(&self, key: &'a Bytes, value: &'a Bytes) -> bool {
         let writers = self.writers(key, value);
         let leases = writers.iter().filter_map(|writer| Some(writer.call.write()?.2));
         writers.is_empty()
-            || self.unanswered_us.contains_key(key)
+            || self.unresolved_us.contains_key(key)
             || leases.into_iter().any(|lease| lease != 0)
     }
 }
 
-/// The write that an answer proves: that of the call itself, or the one that a read returned.
-fn told(operation: &Operation) -> Option<(&Bytes, u64, Option<&Bytes>)> {
-    let Outcome::Ok { answer, .. } = &operation.outcome else { return None };
-    match (&operation.call, answer) {
-        (Call::Get { key, .. }, Answer::Got { found: Some(found), .. }) => {
+/// The write that a response proves: that of the call itself, or the one that a read returned.
+fn proven_write(operation: &Operation) -> Option<(&Bytes, u64, Option<&Bytes>)> {
+    let Outcome::Ok { response, .. } = &operation.outcome else { return None };
+    match (&operation.call, response) {
+        (Call::Get { key, .. }, Response::Got { found: Some(found), .. }) => {
             Some((key, found.mod_revision, Some(&found.value)))
         }
         (Call::Delete { key, .. }, _) => Some((key, operation.wrote_at()?, None)),
@@ -185,5 +187,5 @@ const fn may_leave_no_key(call: &Call) -> Option<&Bytes> {
 
 /// Formats a value for a message.
 pub(super) fn shown(value: Option<&Bytes>) -> String {
-    value.map_or_else(|| "deleted".to_owned(), |value| Shown(value).to_string())
+    value.map_or_else(|| "deleted".to_owned(), |value| Escaped(value).to_string())
 }

@@ -2,7 +2,7 @@
 //! holder.
 //!
 //! The check is based on what clients know. The server renews a lease after the request was sent,
-//! so the lease must exist until that time plus its time to live. It renews it before the answer
+//! so the lease must exist until that time plus its time to live. It renews it before the response
 //! arrives, so the lease must have ended some time after that moment plus its time to live. In
 //! between, both are allowed. The replicated clock stops while no leader has a quorum, so the
 //! disturbed periods do not count towards the latest end. For the earliest end there are no
@@ -12,16 +12,16 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Bounds, Rule, Violation};
+use super::{CheckBounds, Rule, Violation};
 use crate::{
-    checkers::known_writes::{Witness, Writes},
-    history::{Answer, Call, Consistency, Expected, History, Operation, Outcome, Shown},
+    checkers::known_writes::{KnownWrites, WriteSource},
+    history::{Call, Consistency, Escaped, ExpectedState, History, Operation, Outcome, Response},
 };
 
 /// The earliest possible end of each lease in simulated microseconds: its first revocation, or the
 /// expiry after its last acknowledged renewal.
 #[must_use]
-pub fn earliest_ends_us(history: &History, bounds: &Bounds) -> BTreeMap<u64, u64> {
+pub fn earliest_ends_us(history: &History, bounds: &CheckBounds) -> BTreeMap<u64, u64> {
     let leases = Leases::gather(history);
     leases.0.into_iter().map(|(id, lease)| (id, lease.earliest_end_us(bounds))).collect()
 }
@@ -29,8 +29,12 @@ pub fn earliest_ends_us(history: &History, bounds: &Bounds) -> BTreeMap<u64, u64
 /// Checks the leases of a history. `disturbed_us` are the periods in which the replicated clock may
 /// have stopped, ordered and without overlap.
 #[must_use]
-pub fn check(history: &History, bounds: &Bounds, disturbed_us: &[(u64, u64)]) -> Vec<Violation> {
-    let (writes, _contradictions) = Writes::gather(history);
+pub fn check(
+    history: &History,
+    bounds: &CheckBounds,
+    disturbed_us: &[(u64, u64)],
+) -> Vec<Violation> {
+    let (writes, _contradictions) = KnownWrites::gather(history);
     let leases = Leases::gather(history);
     let mut violations = leases.gone_early(history, bounds);
     violations.extend(leases.deleted_early(&writes, bounds));
@@ -40,12 +44,12 @@ pub fn check(history: &History, bounds: &Bounds, disturbed_us: &[(u64, u64)]) ->
     violations
 }
 
-/// Reports answers that show a lease as alive although it was known to have ended before the
+/// Reports responses that show a lease as alive although it was known to have ended before the
 /// request.
 fn revived(history: &History) -> Vec<Violation> {
     let mut gone: BTreeMap<u64, &Operation> = BTreeMap::new();
     for operation in &history.operations {
-        let revoked = match (&operation.call, operation.answer()) {
+        let revoked = match (&operation.call, operation.response()) {
             (Call::LeaseRevoke { lease }, Some(_)) => Some(*lease),
             _ => shows_gone(operation),
         };
@@ -55,14 +59,16 @@ fn revived(history: &History) -> Vec<Violation> {
             *first = operation;
         }
     }
-    let alive = |operation: &Operation| match (&operation.call, operation.answer()?.1) {
-        (Call::LeaseKeepAlive { lease }, Answer::LeaseKeptAlive { ttl_ms: Some(_) })
-        | (Call::LeaseTimeToLive { lease }, Answer::LeaseTold { left_ms: Some(_) }) => Some(*lease),
+    let alive = |operation: &Operation| match (&operation.call, operation.response()?.1) {
+        (Call::LeaseKeepAlive { lease }, Response::LeaseKeptAlive { ttl_ms: Some(_) })
+        | (Call::LeaseTimeToLive { lease }, Response::LeaseTimeToLive { left_ms: Some(_) }) => {
+            Some(*lease)
+        }
         _ => None,
     };
     let revived = history.operations.iter().filter_map(|operation| {
         let first = gone.get(&alive(operation)?)?;
-        // A client sends one request at a time, so its next request follows the answer.
+        // A client sends one request at a time, so its next request follows the response.
         let after = first.settled_us() < operation.invoked_us
             || first.settled_us() == operation.invoked_us && first.client == operation.client;
         after.then(|| Violation {
@@ -90,8 +96,8 @@ struct Lease<'a> {
 }
 
 impl Lease<'_> {
-    fn earliest_end_us(&self, bounds: &Bounds) -> u64 {
-        let certain = self.renewals.iter().filter(|renewal| renewal.answer().is_some());
+    fn earliest_end_us(&self, bounds: &CheckBounds) -> u64 {
+        let certain = self.renewals.iter().filter(|renewal| renewal.response().is_some());
         let renewed_us = certain.map(|renewal| renewal.invoked_us).max().unwrap_or(0);
         let runs_out_us = renewed_us.saturating_add(bounds.shortest_us(self.ttl_ms));
         self.revoked_us.map_or(runs_out_us, |revoked_us| revoked_us.min(runs_out_us))
@@ -114,7 +120,7 @@ impl<'a> Leases<'a> {
         for operation in &history.operations {
             match (&operation.call, &operation.outcome) {
                 (_, Outcome::Refused { .. }) => {}
-                (_, Outcome::Ok { answer: Answer::LeaseGranted { lease, ttl_ms }, .. }) => {
+                (_, Outcome::Ok { response: Response::LeaseGranted { lease, ttl_ms }, .. }) => {
                     let lease = leases.entry(*lease).or_default();
                     lease.ttl_ms = *ttl_ms;
                     lease.renewals.push(operation);
@@ -122,7 +128,7 @@ impl<'a> Leases<'a> {
                 (
                     Call::LeaseKeepAlive { lease },
                     Outcome::Unknown
-                    | Outcome::Ok { answer: Answer::LeaseKeptAlive { ttl_ms: Some(_) }, .. },
+                    | Outcome::Ok { response: Response::LeaseKeptAlive { ttl_ms: Some(_) }, .. },
                 ) => leases.entry(*lease).or_default().renewals.push(operation),
                 (Call::LeaseRevoke { lease }, _) => {
                     let revoked_us = &mut leases.entry(*lease).or_default().revoked_us;
@@ -134,8 +140,8 @@ impl<'a> Leases<'a> {
         Self(leases)
     }
 
-    /// Reports answers that the lease does not exist before its earliest possible end.
-    fn gone_early(&self, history: &History, bounds: &Bounds) -> Vec<Violation> {
+    /// Reports responses that the lease does not exist before its earliest possible end.
+    fn gone_early(&self, history: &History, bounds: &CheckBounds) -> Vec<Violation> {
         let mut violations = Vec::new();
         for operation in &history.operations {
             let Some(id) = shows_gone(operation) else { continue };
@@ -149,12 +155,12 @@ impl<'a> Leases<'a> {
     }
 
     /// Reports keys that were deleted with a lease before its earliest possible end.
-    fn deleted_early(&self, writes: &Writes<'a>, bounds: &Bounds) -> Vec<Violation> {
+    fn deleted_early(&self, writes: &KnownWrites<'a>, bounds: &CheckBounds) -> Vec<Violation> {
         let mut violations = Vec::new();
         for (key, known) in writes.iter() {
             let mut attached: Option<u64> = None;
             for (revision, write) in known {
-                let (Witness::Watch(watched), None) = (write.witness, write.value) else {
+                let (WriteSource::Watch(watched), None) = (write.source, write.value) else {
                     attached = write.value.and_then(|value| single_lease(writes, key, value));
                     continue;
                 };
@@ -170,7 +176,7 @@ impl<'a> Leases<'a> {
                         what: format!(
                             "{} went with lease {id} at revision {revision}, but the lease was \
                              promised to live until {}",
-                            Shown(key),
+                            Escaped(key),
                             crate::timeline::Seconds(lease.earliest_end_us(bounds)),
                         ),
                     });
@@ -184,8 +190,8 @@ impl<'a> Leases<'a> {
     fn outlived(
         &self,
         history: &'a History,
-        writes: &Writes<'a>,
-        bounds: &Bounds,
+        writes: &KnownWrites<'a>,
+        bounds: &CheckBounds,
         disturbed_us: &[(u64, u64)],
     ) -> Vec<Violation> {
         let mut violations = Vec::new();
@@ -217,10 +223,10 @@ impl<'a> Leases<'a> {
     }
 
     /// Reports locks that were acquired while the lease of the previous holder was still valid.
-    fn two_holders(&self, history: &'a History, bounds: &Bounds) -> Vec<Violation> {
+    fn two_holders(&self, history: &'a History, bounds: &CheckBounds) -> Vec<Violation> {
         let mut held: BTreeMap<&Bytes, Vec<(u64, &Operation, u64)>> = BTreeMap::new();
         for operation in &history.operations {
-            if let Call::CompareAndSet { key, expected: Expected::Absent, lease, .. } =
+            if let Call::CompareAndSet { key, expected: ExpectedState::Absent, lease, .. } =
                 &operation.call
                 && *lease != 0
                 && let Some(revision) = operation.wrote_at()
@@ -242,7 +248,7 @@ impl<'a> Leases<'a> {
                         node: Some(second.node),
                         what: format!(
                             "{} has two holders: {first}; and while its lease {lease} lives: {second}",
-                            Shown(key)
+                            Escaped(key)
                         ),
                     });
                 }
@@ -252,32 +258,36 @@ impl<'a> Leases<'a> {
     }
 }
 
-/// The lease that does not exist according to the answer.
+/// The lease that does not exist according to the response.
 fn shows_gone(operation: &Operation) -> Option<u64> {
-    match (&operation.call, operation.answer()?.1) {
-        (Call::LeaseKeepAlive { lease }, Answer::LeaseKeptAlive { ttl_ms: None })
-        | (Call::LeaseTimeToLive { lease }, Answer::LeaseTold { left_ms: None }) => Some(*lease),
+    match (&operation.call, operation.response()?.1) {
+        (Call::LeaseKeepAlive { lease }, Response::LeaseKeptAlive { ttl_ms: None })
+        | (Call::LeaseTimeToLive { lease }, Response::LeaseTimeToLive { left_ms: None }) => {
+            Some(*lease)
+        }
         _ => None,
     }
 }
 
-/// The lease that exists according to the answer: the renewed one, or that of the key.
-fn shows_alive<'a>(operation: &'a Operation, writes: &Writes<'a>) -> Option<u64> {
-    match (&operation.call, operation.answer()?.1) {
-        (Call::LeaseKeepAlive { lease }, Answer::LeaseKeptAlive { ttl_ms: Some(_) }) => {
+/// The lease that exists according to the response: the renewed one, or that of the key.
+fn shows_alive<'a>(operation: &'a Operation, writes: &KnownWrites<'a>) -> Option<u64> {
+    match (&operation.call, operation.response()?.1) {
+        (Call::LeaseKeepAlive { lease }, Response::LeaseKeptAlive { ttl_ms: Some(_) }) => {
             Some(*lease)
         }
-        (Call::LeaseTimeToLive { lease }, Answer::LeaseTold { left_ms: Some(_) }) => Some(*lease),
+        (Call::LeaseTimeToLive { lease }, Response::LeaseTimeToLive { left_ms: Some(_) }) => {
+            Some(*lease)
+        }
         (
             Call::Get { key, consistency: Consistency::Linearizable },
-            Answer::Got { found: Some(found), .. },
+            Response::Got { found: Some(found), .. },
         ) => single_lease(writes, key, &found.value),
         _ => None,
     }
 }
 
 /// The lease of a key with this value, if all writes of the value have the same lease.
-fn single_lease<'a>(writes: &Writes<'a>, key: &'a Bytes, value: &'a Bytes) -> Option<u64> {
+fn single_lease<'a>(writes: &KnownWrites<'a>, key: &'a Bytes, value: &'a Bytes) -> Option<u64> {
     let mut leases =
         writes.writers(key, value).iter().filter_map(|writer| Some(writer.call.write()?.2));
     let lease = leases.next()?;
@@ -308,13 +318,13 @@ fn healthy_us(from_us: u64, to_us: u64, disturbed_us: &[(u64, u64)]) -> u64 {
     to_us.saturating_sub(from_us).saturating_sub(disturbed)
 }
 
-fn too_short(id: u64, operation: &Operation, end_us: u64, told: String) -> Violation {
+fn too_short(id: u64, operation: &Operation, end_us: u64, reported: String) -> Violation {
     Violation {
         at_us: operation.settled_us(),
         rule: Rule::LeaseTooShort,
         node: Some(operation.node),
         what: format!(
-            "lease {id} was promised to live until {}, but: {told}",
+            "lease {id} was promised to live until {}, but: {reported}",
             crate::timeline::Seconds(end_us)
         ),
     }
@@ -324,33 +334,33 @@ fn too_short(id: u64, operation: &Operation, end_us: u64, told: String) -> Viola
 mod tests {
     use super::*;
     use crate::checkers::test_histories::{
-        Told, compared, created, delete, deleted, found, get, granted, history, kept_alive, leased,
-        lock, ok, watch,
+        TimedCall, compared, created, delete, deleted, found, get, granted, history, kept_alive,
+        leased, lock, ok, watch,
     };
 
     const MS: u64 = 1_000;
 
-    fn grant(at_ms: u64) -> Told {
+    fn grant(at_ms: u64) -> TimedCall {
         (at_ms * MS, (at_ms + 5) * MS, Call::LeaseGrant { ttl_ms: 1_000 }, granted(7, 1_000))
     }
 
-    fn keep_alive(at_ms: u64, ttl_ms: Option<u64>) -> Told {
+    fn keep_alive(at_ms: u64, ttl_ms: Option<u64>) -> TimedCall {
         let call = Call::LeaseKeepAlive { lease: 7 };
         (at_ms * MS, (at_ms + 5) * MS, call, kept_alive(2, ttl_ms))
     }
 
-    fn revoke(at_ms: u64) -> Told {
-        let outcome = ok(3, Answer::LeaseRevoked { deleted: 0 });
+    fn revoke(at_ms: u64) -> TimedCall {
+        let outcome = ok(3, Response::LeaseRevoked { deleted: 0 });
         (at_ms * MS, (at_ms + 5) * MS, Call::LeaseRevoke { lease: 7 }, outcome)
     }
 
-    fn take(at_ms: u64, value: &str, lease: u64, revision: u64) -> Told {
-        let call = lock("lock", Expected::Absent, value, lease);
+    fn take(at_ms: u64, value: &str, lease: u64, revision: u64) -> TimedCall {
+        let call = lock("lock", ExpectedState::Absent, value, lease);
         (at_ms * MS, (at_ms + 5) * MS, call, compared(revision, true))
     }
 
-    fn broken(calls: Vec<Told>, disturbed_us: &[(u64, u64)]) -> Vec<Rule> {
-        let violations = check(&history(calls), &Bounds::default(), disturbed_us);
+    fn broken(calls: Vec<TimedCall>, disturbed_us: &[(u64, u64)]) -> Vec<Rule> {
+        let violations = check(&history(calls), &CheckBounds::default(), disturbed_us);
         violations.into_iter().map(|violation| violation.rule).collect()
     }
 
@@ -366,20 +376,20 @@ mod tests {
     #[test]
     fn a_fast_clock_is_allowed_for_only_as_far_as_stated() {
         let calls = vec![grant(0), keep_alive(960, None)];
-        let bounds = Bounds { clock_error_per_mille: 50, ..Bounds::default() };
+        let bounds = CheckBounds { clock_error_per_mille: 50, ..CheckBounds::default() };
         assert_eq!(check(&history(calls.clone()), &bounds, &[]), []);
-        let bounds = Bounds { clock_error_per_mille: 10, ..bounds };
+        let bounds = CheckBounds { clock_error_per_mille: 10, ..bounds };
         assert_eq!(check(&history(calls), &bounds, &[]).len(), 1);
     }
 
     #[test]
     fn a_key_deleted_before_its_lease_ends_is_found() {
         let calls = vec![grant(0), (10 * MS, 15 * MS, leased("a", "1", 7), created(2))];
-        let seen = |calls: Vec<Told>, at_ms: u64| {
+        let seen = |calls: Vec<TimedCall>, at_ms: u64| {
             let mut history = history(calls);
             watch(&mut history, 0, 20 * MS, 2, &[("a", Some("1"))]);
             watch(&mut history, 0, at_ms * MS, 3, &[("a", None)]);
-            check(&history, &Bounds::default(), &[]).len()
+            check(&history, &CheckBounds::default(), &[]).len()
         };
         assert_eq!(seen(calls.clone(), 500), 1);
         assert_eq!(seen(calls.clone(), 1_000), 0);
@@ -419,22 +429,22 @@ mod tests {
 
     #[test]
     fn a_lease_that_comes_back_is_found() {
-        let told = |at_ms: u64, left_ms| {
+        let reported = |at_ms: u64, left_ms| {
             let call = Call::LeaseTimeToLive { lease: 7 };
-            (at_ms * MS, (at_ms + 5) * MS, call, ok(3, Answer::LeaseTold { left_ms }))
+            (at_ms * MS, (at_ms + 5) * MS, call, ok(3, Response::LeaseTimeToLive { left_ms }))
         };
         let revoked = vec![grant(0), revoke(100), keep_alive(200, Some(1_000))];
         assert_eq!(broken(revoked, &[]), [Rule::LeaseRevived]);
         assert_eq!(
-            broken(vec![grant(0), revoke(100), told(200, Some(1))], &[]),
+            broken(vec![grant(0), revoke(100), reported(200, Some(1))], &[]),
             [Rule::LeaseRevived]
         );
-        assert_eq!(broken(vec![grant(0), revoke(100), told(200, None)], &[]), []);
-        let found_ended = vec![grant(0), told(1_100, None), keep_alive(1_200, Some(1_000))];
+        assert_eq!(broken(vec![grant(0), revoke(100), reported(200, None)], &[]), []);
+        let found_ended = vec![grant(0), reported(1_100, None), keep_alive(1_200, Some(1_000))];
         assert!(broken(found_ended, &[]).contains(&Rule::LeaseRevived));
-        // The keep-alive was sent before the revocation was answered.
+        // The keep-alive was sent before the revocation was acknowledged.
         assert_eq!(broken(vec![grant(0), revoke(100), keep_alive(103, Some(1_000))], &[]), []);
-        assert_eq!(broken(vec![grant(0), told(900, None)], &[]), [Rule::LeaseTooShort]);
+        assert_eq!(broken(vec![grant(0), reported(900, None)], &[]), [Rule::LeaseTooShort]);
     }
 
     #[test]

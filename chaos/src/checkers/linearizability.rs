@@ -15,12 +15,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use self::{
-    key_model::{Act, Expect, KeyCall, KeyModel, KeyState, Reply},
-    search::{Interval, Verdict, search},
+    key_model::{Expect, KeyCall, KeyModel, KeyOp, KeyState, Reply},
+    search::{Interval, SearchResult, search},
 };
 use super::{Rule, Violation};
 use crate::history::{
-    Answer, Call, Consistency, Expected, History, Operation, Origin, Outcome, Shown,
+    Call, Consistency, Escaped, ExpectedState, History, Operation, Origin, Outcome, Response,
 };
 
 /// The result of the search.
@@ -44,11 +44,11 @@ pub fn check(
 ) -> Linearizability {
     let mut found = Linearizability::default();
     for (key, operations) in by_key(history) {
-        let partition = Partition::new(operations);
+        let partition = KeyHistory::new(operations);
         match search(&KeyModel { lease_ends_us }, &partition.calls, steps_max) {
-            Verdict::Explained => found.keys_settled += 1,
-            Verdict::GaveUp => found.keys_given_up += 1,
-            Verdict::Contradicted { stuck, states } => {
+            SearchResult::Linearizable => found.keys_settled += 1,
+            SearchResult::GaveUp => found.keys_given_up += 1,
+            SearchResult::NotLinearizable { stuck, states } => {
                 found.keys_settled += 1;
                 found.violations.push(partition.violation(key, stuck, &states));
             }
@@ -74,15 +74,15 @@ fn by_key(history: &History) -> BTreeMap<&Bytes, Vec<&Operation>> {
 }
 
 /// The calls on one key, converted for the search.
-struct Partition<'a> {
+struct KeyHistory<'a> {
     operations: Vec<&'a Operation>,
     calls: Vec<Interval<KeyCall>>,
     values: Vec<&'a Bytes>,
 }
 
-impl<'a> Partition<'a> {
+impl<'a> KeyHistory<'a> {
     fn new(operations: Vec<&'a Operation>) -> Self {
-        let mut numbers = Numbers::default();
+        let mut numbers = ValueIds::default();
         let mut origins: BTreeMap<&Origin, u32> = BTreeMap::new();
         for operation in &operations {
             *origins.entry(operation.call.origin()).or_default() += 1;
@@ -107,7 +107,7 @@ impl<'a> Partition<'a> {
         let states: Vec<_> = states.iter().take(3).map(|state| self.describe(state)).collect();
         let what = format!(
             "no order of the calls on {} explains {operation}; before it the key was {}",
-            Shown(key),
+            Escaped(key),
             states.join(", or ")
         );
         Violation {
@@ -122,7 +122,7 @@ impl<'a> Partition<'a> {
         let Some(present) = state.present else {
             return format!("absent at revision {} or later", state.revision);
         };
-        let value = Shown(self.values[present.value as usize]);
+        let value = Escaped(self.values[present.value as usize]);
         if present.earliest == present.latest {
             format!("{value} of revision {}", present.latest)
         } else {
@@ -133,12 +133,12 @@ impl<'a> Partition<'a> {
 
 /// Numbers the distinct values.
 #[derive(Default)]
-struct Numbers<'a> {
+struct ValueIds<'a> {
     numbers: BTreeMap<&'a Bytes, u32>,
     values: Vec<&'a Bytes>,
 }
 
-impl<'a> Numbers<'a> {
+impl<'a> ValueIds<'a> {
     fn of(&mut self, value: &'a Bytes) -> u32 {
         *self.numbers.entry(value).or_insert_with(|| {
             self.values.push(value);
@@ -150,45 +150,45 @@ impl<'a> Numbers<'a> {
 fn interval<'a>(
     operation: &'a Operation,
     origin: Option<u32>,
-    numbers: &mut Numbers<'a>,
+    numbers: &mut ValueIds<'a>,
 ) -> Interval<KeyCall> {
-    let act = match &operation.call {
-        Call::Put { value, lease, .. } => Act::Put { value: numbers.of(value), lease: *lease },
+    let op = match &operation.call {
+        Call::Put { value, lease, .. } => KeyOp::Put { value: numbers.of(value), lease: *lease },
         Call::CompareAndSet { expected, value, lease, .. } => {
             let expected = match expected {
-                Expected::Absent | Expected::ModRevision(0) => Expect::Absent,
-                Expected::ModRevision(revision) => Expect::ModRevision(*revision),
-                Expected::Value(value) => Expect::Value(numbers.of(value)),
+                ExpectedState::Absent | ExpectedState::ModRevision(0) => Expect::Absent,
+                ExpectedState::ModRevision(revision) => Expect::ModRevision(*revision),
+                ExpectedState::Value(value) => Expect::Value(numbers.of(value)),
             };
-            Act::CompareAndSet { expected, value: numbers.of(value), lease: *lease }
+            KeyOp::CompareAndSet { expected, value: numbers.of(value), lease: *lease }
         }
-        Call::Delete { .. } => Act::Delete,
-        _ => Act::Get,
+        Call::Delete { .. } => KeyOp::Delete,
+        _ => KeyOp::Get,
     };
-    let reply = operation.answer().and_then(|(revision, answer)| match answer {
-        Answer::Put { created: did }
-        | Answer::Deleted { deleted: did }
-        | Answer::Compared { succeeded: did } => Some(Reply::Wrote { revision, did: *did }),
-        Answer::Got { found, .. } => Some(Reply::Read {
+    let reply = operation.response().and_then(|(revision, response)| match response {
+        Response::Put { created: did }
+        | Response::Deleted { deleted: did }
+        | Response::Compared { succeeded: did } => Some(Reply::Wrote { revision, did: *did }),
+        Response::Got { found, .. } => Some(Reply::Read {
             revision,
             found: found.as_ref().map(|found| (numbers.of(&found.value), found.mod_revision)),
         }),
-        Answer::LeaseGranted { .. }
-        | Answer::LeaseKeptAlive { .. }
-        | Answer::LeaseRevoked { .. }
-        | Answer::LeaseTold { .. }
-        | Answer::Compacted => None,
+        Response::LeaseGranted { .. }
+        | Response::LeaseKeptAlive { .. }
+        | Response::LeaseRevoked { .. }
+        | Response::LeaseTimeToLive { .. }
+        | Response::Compacted => None,
     });
     // A repeated write returns the revision of the first one, which does not tell when the
     // repetition was processed.
     let repeats =
         origin.is_some() && matches!(operation.outcome, Outcome::Ok { repeated: true, .. });
     let rank = operation
-        .answer()
-        .filter(|_answer| !repeats)
+        .response()
+        .filter(|_response| !repeats)
         .map(|(revision, _)| 2 * revision + u64::from(operation.wrote_at().is_none()));
     Interval {
-        call: KeyCall { act, origin, reply },
+        call: KeyCall { op, origin, reply },
         invoked_us: operation.invoked_us,
         settled_us: reply.map(|_reply| operation.settled_us()),
         rank,
@@ -202,18 +202,18 @@ mod tests {
     use crate::checkers::{
         test_histories,
         test_histories::{
-            Told, bytes, compared, created, delete, deleted, found, get, keyed, leased, nothing,
-            overwritten, put, refused, repeated, swap,
+            TimedCall, bytes, compared, created, delete, deleted, found, get, keyed, leased,
+            nothing, overwritten, put, refused, repeated, swap,
         },
     };
 
     const STEPS_MAX: u64 = 100_000;
 
-    fn verdict(calls: Vec<Told>) -> Linearizability {
+    fn verdict(calls: Vec<TimedCall>) -> Linearizability {
         check(&test_histories::history(calls), &BTreeMap::from([(7, 1_000)]), STEPS_MAX)
     }
 
-    fn holds(calls: Vec<Told>) -> bool {
+    fn holds(calls: Vec<TimedCall>) -> bool {
         let verdict = verdict(calls);
         assert_eq!(verdict.keys_given_up, 0);
         verdict.violations.is_empty()
@@ -224,8 +224,8 @@ mod tests {
         assert!(holds(vec![
             (0, 1, get("k"), nothing(1)),
             (2, 3, put("k", "a"), created(2)),
-            (4, 5, swap("k", Expected::ModRevision(2), "b"), compared(3, true)),
-            (6, 7, swap("k", Expected::Value(bytes("a")), "c"), compared(3, false)),
+            (4, 5, swap("k", ExpectedState::ModRevision(2), "b"), compared(3, true)),
+            (6, 7, swap("k", ExpectedState::Value(bytes("a")), "c"), compared(3, false)),
             (8, 9, get("k"), found(5, "b", 3)),
             (10, 11, delete("k"), deleted(6, true)),
             (12, 13, delete("k"), deleted(6, false)),
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_answer_to_a_linearizable_read_is_found() {
+    fn a_stale_response_to_a_linearizable_read_is_found() {
         let verdict = verdict(vec![
             (0, 1, put("k", "a"), created(2)),
             (2, 3, put("k", "b"), overwritten(3)),
@@ -299,12 +299,12 @@ mod tests {
     fn two_swaps_of_the_same_value_cannot_both_succeed() {
         assert!(!holds(vec![
             (0, 1, put("k", "a"), created(2)),
-            (2, 9, swap("k", Expected::ModRevision(2), "b"), compared(3, true)),
-            (2, 9, swap("k", Expected::ModRevision(2), "c"), compared(4, true)),
+            (2, 9, swap("k", ExpectedState::ModRevision(2), "b"), compared(3, true)),
+            (2, 9, swap("k", ExpectedState::ModRevision(2), "c"), compared(4, true)),
         ]));
         assert!(!holds(vec![
-            (0, 9, swap("k", Expected::Absent, "b"), compared(3, true)),
-            (0, 9, swap("k", Expected::Absent, "c"), compared(4, true)),
+            (0, 9, swap("k", ExpectedState::Absent, "b"), compared(3, true)),
+            (0, 9, swap("k", ExpectedState::Absent, "c"), compared(4, true)),
         ]));
     }
 
@@ -312,16 +312,16 @@ mod tests {
     fn a_swap_may_depend_on_a_write_of_unknown_outcome() {
         assert!(holds(vec![
             (0, 1, put("k", "a"), Outcome::Unknown),
-            (2, 3, swap("k", Expected::ModRevision(2), "b"), compared(3, true)),
+            (2, 3, swap("k", ExpectedState::ModRevision(2), "b"), compared(3, true)),
         ]));
         assert!(!holds(vec![
             (0, 1, put("k", "a"), Outcome::Unknown),
-            (2, 3, swap("k", Expected::ModRevision(4), "b"), compared(3, true)),
+            (2, 3, swap("k", ExpectedState::ModRevision(4), "b"), compared(3, true)),
         ]));
     }
 
     #[test]
-    fn a_repeated_write_gets_the_answer_of_the_first_one() {
+    fn a_repeated_write_gets_the_response_of_the_first_one() {
         assert!(holds(vec![
             (0, 1, keyed("k", "a", "x"), Outcome::Unknown),
             (2, 3, put("k", "b"), overwritten(3)),

@@ -1,9 +1,9 @@
 //! Checks that the cluster recovers after the last fault: it has one leader, serves new writes and
 //! reads, and all replicas are equal.
 
-use super::{Bounds, Rule, Violation, durability::Replica};
+use super::{CheckBounds, Rule, Violation, durability::Replica};
 use crate::{
-    history::{Answer, History},
+    history::{History, Response},
     timeline::{EventKind, Role, Timeline},
 };
 
@@ -13,7 +13,7 @@ pub fn check(
     timeline: &Timeline,
     history: &History,
     replicas: &[Replica],
-    bounds: &Bounds,
+    bounds: &CheckBounds,
 ) -> Vec<Violation> {
     let healed = timeline.events().iter().rfind(|event| event.kind == EventKind::Healed);
     let Some(healed_us) = healed.map(|event| event.at_us) else { return Vec::new() };
@@ -23,8 +23,8 @@ pub fn check(
     violations
 }
 
-/// Whether enough calls sent after the last fault were answered in time.
-fn serves(history: &History, healed_us: u64, bounds: &Bounds) -> Vec<Violation> {
+/// Whether enough calls sent after the last fault were served in time.
+fn serves(history: &History, healed_us: u64, bounds: &CheckBounds) -> Vec<Violation> {
     let until_us = healed_us + 1_000 * bounds.liveness_ms;
     let (mut writes, mut reads) = (0, 0);
     let sent_after = history.operations.partition_point(|sent| sent.invoked_us < healed_us);
@@ -34,7 +34,7 @@ fn serves(history: &History, healed_us: u64, bounds: &Bounds) -> Vec<Violation> 
         }
         if operation.wrote_at().is_some() {
             writes += 1;
-        } else if let Some((_, Answer::Got { staleness: None, .. })) = operation.answer() {
+        } else if let Some((_, Response::Got { staleness: None, .. })) = operation.response() {
             reads += 1;
         }
     }
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
     use crate::checkers::test_histories::{created, found, get, history, put};
 
-    const BOUNDS: Bounds = Bounds {
+    const BOUNDS: CheckBounds = CheckBounds {
         clock_error_per_mille: 0,
         lease_end_ms: 0,
         recovery_ms: 0,

@@ -1,6 +1,6 @@
 //! Checks the rules of Raft and of replication while the nodes run.
 //!
-//! [`Cluster`] receives every event of every node and, as often as the simulation reports it, the
+//! [`RaftChecker`] receives every event of every node and, as often as the simulation reports it, the
 //! state of each node, and finds a violation at the event that causes it. It keeps a copy of every
 //! log (without payloads), the committed entries, and a hash of the store's state for each
 //! sequence.
@@ -19,11 +19,13 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::{
-    members::Members,
-    node::{Applied, Node, Start, show_entry},
+    members::MembershipChecker,
+    node::{Applied, NodeChecker, RecoveredState, show_entry},
 };
 use crate::{
-    checkers::{Ballot, Configuration, EntryMark, Evidence, NodeEvent, NodeState, Rule, Violation},
+    checkers::{
+        Configuration, DurabilitySource, EntryDigest, NodeEvent, NodeState, Rule, Violation, Vote,
+    },
     timeline::Role,
 };
 
@@ -32,28 +34,28 @@ const VIOLATIONS_MAX: usize = 50;
 
 /// Checks a cluster while it runs.
 #[derive(Debug)]
-pub struct Cluster {
-    evidence: Evidence,
-    members: Members,
-    nodes: BTreeMap<u32, Node>,
+pub struct RaftChecker {
+    source: DurabilitySource,
+    members: MembershipChecker,
+    nodes: BTreeMap<u32, NodeChecker>,
     /// The committed entry at each index, and the first node that reported it.
-    committed: BTreeMap<u64, (EntryMark, u32)>,
+    committed: BTreeMap<u64, (EntryDigest, u32)>,
     /// By index and term: the hash of the entry, the term of the previous entry, and the node that
     /// reported it.
     entries: BTreeMap<(u64, u64), (u64, Option<u64>, u32)>,
     /// The leader of each term: the node that had this role, or that proposed an entry.
     leaders: BTreeMap<u64, u32>,
     /// The state of the store at each sequence.
-    stores: BTreeMap<u64, StoreMark>,
+    stores: BTreeMap<u64, StoreDigest>,
     /// The first entry with which the store reached a revision.
     revisions: BTreeMap<u64, u64>,
     /// The highest acknowledged log index.
     acknowledged: Option<u64>,
-    /// The changes of voters since the last call of [`Cluster::take_voter_changes`].
+    /// The changes of voters since the last call of [`RaftChecker::take_voter_changes`].
     voter_changes: Vec<VoterChange>,
     violations: Vec<Violation>,
     /// The number of violations reported so far, including those already taken out.
-    told: usize,
+    reported: usize,
 }
 
 /// A proposed change of the voters.
@@ -69,20 +71,20 @@ pub struct VoterChange {
 
 /// The state of a store at one sequence, and the first node that reported it.
 #[derive(Debug, Clone, Copy)]
-struct StoreMark {
+struct StoreDigest {
     revision: Option<u64>,
     state_hash: Option<u128>,
     node: u32,
 }
 
 /// Collects the violations of one node at one time.
-pub(super) struct Findings {
+pub(super) struct NodeViolations {
     at_us: u64,
     node: u32,
     violations: Vec<Violation>,
 }
 
-impl Findings {
+impl NodeViolations {
     const fn new(at_us: u64, node: u32) -> Self {
         Self { at_us, node, violations: Vec::new() }
     }
@@ -93,13 +95,13 @@ impl Findings {
     }
 }
 
-impl Cluster {
+impl RaftChecker {
     /// Creates the checker. It learns the members from the configuration entries in the log.
     #[must_use]
-    pub fn new(evidence: Evidence) -> Self {
+    pub fn new(source: DurabilitySource) -> Self {
         Self {
-            evidence,
-            members: Members::default(),
+            source,
+            members: MembershipChecker::default(),
             nodes: BTreeMap::new(),
             committed: BTreeMap::new(),
             entries: BTreeMap::new(),
@@ -109,7 +111,7 @@ impl Cluster {
             acknowledged: None,
             voter_changes: Vec::new(),
             violations: Vec::new(),
-            told: 0,
+            reported: 0,
         }
     }
 
@@ -121,7 +123,7 @@ impl Cluster {
             return Vec::new();
         };
         let later = self.members.above(index, term);
-        let later = later.filter(|(place, _)| self.is_in_a_log(*place));
+        let later = later.filter(|(entry_id, _)| self.is_in_a_log(*entry_id));
         [newest].into_iter().chain(later.map(|(_, configuration)| configuration)).collect()
     }
 
@@ -142,15 +144,15 @@ impl Cluster {
     }
 
     /// Processes the reported state of a node.
-    pub fn stands(&mut self, at_us: u64, number: u32, now: NodeState) {
+    pub fn observe_state(&mut self, at_us: u64, number: u32, now: NodeState) {
         let node = self.nodes.entry(number).or_default();
         if node.state == Some(now) {
             return;
         }
-        let mut findings = Findings::new(at_us, number);
+        let mut findings = NodeViolations::new(at_us, number);
         let begins = node.begins_to_lead(&now);
         let committed_before = node.state.and_then(|state| state.committed);
-        node.stand(now, &mut findings);
+        node.check_state(now, &mut findings);
         node.state = Some(now);
         self.installs_committed(now, &mut findings);
         if begins {
@@ -171,20 +173,20 @@ impl Cluster {
     }
 
     /// Processes an event of a node.
-    pub fn happened(&mut self, at_us: u64, number: u32, event: NodeEvent) {
-        let mut findings = Findings::new(at_us, number);
-        let evidence = self.evidence;
+    pub fn record_event(&mut self, at_us: u64, number: u32, event: NodeEvent) {
+        let mut findings = NodeViolations::new(at_us, number);
+        let source = self.source;
         let node = self.nodes.entry(number).or_default();
         match event {
-            NodeEvent::Started { identity, ballot, snapshot, purged, entries } => {
+            NodeEvent::Started { identity, vote, snapshot, purged, entries } => {
                 if self.members.is_lost(identity) {
                     let what = format!("node id {identity:016x} is back after its disk was lost");
                     findings.add(Rule::IdentityReused, what);
                 }
                 let found = entries.clone();
-                let start = Start { identity, ballot, snapshot, purged, entries };
-                node.start(start, evidence, &mut findings);
-                self.votes(number, ballot);
+                let start = RecoveredState { identity, vote, snapshot, purged, entries };
+                node.start(start, source, &mut findings);
+                self.votes(number, vote);
                 let mut term_before = None;
                 for entry in found {
                     self.match_logs(number, entry, term_before, &mut findings);
@@ -197,9 +199,9 @@ impl Cluster {
                     self.members.lose(id, held);
                 }
             }
-            NodeEvent::DiskRotted => node.rot(),
+            NodeEvent::BitFlipped => node.flip_bit(),
             NodeEvent::Configured { index, term, configuration } => {
-                self.members.tell((index, term), configuration);
+                self.members.add_configuration((index, term), configuration);
             }
             NodeEvent::Appended(entries) => {
                 for entry in entries {
@@ -207,11 +209,11 @@ impl Cluster {
                 }
             }
             NodeEvent::Truncated { from } => self.truncate(number, from, &mut findings),
-            NodeEvent::Flushed { through } => node.flush(through, evidence, &mut findings),
+            NodeEvent::Flushed { through } => node.flush(through, source, &mut findings),
             NodeEvent::Durable { through } => node.durable(through),
-            NodeEvent::VoteSaved(ballot) => {
-                node.vote(ballot, &mut findings);
-                self.votes(number, Some(ballot));
+            NodeEvent::VoteSaved(vote) => {
+                node.vote(vote, &mut findings);
+                self.votes(number, Some(vote));
             }
             NodeEvent::Purged { through } => node.log.purge(through),
             NodeEvent::SnapshotSaved { index } => node.snapshot_saved(index),
@@ -221,12 +223,12 @@ impl Cluster {
                 }
                 node.applied = Some(Applied { index, sequence: Some(sequence) });
                 let store =
-                    StoreMark { revision: None, state_hash: Some(state_hash), node: number };
+                    StoreDigest { revision: None, state_hash: Some(state_hash), node: number };
                 self.compare_store(sequence, store, &mut findings);
             }
             NodeEvent::Applied { entry, sequence, revision, state_hash } => {
                 self.apply(number, entry, sequence, &mut findings);
-                let store = StoreMark { revision: Some(revision), state_hash, node: number };
+                let store = StoreDigest { revision: Some(revision), state_hash, node: number };
                 self.compare_store(sequence, store, &mut findings);
                 self.revisions.entry(revision).or_insert(entry.index);
             }
@@ -244,7 +246,7 @@ impl Cluster {
 
     /// Checks an acknowledged write: the entry of its revision must be on the disks of a majority.
     pub fn acknowledged(&mut self, at_us: u64, number: u32, revision: u64) {
-        let mut findings = Findings::new(at_us, number);
+        let mut findings = NodeViolations::new(at_us, number);
         // One entry can increase the revision by more than one.
         match self.revisions.range(revision..).next() {
             None => findings.add(
@@ -269,14 +271,14 @@ impl Cluster {
         self.keep(findings);
     }
 
-    fn keep(&mut self, findings: Findings) {
-        let room = VIOLATIONS_MAX - self.told;
+    fn keep(&mut self, findings: NodeViolations) {
+        let room = VIOLATIONS_MAX - self.reported;
         let before = self.violations.len();
         self.violations.extend(findings.violations.into_iter().take(room));
-        self.told += self.violations.len() - before;
+        self.reported += self.violations.len() - before;
     }
 
-    fn leads(&mut self, number: u32, term: u64, findings: &mut Findings) {
+    fn leads(&mut self, number: u32, term: u64, findings: &mut NodeViolations) {
         let leader = *self.leaders.entry(term).or_insert(number);
         if leader != number {
             let what = format!("it leads in term {term}, in which node {leader} led before");
@@ -285,16 +287,16 @@ impl Cluster {
     }
 
     /// Counts a ballot with a candidate as the vote of the node id that is in this node's folder.
-    fn votes(&mut self, number: u32, ballot: Option<Ballot>) {
+    fn votes(&mut self, number: u32, vote: Option<Vote>) {
         let id = self.nodes.get(&number).and_then(|node| node.identity);
-        if let Some(Ballot { term, voted_for: Some(candidate) }) = ballot
+        if let Some(Vote { term, voted_for: Some(candidate) }) = vote
             && let Some(id) = id
         {
             self.members.vote(term, candidate, id);
         }
     }
 
-    fn is_elected(&self, number: u32, term: u64, findings: &mut Findings) {
+    fn is_elected(&self, number: u32, term: u64, findings: &mut NodeViolations) {
         let id = self.nodes[&number].identity;
         let term_at = |index| self.term_at(number, index);
         if let Some((_, configuration)) = self.members.before(u64::MAX, term_at) {
@@ -318,16 +320,17 @@ impl Cluster {
     }
 
     /// Checks a configuration entry that a leader proposes.
-    fn propose_members(&mut self, number: u32, entry: EntryMark, findings: &mut Findings) {
+    fn propose_members(&mut self, number: u32, entry: EntryDigest, findings: &mut NodeViolations) {
         let next = (entry.index, entry.term);
         let term_at = |index| self.term_at(number, index);
-        let Some(before) = self.members.before(entry.index, term_at).map(|(place, _)| place) else {
+        let Some(before) = self.members.before(entry.index, term_at).map(|(entry_id, _)| entry_id)
+        else {
             return;
         };
         self.members.propose(number, before, next, findings);
         for (id, wanted) in self.members.promoted(findings.at_us, before, next) {
             let node = self.nodes.values().find(|node| node.identity == Some(id));
-            let held = node.and_then(Node::held);
+            let held = node.and_then(NodeChecker::held);
             if held < Some(wanted) {
                 let what = format!(
                     "it gives node {id:016x} a vote, whose disk holds entries up to {}; what was \
@@ -348,7 +351,7 @@ impl Cluster {
 
     /// Leader completeness: the log of a new leader contains all entries that were committed in
     /// earlier terms.
-    fn has_all_committed(&self, number: u32, term: u64, findings: &mut Findings) {
+    fn has_all_committed(&self, number: u32, term: u64, findings: &mut NodeViolations) {
         let node = &self.nodes[&number];
         let lacks = self
             .committed
@@ -371,7 +374,7 @@ impl Cluster {
     /// A snapshot from the leader is saved on disk before it replaces the store (figure 13 of the
     /// extended Raft paper, steps 5 and 8). In between, the snapshot position is after the applied
     /// one. This is allowed only on a node that does not lead, and only for committed entries.
-    fn installs_committed(&self, now: NodeState, findings: &mut Findings) {
+    fn installs_committed(&self, now: NodeState, findings: &mut NodeViolations) {
         let Some(snapshot) = now.snapshot.filter(|_index| now.snapshot > now.applied) else {
             return;
         };
@@ -390,7 +393,7 @@ impl Cluster {
 
     /// Log matching, by induction: entries with the same index and term are equal and have equal
     /// predecessors.
-    fn append(&mut self, number: u32, entry: EntryMark, findings: &mut Findings) {
+    fn append(&mut self, number: u32, entry: EntryDigest, findings: &mut NodeViolations) {
         let Some(node) = self.nodes.get_mut(&number) else { return };
         let before = entry.index.checked_sub(1).and_then(|before| node.log.get(before));
         let term_before = before.map(|before| before.term);
@@ -418,9 +421,9 @@ impl Cluster {
     fn match_logs(
         &mut self,
         number: u32,
-        entry: EntryMark,
+        entry: EntryDigest,
         term_before: Option<u64>,
-        findings: &mut Findings,
+        findings: &mut NodeViolations,
     ) {
         let known = self.entries.entry((entry.index, entry.term)).or_insert((
             entry.hash,
@@ -442,7 +445,7 @@ impl Cluster {
         }
     }
 
-    fn truncate(&mut self, number: u32, from: u64, findings: &mut Findings) {
+    fn truncate(&mut self, number: u32, from: u64, findings: &mut NodeViolations) {
         let Some(node) = self.nodes.get_mut(&number) else { return };
         let last = node.log.next();
         let committed = (from..last)
@@ -460,7 +463,7 @@ impl Cluster {
         number: u32,
         before: Option<u64>,
         committed: u64,
-        findings: &mut Findings,
+        findings: &mut NodeViolations,
     ) {
         for index in before.map_or(0, |before| before + 1)..=committed {
             if let Some(entry) = self.nodes[&number].log.get(index).copied() {
@@ -469,7 +472,7 @@ impl Cluster {
         }
     }
 
-    fn commit(&mut self, number: u32, entry: EntryMark, findings: &mut Findings) {
+    fn commit(&mut self, number: u32, entry: EntryDigest, findings: &mut NodeViolations) {
         if let Some((known, owner)) = self.committed.get(&entry.index) {
             if *known != entry {
                 let what = format!(
@@ -493,7 +496,13 @@ impl Cluster {
         }
     }
 
-    fn apply(&mut self, number: u32, entry: EntryMark, sequence: u64, findings: &mut Findings) {
+    fn apply(
+        &mut self,
+        number: u32,
+        entry: EntryDigest,
+        sequence: u64,
+        findings: &mut NodeViolations,
+    ) {
         let Some(node) = self.nodes.get_mut(&number) else { return };
         let before = node.applied.replace(Applied { index: entry.index, sequence: Some(sequence) });
         let in_log = node.log.get(entry.index).copied();
@@ -517,7 +526,7 @@ impl Cluster {
     }
 
     /// State machine safety: stores at the same sequence have the same state.
-    fn compare_store(&mut self, sequence: u64, store: StoreMark, findings: &mut Findings) {
+    fn compare_store(&mut self, sequence: u64, store: StoreDigest, findings: &mut NodeViolations) {
         let known = self.stores.entry(sequence).or_insert(store);
         let same_revision = agree(&mut known.revision, store.revision);
         let same_hash = agree(&mut known.state_hash, store.state_hash);
@@ -533,7 +542,7 @@ impl Cluster {
 
     /// Whether a majority has the entry on disk: a majority of the last configuration before it, or
     /// of a later one that the leader may have had in its log when it committed the entry.
-    fn majority_holds(&self, number: u32, entry: &EntryMark) -> bool {
+    fn majority_holds(&self, number: u32, entry: &EntryDigest) -> bool {
         // The entries before it are committed, too. The log of the reporting node may be outdated,
         // so committed entries take precedence.
         let term_at = |index| {
@@ -542,28 +551,28 @@ impl Cluster {
         };
         let in_front = self.members.before(entry.index + 1, term_at);
         let later = self.members.above(entry.index, entry.term);
-        let later = later.filter(|(place, _)| self.is_in_a_log(*place));
+        let later = later.filter(|(entry_id, _)| self.is_in_a_log(*entry_id));
         let mut configurations = in_front.into_iter().chain(later);
         configurations.any(|(_, configuration)| {
             configuration.has_majority(|id| {
-                let holds = |node: &Node| node.identity == Some(id) && node.holds(entry);
+                let holds = |node: &NodeChecker| node.identity == Some(id) && node.holds(entry);
                 self.nodes.values().any(holds) || self.members.held(id, entry.index)
             })
         })
     }
 
-    fn holders(&self, entry: &EntryMark) -> Vec<u32> {
+    fn holders(&self, entry: &EntryDigest) -> Vec<u32> {
         let holders = self.nodes.iter().filter(|(_, node)| node.holds(entry));
         holders.map(|(number, _)| *number).collect()
     }
 }
 
 /// Whether two reports of the same value agree. A missing value is filled in.
-fn agree<T: Copy + PartialEq>(known: &mut Option<T>, told: Option<T>) -> bool {
-    match (*known, told) {
-        (Some(known), Some(told)) => known == told,
-        (None, told) => {
-            *known = told;
+fn agree<T: Copy + PartialEq>(known: &mut Option<T>, reported: Option<T>) -> bool {
+    match (*known, reported) {
+        (Some(known), Some(reported)) => known == reported,
+        (None, reported) => {
+            *known = reported;
             true
         }
         (Some(_), None) => true,

@@ -10,20 +10,20 @@ use std::{collections::BTreeMap, fmt};
 use serde::Serialize;
 
 use crate::{
-    checkers::{Bounds, Rule, Violation},
+    checkers::{CheckBounds, Rule, Violation},
     timeline::{EventKind, FaultKind, FaultWindow, Role, Seconds, Timeline},
 };
 
 /// The category of a fault for statistics: its kind, and whether it affected the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct Blow {
+pub struct FaultClass {
     /// The kind of fault.
     pub kind: FaultKind,
     /// Whether it affected the leader.
     pub leader: bool,
 }
 
-impl fmt::Display for Blow {
+impl fmt::Display for FaultClass {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}", self.kind.as_str())?;
         if self.leader { formatter.write_str(", leader") } else { formatter.write_str(", others") }
@@ -34,13 +34,13 @@ impl fmt::Display for Blow {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Recovery {
     /// The category of the fault.
-    pub blow: Blow,
+    pub class: FaultClass,
     /// The start of the measured time, in simulated microseconds.
     pub from_us: u64,
     /// The time of the first acknowledgement of a write sent after that; `None` if there was none.
     pub recovered_us: Option<u64>,
     /// Whether no other fault was active until then.
-    pub alone: bool,
+    pub is_single: bool,
 }
 
 impl Recovery {
@@ -56,7 +56,7 @@ impl Recovery {
 #[must_use]
 pub fn recoveries(timeline: &Timeline) -> Vec<Recovery> {
     let faults = timeline.faults();
-    let writes = Writes::of(timeline);
+    let writes = AcknowledgedWrites::of(timeline);
     let leaders = Leaders::of(timeline);
     let mut recoveries = Vec::new();
     for (number, window) in faults.iter().enumerate() {
@@ -70,13 +70,13 @@ pub fn recoveries(timeline: &Timeline) -> Vec<Recovery> {
         };
         let leader = leaders.at(window.began_us);
         recoveries.push(Recovery {
-            blow: Blow {
+            class: FaultClass {
                 kind: window.fault.kind,
                 leader: leader.is_some_and(|leader| window.fault.nodes.contains(&leader)),
             },
             from_us,
             recovered_us,
-            alone: !faults.iter().enumerate().any(|other| others(&other)),
+            is_single: !faults.iter().enumerate().any(|other| others(&other)),
         });
     }
     recoveries
@@ -85,13 +85,13 @@ pub fn recoveries(timeline: &Timeline) -> Vec<Recovery> {
 /// Reports recoveries from single faults that exceeded the time limit. If the run ends before the
 /// limit, the recovery is not checked.
 #[must_use]
-pub fn check(recoveries: &[Recovery], end_us: u64, bounds: &Bounds) -> Vec<Violation> {
+pub fn check(recoveries: &[Recovery], end_us: u64, bounds: &CheckBounds) -> Vec<Violation> {
     recoveries
         .iter()
-        .filter(|recovery| recovery.alone)
+        .filter(|recovery| recovery.is_single)
         .filter_map(|recovery| {
-            let bound_ms = match recovery.blow {
-                Blow { kind: FaultKind::DiskStall, leader: true } => bounds.stalled_leader_ms,
+            let bound_ms = match recovery.class {
+                FaultClass { kind: FaultKind::DiskStall, leader: true } => bounds.stalled_leader_ms,
                 _ => bounds.recovery_ms,
             };
             let took_us = recovery.recovered_us.unwrap_or(end_us).saturating_sub(recovery.from_us);
@@ -101,7 +101,7 @@ pub fn check(recoveries: &[Recovery], end_us: u64, bounds: &Bounds) -> Vec<Viola
                 node: None,
                 what: format!(
                     "after {} at {} no write was acknowledged for {}; the bound is {bound_ms} ms",
-                    recovery.blow,
+                    recovery.class,
                     Seconds(recovery.from_us),
                     Seconds(took_us),
                 ),
@@ -147,32 +147,32 @@ impl Distribution {
 #[must_use]
 pub fn distributions<'a>(
     recoveries: impl IntoIterator<Item = &'a Recovery>,
-) -> BTreeMap<Blow, Distribution> {
-    let mut times: BTreeMap<Blow, Vec<u64>> = BTreeMap::new();
+) -> BTreeMap<FaultClass, Distribution> {
+    let mut times: BTreeMap<FaultClass, Vec<u64>> = BTreeMap::new();
     for recovery in recoveries {
-        if let Some(took_us) = recovery.took_us().filter(|_took_us| recovery.alone) {
-            times.entry(recovery.blow).or_default().push(took_us);
+        if let Some(took_us) = recovery.took_us().filter(|_took_us| recovery.is_single) {
+            times.entry(recovery.class).or_default().push(took_us);
         }
     }
-    times.into_iter().map(|(blow, times_us)| (blow, Distribution::new(times_us))).collect()
+    times.into_iter().map(|(class, times_us)| (class, Distribution::new(times_us))).collect()
 }
 
 /// The percentiles as a Markdown table, in milliseconds.
 #[must_use]
-pub fn table(distributions: &BTreeMap<Blow, Distribution>) -> String {
+pub fn table(distributions: &BTreeMap<FaultClass, Distribution>) -> String {
     use fmt::Write as _;
     let mut table = String::from(
         "| fault | struck | faults | p50 ms | p90 ms | p99 ms | max ms |\n\
          |---|---|---:|---:|---:|---:|---:|\n",
     );
-    for (blow, times) in distributions {
+    for (class, times) in distributions {
         let percentile = |percent| times.percentile_us(percent).unwrap_or(0) / 1_000;
         // Writing to a string cannot fail.
         let _ = writeln!(
             table,
             "| {} | {} | {} | {} | {} | {} | {} |",
-            blow.kind.as_str(),
-            if blow.leader { "leader" } else { "others" },
+            class.kind.as_str(),
+            if class.leader { "leader" } else { "others" },
             times.times_us().len(),
             percentile(50),
             percentile(90),
@@ -185,9 +185,9 @@ pub fn table(distributions: &BTreeMap<Blow, Distribution>) -> String {
 
 /// The acknowledged writes ordered by their sending time, each with the earliest acknowledgement
 /// among itself and all later ones.
-struct Writes(Vec<(u64, u64)>);
+struct AcknowledgedWrites(Vec<(u64, u64)>);
 
-impl Writes {
+impl AcknowledgedWrites {
     fn of(timeline: &Timeline) -> Self {
         let mut writes: Vec<_> = timeline
             .events()
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_runs_from_the_fault_to_the_answer_of_a_write_sent_after_it() {
+    fn the_time_runs_from_the_fault_to_the_response_of_a_write_sent_after_it() {
         let recoveries = recoveries(&timeline(vec![
             (100, 0, began(0, FaultKind::ProcessKill, &[0], true)),
             // Sent before the fault.
@@ -268,8 +268,8 @@ mod tests {
         ]));
         let [recovery] = recoveries[..] else { panic!("one fault, one recovery") };
         assert_eq!(recovery.took_us(), Some(420 * MS));
-        assert!(recovery.alone && recovery.blow.leader);
-        assert_eq!(recovery.blow.to_string(), "process-kill, leader");
+        assert!(recovery.is_single && recovery.class.leader);
+        assert_eq!(recovery.class.to_string(), "process-kill, leader");
     }
 
     #[test]
@@ -291,14 +291,14 @@ mod tests {
             (200, 0, began(1, FaultKind::Pause, &[0], true)),
             (700, 0, acknowledged(300)),
         ]));
-        assert!(recoveries.iter().all(|recovery| !recovery.alone));
-        assert!(!recoveries[0].blow.leader && recoveries[1].blow.leader);
+        assert!(recoveries.iter().all(|recovery| !recovery.is_single));
+        assert!(!recoveries[0].class.leader && recoveries[1].class.leader);
         assert!(distributions(&recoveries).is_empty());
     }
 
     #[test]
     fn a_recovery_past_the_bound_is_found() {
-        let bounds = Bounds { recovery_ms: 400, ..Bounds::default() };
+        let bounds = CheckBounds { recovery_ms: 400, ..CheckBounds::default() };
         let fault = || (100, 0, began(0, FaultKind::ProcessKill, &[0], true));
         let check = |events| {
             let timeline = timeline(events);
@@ -322,8 +322,8 @@ mod tests {
 
     #[test]
     fn the_table_has_a_row_for_each_kind_of_fault() {
-        let blow = Blow { kind: FaultKind::PowerLoss, leader: true };
-        let distributions = BTreeMap::from([(blow, Distribution::new(vec![400 * MS, 500 * MS]))]);
+        let class = FaultClass { kind: FaultKind::PowerLoss, leader: true };
+        let distributions = BTreeMap::from([(class, Distribution::new(vec![400 * MS, 500 * MS]))]);
         assert!(
             table(&distributions)
                 .ends_with("| power-loss | leader | 2 | 400 | 500 | 500 | 500 |\n")

@@ -1,6 +1,6 @@
 //! Checks the guarantees about revisions in one pass.
 //!
-//! A revision belongs to one write. A write has a higher revision than every answer that was
+//! A revision belongs to one write. A write has a higher revision than every response that was
 //! received before it was sent, and a linearizable read has at least that revision. The value that
 //! a read returns for a revision was written at this revision, by a call that had been sent and was
 //! not refused. These checks need no search, so they cover histories of any length; the
@@ -12,14 +12,14 @@ use bytes::Bytes;
 
 use super::{Rule, Violation};
 use crate::{
-    checkers::known_writes::{Witness, Write, Writes},
-    history::{Answer, Call, Consistency, History, Operation, Origin, Outcome, Shown},
+    checkers::known_writes::{KnownWrite, KnownWrites, WriteSource},
+    history::{Call, Consistency, Escaped, History, Operation, Origin, Outcome, Response},
 };
 
 /// Checks the revisions of a history.
 #[must_use]
 pub fn check(history: &History) -> Vec<Violation> {
-    let (writes, mut violations) = Writes::gather(history);
+    let (writes, mut violations) = KnownWrites::gather(history);
     violations.extend(one_write_each(history, &writes));
     violations.extend(one_outcome_each(history));
     violations.extend(one_write_per_request(&writes));
@@ -30,7 +30,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     for (key, known) in writes.iter() {
         let mut before = None;
         for (revision, write) in known {
-            let (node, at_us) = (write.witness.node(), write.witness.at_us());
+            let (node, at_us) = (write.source.node(), write.source.at_us());
             let wrong = match (before, write.value) {
                 (_, Some(value)) => has_writer(&writes, key, value, *revision, at_us),
                 (Some(before), None) => has_deleter(&writes, key, before, *revision, write),
@@ -50,7 +50,7 @@ pub fn check(history: &History) -> Vec<Violation> {
 
 /// A revision belongs to one write of one key. Only the end of a lease deletes several keys at one
 /// revision.
-fn one_write_each(history: &History, writes: &Writes<'_>) -> Vec<Violation> {
+fn one_write_each(history: &History, writes: &KnownWrites<'_>) -> Vec<Violation> {
     let mut owners: BTreeMap<u64, &Operation> = BTreeMap::new();
     let mut violations = Vec::new();
     for operation in &history.operations {
@@ -75,13 +75,13 @@ fn one_write_each(history: &History, writes: &Writes<'_>) -> Vec<Violation> {
             let first = *put_at.entry(*revision).or_insert(key);
             if first != key {
                 violations.push(Violation {
-                    at_us: write.witness.at_us(),
+                    at_us: write.source.at_us(),
                     rule: Rule::Revisions,
-                    node: Some(write.witness.node()),
+                    node: Some(write.source.node()),
                     what: format!(
                         "revision {revision} wrote both {} and {}",
-                        Shown(first),
-                        Shown(key)
+                        Escaped(first),
+                        Escaped(key)
                     ),
                 });
             }
@@ -90,12 +90,12 @@ fn one_write_each(history: &History, writes: &Writes<'_>) -> Vec<Violation> {
     violations
 }
 
-/// All answers to a request that was sent several times with the same origin must be equal.
+/// All responses to a request that was sent several times with the same origin must be equal.
 fn one_outcome_each(history: &History) -> Vec<Violation> {
-    let mut firsts: BTreeMap<&Origin, (u64, &Answer)> = BTreeMap::new();
+    let mut firsts: BTreeMap<&Origin, (u64, &Response)> = BTreeMap::new();
     let mut violations = Vec::new();
     for operation in &history.operations {
-        let (origin, Some(outcome)) = (operation.call.origin(), operation.answer()) else {
+        let (origin, Some(outcome)) = (operation.call.origin(), operation.response()) else {
             continue;
         };
         if origin == &Origin::Unnumbered {
@@ -119,7 +119,7 @@ fn one_outcome_each(history: &History) -> Vec<Violation> {
 
 /// A value that only one request writes must appear at a single revision, however often the request
 /// was sent.
-fn one_write_per_request(writes: &Writes<'_>) -> Vec<Violation> {
+fn one_write_per_request(writes: &KnownWrites<'_>) -> Vec<Violation> {
     let mut written: BTreeMap<(&Bytes, &Bytes), u64> = BTreeMap::new();
     let mut violations = Vec::new();
     for (key, known) in writes.iter() {
@@ -133,9 +133,9 @@ fn one_write_per_request(writes: &Writes<'_>) -> Vec<Violation> {
             let first = *written.entry((key, value)).or_insert(*revision);
             if one_request && first != *revision {
                 violations.push(Violation {
-                    at_us: write.witness.at_us(),
+                    at_us: write.source.at_us(),
                     rule: Rule::ExactlyOnce,
-                    node: Some(write.witness.node()),
+                    node: Some(write.source.node()),
                     what: format!("{writer} was written at revision {first} and at {revision}"),
                 });
             }
@@ -144,11 +144,11 @@ fn one_write_per_request(writes: &Writes<'_>) -> Vec<Violation> {
     violations
 }
 
-/// Revisions follow real time: an answer never has a lower revision than one that was received
+/// Revisions follow real time: a response never has a lower revision than one that was received
 /// before the call was sent.
 fn in_real_time(history: &History) -> Vec<Violation> {
     let mut by_return: Vec<&Operation> =
-        history.operations.iter().filter(|operation| operation.answer().is_some()).collect();
+        history.operations.iter().filter(|operation| operation.response().is_some()).collect();
     by_return.sort_by_key(|operation| operation.settled_us());
     let mut returned = by_return.into_iter().peekable();
     let mut newest: Option<(u64, &Operation)> = None;
@@ -157,7 +157,7 @@ fn in_real_time(history: &History) -> Vec<Violation> {
         while let Some(earlier) =
             returned.next_if(|earlier| earlier.settled_us() < operation.invoked_us)
         {
-            if let Some((revision, _)) = earlier.answer()
+            if let Some((revision, _)) = earlier.response()
                 && newest.is_none_or(|(newest, _)| newest < revision)
             {
                 newest = Some((revision, earlier));
@@ -179,24 +179,24 @@ fn in_real_time(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// The revision of an answer if it must not be lower than earlier ones. Stale reads, answers to
+/// The revision of a response if it must not be lower than earlier ones. Stale reads, responses to
 /// repeated writes and keep-alives are exempt.
 fn judged_revision(operation: &Operation) -> Option<u64> {
     let stale = matches!(operation.call, Call::Get { consistency: Consistency::Stale, .. });
     match &operation.outcome {
-        Outcome::Ok { answer: Answer::LeaseKeptAlive { .. }, .. } => None,
+        Outcome::Ok { response: Response::LeaseKeptAlive { .. }, .. } => None,
         Outcome::Ok { revision, repeated: false, .. } if !stale => Some(*revision),
         _ => None,
     }
 }
 
 /// A read, stale or not, returns the newest write at or before its revision.
-fn as_written<'a>(operation: &'a Operation, writes: &Writes<'a>) -> Option<Violation> {
+fn as_written<'a>(operation: &'a Operation, writes: &KnownWrites<'a>) -> Option<Violation> {
     let Call::Get { key, consistency } = &operation.call else { return None };
-    let Some((told, Answer::Got { found, .. })) = operation.answer() else { return None };
+    let Some((reported, Response::Got { found, .. })) = operation.response() else { return None };
     let revision = match consistency {
         Consistency::Past(asked) => *asked,
-        Consistency::Linearizable | Consistency::Stale => told,
+        Consistency::Linearizable | Consistency::Stale => reported,
     };
     let violation = |what| {
         Some(Violation {
@@ -212,11 +212,11 @@ fn as_written<'a>(operation: &'a Operation, writes: &Writes<'a>) -> Option<Viola
     }
     match (found, writes.newest(key, revision)) {
         (Some(_), Some((newest, write))) if newest > found_at => {
-            violation(format!("{operation}; but revision {newest} is by {}", write.witness))
+            violation(format!("{operation}; but revision {newest} is by {}", write.source))
         }
         // Whether the key was deleted in time is checked by the linearizability checker.
         (None, Some((newest, write))) if !write.value.is_none_or(|v| writes.can_vanish(key, v)) => {
-            violation(format!("{operation}; but revision {newest} is by {}", write.witness))
+            violation(format!("{operation}; but revision {newest} is by {}", write.source))
         }
         _ => None,
     }
@@ -224,16 +224,16 @@ fn as_written<'a>(operation: &'a Operation, writes: &Writes<'a>) -> Option<Viola
 
 /// Returns a violation if no call can have written the value at this revision.
 fn has_writer<'a>(
-    writes: &Writes<'a>,
+    writes: &KnownWrites<'a>,
     key: &'a Bytes,
     value: &'a Bytes,
     revision: u64,
     at_us: u64,
 ) -> Option<(Rule, String)> {
     let writers = writes.writers(key, value);
-    let told = || format!("revision {revision} of {} is {}", Shown(key), Shown(value));
+    let fact = || format!("revision {revision} of {} is {}", Escaped(key), Escaped(value));
     if writers.is_empty() {
-        return Some((Rule::Revisions, format!("{}, which nobody wrote", told())));
+        return Some((Rule::Revisions, format!("{}, which nobody wrote", fact())));
     }
     let can_have = |writer: &&&Operation| match &writer.outcome {
         Outcome::Refused { .. } => false,
@@ -246,27 +246,27 @@ fn has_writer<'a>(
     let writer = writers[0];
     Some(match &writer.outcome {
         Outcome::Refused { .. } => {
-            (Rule::RefusedHadNoEffect, format!("{}, in spite of: {writer}", told()))
+            (Rule::RefusedHadNoEffect, format!("{}, in spite of: {writer}", fact()))
         }
-        _ => (Rule::Revisions, format!("{}, but: {writer}", told())),
+        _ => (Rule::Revisions, format!("{}, but: {writer}", fact())),
     })
 }
 
 /// Returns a violation if neither a call nor the end of a lease can have caused a deletion that a
 /// watch reported.
 fn has_deleter<'a>(
-    writes: &Writes<'a>,
+    writes: &KnownWrites<'a>,
     key: &'a Bytes,
     before: &'a Bytes,
     revision: u64,
-    write: &Write<'_>,
+    write: &KnownWrite<'_>,
 ) -> Option<(Rule, String)> {
-    let by_call = matches!(write.witness, Witness::Operation(_));
+    let by_call = matches!(write.source, WriteSource::Operation(_));
     (!by_call && !writes.can_vanish(key, before)).then(|| {
         let what = format!(
             "revision {revision} deleted {}, by {}, which nobody asked for",
-            Shown(key),
-            write.witness
+            Escaped(key),
+            write.source
         );
         (Rule::Revisions, what)
     })
@@ -277,13 +277,13 @@ mod tests {
     use super::*;
     use crate::{
         checkers::test_histories::{
-            Told, created, delete, deleted, found, get, history, keyed, leased, nothing,
+            TimedCall, created, delete, deleted, found, get, history, keyed, leased, nothing,
             overwritten, put, refused, repeated, stale, stale_get, watch,
         },
         history::Staleness,
     };
 
-    fn broken(calls: Vec<Told>) -> Vec<Rule> {
+    fn broken(calls: Vec<TimedCall>) -> Vec<Rule> {
         let mut rules: Vec<_> =
             check(&history(calls)).into_iter().map(|violation| violation.rule).collect();
         rules.dedup();
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_lower_than_that_of_an_earlier_answer_is_found() {
+    fn a_revision_lower_than_that_of_an_earlier_response_is_found() {
         let first = (0, 1, put("a", "1"), created(5));
         let write = (2, 3, put("b", "2"), created(4));
         assert_eq!(broken(vec![first.clone(), write]), [Rule::Revisions]);
@@ -348,15 +348,15 @@ mod tests {
     }
 
     #[test]
-    fn a_key_may_vanish_with_its_lease_or_an_unanswered_delete() {
+    fn a_key_may_vanish_with_its_lease_or_a_delete_without_a_response() {
         let lease = vec![(0, 1, leased("a", "1", 7), created(2)), (2, 3, get("a"), nothing(3))];
         assert_eq!(broken(lease), []);
-        let unanswered = vec![
+        let unresolved = vec![
             (0, 1, put("a", "1"), created(2)),
             (2, 3, delete("a"), Outcome::Unknown),
             (4, 5, get("a"), nothing(3)),
         ];
-        assert_eq!(broken(unanswered), []);
+        assert_eq!(broken(unresolved), []);
     }
 
     #[test]
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repetition_with_another_answer_is_found() {
+    fn a_repetition_with_another_response_is_found() {
         let calls = vec![
             (0, 1, keyed("a", "1", "x"), created(2)),
             (2, 3, keyed("a", "1", "x"), overwritten(3)),

@@ -1,12 +1,12 @@
-//! The record of a run with two sites, and its checks: the answers that clients received, and when
-//! each site opened as the primary.
+//! The record of a run with two sites, and its checks: the responses that clients received, and
+//! when each site opened as the primary.
 
 use std::{collections::BTreeMap, ops::Range};
 
 use mainstay_consensus::{ARCHIVE_LAG_MAX, ArchiveAck};
 
 use crate::{
-    checkers::{Judgement, Rule, durability::Loss, recovery_time::Recovery},
+    checkers::{CheckResults, Rule, durability::WriteLoss, recovery_time::Recovery},
     timeline::{EventKind, Role, Seconds, Timeline},
 };
 
@@ -15,11 +15,11 @@ pub(crate) const NOTICE_US: u64 = 5_000;
 
 /// The record of a run with two sites.
 #[derive(Debug, Default)]
-pub(crate) struct Ledger {
-    /// The successful calls, in the order of their answers.
-    pub(crate) answers: Vec<Answered>,
+pub(crate) struct SitesRecord {
+    /// The successful calls, in the order of their responses.
+    pub(crate) responses: Vec<CompletedCall>,
     /// The changes of the primary, in order.
-    pub(crate) openings: Vec<Opening>,
+    pub(crate) promotions: Vec<Promotion>,
     /// The newest lock that was taken at each site.
     pub(crate) locks: [Option<HeldLock>; 2],
     /// Locks that were granted while another client held them.
@@ -35,23 +35,23 @@ pub(crate) struct Ledger {
     /// The number of episodes; each counts as one fault.
     pub(crate) episodes: u64,
     pub(crate) recoveries: Vec<Recovery>,
-    pub(crate) loss: Loss,
+    pub(crate) loss: WriteLoss,
 }
 
 /// An acknowledged write or a linearizable read.
 #[derive(Debug, Clone)]
-pub(crate) struct Answered {
+pub(crate) struct CompletedCall {
     pub(crate) site: u32,
     /// The key of a write; each is written once.
     pub(crate) written: Option<String>,
     pub(crate) sent_us: u64,
-    pub(crate) answered_us: u64,
+    pub(crate) completed_us: u64,
     pub(crate) revision: u64,
 }
 
 /// A site became the primary.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Opening {
+pub(crate) struct Promotion {
     pub(crate) site: u32,
     pub(crate) epoch: u64,
     pub(crate) at_us: u64,
@@ -71,7 +71,7 @@ pub(crate) struct HeldLock {
     pub(crate) until_us: u64,
 }
 
-impl Ledger {
+impl SitesRecord {
     /// Notes a successful call that took the time `during_us`.
     pub(crate) fn note(
         &mut self,
@@ -80,54 +80,60 @@ impl Ledger {
         during_us: Range<u64>,
         revision: u64,
     ) {
-        let (sent_us, answered_us) = (during_us.start, during_us.end);
-        self.answers.push(Answered { site, written, sent_us, answered_us, revision });
+        let (sent_us, completed_us) = (during_us.start, during_us.end);
+        self.responses.push(CompletedCall { site, written, sent_us, completed_us, revision });
     }
 
     pub(crate) fn was_forced_since(&self, since_us: u64) -> bool {
-        self.openings.iter().any(|opening| opening.is_forced && opening.at_us >= since_us)
+        self.promotions.iter().any(|promotion| promotion.is_forced && promotion.at_us >= since_us)
     }
 
     /// The first write that was sent after `since_us` and acknowledged by `site`.
-    pub(crate) fn first_write(&self, site: u32, since_us: u64) -> Option<&Answered> {
-        let earlier = self.answers.partition_point(|answer| answer.answered_us < since_us);
-        let is_wanted = |answer: &&Answered| {
-            answer.site == site && answer.written.is_some() && answer.sent_us >= since_us
+    pub(crate) fn first_write(&self, site: u32, since_us: u64) -> Option<&CompletedCall> {
+        let earlier = self.responses.partition_point(|response| response.completed_us < since_us);
+        let is_wanted = |response: &&CompletedCall| {
+            response.site == site && response.written.is_some() && response.sent_us >= since_us
         };
-        self.answers[earlier..].iter().find(is_wanted)
+        self.responses[earlier..].iter().find(is_wanted)
     }
 
-    /// The number of openings before `answer` was given; `None` if its site was not the most
+    /// The number of openings before `response` was given; `None` if its site was not the most
     /// recently opened one at any time during the call.
-    fn tenure(&self, answer: &Answered) -> Option<usize> {
-        let opened = |by_us| self.openings.partition_point(|opening| opening.at_us <= by_us);
-        let site = |tenure: usize| tenure.checked_sub(1).map_or(0, |last| self.openings[last].site);
-        (opened(answer.sent_us)..=opened(answer.answered_us + NOTICE_US))
-            .find(|tenure| site(*tenure) == answer.site)
+    fn tenure(&self, response: &CompletedCall) -> Option<usize> {
+        let opened = |by_us| self.promotions.partition_point(|promotion| promotion.at_us <= by_us);
+        let site =
+            |tenure: usize| tenure.checked_sub(1).map_or(0, |last| self.promotions[last].site);
+        (opened(response.sent_us)..=opened(response.completed_us + NOTICE_US))
+            .find(|tenure| site(*tenure) == response.site)
     }
 
     /// The first violation of each rule that can be checked without reading the store.
-    pub(crate) fn check_answers(&self) -> Vec<(Rule, String)> {
-        let overlap =
-            self.answers.iter().find(|answer| self.tenure(answer).is_none()).map(|answer| {
-                let (site, sent) = (answer.site, Seconds(answer.sent_us));
+    pub(crate) fn check_responses(&self) -> Vec<(Rule, String)> {
+        let overlap = self.responses.iter().find(|response| self.tenure(response).is_none()).map(
+            |response| {
+                let (site, sent) = (response.site, Seconds(response.sent_us));
                 (
                     Rule::OneSiteAnswers,
                     format!(
                         "site {site} answered a call sent at {sent}, when the other one was open"
                     ),
                 )
-            });
+            },
+        );
         let mut highest = vec![0];
-        let went_back = self.answers.iter().find_map(|answer| {
-            let before = self.answers.partition_point(|other| other.answered_us < answer.sent_us);
-            let (seen, revision) = (highest[before], answer.revision);
+        let went_back = self.responses.iter().find_map(|response| {
+            let before =
+                self.responses.partition_point(|other| other.completed_us < response.sent_us);
+            let (seen, revision) = (highest[before], response.revision);
             highest.push(revision.max(highest[highest.len() - 1]));
-            let least = seen + u64::from(answer.written.is_some());
+            let least = seen + u64::from(response.written.is_some());
             (revision < least).then(|| {
                 (
                     Rule::Revisions,
-                    format!("site {} answered with revision {revision} after {seen}", answer.site),
+                    format!(
+                        "site {} answered with revision {revision} after {seen}",
+                        response.site
+                    ),
                 )
             })
         });
@@ -144,19 +150,19 @@ impl Ledger {
         ack: ArchiveAck,
         has: impl Fn(&str) -> bool,
     ) -> Option<(Rule, String)> {
-        let mut loss = Loss::default();
+        let mut loss = WriteLoss::default();
         let mut first_lost_us = BTreeMap::new();
-        for answer in &self.answers {
-            let (Some(key), Some(tenure)) = (&answer.written, self.tenure(answer)) else {
+        for response in &self.responses {
+            let (Some(key), Some(tenure)) = (&response.written, self.tenure(response)) else {
                 continue;
             };
-            let failover = self.openings.get(tenure).filter(|next| next.is_failover);
-            let is_behind = |next: &Opening| answer.revision > next.kept_revision;
+            let failover = self.promotions.get(tenure).filter(|next| next.is_failover);
+            let is_behind = |next: &Promotion| response.revision > next.kept_revision;
             let is_behind_end = failover.is_some_and(is_behind);
             loss.acknowledged += 1;
             // A restored cluster also lacks what earlier primaries wrote.
             let is_given_up =
-                self.openings[tenure..].iter().any(|next| next.is_forced && is_behind(next));
+                self.promotions[tenure..].iter().any(|next| next.is_forced && is_behind(next));
             if !has(key) && failover.is_some_and(|next| next.claims_no_loss && is_behind(next)) {
                 return Some((
                     Rule::StatusTruth,
@@ -166,7 +172,7 @@ impl Ledger {
             match (has(key), is_behind_end) {
                 (true, false) => {}
                 (_, _) if is_given_up => {}
-                (true, true) if self.was_forced_since(answer.answered_us) => {}
+                (true, true) if self.was_forced_since(response.completed_us) => {}
                 (true, true) => {
                     return Some((
                         Rule::NothingBehindEnd,
@@ -174,17 +180,17 @@ impl Ledger {
                     ));
                 }
                 (false, true) if ack != ArchiveAck::After => {
-                    let first_us = *first_lost_us.entry(tenure).or_insert(answer.answered_us);
+                    let first_us = *first_lost_us.entry(tenure).or_insert(response.completed_us);
                     loss.lost += 1;
                     loss.lost_span_us =
-                        loss.lost_span_us.max(answer.sent_us.saturating_sub(first_us));
+                        loss.lost_span_us.max(response.sent_us.saturating_sub(first_us));
                 }
                 (false, _) => {
                     return Some((
                         Rule::LostWrite,
                         format!(
                             "{key} was acknowledged at revision {} and is gone",
-                            answer.revision
+                            response.revision
                         ),
                     ));
                 }
@@ -202,13 +208,16 @@ impl Ledger {
     }
 
     /// What the run measured. Violations were recorded when they were found.
-    pub(crate) fn judgement(self, timeline: &Timeline) -> Judgement {
-        let failovers = self.openings.iter().filter(|opening| opening.is_failover).count();
-        let mut judgement =
-            Judgement { recoveries: self.recoveries, loss: self.loss, ..Judgement::default() };
-        judgement.coverage.add("failovers", failovers as u64);
-        judgement.coverage.add("switchovers", (self.openings.len() - failovers) as u64);
-        judgement.coverage.add("faults", self.episodes);
+    pub(crate) fn results(self, timeline: &Timeline) -> CheckResults {
+        let failovers = self.promotions.iter().filter(|promotion| promotion.is_failover).count();
+        let mut results = CheckResults {
+            recoveries: self.recoveries,
+            loss: self.loss,
+            ..CheckResults::default()
+        };
+        results.coverage.add("failovers", failovers as u64);
+        results.coverage.add("switchovers", (self.promotions.len() - failovers) as u64);
+        results.coverage.add("faults", self.episodes);
         for event in timeline.events() {
             let name = match event.kind {
                 EventKind::Acknowledged { .. } => "acknowledged-writes",
@@ -216,10 +225,10 @@ impl Ledger {
                 EventKind::Role { role: Role::Leader, .. } => "elections",
                 _ => continue,
             };
-            judgement.coverage.add(name, 1);
+            results.coverage.add(name, 1);
         }
-        judgement.coverage.add("writes-behind-end", self.loss.lost);
-        judgement.coverage.add("runs-that-lost-2-s", (self.loss.lost_span_us >= 2_000_000).into());
-        judgement
+        results.coverage.add("writes-behind-end", self.loss.lost);
+        results.coverage.add("runs-that-lost-2-s", (self.loss.lost_span_us >= 2_000_000).into());
+        results
     }
 }

@@ -5,20 +5,20 @@
 //! to whole milliseconds. Whether the value matches the reported revision is checked in
 //! `revisions.rs`.
 
-use super::{Bounds, Rule, Violation};
-use crate::history::{Answer, History, Operation, Staleness};
+use super::{CheckBounds, Rule, Violation};
+use crate::history::{History, Operation, Response, Staleness};
 
 /// Nodes report whole milliseconds, so the value may be too low by less than one.
 const ROUNDING_US: u64 = 1_000;
 
 /// Checks all stale reads that report their staleness.
 #[must_use]
-pub fn check(history: &History, bounds: &Bounds) -> Vec<Violation> {
-    let newest = Newest::of(history);
+pub fn check(history: &History, bounds: &CheckBounds) -> Vec<Violation> {
+    let newest = NewestRevision::of(history);
     let mut violations = Vec::new();
     for operation in &history.operations {
-        let Some((revision, Answer::Got { staleness: Some(Staleness::Ms(staleness_ms)), .. })) =
-            operation.answer()
+        let Some((revision, Response::Got { staleness: Some(Staleness::Ms(staleness_ms)), .. })) =
+            operation.response()
         else {
             continue;
         };
@@ -38,26 +38,26 @@ pub fn check(history: &History, bounds: &Bounds) -> Vec<Violation> {
     violations
 }
 
-/// The highest revision in any answer up to a given time.
-struct Newest<'a>(Vec<(u64, u64, &'a Operation)>);
+/// The highest revision in any response up to a given time.
+struct NewestRevision<'a>(Vec<(u64, u64, &'a Operation)>);
 
-impl<'a> Newest<'a> {
+impl<'a> NewestRevision<'a> {
     fn of(history: &'a History) -> Self {
-        let mut told: Vec<_> = history
+        let mut reported: Vec<_> = history
             .operations
             .iter()
             .filter_map(|operation| {
-                Some((operation.settled_us(), operation.answer()?.0, operation))
+                Some((operation.settled_us(), operation.response()?.0, operation))
             })
             .collect();
-        told.sort_by_key(|(at_us, revision, _)| (*at_us, *revision));
+        reported.sort_by_key(|(at_us, revision, _)| (*at_us, *revision));
         let mut highest = 0;
-        told.retain(|(_, revision, _)| {
+        reported.retain(|(_, revision, _)| {
             let higher = *revision > highest;
             highest = highest.max(*revision);
             higher
         });
-        Self(told)
+        Self(reported)
     }
 
     fn before(&self, at_us: u64) -> Option<(u64, &'a Operation)> {
@@ -78,7 +78,7 @@ mod tests {
             (50_000, 51_000, put("a", "2"), overwritten(3)),
             (invoked_us, invoked_us + 5_000, stale_get("b"), stale(revision, staleness)),
         ]);
-        let violations = check(&history, &Bounds::default());
+        let violations = check(&history, &CheckBounds::default());
         assert!(violations.iter().all(|violation| violation.rule == Rule::Staleness));
         !violations.is_empty()
     }

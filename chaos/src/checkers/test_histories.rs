@@ -3,15 +3,15 @@
 use bytes::Bytes;
 
 use crate::history::{
-    Answer, Call, Consistency, Expected, Found, History, Operation, Origin, Outcome, Staleness,
-    WatchEvent, WatchMessage, Watched,
+    Call, Consistency, ExpectedState, FoundValue, History, Operation, Origin, Outcome,
+    ReceivedWatchMessage, Response, Staleness, WatchEvent, WatchMessage,
 };
 
-/// The times of the invocation and of the answer, the call, and its outcome.
-pub(super) type Told = (u64, u64, Call, Outcome);
+/// The times of the invocation and of the response, the call, and its outcome.
+pub(super) type TimedCall = (u64, u64, Call, Outcome);
 
 /// Builds a history from calls to node 0, each from its own client.
-pub(super) fn history(calls: Vec<Told>) -> History {
+pub(super) fn history(calls: Vec<TimedCall>) -> History {
     let mut operations: Vec<Operation> = calls
         .into_iter()
         .zip(0..)
@@ -41,7 +41,7 @@ pub(super) fn watch(
         .map(|(key, value)| WatchEvent { key: bytes(key), value: value.map(bytes) })
         .collect();
     let message = WatchMessage::Changed { revision, events };
-    history.watched(Watched { watcher, node: 0, at_us, resumed_from: None, message });
+    history.watched(ReceivedWatchMessage { watcher, node: 0, at_us, resumed_from: None, message });
 }
 
 pub(super) fn bytes(text: &str) -> Bytes {
@@ -72,11 +72,11 @@ pub(super) fn stale_get(key: &str) -> Call {
     Call::Get { key: bytes(key), consistency: Consistency::Stale }
 }
 
-pub(super) fn swap(key: &str, expected: Expected, value: &str) -> Call {
+pub(super) fn swap(key: &str, expected: ExpectedState, value: &str) -> Call {
     lock(key, expected, value, 0)
 }
 
-pub(super) fn lock(key: &str, expected: Expected, value: &str, lease: u64) -> Call {
+pub(super) fn lock(key: &str, expected: ExpectedState, value: &str, lease: u64) -> Call {
     Call::CompareAndSet {
         key: bytes(key),
         expected,
@@ -86,51 +86,51 @@ pub(super) fn lock(key: &str, expected: Expected, value: &str, lease: u64) -> Ca
     }
 }
 
-pub(super) const fn ok(revision: u64, answer: Answer) -> Outcome {
-    Outcome::Ok { revision, repeated: false, answer }
+pub(super) const fn ok(revision: u64, response: Response) -> Outcome {
+    Outcome::Ok { revision, repeated: false, response }
 }
 
 pub(super) const fn created(revision: u64) -> Outcome {
-    ok(revision, Answer::Put { created: true })
+    ok(revision, Response::Put { created: true })
 }
 
 pub(super) const fn overwritten(revision: u64) -> Outcome {
-    ok(revision, Answer::Put { created: false })
+    ok(revision, Response::Put { created: false })
 }
 
-/// The answer to a repeated put that created the key.
+/// The response to a repeated put that created the key.
 pub(super) const fn repeated(revision: u64) -> Outcome {
-    Outcome::Ok { revision, repeated: true, answer: Answer::Put { created: true } }
+    Outcome::Ok { revision, repeated: true, response: Response::Put { created: true } }
 }
 
 pub(super) const fn compared(revision: u64, succeeded: bool) -> Outcome {
-    ok(revision, Answer::Compared { succeeded })
+    ok(revision, Response::Compared { succeeded })
 }
 
 pub(super) const fn deleted(revision: u64, deleted: bool) -> Outcome {
-    ok(revision, Answer::Deleted { deleted })
+    ok(revision, Response::Deleted { deleted })
 }
 
 pub(super) const fn nothing(revision: u64) -> Outcome {
-    ok(revision, Answer::Got { found: None, staleness: None })
+    ok(revision, Response::Got { found: None, staleness: None })
 }
 
 pub(super) fn found(revision: u64, value: &str, mod_revision: u64) -> Outcome {
-    let found = Some(Found { value: bytes(value), mod_revision });
-    ok(revision, Answer::Got { found, staleness: None })
+    let found = Some(FoundValue { value: bytes(value), mod_revision });
+    ok(revision, Response::Got { found, staleness: None })
 }
 
-/// The answer to a stale read that found nothing.
+/// The response to a stale read that found nothing.
 pub(super) const fn stale(revision: u64, staleness: Staleness) -> Outcome {
-    ok(revision, Answer::Got { found: None, staleness: Some(staleness) })
+    ok(revision, Response::Got { found: None, staleness: Some(staleness) })
 }
 
 pub(super) const fn kept_alive(revision: u64, ttl_ms: Option<u64>) -> Outcome {
-    ok(revision, Answer::LeaseKeptAlive { ttl_ms })
+    ok(revision, Response::LeaseKeptAlive { ttl_ms })
 }
 
 pub(super) const fn granted(lease: u64, ttl_ms: u64) -> Outcome {
-    ok(1, Answer::LeaseGranted { lease, ttl_ms })
+    ok(1, Response::LeaseGranted { lease, ttl_ms })
 }
 
 pub(super) fn refused() -> Outcome {

@@ -14,32 +14,34 @@ use bytes::Bytes;
 
 use super::{Rule, Violation};
 use crate::{
-    checkers::known_writes::{Write, Writes, shown},
-    history::{History, Shown, WatchEvent, WatchMessage, Watched, Watcher},
+    checkers::known_writes::{KnownWrite, KnownWrites, shown},
+    history::{Escaped, History, ReceivedWatchMessage, WatchEvent, WatchMessage, Watcher},
 };
 
 /// Checks the watches of a history.
 #[must_use]
 pub fn check(history: &History) -> Vec<Violation> {
-    let (writes, _contradictions) = Writes::gather(history);
+    let (writes, _contradictions) = KnownWrites::gather(history);
     let by_revision = by_revision(&writes);
-    let mut messages: BTreeMap<u32, Vec<&Watched>> = BTreeMap::new();
+    let mut messages: BTreeMap<u32, Vec<&ReceivedWatchMessage>> = BTreeMap::new();
     for watched in &history.watched {
         messages.entry(watched.watcher).or_default().push(watched);
     }
     let mut violations = Vec::new();
     for watcher in &history.watchers {
-        let mut follower = Follower::new(watcher);
+        let mut checker = WatchChecker::new(watcher);
         for watched in messages.get(&watcher.watcher).map_or(&[][..], Vec::as_slice) {
-            violations.extend(follower.follow(watched));
+            violations.extend(checker.follow(watched));
         }
-        violations.extend(follower.missing(&by_revision));
+        violations.extend(checker.missing(&by_revision));
     }
     violations
 }
 
 /// Every known write, by revision and key.
-fn by_revision<'w, 'a>(writes: &'w Writes<'a>) -> BTreeMap<(u64, &'a Bytes), &'w Write<'a>> {
+fn by_revision<'w, 'a>(
+    writes: &'w KnownWrites<'a>,
+) -> BTreeMap<(u64, &'a Bytes), &'w KnownWrite<'a>> {
     writes
         .iter()
         .flat_map(|(key, known)| {
@@ -49,32 +51,32 @@ fn by_revision<'w, 'a>(writes: &'w Writes<'a>) -> BTreeMap<(u64, &'a Bytes), &'w
 }
 
 /// Checks the messages of one watch in order.
-struct Follower<'a> {
+struct WatchChecker<'a> {
     watcher: &'a Watcher,
     /// The lowest revision that was not reported yet.
     next: u64,
     /// The start revision of the current connection.
     asked_from: u64,
     /// The reported changes.
-    told: BTreeSet<(u64, &'a Bytes)>,
+    reported: BTreeSet<(u64, &'a Bytes)>,
     /// Compacted ranges of revisions: start, and exclusive end.
     compacted: Vec<(u64, u64)>,
-    last: Option<&'a Watched>,
+    last: Option<&'a ReceivedWatchMessage>,
 }
 
-impl<'a> Follower<'a> {
+impl<'a> WatchChecker<'a> {
     fn new(watcher: &'a Watcher) -> Self {
         Self {
             watcher,
             next: watcher.from_revision,
             asked_from: watcher.from_revision,
-            told: BTreeSet::new(),
+            reported: BTreeSet::new(),
             compacted: Vec::new(),
             last: None,
         }
     }
 
-    fn follow(&mut self, watched: &'a Watched) -> Option<Violation> {
+    fn follow(&mut self, watched: &'a ReceivedWatchMessage) -> Option<Violation> {
         self.last = Some(watched);
         if let Some(from) = watched.resumed_from {
             self.asked_from = from;
@@ -102,7 +104,7 @@ impl<'a> Follower<'a> {
 
     fn changed(
         &mut self,
-        watched: &'a Watched,
+        watched: &'a ReceivedWatchMessage,
         revision: u64,
         events: &'a [WatchEvent],
     ) -> Option<Violation> {
@@ -118,12 +120,12 @@ impl<'a> Follower<'a> {
         let mut keys = BTreeSet::new();
         for event in events {
             if !keys.insert(&event.key) {
-                return violation(format!("of {} twice at once", Shown(&event.key)));
+                return violation(format!("of {} twice at once", Escaped(&event.key)));
             }
             if !event.key.starts_with(&self.watcher.prefix) {
-                return violation(format!("of {}, outside of its range", Shown(&event.key)));
+                return violation(format!("of {}, outside of its range", Escaped(&event.key)));
             }
-            if !self.told.insert((revision, &event.key)) {
+            if !self.reported.insert((revision, &event.key)) {
                 twice = Some(&event.key);
             }
         }
@@ -132,7 +134,7 @@ impl<'a> Follower<'a> {
         }
         if revision < self.next {
             return match twice {
-                Some(key) => violation(format!("of {} again", Shown(key))),
+                Some(key) => violation(format!("of {} again", Escaped(key))),
                 None => violation(format!("when {} was to come", self.next)),
             };
         }
@@ -144,7 +146,7 @@ impl<'a> Follower<'a> {
 
     /// Finds a known write that was not reported, between the start revision and the last reported
     /// one.
-    fn missing(&self, known: &BTreeMap<(u64, &Bytes), &Write<'_>>) -> Option<Violation> {
+    fn missing(&self, known: &BTreeMap<(u64, &Bytes), &KnownWrite<'_>>) -> Option<Violation> {
         let last = self.last?;
         let from = (self.watcher.from_revision, &Bytes::new());
         let until = (self.next, &Bytes::new());
@@ -154,7 +156,7 @@ impl<'a> Follower<'a> {
         let ((revision, key), write) =
             known.range(from..until).find(|((revision, key), _write)| {
                 key.starts_with(&self.watcher.prefix)
-                    && !self.told.contains(&(*revision, *key))
+                    && !self.reported.contains(&(*revision, *key))
                     && !self.compacted.iter().any(|(from, below)| (from..below).contains(&revision))
             })?;
         Some(Violation {
@@ -165,9 +167,9 @@ impl<'a> Follower<'a> {
                 "watch {} came to revision {} without being told of revision {revision}: {} {}, by {}",
                 self.watcher.watcher,
                 self.next - 1,
-                Shown(key),
+                Escaped(key),
                 shown(write.value),
-                write.witness
+                write.source
             ),
         })
     }
@@ -195,7 +197,7 @@ mod tests {
     }
 
     fn note(history: &mut History, at_us: u64, resumed_from: Option<u64>, message: WatchMessage) {
-        history.watched(Watched { watcher: 0, node: 1, at_us, resumed_from, message });
+        history.watched(ReceivedWatchMessage { watcher: 0, node: 1, at_us, resumed_from, message });
     }
 
     #[test]
@@ -292,7 +294,7 @@ mod tests {
     fn a_change_that_is_not_what_was_written_is_found() {
         let mut history = written();
         watch(&mut history, 0, 10, 2, &[("a/1", Some("other"))]);
-        let (_writes, contradictions) = Writes::gather(&history);
+        let (_writes, contradictions) = KnownWrites::gather(&history);
         assert_eq!(contradictions[0].rule, Rule::WatchTruth);
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::{
     checkers::{
-        Bounds, Coverage, Violation,
-        durability::{self, Loss, Replica},
+        CheckBounds, Coverage, Violation,
+        durability::{self, Replica, WriteLoss},
         elections::{self, Election},
         etcd, fault_tolerance, healthy_nodes, leases, linearizability, liveness,
         recovery_time::{self, Recovery},
@@ -15,7 +15,7 @@ use crate::{
 
 /// The result of the checks of a run.
 #[derive(Debug, Clone, Default)]
-pub struct Judgement {
+pub struct CheckResults {
     /// The violations, ordered by time.
     pub violations: Vec<Violation>,
     /// The number of events of each kind.
@@ -25,18 +25,18 @@ pub struct Judgement {
     /// The faults, and the time to recover from each.
     pub recoveries: Vec<Recovery>,
     /// The number of lost acknowledged writes.
-    pub loss: Loss,
+    pub loss: WriteLoss,
 }
 
 /// Checks a completed run. `replicas` are the nodes that must have the complete state; without any,
 /// lost writes are not checked.
 #[must_use]
-pub fn judge(
+pub fn check_run(
     history: &History,
     timeline: &Timeline,
     replicas: &[Replica],
-    bounds: &Bounds,
-) -> Judgement {
+    bounds: &CheckBounds,
+) -> CheckResults {
     let ends_us = leases::earliest_ends_us(history, bounds);
     let order = linearizability::check(history, &ends_us, bounds.search_steps);
     let (loss, lost) = durability::check(history, replicas);
@@ -60,5 +60,5 @@ pub fn judge(
     let mut coverage = Coverage::of(timeline, history, &elections);
     coverage.add("keys-searched", order.keys_settled);
     coverage.add("keys-given-up", order.keys_given_up);
-    Judgement { violations, coverage, elections, recoveries, loss }
+    CheckResults { violations, coverage, elections, recoveries, loss }
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     checkers::NodeEvent,
     cluster::{CLIENTS, Cluster, at},
-    simulated::{addresses::host_name, disk::Hardship},
+    simulated::{addresses::host_name, disk::DiskFaults},
     timeline::{EventKind, Fault, FaultKind},
 };
 
@@ -20,7 +20,7 @@ pub struct FaultId(u32);
 
 /// The current faults of the links.
 #[derive(Debug, Default)]
-pub(super) struct Links {
+pub(super) struct LinkFaults {
     /// (from, to): all messages are dropped.
     cut: BTreeSet<(u32, u32)>,
     /// Both directions, with the smaller number first: messages are delayed until the fault ends.
@@ -29,7 +29,7 @@ pub(super) struct Links {
 
 /// The active faults and how to undo them.
 #[derive(Debug, Default)]
-pub(super) struct OpenFaults {
+pub(super) struct ActiveFaults {
     by_id: BTreeMap<FaultId, Undo>,
     /// The nodes that each fault affects.
     nodes: BTreeMap<FaultId, Vec<u32>>,
@@ -60,14 +60,14 @@ impl Cluster {
     }
 
     /// Drops all messages from `group` to the other nodes.
-    pub fn mute(&mut self, group: &[u32]) -> FaultId {
+    pub fn drop_outgoing(&mut self, group: &[u32]) -> FaultId {
         let pairs = self.pairs_across(group);
         let undo = Undo::Join(self.cut(&pairs));
         self.begin(FaultKind::OneWayPartition, group, "nothing it sends arrives", undo)
     }
 
     /// Drops all messages from the other nodes to `group`.
-    pub fn deafen(&mut self, group: &[u32]) -> FaultId {
+    pub fn drop_incoming(&mut self, group: &[u32]) -> FaultId {
         let pairs: Vec<_> = self.pairs_across(group).iter().map(|&(a, b)| (b, a)).collect();
         let undo = Undo::Join(self.cut(&pairs));
         self.begin(FaultKind::OneWayPartition, group, "nothing arrives there", undo)
@@ -82,9 +82,9 @@ impl Cluster {
     }
 
     /// Splits the nodes into two groups. Only `bridge` reaches both.
-    pub fn partition_but_for(&mut self, bridge: u32) -> FaultId {
+    pub fn partition_with_bridge(&mut self, bridge: u32) -> FaultId {
         let mut others: Vec<_> = self.nodes().filter(|node| *node != bridge).collect();
-        self.dice().shuffle(&mut others);
+        self.rng().shuffle(&mut others);
         let (left, right) = others.split_at(others.len() / 2);
         let both: Vec<_> =
             left.iter().flat_map(|&a| right.iter().flat_map(move |&b| [(a, b), (b, a)])).collect();
@@ -117,7 +117,7 @@ impl Cluster {
     pub fn jittery_links(&mut self, group: &[u32], ms_max: u64) -> FaultId {
         let pairs = self.pairs_across(group);
         for &(a, b) in &pairs {
-            self.set_latency(a, b, self.shape.link_ms_min, ms_max);
+            self.set_latency(a, b, self.spec.link_ms_min, ms_max);
         }
         let detail = format!("up to {ms_max} ms");
         self.begin(FaultKind::JitteryLinks, group, &detail, Undo::Latency(pairs))
@@ -145,27 +145,27 @@ impl Cluster {
 
     /// Pauses the process, as SIGSTOP does.
     pub fn pause(&mut self, node: u32) -> FaultId {
-        self.seats[at(node)].stop(true);
+        self.hosts[at(node)].stop(true);
         self.paused[at(node)] = true;
         self.begin(FaultKind::Pause, &[node], "", Undo::Resume(node))
     }
 
     /// Tells the process to stop, as SIGTERM does. The fault ends when the node is started.
-    pub fn tell_to_stop(&mut self, node: u32) {
-        self.seats[at(node)].tell_to_stop();
-        self.down_with(FaultKind::OrderlyStop, node, "");
+    pub fn request_stop(&mut self, node: u32) {
+        self.hosts[at(node)].request_stop();
+        self.record_down(FaultKind::OrderlyStop, node, "");
     }
 
     /// Kills the process. The fault ends when the node is started.
     pub fn kill_process(&mut self, node: u32) {
         self.kill(node);
-        self.down_with(FaultKind::ProcessKill, node, "");
+        self.record_down(FaultKind::ProcessKill, node, "");
     }
 
     /// Cuts the power of a node. The fault ends when the node is started.
     pub fn cut_power(&mut self, node: u32) {
         self.lose_power(node);
-        self.down_with(FaultKind::PowerLoss, node, "");
+        self.record_down(FaultKind::PowerLoss, node, "");
     }
 
     /// Cuts the power of all nodes at once.
@@ -174,13 +174,13 @@ impl Cluster {
             self.lose_power(node);
         }
         for node in self.nodes() {
-            self.down_with(FaultKind::PowerLoss, node, "of all nodes at once");
+            self.record_down(FaultKind::PowerLoss, node, "of all nodes at once");
         }
     }
 
     /// Removes the disk for good, provided that a majority of disks remains. Returns whether it
     /// did. The node is down afterwards.
-    pub fn take_disk(&mut self, node: u32) -> bool {
+    pub fn destroy_disk(&mut self, node: u32) -> bool {
         if !self.may_lose_disk(node) {
             return false;
         }
@@ -188,70 +188,70 @@ impl Cluster {
             self.kill(node);
         }
         self.lose_disk(node);
-        self.down_with(FaultKind::LostDisk, node, "");
+        self.record_down(FaultKind::LostDisk, node, "");
         true
     }
 
     /// Flips a bit in the node's synced data, provided that the loss of its disk would leave a
     /// majority of disks. Returns whether it did.
-    pub fn rot_disk(&mut self, node: u32) -> bool {
+    pub fn flip_bit(&mut self, node: u32) -> bool {
         if !self.may_lose_disk(node) {
             return false;
         }
-        let Some(rot) = self.seats[at(node)].disk.rot() else { return false };
+        let Some(flipped) = self.hosts[at(node)].disk.flip_bit() else { return false };
         self.lost_ids.extend(self.identity(node));
         let now_us = self.now_us();
-        self.record.lock().node_event(now_us, node, NodeEvent::DiskRotted);
-        let detail = format!("{} at {}", rot.file, rot.offset);
+        self.record.lock().node_event(now_us, node, NodeEvent::BitFlipped);
+        let detail = format!("{} at {}", flipped.file, flipped.offset);
         let fault = self.begin(FaultKind::BitRot, &[node], &detail, Undo::Nothing);
         self.end(fault);
         true
     }
 
     /// Changes the behaviour of the node's disk.
-    pub fn trouble_disk(
+    pub fn inject_disk_fault(
         &mut self,
         node: u32,
         kind: FaultKind,
         detail: &str,
-        change: impl FnOnce(&mut Hardship),
+        change: impl FnOnce(&mut DiskFaults),
     ) -> FaultId {
-        self.seats[at(node)].disk.set(change);
+        self.hosts[at(node)].disk.set(change);
         self.begin(kind, &[node], detail, Undo::Disk(node))
     }
 
     /// Changes the node's wall clock by `by_ms`.
     pub fn jump_clock(&mut self, node: u32, by_ms: i64) {
-        self.seats[at(node)].jump_wall_ms(by_ms);
+        self.hosts[at(node)].jump_wall_ms(by_ms);
         let detail = format!("{by_ms} ms");
         let fault = self.begin(FaultKind::ClockJump, &[node], &detail, Undo::Nothing);
         self.end(fault);
     }
 
     /// Sets the rate of the node's clock to `per_mille` thousandths of real time.
-    pub fn bend_clock(&mut self, node: u32, per_mille: u64) -> FaultId {
-        self.seats[at(node)].set_rate_per_mille(per_mille);
+    pub fn set_clock_rate(&mut self, node: u32, per_mille: u64) -> FaultId {
+        self.hosts[at(node)].set_rate_per_mille(per_mille);
         let detail = format!("{per_mille}/1000");
         self.begin(FaultKind::ClockRate, &[node], &detail, Undo::ClockRate(node))
     }
 
     /// Delays tasks on all nodes at random points where their order matters.
     pub fn delay_tasks(&mut self, per_mille: u64) {
-        for seat in &self.seats {
-            seat.saboteur.delay(per_mille);
+        for host in &self.hosts {
+            host.hook.delay(per_mille);
         }
     }
 
     /// Sets a crash point: the node's next task that reaches `site` blocks there; see
-    /// [`Cluster::sprung`].
-    pub fn set_trap(&mut self, node: u32, site: &'static str) {
-        self.seats[at(node)].saboteur.set_trap(site);
+    /// [`Cluster::reached_crash_point`].
+    pub fn set_crash_point(&mut self, node: u32, site: &'static str) {
+        self.hosts[at(node)].hook.set_crash_point(site);
     }
 
     /// Ends the fault and undoes its effect.
     pub fn end(&mut self, fault: FaultId) {
-        let Some(undo) = self.open_faults.by_id.remove(&fault) else { return };
-        self.open_faults.nodes.remove(&fault);
+        let Some(undo) = self.active_faults.by_id.remove(&fault) else { return };
+        self.active_faults.nodes.remove(&fault);
         match undo {
             Undo::Join(pairs) => self.join(&pairs),
             Undo::Release(pairs) => {
@@ -263,7 +263,7 @@ impl Cluster {
             }
             Undo::Latency(pairs) => {
                 for (a, b) in pairs {
-                    self.set_latency(a, b, self.shape.link_ms_min, self.shape.link_ms_max);
+                    self.set_latency(a, b, self.spec.link_ms_min, self.spec.link_ms_max);
                 }
             }
             Undo::Loss(pairs) => {
@@ -273,28 +273,28 @@ impl Cluster {
                 }
             }
             Undo::Resume(node) => {
-                self.seats[at(node)].stop(false);
+                self.hosts[at(node)].stop(false);
                 self.paused[at(node)] = false;
             }
-            Undo::Disk(node) => self.seats[at(node)].disk.set(|disk| *disk = Hardship::default()),
-            Undo::ClockRate(node) => self.seats[at(node)].set_rate_per_mille(1000),
+            Undo::Disk(node) => self.hosts[at(node)].disk.set(|disk| *disk = DiskFaults::default()),
+            Undo::ClockRate(node) => self.hosts[at(node)].set_rate_per_mille(1000),
             Undo::Nothing => {}
         }
-        self.happened(None, EventKind::FaultEnded { id: fault.0 });
+        self.record_event(None, EventKind::FaultEnded { id: fault.0 });
     }
 
     /// Ends every fault and starts every node. A process that ended by itself is restarted, as by a
     /// supervisor.
     pub fn heal(&mut self) {
-        let open: Vec<_> = self.open_faults.by_id.keys().copied().collect();
+        let open: Vec<_> = self.active_faults.by_id.keys().copied().collect();
         for fault in open {
-            if !self.open_faults.down.values().any(|down| *down == fault) {
+            if !self.active_faults.down.values().any(|down| *down == fault) {
                 self.end(fault);
             }
         }
         self.delay_tasks(0);
         for node in self.nodes() {
-            self.seats[at(node)].disk.set(|disk| *disk = Hardship::default());
+            self.hosts[at(node)].disk.set(|disk| *disk = DiskFaults::default());
             if self.was_removed(node) {
                 // A removed node must not be started again.
                 self.retire(node);
@@ -306,19 +306,19 @@ impl Cluster {
             self.restart(node);
         }
         if !self.is_over() {
-            self.happened(None, EventKind::Healed);
+            self.record_event(None, EventKind::Healed);
         }
     }
 
     /// Whether an active fault affects the node.
     #[must_use]
-    pub fn is_troubled(&self, node: u32) -> bool {
-        self.open_faults.nodes.values().any(|nodes| nodes.contains(&node))
+    pub fn has_fault(&self, node: u32) -> bool {
+        self.active_faults.nodes.values().any(|nodes| nodes.contains(&node))
     }
 
     /// Starts the node and ends the fault that stopped it.
     pub fn restart(&mut self, node: u32) {
-        if let Some(fault) = self.open_faults.down.remove(&node) {
+        if let Some(fault) = self.active_faults.down.remove(&node) {
             self.end(fault);
         }
         self.start(node);
@@ -342,10 +342,10 @@ impl Cluster {
     }
 
     pub(super) fn restore_links(&mut self) {
-        for a in self.places() {
+        for a in self.all_hosts() {
             // Links to clients are cut only briefly.
             self.sim.repair(host_name(a), CLIENTS);
-            for b in self.places().skip(at(a) + 1) {
+            for b in self.all_hosts().skip(at(a) + 1) {
                 self.set_link(a, b);
             }
         }
@@ -354,8 +354,8 @@ impl Cluster {
     fn begin(&mut self, kind: FaultKind, nodes: &[u32], detail: &str, undo: Undo) -> FaultId {
         let id = FaultId(self.next_fault);
         self.next_fault += 1;
-        self.open_faults.by_id.insert(id, undo);
-        self.open_faults.nodes.insert(id, nodes.to_vec());
+        self.active_faults.by_id.insert(id, undo);
+        self.active_faults.nodes.insert(id, nodes.to_vec());
         let fault = Fault {
             id: id.0,
             kind,
@@ -364,13 +364,13 @@ impl Cluster {
             healthy: self.healthy(),
             detail: detail.to_owned(),
         };
-        self.happened(None, EventKind::FaultBegan(fault));
+        self.record_event(None, EventKind::FaultBegan(fault));
         id
     }
 
-    fn down_with(&mut self, kind: FaultKind, node: u32, detail: &str) {
+    fn record_down(&mut self, kind: FaultKind, node: u32, detail: &str) {
         let fault = self.begin(kind, &[node], detail, Undo::Nothing);
-        if let Some(before) = self.open_faults.down.insert(node, fault) {
+        if let Some(before) = self.active_faults.down.insert(node, fault) {
             self.end(before);
         }
     }
@@ -383,8 +383,8 @@ impl Cluster {
         let configurations = self.record.lock().configurations();
         self.nodes().filter(|node| works(*node)).any(|node| {
             let reached = |id: u64| {
-                self.place_of(id).is_some_and(|other| {
-                    works(other) && self.reach(node, other) && self.is_whole(other)
+                self.host_of(id).is_some_and(|other| {
+                    works(other) && self.reach(node, other) && self.has_intact_disk(other)
                 })
             };
             configurations.iter().all(|configuration| configuration.has_majority(reached))
@@ -393,13 +393,14 @@ impl Cluster {
 
     /// The value of [`Fault::healthy`].
     fn healthy(&self) -> Vec<u32> {
-        let is_well =
-            |node: &u32| self.up[at(*node)] && !self.is_troubled(*node) && self.takes_part(*node);
-        let well: Vec<u32> = self.nodes().filter(is_well).collect();
-        let meet = well.iter().all(|a| well.iter().all(|b| self.reach(*a, *b)));
-        let is_among_them = |id: u64| self.place_of(id).is_some_and(|node| well.contains(&node));
+        let is_healthy = |node: &u32| {
+            self.up[at(*node)] && !self.has_fault(*node) && self.is_intact_member(*node)
+        };
+        let healthy: Vec<u32> = self.nodes().filter(is_healthy).collect();
+        let meet = healthy.iter().all(|a| healthy.iter().all(|b| self.reach(*a, *b)));
+        let is_among_them = |id: u64| self.host_of(id).is_some_and(|node| healthy.contains(&node));
         let decide = self.configurations().iter().all(|voters| voters.has_majority(is_among_them));
-        if meet && decide { well } else { Vec::new() }
+        if meet && decide { healthy } else { Vec::new() }
     }
 
     /// Whether messages are delivered between the two nodes in both directions.
@@ -414,7 +415,9 @@ impl Cluster {
         group
             .iter()
             .flat_map(|&inside| {
-                self.places().filter(|node| !group.contains(node)).map(move |other| (inside, other))
+                self.all_hosts()
+                    .filter(|node| !group.contains(node))
+                    .map(move |other| (inside, other))
             })
             .collect()
     }

@@ -15,13 +15,13 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::{
     cluster::{
-        Shape,
+        ClusterSpec,
         spec::{config, storage_options},
     },
     planted_bugs,
-    rng::Dice,
+    rng::Rng,
     simulated::{
-        addresses::EPOCH_MS, bucket::SimulatedBucket, buggify_hook::NodeSaboteur, cpu::Processor,
+        addresses::EPOCH_MS, bucket::SimulatedBucket, buggify_hook::BuggifyHook, cpu::SimulatedCpu,
         disk::SimulatedDisk, network::SimulatedNet, trace::Trace,
     },
 };
@@ -32,15 +32,15 @@ const POLLS_OF_A_STEP_MAX: u64 = 300_000;
 
 /// The host and its process. Clones refer to the same host.
 #[derive(Clone)]
-pub(crate) struct Seat {
+pub(crate) struct Host {
     pub(crate) number: u32,
     pub(crate) disk: SimulatedDisk,
-    pub(crate) saboteur: NodeSaboteur,
-    processor: Arc<Processor>,
-    inner: Arc<Inner>,
+    pub(crate) hook: BuggifyHook,
+    cpu: Arc<SimulatedCpu>,
+    state: Arc<HostState>,
 }
 
-struct Inner {
+struct HostState {
     seed: u64,
     trace: Trace,
     config: Mutex<Config>,
@@ -48,15 +48,15 @@ struct Inner {
     bucket: Option<SimulatedBucket>,
     storage: StorageOptions,
     incarnation: AtomicU32,
-    process: Mutex<Process>,
+    process: Mutex<ProcessState>,
 }
 
 /// The running process, and the errors of the host's clock.
 #[derive(Default)]
-struct Process {
+struct ProcessState {
     consensus: Option<Consensus>,
     clock: Option<Arc<NodeClock>>,
-    orders: Option<mpsc::UnboundedSender<Order>>,
+    commands: Option<mpsc::UnboundedSender<ClockCommand>>,
     stop: Option<oneshot::Sender<()>>,
     ended: Option<String>,
     wall_offset_ms: i64,
@@ -65,38 +65,41 @@ struct Process {
 
 /// Commands that must run within the runtime of the process, because they depend on its time.
 #[derive(Debug, Clone, Copy)]
-enum Order {
+enum ClockCommand {
     SetRate { per_mille: u64 },
 }
 
-impl Seat {
+impl Host {
     pub(crate) fn new(
         seed: u64,
         number: u32,
-        shape: &Shape,
+        spec: &ClusterSpec,
         trace: Trace,
         bucket: &SimulatedBucket,
         order: Arc<AtomicU64>,
     ) -> Self {
-        let (planted, storage) = (shape.planted, storage_options(shape));
+        let (planted, storage) = (spec.planted, storage_options(spec));
         let disk = SimulatedDisk::new(seed, number, trace.clone());
         if planted == Some(planted_bugs::ERRORS_LAST) {
-            disk.let_errors_last();
+            disk.make_errors_permanent();
         }
-        let processor = Arc::new(Processor::new(shape.us_per_change));
+        let cpu = Arc::new(SimulatedCpu::new(spec.us_per_change));
         Self {
             number,
             disk,
-            saboteur: NodeSaboteur::new(seed, number, planted, order, Arc::clone(&processor)),
-            processor,
-            inner: Arc::new(Inner {
+            hook: BuggifyHook::new(seed, number, planted, order, Arc::clone(&cpu)),
+            cpu,
+            state: Arc::new(HostState {
                 seed,
                 trace,
-                config: Mutex::new(config(shape, number)),
-                bucket: shape.has_archive(number).then(|| bucket.clone()),
+                config: Mutex::new(config(spec, number)),
+                bucket: spec.has_archive(number).then(|| bucket.clone()),
                 storage,
                 incarnation: AtomicU32::new(0),
-                process: Mutex::new(Process { rate_per_mille: 1000, ..Process::default() }),
+                process: Mutex::new(ProcessState {
+                    rate_per_mille: 1000,
+                    ..ProcessState::default()
+                }),
             }),
         }
     }
@@ -104,14 +107,14 @@ impl Seat {
     /// Runs one process. The future never completes: after the process has ended by itself, the
     /// host stays without a process and keeps the reason.
     pub(crate) async fn run(self) -> turmoil::Result {
-        let incarnation = self.inner.incarnation.fetch_add(1, Ordering::Relaxed);
-        let seed = Dice::derive(
-            self.inner.seed,
+        let incarnation = self.state.incarnation.fetch_add(1, Ordering::Relaxed);
+        let seed = Rng::derive(
+            self.state.seed,
             "process",
             u64::from(self.number) << 32 | u64::from(incarnation),
         )
         .next_u64();
-        let (orders, mut waiting) = mpsc::unbounded_channel();
+        let (commands, mut waiting) = mpsc::unbounded_channel();
         let clock = {
             let mut process = self.process();
             let now_ms = turmoil::sim_elapsed().map_or(0, whole_ms);
@@ -119,24 +122,24 @@ impl Seat {
             let rate = per_mille_to_rate(process.rate_per_mille);
             let clock = Arc::new(NodeClock::simulated(wall_ms, rate));
             process.clock = Some(Arc::clone(&clock));
-            process.orders = Some(orders);
+            process.commands = Some(commands);
             process.ended = None;
-            self.processor.start(Arc::clone(&clock));
+            self.cpu.start(Arc::clone(&clock));
             clock
         };
         let scope = Scope::simulated(seed, Arc::clone(&clock));
-        let life = scope.run(Box::pin(self.clone().live()));
-        let mut life = std::pin::pin!(life);
+        let node = scope.run(Box::pin(self.clone().run_node()));
+        let mut node = std::pin::pin!(node);
         let ended = loop {
             tokio::select! {
                 biased;
                 Some(order) = waiting.recv() => match order {
-                    Order::SetRate { per_mille } => clock.set_rate(per_mille_to_rate(per_mille)),
+                    ClockCommand::SetRate { per_mille } => clock.set_rate(per_mille_to_rate(per_mille)),
                 },
-                ended = &mut life => break ended,
+                ended = &mut node => break ended,
             }
         };
-        self.inner.trace.record("ended", self.number, &[], ended.as_bytes());
+        self.state.trace.record("ended", self.number, &[], ended.as_bytes());
         let consensus = {
             let mut process = self.process();
             process.ended = Some(ended);
@@ -146,19 +149,19 @@ impl Seat {
         std::future::pending().await
     }
 
-    async fn live(self) -> String {
-        let inner = &self.inner;
-        let net = Arc::new(SimulatedNet::new(self.number, inner.trace.clone()));
+    async fn run_node(self) -> String {
+        let state = &self.state;
+        let net = Arc::new(SimulatedNet::new(self.number, state.trace.clone()));
         let world = World {
-            log_disk: self.disk.lane(),
-            snapshot_disk: self.disk.lane(),
+            log_disk: self.disk.handle(),
+            snapshot_disk: self.disk.handle(),
             net,
             history: Arc::new(MemoryHistory::default()),
-            archive: inner
+            archive: state
                 .bucket
                 .as_ref()
-                .map(|bucket| Arc::new(bucket.seen_from(self.number)) as _),
-            buggify: self.saboteur.buggify(),
+                .map(|bucket| Arc::new(bucket.for_host(self.number)) as _),
+            buggify: self.hook.buggify(),
         };
         match Box::pin(self.serve(world)).await {
             Ok(reason) => format!("{reason:?}"),
@@ -175,18 +178,18 @@ impl Seat {
     }
 
     async fn serve(&self, world: World) -> Result<mainstay_node::ExitReason, RunError> {
-        let inner = &self.inner;
+        let state = &self.state;
         let config = self.config().clone();
         let listeners = Listeners::bind(world.net.as_ref(), &config).await?;
         let started = |consensus: &Consensus| self.process().consensus = Some(consensus.clone());
-        let (stop, told_to_stop) = oneshot::channel();
+        let (stop, stop_requested) = oneshot::channel();
         self.process().stop = Some(stop);
         let shutdown = async {
-            if told_to_stop.await.is_err() {
+            if stop_requested.await.is_err() {
                 std::future::pending::<()>().await;
             }
         };
-        let storage = inner.storage.clone();
+        let storage = state.storage.clone();
         run_observed(world, listeners, config, storage, started, shutdown).await
     }
 
@@ -211,7 +214,7 @@ impl Seat {
     }
 
     fn config(&self) -> MutexGuard<'_, Config> {
-        self.inner.config.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.config.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The consensus of the running process.
@@ -225,22 +228,22 @@ impl Seat {
     }
 
     pub(crate) fn incarnation(&self) -> u32 {
-        self.inner.incarnation.load(Ordering::Relaxed)
+        self.state.incarnation.load(Ordering::Relaxed)
     }
 
     /// Drops the handles of the process before it is killed.
     pub(crate) fn forget_process(&self) {
-        let (consensus, clock, orders, stop) = {
+        let (consensus, clock, commands, stop) = {
             let mut process = self.process();
-            let orders = (process.orders.take(), process.stop.take());
-            (process.consensus.take(), process.clock.take(), orders.0, orders.1)
+            let commands = (process.commands.take(), process.stop.take());
+            (process.consensus.take(), process.clock.take(), commands.0, commands.1)
         };
-        drop((consensus, clock, orders, stop));
-        self.processor.end();
+        drop((consensus, clock, commands, stop));
+        self.cpu.end();
     }
 
     /// Tells the process to shut down.
-    pub(crate) fn tell_to_stop(&self) {
+    pub(crate) fn request_stop(&self) {
         let stop = self.process().stop.take();
         if let Some(stop) = stop {
             // The receiver is gone if the process has already ended.
@@ -253,7 +256,7 @@ impl Seat {
         if let Some(clock) = &self.process().clock {
             clock.allow_polls(POLLS_OF_A_STEP_MAX);
         }
-        self.processor.step_begins();
+        self.cpu.step_begins();
     }
 
     /// The panic message of the process, if it panicked.
@@ -263,7 +266,7 @@ impl Seat {
 
     /// Pauses or resumes the process.
     pub(crate) fn stop(&self, is_stopped: bool) {
-        self.processor.stop(is_stopped);
+        self.cpu.stop(is_stopped);
     }
 
     /// Changes the wall clock of the running process and of all later ones.
@@ -280,14 +283,14 @@ impl Seat {
     pub(crate) fn set_rate_per_mille(&self, per_mille: u64) {
         let mut process = self.process();
         process.rate_per_mille = per_mille;
-        if let Some(orders) = &process.orders {
+        if let Some(commands) = &process.commands {
             // The receiver is gone if the process has already ended.
-            let _ = orders.send(Order::SetRate { per_mille });
+            let _ = commands.send(ClockCommand::SetRate { per_mille });
         }
     }
 
-    fn process(&self) -> MutexGuard<'_, Process> {
-        self.inner.process.lock().unwrap_or_else(PoisonError::into_inner)
+    fn process(&self) -> MutexGuard<'_, ProcessState> {
+        self.state.process.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -13,25 +13,25 @@ impl Cluster {
     /// The node id in the data folder, as reported by the node's process.
     #[must_use]
     pub fn identity(&self, node: u32) -> Option<u64> {
-        Some(self.observations[at(node)].identity()).filter(|id| *id != 0)
+        Some(self.observers[at(node)].identity()).filter(|id| *id != 0)
     }
 
     /// The host of the node with this id, if its data folder still exists.
     #[must_use]
-    pub fn place_of(&self, id: u64) -> Option<u32> {
-        self.places().find(|node| self.identity(*node) == Some(id))
+    pub fn host_of(&self, id: u64) -> Option<u32> {
+        self.all_hosts().find(|node| self.identity(*node) == Some(id))
     }
 
     /// The hosts that are not in use.
     #[must_use]
     pub fn spares(&self) -> Vec<u32> {
-        self.places().filter(|node| !self.in_use[at(*node)]).collect()
+        self.all_hosts().filter(|node| !self.in_use[at(*node)]).collect()
     }
 
     /// Starts the node with `--join` and the client URL of another node. A folder that already
     /// belongs to the cluster ignores it.
     pub fn start_to_join(&mut self, node: u32, through: u32) {
-        self.seats[at(node)].set_birth(Birth::Join(client_url(through)));
+        self.hosts[at(node)].set_birth(Birth::Join(client_url(through)));
         self.set_in_use(node, true);
         self.restart(node);
     }
@@ -40,7 +40,7 @@ impl Cluster {
     /// must not be a member.
     pub fn retire(&mut self, node: u32) {
         self.kill(node);
-        if let Some(fault) = self.open_faults.down.remove(&node) {
+        if let Some(fault) = self.active_faults.down.remove(&node) {
             self.end(fault);
         }
         self.lose_disk(node);
@@ -63,22 +63,22 @@ impl Cluster {
     /// The members according to the leader; `None` without a leader.
     #[must_use]
     pub fn members(&self) -> Option<Vec<MemberStatus>> {
-        let status = self.seats[at(self.leader()?)].consensus()?.status();
+        let status = self.hosts[at(self.leader()?)].consensus()?.status();
         Some(status.members.values().cloned().collect())
     }
 
     /// Whether the node is a member with an intact disk: it was not removed, and its disk was
     /// neither lost nor damaged.
     #[must_use]
-    pub fn takes_part(&self, node: u32) -> bool {
+    pub fn is_intact_member(&self, node: u32) -> bool {
         let Some(id) = self.identity(node) else { return false };
         let configurations = self.configurations();
         let newest = configurations.last();
-        self.is_whole(node) && newest.is_none_or(|newest| newest.members().contains(&id))
+        self.has_intact_disk(node) && newest.is_none_or(|newest| newest.members().contains(&id))
     }
 
     /// Whether the node's disk was neither lost nor damaged since its data folder was created.
-    pub(super) fn is_whole(&self, node: u32) -> bool {
+    pub(super) fn has_intact_disk(&self, node: u32) -> bool {
         self.identity(node).is_none_or(|id| !self.lost_ids.contains(&id))
     }
 

@@ -11,14 +11,14 @@ use mainstay_consensus::{Consensus, Role as NodeRole};
 use mainstay_storage::Storage;
 
 use crate::{
-    checkers::{Ballot, Configuration, EntryMark, NodeEvent, NodeState},
+    checkers::{Configuration, EntryDigest, NodeEvent, NodeState, Vote},
     simulated::buggify_hook::Note,
     timeline::{EventKind, Role},
 };
 
 /// The state of one node between two steps.
 #[derive(Debug, Default)]
-pub(crate) struct Observation {
+pub(crate) struct NodeObserver {
     /// The process that was reported as started.
     started: Option<u32>,
     /// The process whose node id was reported.
@@ -31,14 +31,14 @@ pub(crate) struct Observation {
 
 /// The observations of one step.
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct StepObservation {
     /// The events, each with its order among the events of all nodes.
     pub(crate) events: Vec<(u64, NodeEvent)>,
     pub(crate) state: Option<NodeState>,
     pub(crate) kinds: Vec<EventKind>,
 }
 
-impl Observation {
+impl NodeObserver {
     /// Resets the state after the process has ended.
     pub(crate) fn stopped(&mut self) -> Vec<NodeEvent> {
         let was_started = self.started.take().is_some();
@@ -64,14 +64,14 @@ impl Observation {
     }
 
     /// Collects the events and the state of the process `incarnation` after a step.
-    pub(crate) fn look(
+    pub(crate) fn observe(
         &mut self,
         incarnation: u32,
         consensus: Option<&Consensus>,
         notes: Vec<Note>,
-        seats: &BTreeMap<u64, u32>,
-    ) -> Seen {
-        let mut seen = Seen::default();
+        node_by_id: &BTreeMap<u64, u32>,
+    ) -> StepObservation {
+        let mut seen = StepObservation::default();
         self.waiting.extend(notes);
         if let Some(consensus) = consensus {
             if self.named != Some(incarnation) {
@@ -80,17 +80,17 @@ impl Observation {
                 seen.kinds.push(EventKind::Named { id: self.identity });
             }
             if self.started != Some(incarnation) {
-                self.start(incarnation, consensus, seats, &mut seen);
+                self.start(incarnation, consensus, node_by_id, &mut seen);
             }
         }
         if self.started == Some(incarnation) {
             // Notes of a process that has just ended count, too, because other nodes may depend on
             // what it reported.
             for note in std::mem::take(&mut self.waiting) {
-                self.translate(&note, seats, &mut seen);
+                self.translate(&note, node_by_id, &mut seen);
             }
             if let Some(consensus) = consensus {
-                self.stand(consensus, &mut seen);
+                self.read_state(consensus, &mut seen);
             }
         }
         seen
@@ -100,8 +100,8 @@ impl Observation {
         &mut self,
         incarnation: u32,
         consensus: &Consensus,
-        seats: &BTreeMap<u64, u32>,
-        seen: &mut Seen,
+        node_by_id: &BTreeMap<u64, u32>,
+        seen: &mut StepObservation,
     ) {
         let Some(storage) = consensus.storage() else { return };
         let Some(entries) = read_log(&storage) else { return };
@@ -121,7 +121,8 @@ impl Observation {
         }
         let event = NodeEvent::Started {
             identity: self.identity,
-            ballot: vote.map(|vote| self.told(vote.term, vote.node_id, vote.committed, seats)),
+            vote: vote
+                .map(|vote| self.to_vote(vote.term, vote.node_id, vote.committed, node_by_id)),
             snapshot: storage.snapshot().and_then(|info| info.last).map(|last| last.index),
             purged: storage.purged().map(|purged| purged.index),
             entries,
@@ -144,24 +145,29 @@ impl Observation {
 
     /// Converts a vote for the checkers. A follower that stores the vote of the elected leader has
     /// not voted itself, but only seen the term.
-    fn told(
+    fn to_vote(
         &self,
         term: u64,
         candidate: u64,
         committed: bool,
-        seats: &BTreeMap<u64, u32>,
-    ) -> Ballot {
+        node_by_id: &BTreeMap<u64, u32>,
+    ) -> Vote {
         let only_seen = committed && candidate != self.identity;
-        let voted_for = if only_seen { None } else { seats.get(&candidate).copied() };
-        Ballot { term, voted_for }
+        let voted_for = if only_seen { None } else { node_by_id.get(&candidate).copied() };
+        Vote { term, voted_for }
     }
 
-    fn translate(&mut self, note: &Note, seats: &BTreeMap<u64, u32>, seen: &mut Seen) {
+    fn translate(
+        &mut self,
+        note: &Note,
+        node_by_id: &BTreeMap<u64, u32>,
+        seen: &mut StepObservation,
+    ) {
         let order = note.order;
         let events = &mut seen.events;
         match (note.step, note.numbers.as_slice()) {
             ("log.appended", &[index, term, hash]) => {
-                let mark = EntryMark { index, term, hash };
+                let mark = EntryDigest { index, term, hash };
                 match events.last_mut() {
                     Some((_order, NodeEvent::Appended(marks)))
                         if marks.last().is_some_and(|last| last.index + 1 == index) =>
@@ -181,12 +187,12 @@ impl Observation {
             ("log.flushed", &[through]) => events.push((order, NodeEvent::Flushed { through })),
             ("storage.durable", &[through]) => events.push((order, NodeEvent::Durable { through })),
             ("log.vote-saved", &[term, candidate, committed]) => {
-                let ballot = self.told(term, candidate, committed == 1, seats);
-                events.push((order, NodeEvent::VoteSaved(ballot)));
+                let vote = self.to_vote(term, candidate, committed == 1, node_by_id);
+                events.push((order, NodeEvent::VoteSaved(vote)));
             }
             ("store.applied", &[index, term, hash, sequence, revision, low, high]) => {
                 let event = NodeEvent::Applied {
-                    entry: EntryMark { index, term, hash },
+                    entry: EntryDigest { index, term, hash },
                     sequence,
                     revision,
                     state_hash: Some(joined(low, high)),
@@ -210,7 +216,7 @@ impl Observation {
         }
     }
 
-    fn stand(&mut self, consensus: &Consensus, seen: &mut Seen) {
+    fn read_state(&mut self, consensus: &Consensus, seen: &mut StepObservation) {
         let standing = consensus.standing();
         let state = NodeState {
             role: role(standing.role),
@@ -236,14 +242,14 @@ impl Observation {
 }
 
 /// Reads the whole log; `None` if this would require waiting for the disk.
-fn read_log(storage: &Storage) -> Option<Vec<EntryMark>> {
+fn read_log(storage: &Storage) -> Option<Vec<EntryDigest>> {
     let mut marks = Vec::new();
     let mut next = storage.purged().map_or(0, |purged| purged.index + 1);
     loop {
         let entries = storage.read(next..u64::MAX, usize::MAX).now_or_never()?.ok()?;
         let Some(last) = entries.last() else { return Some(marks) };
         next = last.index + 1;
-        marks.extend(entries.iter().map(|entry| EntryMark {
+        marks.extend(entries.iter().map(|entry| EntryDigest {
             index: entry.index,
             term: entry.term,
             hash: u64::from(mainstay_codec::checksum(0, &entry.payload)),

@@ -11,8 +11,8 @@ impl Cluster {
         }
         self.sim.bounce(host_name(node));
         self.up[at(node)] = true;
-        let incarnation = self.seats[at(node)].incarnation();
-        self.happened(Some(node), EventKind::Started { incarnation });
+        let incarnation = self.hosts[at(node)].incarnation();
+        self.record_event(Some(node), EventKind::Started { incarnation });
     }
 
     /// Kills the process. Its page cache survives, and its peers see closed connections.
@@ -20,20 +20,21 @@ impl Cluster {
         if !self.up[at(node)] {
             return;
         }
-        self.seats[at(node)].disk.kill();
+        self.hosts[at(node)].disk.kill();
         self.end_process(node);
     }
 
     /// Cuts the power of the machine. Peers see no closed connections, and unsynced data may be
     /// lost.
     pub fn lose_power(&mut self, node: u32) {
-        let others: Vec<_> = self.places().filter(|other| *other != node).map(host_name).collect();
+        let others: Vec<_> =
+            self.all_hosts().filter(|other| *other != node).map(host_name).collect();
         let host = host_name(node);
         // The links are cut first, so that no peer sees the connections close.
         for other in others.iter().map(String::as_str).chain([CLIENTS]) {
             self.sim.partition(host.as_str(), other);
         }
-        self.seats[at(node)].disk.lose_power();
+        self.hosts[at(node)].disk.lose_power();
         if self.up[at(node)] {
             self.end_process(node);
         }
@@ -43,35 +44,35 @@ impl Cluster {
     /// Replaces the disk by an empty one. The process must be down.
     pub fn lose_disk(&mut self, node: u32) {
         assert!(!self.up[at(node)], "a disk is lost while the machine is down");
-        self.seats[at(node)].disk.lose_everything();
+        self.hosts[at(node)].disk.lose_everything();
         self.lost_ids.extend(self.identity(node));
-        self.observations[at(node)].forget_folder();
+        self.observers[at(node)].forget_folder();
         let now_us = self.now_us();
         self.record.lock().node_event(now_us, node, NodeEvent::DiskLost);
     }
 
     fn end_process(&mut self, node: u32) {
-        let seat = &self.seats[at(node)];
-        seat.saboteur.disarm();
-        let notes = seat.saboteur.take_notes();
-        let consensus = seat.consensus();
-        let observation = &mut self.observations[at(node)];
-        let last_words =
-            observation.look(seat.incarnation(), consensus.as_ref(), notes, &self.identities);
+        let host = &self.hosts[at(node)];
+        host.hook.clear_crash_point();
+        let notes = host.hook.take_notes();
+        let consensus = host.consensus();
+        let observer = &mut self.observers[at(node)];
+        let last_step =
+            observer.observe(host.incarnation(), consensus.as_ref(), notes, &self.identities);
         drop(consensus);
-        let stopped = observation.stopped();
-        seat.forget_process();
+        let stopped = observer.stopped();
+        host.forget_process();
         self.sim.crash(host_name(node));
         // Notes that tasks write while they are dropped must be ignored.
-        drop(seat.saboteur.take_notes());
+        drop(host.hook.take_notes());
         self.up[at(node)] = false;
         self.paused[at(node)] = false;
         let now_us = self.now_us();
         let mut record = self.record.lock();
-        let last_words = last_words.events.into_iter().map(|(_order, event)| event);
-        for event in last_words.chain(stopped) {
+        let last_step = last_step.events.into_iter().map(|(_order, event)| event);
+        for event in last_step.chain(stopped) {
             record.node_event(now_us, node, event);
         }
-        record.happened(now_us, Some(node), EventKind::Stopped);
+        record.record_event(now_us, Some(node), EventKind::Stopped);
     }
 }

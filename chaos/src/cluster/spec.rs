@@ -17,7 +17,7 @@ pub(crate) const WITNESS: u32 = 2;
 
 /// The parameters of a cluster.
 #[derive(Debug, Clone)]
-pub struct Shape {
+pub struct ClusterSpec {
     /// The number of founding nodes.
     pub nodes: u32,
     /// The number of spare hosts for nodes that join later.
@@ -43,12 +43,12 @@ pub struct Shape {
     /// Whether the cluster has an archive.
     pub is_archived: bool,
     /// If set, the nodes form two sites and a witness instead of one cluster.
-    pub sites: Option<SitesShape>,
+    pub sites: Option<SitesSpec>,
     /// The planted bug, if any.
     pub planted: Option<&'static str>,
 }
 
-impl Default for Shape {
+impl Default for ClusterSpec {
     fn default() -> Self {
         Self {
             nodes: 3,
@@ -68,13 +68,13 @@ impl Default for Shape {
     }
 }
 
-impl Shape {
+impl ClusterSpec {
     pub(super) fn has_archive(&self, node: u32) -> bool {
         self.is_archived || self.sites.is_some_and(|sites| node / sites.nodes_each != WITNESS)
     }
 }
 
-fn sites_config(sites: SitesShape, node: u32) -> SitesConfig {
+fn sites_config(sites: SitesSpec, node: u32) -> SitesConfig {
     let witness = sites.cluster(WITNESS).into_iter().map(client_url);
     SitesConfig {
         begins_as_standby: node >= sites.nodes_each,
@@ -87,11 +87,11 @@ fn sites_config(sites: SitesShape, node: u32) -> SitesConfig {
 }
 
 /// The configuration of a founding node or of a spare one.
-pub(super) fn config(shape: &Shape, node: u32) -> Config {
-    let founders = shape.sites.map(|sites| sites.cluster(node / sites.nodes_each));
-    let sites = shape.sites.filter(|_sites| shape.has_archive(node));
-    let peers = founders
-        .unwrap_or_else(|| (0..shape.nodes).collect())
+pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
+    let bootstrap_nodes = spec.sites.map(|sites| sites.cluster(node / sites.nodes_each));
+    let sites = spec.sites.filter(|_sites| spec.has_archive(node));
+    let peers = bootstrap_nodes
+        .unwrap_or_else(|| (0..spec.nodes).collect())
         .into_iter()
         .map(|node| BootstrapPeer { name: host_name(node), peer_address: peer_address(node) })
         .collect();
@@ -105,14 +105,14 @@ pub(super) fn config(shape: &Shape, node: u32) -> Config {
         birth: Birth::Bootstrap(peers),
         zone: String::new(),
         site: sites.map(|sites| format!("site-{}", node / sites.nodes_each)).unwrap_or_default(),
-        profile: shape.profile,
+        profile: spec.profile,
         quota_bytes: Some(64 * 1024 * 1024),
         join_timeout: JOIN_TIMEOUT_DEFAULT,
         join_user_file: None,
         watch_progress_interval: WATCH_PROGRESS_INTERVAL_DEFAULT,
         log: String::new(),
         sites: sites.map(|sites| sites_config(sites, node)).unwrap_or_default(),
-        archive: shape.has_archive(node).then(|| ArchiveConfig {
+        archive: spec.has_archive(node).then(|| ArchiveConfig {
             url: "simulated://bucket".to_owned(),
             retention: RetentionRule::default(),
             interval: ARCHIVE_INTERVAL_DEFAULT,
@@ -128,26 +128,26 @@ pub(super) fn config(shape: &Shape, node: u32) -> Config {
         security: Security::default(),
         protection: Protection::default(),
         reliability: ReliabilityConfig::default(),
-        versions: shape.versions,
+        versions: spec.versions,
     }
 }
 
 /// Small files, so that segments are rotated and snapshots taken within seconds.
-pub(crate) fn storage_options(shape: &Shape) -> StorageOptions {
+pub(crate) fn storage_options(spec: &ClusterSpec) -> StorageOptions {
     StorageOptions {
         segment_bytes: 64 * 1024,
         first_segment_bytes: 16 * 1024,
         preallocate_step_bytes: 16 * 1024,
         snapshot_reserve_bytes: 64 * 1024,
         snapshot_sync_bytes: 16 * 1024,
-        log_bytes_min: shape.log_bytes_min,
+        log_bytes_min: spec.log_bytes_min,
         ..StorageOptions::default()
     }
 }
 
 /// The parameters of a pair of sites.
 #[derive(Debug, Clone, Copy)]
-pub struct SitesShape {
+pub struct SitesSpec {
     /// The nodes of each site and of the witness: 1 or 3.
     pub nodes_each: u32,
     /// When writes are acknowledged.
@@ -156,14 +156,14 @@ pub struct SitesShape {
     pub permit_ms: u64,
 }
 
-impl SitesShape {
+impl SitesSpec {
     /// The hosts of a site, or of the witness.
     pub(crate) fn cluster(self, number: u32) -> Vec<u32> {
         (number * self.nodes_each..(number + 1) * self.nodes_each).collect()
     }
 
     /// The hosts at a location: a site and its node of the witness, or the rest of the witness.
-    pub(crate) fn place(self, number: u32) -> Vec<u32> {
+    pub(crate) fn location(self, number: u32) -> Vec<u32> {
         if number == WITNESS {
             return vec![3 * self.nodes_each - 1];
         }

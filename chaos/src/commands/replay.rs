@@ -5,21 +5,21 @@ use std::process::ExitCode;
 use anyhow::Context;
 use mainstay_chaos::{
     output, panics,
-    run::{Plan, run},
+    run::{RunPlan, run},
 };
 
 use crate::arguments::ReplayArguments;
 
 pub(crate) fn replay(arguments: &ReplayArguments) -> anyhow::Result<ExitCode> {
     panics::keep();
-    let report = run(Plan {
+    let report = run(RunPlan {
         scenario: arguments.scenario,
         seed: arguments.seed,
         planted: arguments.plant.map(|plant| plant.name),
         log: arguments.trace.is_some(),
     });
-    output::say(&report.timeline);
-    output::say(format_args!(
+    output::print_line(&report.timeline);
+    output::print_line(format_args!(
         "{} with seed {}: {} ms, trace {:032x}, toolchain {}",
         report.scenario,
         report.seed,
@@ -28,10 +28,10 @@ pub(crate) fn replay(arguments: &ReplayArguments) -> anyhow::Result<ExitCode> {
         env!("CHAOS_TOOLCHAIN"),
     ));
     for (name, count) in report.coverage.iter() {
-        output::say(format_args!("  {name} {count}"));
+        output::print_line(format_args!("  {name} {count}"));
     }
     for violation in &report.violations {
-        output::say(format_args!("VIOLATION {violation}"));
+        output::print_line(format_args!("VIOLATION {violation}"));
     }
     if let Some(path) = &arguments.trace {
         std::fs::write(path, &report.log).with_context(|| format!("write {}", path.display()))?;

@@ -18,12 +18,12 @@ use anyhow::{Context, bail};
 use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_chaos::{
     output, panics,
-    report::{Provenance, Report, junit},
-    run::{Plan, RunJson, SIMULATED_MS, run as carry_out, worker_pool::Processes},
+    report::{BuildInfo, Report, junit},
+    run::{RunJson, RunPlan, SIMULATED_MS, run as execute, worker_pool::WorkerPool},
 };
 use serde::Serialize;
 
-use super::run_list::Agenda;
+use super::run_list::RunList;
 use crate::arguments::RunArguments;
 
 /// The JSON document of `--json`.
@@ -45,20 +45,20 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     if let Some(folder) = &arguments.report {
         std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
     }
-    let agenda = Agenda::new(arguments);
+    let run_list = RunList::new(arguments);
     let started = Instant::now();
     if let Some(duration) = arguments.duration {
-        let (seconds, first) = (duration.as_secs(), agenda.first_seed());
-        output::say(format_args!("runs begin for {seconds} s, with seeds from {first} on"));
+        let (seconds, first) = (duration.as_secs(), run_list.first_seed());
+        output::print_line(format_args!("runs begin for {seconds} s, with seeds from {first} on"));
     }
-    let progress = progress_bar(agenda.len());
+    let progress = progress_bar(run_list.len());
     let cases = if let Some(folder) = &arguments.report {
-        let mut page = Report::new(provenance());
-        let cases = one_by_one(&agenda, &progress, &mut page);
+        let mut page = Report::new(build_info());
+        let cases = one_by_one(&run_list, &progress, &mut page);
         page.write(folder)?;
         cases
     } else {
-        in_processes(&agenda, arguments.jobs, &progress)?
+        in_processes(&run_list, arguments.jobs, &progress)?
     };
     progress.finish_and_clear();
     let failed = cases.iter().filter(|case| !case.run.violations.is_empty()).count();
@@ -83,40 +83,44 @@ fn create(path: &Path) -> anyhow::Result<BufWriter<File>> {
 
 /// Executes the runs in this process, which the HTML report needs because it uses their timelines.
 #[expect(clippy::disallowed_methods, reason = "how long it took is told to a person")]
-fn one_by_one(agenda: &Agenda, progress: &ProgressBar, page: &mut Report) -> Vec<junit::Case> {
+fn one_by_one(
+    run_list: &RunList,
+    progress: &ProgressBar,
+    page: &mut Report,
+) -> Vec<junit::TestCase> {
     panics::keep();
     let mut cases = Vec::new();
-    while let Some(plan) = agenda.get(cases.len()) {
+    while let Some(plan) = run_list.get(cases.len()) {
         let started = Instant::now();
-        let report = carry_out(plan);
-        cases.push(tell(&plan, report.to_json(), started.elapsed(), progress));
+        let report = execute(plan);
+        cases.push(report_run(&plan, report.to_json(), started.elapsed(), progress));
         page.add(report.into());
     }
     cases
 }
 
-fn provenance() -> Provenance {
-    Provenance { commit: commit(), toolchain: env!("CHAOS_TOOLCHAIN").to_owned() }
+fn build_info() -> BuildInfo {
+    BuildInfo { commit: commit(), toolchain: env!("CHAOS_TOOLCHAIN").to_owned() }
 }
 
 /// Distributes the runs to worker processes. The results are returned in the order of the runs.
 #[expect(clippy::disallowed_methods, reason = "how long it took is told to a person")]
 fn in_processes(
-    agenda: &Agenda,
+    run_list: &RunList,
     jobs: u16,
     progress: &ProgressBar,
-) -> anyhow::Result<Vec<junit::Case>> {
+) -> anyhow::Result<Vec<junit::TestCase>> {
     let program = std::env::current_exe().context("find this program")?;
-    let processes = Processes::new(program, usize::from(jobs));
+    let processes = WorkerPool::new(program, usize::from(jobs));
     let next = AtomicUsize::new(0);
-    let cases: Mutex<BTreeMap<usize, junit::Case>> = Mutex::default();
+    let cases: Mutex<BTreeMap<usize, junit::TestCase>> = Mutex::default();
     let work = || -> anyhow::Result<()> {
         loop {
             let at = next.fetch_add(1, Ordering::Relaxed);
-            let Some(plan) = agenda.get(at) else { return Ok(()) };
+            let Some(plan) = run_list.get(at) else { return Ok(()) };
             let started = Instant::now();
-            let run = processes.carry_out(&plan).context("start a process")?;
-            let case = tell(&plan, run, started.elapsed(), progress);
+            let run = processes.execute(&plan).context("start a process")?;
+            let case = report_run(&plan, run, started.elapsed(), progress);
             cases.lock().unwrap_or_else(PoisonError::into_inner).insert(at, case);
         }
     };
@@ -132,17 +136,22 @@ fn in_processes(
 }
 
 /// Reports a completed run.
-fn tell(plan: &Plan, run: RunJson, took: Duration, progress: &ProgressBar) -> junit::Case {
+fn report_run(
+    plan: &RunPlan,
+    run: RunJson,
+    took: Duration,
+    progress: &ProgressBar,
+) -> junit::TestCase {
     progress.inc(1);
     let replay = plan.replay_command();
     if let Some(first) = run.violations.first() {
         let line = format_args!("FAILED {first}\n       {replay}").to_string();
-        progress.suspend(|| output::say(line));
+        progress.suspend(|| output::print_line(line));
     }
-    junit::Case { run, replay, took }
+    junit::TestCase { run, replay, took }
 }
 
-fn summarise(cases: &[junit::Case], failed: usize, took: Duration) {
+fn summarise(cases: &[junit::TestCase], failed: usize, took: Duration) {
     let mut coverage: BTreeMap<&str, u64> = BTreeMap::new();
     for (name, count) in cases.iter().flat_map(|case| &case.run.coverage) {
         *coverage.entry(name).or_insert(0) += count;
@@ -150,9 +159,9 @@ fn summarise(cases: &[junit::Case], failed: usize, took: Duration) {
     let simulated_ms = coverage.remove(SIMULATED_MS).unwrap_or(0);
     let seen: Vec<_> = coverage.iter().map(|(name, count)| format!("{name} {count}")).collect();
     let (runs, seen) = (cases.len(), seen.join(", "));
-    output::say(format_args!("{runs} runs, {failed} with violations; {seen}"));
+    output::print_line(format_args!("{runs} runs, {failed} with violations; {seen}"));
     let (simulated_s, took_s) = (simulated_ms / 1_000, took.as_secs_f64());
-    output::say(format_args!("{simulated_s} s of simulated time in {took_s:.1} s"));
+    output::print_line(format_args!("{simulated_s} s of simulated time in {took_s:.1} s"));
 }
 
 fn progress_bar(runs: Option<u64>) -> ProgressBar {

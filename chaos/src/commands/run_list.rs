@@ -6,19 +6,19 @@ use std::{
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
 
-use mainstay_chaos::{run::Plan, scenarios::Scenario};
+use mainstay_chaos::{run::RunPlan, scenarios::Scenario};
 
 use crate::arguments::{RunArguments, SEEDS_MAX, Seeds};
 
-/// The runs of a command; see the module comment.
-pub(super) struct Agenda {
+/// The scenarios and seeds that one `chaos run` executes.
+pub(super) struct RunList {
     scenarios: Vec<&'static Scenario>,
     seeds: RangeInclusive<u64>,
     planted: Option<&'static str>,
     until: Option<Instant>,
 }
 
-impl Agenda {
+impl RunList {
     /// Creates the list from the command line. The time limit starts now.
     #[expect(clippy::disallowed_methods, reason = "how long to run is a matter of real time")]
     pub(super) fn new(arguments: &RunArguments) -> Self {
@@ -37,13 +37,13 @@ impl Agenda {
 
     /// The run with this index; `None` after the last one or after the time limit.
     #[expect(clippy::disallowed_methods, reason = "how long to run is a matter of real time")]
-    pub(super) fn get(&self, at: usize) -> Option<Plan> {
+    pub(super) fn get(&self, at: usize) -> Option<RunPlan> {
         if self.until.is_some_and(|until| until <= Instant::now()) {
             return None;
         }
         let scenario = self.scenarios[at % self.scenarios.len()];
         let seed = self.seeds.start().checked_add((at / self.scenarios.len()) as u64)?;
-        let plan = Plan { scenario, seed, planted: self.planted, log: false };
+        let plan = RunPlan { scenario, seed, planted: self.planted, log: false };
         self.seeds.contains(&seed).then_some(plan)
     }
 

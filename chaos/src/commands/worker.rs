@@ -7,6 +7,6 @@ use mainstay_chaos::{panics, run::worker_pool};
 
 pub(crate) fn work() -> anyhow::Result<ExitCode> {
     panics::keep();
-    worker_pool::answer(std::io::stdin().lock(), std::io::stdout().lock()).context("answer")?;
+    worker_pool::serve(std::io::stdin().lock(), std::io::stdout().lock()).context("answer")?;
     Ok(ExitCode::SUCCESS)
 }

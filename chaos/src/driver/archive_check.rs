@@ -17,12 +17,12 @@ use mainstay_world::{MemoryObjects, NodeClock, ObjectStore, Scope, with_causes};
 
 use crate::{
     checkers::Rule,
-    cluster::{Shape, storage_options, task_ids},
-    driver::Story,
-    rng::Dice,
+    cluster::{ClusterSpec, storage_options, task_ids},
+    driver::Driver,
+    rng::Rng,
     simulated::{
         addresses::{EPOCH_MS, host_name},
-        buggify_hook::planting,
+        buggify_hook::buggify_with_bug,
         disk::{DiskImage, SimulatedDisk},
         trace::Trace,
     },
@@ -32,11 +32,11 @@ use crate::{
 const RANDOM_POINTS: usize = 50;
 
 /// All pairs of the store, by revision.
-type States = BTreeMap<u64, Vec<KeyValue>>;
+type StatesByRevision = BTreeMap<u64, Vec<KeyValue>>;
 
 /// The result of checking an archive.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Held {
+pub(crate) struct RestorableRange {
     /// The highest revision that can be restored.
     pub(crate) revision: u64,
     /// The number of points whose state was compared.
@@ -47,8 +47,8 @@ pub(crate) struct Held {
 ///
 /// # Errors
 /// The first point that cannot be restored, as a sentence.
-pub(crate) fn restore_all(objects: Arc<MemoryObjects>) -> Result<Held, String> {
-    on_the_side(restore_each(objects))
+pub(crate) fn restore_all(objects: Arc<MemoryObjects>) -> Result<RestorableRange, String> {
+    block_on(restore_each(objects))
 }
 
 /// Restores `revision` into a new data folder as `mainstay restore` does, and returns the store
@@ -59,15 +59,15 @@ pub(crate) fn restore_all(objects: Arc<MemoryObjects>) -> Result<Held, String> {
 pub(crate) fn restore_cluster(
     objects: Arc<MemoryObjects>,
     revision: u64,
-    shape: &Shape,
+    spec: &ClusterSpec,
 ) -> Result<Store, String> {
-    let archive = on_the_side(only_archive(objects))?;
+    let archive = block_on(only_archive(objects))?;
     let (image, _revision) =
-        restored_image(&archive, Target::Revision(revision), revision, shape, 0)?;
+        restored_image(&archive, Target::Revision(revision), revision, spec, 0)?;
     with_a_disk(revision, async |disk| {
         disk.put_back(&image);
-        let folder = FolderReading::open(disk.lane()).await.map_err(explained)?;
-        Ok(Survivor::of(&folder).await.map_err(explained)?.store)
+        let folder = FolderReading::open(disk.handle()).await.map_err(describe)?;
+        Ok(Survivor::of(&folder).await.map_err(describe)?.store)
     })
 }
 
@@ -76,15 +76,15 @@ pub(crate) fn restored_image(
     archive: &Archive,
     target: Target,
     seed: u64,
-    shape: &Shape,
+    spec: &ClusterSpec,
     node: u32,
 ) -> Result<(DiskImage, u64), String> {
     with_a_disk(seed, async |disk| {
-        let restored = restore_point(archive, target, &|_step| {}).await.map_err(explained)?;
+        let restored = restore_point(archive, target, &|_step| {}).await.map_err(describe)?;
         let Restored { mut store, last, epoch, reached, newest, .. } = restored;
         store.note_origin(archive.cluster_id());
         let (term, member) = (newest.position.term, member(node));
-        found(disk, Seed { store, last, term, reached, epoch, member }, shape).await
+        write_new_cluster(disk, Seed { store, last, term, reached, epoch, member }, spec).await
     })
 }
 
@@ -92,18 +92,18 @@ pub(crate) fn restored_image(
 pub(crate) fn recovered_image(
     old: &DiskImage,
     seed: u64,
-    shape: &Shape,
+    spec: &ClusterSpec,
     node: u32,
 ) -> Result<(DiskImage, u64), String> {
     with_a_disk(seed, async |disk| {
         disk.put_back(old);
-        let reading = FolderReading::open(disk.lane()).await.map_err(explained)?;
-        let Survivor { mut store, last, .. } = Survivor::of(&reading).await.map_err(explained)?;
+        let reading = FolderReading::open(disk.handle()).await.map_err(describe)?;
+        let Survivor { mut store, last, .. } = Survivor::of(&reading).await.map_err(describe)?;
         store.note_origin(reading.folder().cluster_id);
         let (term, epoch) = (reading.vote().map_or(0, |vote| vote.term), reading.folder().epoch);
         disk.lose_everything();
         let (reached, member) = (Reached::default(), member(node));
-        found(disk, Seed { store, last, term, reached, epoch, member }, shape).await
+        write_new_cluster(disk, Seed { store, last, term, reached, epoch, member }, spec).await
     })
 }
 
@@ -111,23 +111,23 @@ fn member(node: u32) -> MemberRecord {
     MemberRecord { name: host_name(node), ..MemberRecord::default() }
 }
 
-async fn found(
+async fn write_new_cluster(
     disk: &SimulatedDisk,
     seed: Seed,
-    shape: &Shape,
+    spec: &ClusterSpec,
 ) -> Result<(DiskImage, u64), String> {
-    let (options, buggify) = (storage_options(shape), planting(shape.planted));
+    let (options, buggify) = (storage_options(spec), buggify_with_bug(spec.planted));
     let revision = seed.store.revision();
-    NewCluster::write(&disk.lane(), seed, options, buggify, &|_bytes| {})
+    NewCluster::write(&disk.handle(), seed, options, buggify, &|_bytes| {})
         .await
-        .map_err(explained)?;
+        .map_err(describe)?;
     Ok((disk.image(), revision))
 }
 
 /// Runs a command with an empty disk between two steps of a simulation.
 fn with_a_disk<T>(seed: u64, command: impl AsyncFnOnce(&SimulatedDisk) -> T) -> T {
     let disk = SimulatedDisk::new(seed, 0, Trace::default());
-    let result = on_the_side(async {
+    let result = block_on(async {
         let clock = Arc::new(NodeClock::simulated(EPOCH_MS, 1.0));
         Scope::simulated(seed, clock).run(Box::pin(command(&disk))).await
     });
@@ -138,22 +138,22 @@ fn with_a_disk<T>(seed: u64, command: impl AsyncFnOnce(&SimulatedDisk) -> T) -> 
 
 /// The revision that `mainstay restore` reaches, or why it fails.
 pub(crate) fn restored_revision(archive: &Archive, target: Target) -> Result<u64, String> {
-    let restored = on_the_side(restore_point(archive, target, &|_step| {}));
-    restored.map(|restored| restored.store.revision()).map_err(explained)
+    let restored = block_on(restore_point(archive, target, &|_step| {}));
+    restored.map(|restored| restored.store.revision()).map_err(describe)
 }
 
-/// Demands that the first and the last point that a node calls restorable can be restored.
-pub(crate) fn demand_status_is_true(story: &Story, archive: &Archive, status: &Backup) {
+/// Requires that the first and the last point that a node calls restorable can be restored.
+pub(crate) fn require_true_status(driver: &Driver, archive: &Archive, status: &Backup) {
     for revision in [status.oldest, status.newest].iter().filter_map(|point| (*point)?.revision) {
         let restored = restored_revision(archive, Target::Revision(revision));
-        story.demand(restored == Ok(revision), Rule::StatusTruth, || {
+        driver.require(restored == Ok(revision), Rule::StatusTruth, || {
             format!("the status calls revision {revision} restorable; a restore gives {restored:?}")
         });
     }
 }
 
 /// Reads an archive between two steps of a simulation.
-pub(crate) fn on_the_side<T>(reading: impl Future<Output = T>) -> T {
+pub(crate) fn block_on<T>(reading: impl Future<Output = T>) -> T {
     // The objects are in memory, so nothing blocks; the runtime only provides timers for timeouts.
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
@@ -161,43 +161,43 @@ pub(crate) fn on_the_side<T>(reading: impl Future<Output = T>) -> T {
 }
 
 async fn only_archive(objects: Arc<dyn ObjectStore>) -> Result<Archive, String> {
-    let clusters = Archive::clusters(Arc::clone(&objects)).await.map_err(explained)?;
+    let clusters = Archive::clusters(Arc::clone(&objects)).await.map_err(describe)?;
     let [cluster] = clusters[..] else {
         return Err(format!("there are chains of {} clusters", clusters.len()));
     };
     Ok(Archive::new(objects, cluster).without_patience())
 }
 
-async fn restore_each(objects: Arc<dyn ObjectStore>) -> Result<Held, String> {
+async fn restore_each(objects: Arc<dyn ObjectStore>) -> Result<RestorableRange, String> {
     let archive = only_archive(objects).await?;
     let segments = segments(&archive).await?;
     let first = segments.first().ok_or("there is no segment")?;
     let mut bases = Vec::new();
-    for name in archive.bases().await.map_err(explained)? {
-        bases.push(archive.base(&name).await.map_err(explained)?);
+    for name in archive.bases().await.map_err(describe)? {
+        bases.push(archive.base(&name).await.map_err(describe)?);
     }
     let start = first.from.position.index;
     if !bases.iter().any(|base| base.at.position.index <= start) {
         return Err(format!("no base is left for the points after entry {start}"));
     }
-    let mut held = Held::default();
-    let mut states = States::new();
+    let mut restorable = RestorableRange::default();
+    let mut states = StatesByRevision::new();
     for base in &bases {
         let restored = restore(&archive, base, &segments, &mut states).await?;
-        held.revision = held.revision.max(restored.revision);
-        held.points += restored.points;
+        restorable.revision = restorable.revision.max(restored.revision);
+        restorable.points += restored.points;
     }
-    restore_random_points(&archive, &states, &mut Dice::new(archive.cluster_id())).await?;
-    Ok(held)
+    restore_random_points(&archive, &states, &mut Rng::new(archive.cluster_id())).await?;
+    Ok(restorable)
 }
 
 async fn restore_random_points(
     archive: &Archive,
-    states: &States,
-    dice: &mut Dice,
+    states: &StatesByRevision,
+    rng: &mut Rng,
 ) -> Result<(), String> {
     let mut points: Vec<_> = states.iter().collect();
-    dice.shuffle(&mut points);
+    rng.shuffle(&mut points);
     for (&revision, wanted) in points.into_iter().take(RANDOM_POINTS) {
         let restored = restore_point(archive, Target::Revision(revision), &|_step| {});
         let store = restored.await.map_err(|error| format!("revision {revision}: {error}"))?.store;
@@ -220,7 +220,7 @@ async fn segments(archive: &Archive) -> Result<Vec<Segment>, String> {
     let mut segments: Vec<Segment> = Vec::new();
     let mut digest = None;
     while let Some(number) = next_number(archive, &segments).await? {
-        let found = archive.segment(number).await.map_err(explained)?;
+        let found = archive.segment(number).await.map_err(describe)?;
         let (segment, own) = found.ok_or("a listed segment is not there")?;
         if digest.is_some_and(|digest| digest != segment.previous) {
             return Err(format!("segment {number} does not refer to the one before it"));
@@ -233,7 +233,7 @@ async fn segments(archive: &Archive) -> Result<Vec<Segment>, String> {
 
 async fn next_number(archive: &Archive, known: &[Segment]) -> Result<Option<u64>, String> {
     let last = known.last().map_or(0, |last| last.number);
-    let next = archive.segments_after(last).await.map_err(explained)?.first().copied();
+    let next = archive.segments_after(last).await.map_err(describe)?.first().copied();
     match next {
         Some(next) if last > 0 && next != last + 1 => {
             Err(format!("segment {} is missing before segment {next}", last + 1))
@@ -247,11 +247,11 @@ async fn restore(
     archive: &Archive,
     base: &Base,
     segments: &[Segment],
-    states: &mut States,
-) -> Result<Held, String> {
+    states: &mut StatesByRevision,
+) -> Result<RestorableRange, String> {
     let mut reader = archive.read_base(base);
     let mut restoring = StoreRestore::new();
-    while let Some(chunk) = reader.next_chunk().await.map_err(explained)? {
+    while let Some(chunk) = reader.next_chunk().await.map_err(describe)? {
         restoring.push(&chunk).map_err(|error| error.to_string())?;
     }
     let mut store = restoring.finish().map_err(|error| error.to_string())?;
@@ -279,7 +279,7 @@ async fn restore(
             points += u64::from(segment.to.state.is_some());
         }
     }
-    Ok(Held { revision: store.revision(), points })
+    Ok(RestorableRange { revision: store.revision(), points })
 }
 
 fn check(
@@ -302,6 +302,6 @@ fn check(
     }
 }
 
-fn explained(error: impl Error) -> String {
+fn describe(error: impl Error) -> String {
     with_causes(&error)
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{Answer, Call, Consistency, Expected, Operation, Origin, Outcome, Staleness};
+use super::{Call, Consistency, ExpectedState, Operation, Origin, Outcome, Response, Staleness};
 use crate::timeline::Seconds;
 
 impl fmt::Display for Operation {
@@ -20,21 +20,21 @@ impl fmt::Display for Call {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Put { key, value, lease, .. } => {
-                write!(formatter, "put {}={}", Shown(key), Shown(value))?;
+                write!(formatter, "put {}={}", Escaped(key), Escaped(value))?;
                 show_lease(formatter, *lease)?;
             }
             Self::Get { key, consistency: Consistency::Linearizable } => {
-                write!(formatter, "get {}", Shown(key))?;
+                write!(formatter, "get {}", Escaped(key))?;
             }
             Self::Get { key, consistency: Consistency::Stale } => {
-                write!(formatter, "stale get {}", Shown(key))?;
+                write!(formatter, "stale get {}", Escaped(key))?;
             }
             Self::Get { key, consistency: Consistency::Past(revision) } => {
-                write!(formatter, "get {} of revision {revision}", Shown(key))?;
+                write!(formatter, "get {} of revision {revision}", Escaped(key))?;
             }
-            Self::Delete { key, .. } => write!(formatter, "delete {}", Shown(key))?,
+            Self::Delete { key, .. } => write!(formatter, "delete {}", Escaped(key))?,
             Self::CompareAndSet { key, expected, value, lease, .. } => {
-                write!(formatter, "if {} is {expected} put {}", Shown(key), Shown(value))?;
+                write!(formatter, "if {} is {expected} put {}", Escaped(key), Escaped(value))?;
                 show_lease(formatter, *lease)?;
             }
             Self::LeaseGrant { ttl_ms } => write!(formatter, "grant of a lease of {ttl_ms} ms")?,
@@ -45,7 +45,7 @@ impl fmt::Display for Call {
         }
         match self.origin() {
             Origin::Unnumbered => Ok(()),
-            Origin::Key(key) => write!(formatter, " (key {})", Shown(key)),
+            Origin::Key(key) => write!(formatter, " (key {})", Escaped(key)),
             Origin::Session { session, number } => {
                 write!(formatter, " (write {number} of session {session})")
             }
@@ -53,62 +53,64 @@ impl fmt::Display for Call {
     }
 }
 
-impl fmt::Display for Expected {
+impl fmt::Display for ExpectedState {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Absent => formatter.write_str("absent"),
             Self::ModRevision(revision) => write!(formatter, "of revision {revision}"),
-            Self::Value(value) => write!(formatter, "{}", Shown(value)),
+            Self::Value(value) => write!(formatter, "{}", Escaped(value)),
         }
     }
 }
 
 impl fmt::Display for Outcome {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (revision, repeated, answer) = match self {
+        let (revision, repeated, response) = match self {
             Self::Refused { code } => return write!(formatter, "refused as {code}"),
             Self::Unknown => return formatter.write_str("outcome unknown"),
-            Self::Ok { revision, repeated, answer } => (revision, repeated, answer),
+            Self::Ok { revision, repeated, response } => (revision, repeated, response),
         };
-        match answer {
-            Answer::Put { created: true } => formatter.write_str("created")?,
-            Answer::Put { created: false } => formatter.write_str("overwritten")?,
-            Answer::Got { found: None, .. } => formatter.write_str("nothing found")?,
-            Answer::Got { found: Some(found), .. } => {
+        match response {
+            Response::Put { created: true } => formatter.write_str("created")?,
+            Response::Put { created: false } => formatter.write_str("overwritten")?,
+            Response::Got { found: None, .. } => formatter.write_str("nothing found")?,
+            Response::Got { found: Some(found), .. } => {
                 write!(
                     formatter,
                     "found {} of revision {}",
-                    Shown(&found.value),
+                    Escaped(&found.value),
                     found.mod_revision
                 )?;
             }
-            Answer::Deleted { deleted: true } => formatter.write_str("deleted")?,
-            Answer::Deleted { deleted: false } => formatter.write_str("nothing to delete")?,
-            Answer::Compared { succeeded: true } => formatter.write_str("as expected, written")?,
-            Answer::Compared { succeeded: false } => formatter.write_str("not as expected")?,
-            Answer::LeaseGranted { lease, ttl_ms } => {
+            Response::Deleted { deleted: true } => formatter.write_str("deleted")?,
+            Response::Deleted { deleted: false } => formatter.write_str("nothing to delete")?,
+            Response::Compared { succeeded: true } => {
+                formatter.write_str("as expected, written")?
+            }
+            Response::Compared { succeeded: false } => formatter.write_str("not as expected")?,
+            Response::LeaseGranted { lease, ttl_ms } => {
                 write!(formatter, "lease {lease} of {ttl_ms} ms")?;
             }
-            Answer::LeaseKeptAlive { ttl_ms: Some(ttl_ms) } => {
+            Response::LeaseKeptAlive { ttl_ms: Some(ttl_ms) } => {
                 write!(formatter, "alive for {ttl_ms} ms")?;
             }
-            Answer::LeaseKeptAlive { ttl_ms: None } => formatter.write_str("no such lease")?,
-            Answer::LeaseRevoked { deleted } => write!(formatter, "ended with {deleted} keys")?,
-            Answer::LeaseTold { left_ms: Some(left_ms) } => {
+            Response::LeaseKeptAlive { ttl_ms: None } => formatter.write_str("no such lease")?,
+            Response::LeaseRevoked { deleted } => write!(formatter, "ended with {deleted} keys")?,
+            Response::LeaseTimeToLive { left_ms: Some(left_ms) } => {
                 write!(formatter, "{left_ms} ms are left")?;
             }
-            Answer::LeaseTold { left_ms: None } => formatter.write_str("no such lease")?,
-            Answer::Compacted => formatter.write_str("compacted")?,
+            Response::LeaseTimeToLive { left_ms: None } => formatter.write_str("no such lease")?,
+            Response::Compacted => formatter.write_str("compacted")?,
         }
         write!(formatter, ", revision {revision}")?;
         if *repeated {
             formatter.write_str(", a repetition")?;
         }
-        match answer {
-            Answer::Got { staleness: Some(Staleness::Ms(ms)), .. } => {
+        match response {
+            Response::Got { staleness: Some(Staleness::Ms(ms)), .. } => {
                 write!(formatter, ", stale by {ms} ms")
             }
-            Answer::Got { staleness: Some(Staleness::Unknown), .. } => {
+            Response::Got { staleness: Some(Staleness::Unknown), .. } => {
                 formatter.write_str(", stale by an unknown time")
             }
             _ => Ok(()),
@@ -118,12 +120,12 @@ impl fmt::Display for Outcome {
 
 /// Formats a key or value for messages: escaped and truncated.
 #[derive(Debug, Clone, Copy)]
-pub struct Shown<'a>(pub &'a [u8]);
+pub struct Escaped<'a>(pub &'a [u8]);
 
 /// The maximum number of bytes shown.
 const SHOWN_LEN_MAX: usize = 24;
 
-impl fmt::Display for Shown<'_> {
+impl fmt::Display for Escaped<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let cut = &self.0[..self.0.len().min(SHOWN_LEN_MAX)];
         write!(formatter, "{}", cut.escape_ascii())?;

@@ -15,7 +15,7 @@ pub struct Watcher {
 
 /// A message of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Watched {
+pub struct ReceivedWatchMessage {
     /// The watch; see [`History::watch_opened`](super::History::watch_opened).
     pub watcher: u32,
     /// The node that sent it.
@@ -52,7 +52,7 @@ pub enum WatchMessage {
 
 /// A message on a watch stream of the etcd API.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Streamed {
+pub struct ReceivedStreamMessage {
     /// The number of the stream. Each connection has its own.
     pub stream: u32,
     /// The watcher id; `None` if the message concerns the whole stream.

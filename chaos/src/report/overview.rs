@@ -3,12 +3,12 @@
 use maud::{Markup, html};
 
 use super::{
-    Provenance, Run,
+    BuildInfo, Run,
     html::{duration, grouped},
 };
 use crate::checkers::recovery_time::Distribution;
 
-pub(super) fn head(provenance: &Provenance, runs: &[Run]) -> Markup {
+pub(super) fn head(build_info: &BuildInfo, runs: &[Run]) -> Markup {
     let failing = runs.iter().filter(|run| !run.violations.is_empty()).count();
     let violations: usize = runs.iter().map(|run| run.violations.len()).sum();
     let (class, verdict) = match (runs.len(), failing) {
@@ -24,7 +24,7 @@ pub(super) fn head(provenance: &Provenance, runs: &[Run]) -> Markup {
             ),
         ),
     };
-    let versions = [("commit", &provenance.commit), ("toolchain", &provenance.toolchain)];
+    let versions = [("commit", &build_info.commit), ("toolchain", &build_info.toolchain)];
     html! {
         header {
             p.kicker { "Mainstay · the simulated world" }
@@ -52,7 +52,7 @@ fn tiles(runs: &[Run]) -> Vec<(&'static str, String, String)> {
     let leader_times = runs
         .iter()
         .flat_map(|run| &run.recoveries)
-        .filter(|recovery| recovery.alone && recovery.blow.leader)
+        .filter(|recovery| recovery.is_single && recovery.class.leader)
         .filter_map(crate::checkers::recovery_time::Recovery::took_us);
     let leader_times = Distribution::new(leader_times.collect());
     let percentile = |percent| leader_times.percentile_us(percent).map_or("–".to_owned(), duration);

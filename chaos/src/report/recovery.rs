@@ -9,7 +9,7 @@ use super::{
     html::{details, duration, grid_line, grouped, px, table},
     overview::counted,
 };
-use crate::checkers::recovery_time::{Blow, Distribution, distributions};
+use crate::checkers::recovery_time::{Distribution, FaultClass, distributions};
 
 /// The maximum number of points drawn in a row; more would overlap.
 const POINTS_MAX: usize = 400;
@@ -23,7 +23,7 @@ const TOP: f64 = 26.0;
 pub(super) fn section(runs: &[Run]) -> Markup {
     let recoveries = || runs.iter().flat_map(|run| &run.recoveries);
     let times = distributions(recoveries());
-    let overlapping = recoveries().filter(|recovery| !recovery.alone).count();
+    let overlapping = recoveries().filter(|recovery| !recovery.is_single).count();
     html! {
         section {
             h2 { "Recovery" }
@@ -46,22 +46,23 @@ pub(super) fn section(runs: &[Run]) -> Markup {
     }
 }
 
-fn percentiles(times: &BTreeMap<Blow, Distribution>) -> Markup {
-    let rows = times.iter().map(|(blow, times)| {
+fn percentiles(times: &BTreeMap<FaultClass, Distribution>) -> Markup {
+    let rows = times.iter().map(|(fault_class, times)| {
         let ms = |us: Option<u64>| grouped(us.unwrap_or(0) / 1_000);
         let [p50, p90, p99] = [50, 90, 99].map(|percent| ms(times.percentile_us(percent)));
-        let (kind, count) = (blow.kind.as_str().to_owned(), grouped(times.times_us().len() as u64));
-        (false, [kind, struck(*blow).to_owned(), count, p50, p90, p99, ms(times.max_us())])
+        let (kind, count) =
+            (fault_class.kind.as_str().to_owned(), grouped(times.times_us().len() as u64));
+        (false, [kind, target(*fault_class).to_owned(), count, p50, p90, p99, ms(times.max_us())])
     });
     table(["fault", "struck", "faults", "p50 ms", "p90 ms", "p99 ms", "longest ms"], rows)
 }
 
-const fn struck(blow: Blow) -> &'static str {
-    if blow.leader { "leader" } else { "others" }
+const fn target(fault_class: FaultClass) -> &'static str {
+    if fault_class.leader { "leader" } else { "others" }
 }
 
 /// Draws one row for each category of faults, on a logarithmic time scale.
-fn picture(times: &BTreeMap<Blow, Distribution>) -> Markup {
+fn picture(times: &BTreeMap<FaultClass, Distribution>) -> Markup {
     let longest = times.values().filter_map(Distribution::max_us).max().unwrap_or(1_000);
     let scale = LogScale::up_to(longest);
     let height = TOP + ROW * times.len() as f64 + 12.0;
@@ -71,23 +72,23 @@ fn picture(times: &BTreeMap<Blow, Distribution>) -> Markup {
             @for us in scale.decades() {
                 (grid_line(scale.x(us), (TOP, height - 8.0), &axis_label(us), TOP - 10.0))
             }
-            @for (row, (blow, times)) in times.iter().enumerate() {
-                (picture_row(*blow, times, TOP + ROW * (row as f64 + 0.5), &scale))
+            @for (row, (fault_class, times)) in times.iter().enumerate() {
+                (picture_row(*fault_class, times, TOP + ROW * (row as f64 + 0.5), &scale))
             }
         }
     }
 }
 
-fn picture_row(blow: Blow, times: &Distribution, y: f64, scale: &LogScale) -> Markup {
+fn picture_row(fault_class: FaultClass, times: &Distribution, y: f64, scale: &LogScale) -> Markup {
     let at = |us: Option<u64>| px(scale.x(us.unwrap_or(0)));
     let [first, median, p90] = [0, 50, 90].map(|percent| at(times.percentile_us(percent)));
     let longest = at(times.max_us());
     let step = times.times_us().len().div_ceil(POINTS_MAX);
     html! {
-        g class=(struck(blow)) {
-            title { (in_words(blow, times)) }
+        g class=(target(fault_class)) {
+            title { (in_words(fault_class, times)) }
             text.label x=(LEFT - 14.0) y=(y + 4.0) text-anchor="end" {
-                (blow.kind.as_str()) tspan.dim { " " (struck(blow)) }
+                (fault_class.kind.as_str()) tspan.dim { " " (target(fault_class)) }
             }
             line.whisker x1=(first) y1=(y) x2=(longest) y2=(y) {}
             rect class="box" x=(first) y=(y - 7.0) width=(px(p90 - first).max(1.0)) height="14" rx="3" {}
@@ -102,10 +103,10 @@ fn picture_row(blow: Blow, times: &Distribution, y: f64, scale: &LogScale) -> Ma
     }
 }
 
-fn in_words(blow: Blow, times: &Distribution) -> String {
+fn in_words(fault_class: FaultClass, times: &Distribution) -> String {
     let at = |percent| times.percentile_us(percent).map_or_else(String::new, duration);
     format!(
-        "{blow}: {}, median {}, p90 {}, p99 {}, longest {}",
+        "{fault_class}: {}, median {}, p90 {}, p99 {}, longest {}",
         counted(times.times_us().len() as u64, "fault"),
         at(50),
         at(90),

@@ -52,7 +52,7 @@ fn run(seed: u64, violations: Vec<Violation>) -> Run {
         violations,
         coverage: Coverage::of(&timeline, &History::default(), &elections),
         recoveries: crate::checkers::recovery_time::recoveries(&timeline),
-        loss: Loss { acknowledged: 101, lost: 0, lost_span_us: 0 },
+        loss: WriteLoss { acknowledged: 101, lost: 0, lost_span_us: 0 },
         timeline: Some(timeline),
     }
 }
@@ -67,10 +67,8 @@ fn violation() -> Violation {
 }
 
 fn page(runs: Vec<Run>) -> String {
-    let mut report = Report::new(Provenance {
-        commit: "0123abc".to_owned(),
-        toolchain: "rustc 1.95".to_owned(),
-    });
+    let mut report =
+        Report::new(BuildInfo { commit: "0123abc".to_owned(), toolchain: "rustc 1.95".to_owned() });
     for run in runs {
         report.add(run);
     }
@@ -151,7 +149,7 @@ fn an_empty_sweep_and_an_empty_timeline_have_a_page_too() {
 fn a_report_is_written_into_a_new_folder() {
     let folder = tempfile::tempdir().expect("a folder");
     let dir = folder.path().join("a/b");
-    let path = write(&dir, Provenance::default(), [run(1, Vec::new())]).expect("it is written");
+    let path = write(&dir, BuildInfo::default(), [run(1, Vec::new())]).expect("it is written");
     let page = fs::read_to_string(path).expect("it is there");
     assert!(page.starts_with("<!DOCTYPE html>"));
 }

@@ -7,7 +7,7 @@
 use maud::{Markup, html};
 
 use super::html::{grid_line, px};
-use crate::timeline::{EventKind, FaultWindow, Role, Seconds, Span, Standing, Timeline};
+use crate::timeline::{EventKind, FaultWindow, LaneState, Role, Seconds, Span, Timeline};
 
 const WIDTH: f64 = 1_120.0;
 const LEFT: f64 = 64.0;
@@ -119,10 +119,10 @@ impl Picture<'_> {
     }
 
     fn span(&self, span: &Span, top: f64) -> Markup {
-        let (class, what, label) = match span.standing {
-            Standing::Absent => return Markup::default(),
-            Standing::Down => ("down", "down".to_owned(), String::new()),
-            Standing::Up { role, term } => {
+        let (class, what, label) = match span.state {
+            LaneState::Absent => return Markup::default(),
+            LaneState::Down => ("down", "down".to_owned(), String::new()),
+            LaneState::Up { role, term } => {
                 let label = match role {
                     Role::Leader => format!("term {term}"),
                     _ => String::new(),

@@ -2,7 +2,7 @@
 //!
 //! The runs of one process must be sequential (see `cluster::task_ids`), so parallel runs need
 //! several processes. Each is a `chaos worker`, which reads a request from a line on its standard
-//! input and answers with a line of JSON.
+//! input and responds with a line of JSON.
 
 use std::{
     collections::BTreeMap,
@@ -14,20 +14,20 @@ use std::{
 
 use crate::{
     planted_bugs,
-    run::{Plan, RunJson, run},
+    run::{RunJson, RunPlan, run},
     scenarios,
 };
 
 /// A pool of worker processes. Threads wait if all of them are busy.
 #[derive(Debug)]
-pub struct Processes {
+pub struct WorkerPool {
     program: PathBuf,
     /// One element for each process that is not busy; `None` if the process has not been started.
-    idle: Mutex<Vec<Option<Process>>>,
+    idle: Mutex<Vec<Option<Worker>>>,
     returned: Condvar,
 }
 
-impl Processes {
+impl WorkerPool {
     /// Creates a pool of at most `count` processes of `program`, which must be `chaos`.
     #[must_use]
     pub fn new(program: PathBuf, count: usize) -> Self {
@@ -39,24 +39,24 @@ impl Processes {
     ///
     /// # Errors
     /// If the process cannot be started.
-    pub fn carry_out(&self, plan: &Plan) -> io::Result<RunJson> {
+    pub fn execute(&self, plan: &RunPlan) -> io::Result<RunJson> {
         let process = self.take();
-        self.ask(process, plan)
+        self.run_on(process, plan)
     }
 
     /// Executes a run in a new process.
     ///
     /// # Errors
     /// If the process cannot be started.
-    pub fn carry_out_afresh(&self, plan: &Plan) -> io::Result<RunJson> {
+    pub fn execute_in_new_process(&self, plan: &RunPlan) -> io::Result<RunJson> {
         drop(self.take());
-        self.ask(None, plan)
+        self.run_on(None, plan)
     }
 
-    fn ask(&self, process: Option<Process>, plan: &Plan) -> io::Result<RunJson> {
-        let started = process.map_or_else(|| Process::start(&self.program), Ok);
-        let (process, answer) = match started {
-            Ok(mut process) => match process.ask(plan) {
+    fn run_on(&self, process: Option<Worker>, plan: &RunPlan) -> io::Result<RunJson> {
+        let started = process.map_or_else(|| Worker::start(&self.program), Ok);
+        let (process, response) = match started {
+            Ok(mut process) => match process.run_on(plan) {
                 Ok(run) => (Some(process), Ok(run)),
                 Err(error) => (None, Ok(died(plan, &error))),
             },
@@ -64,10 +64,10 @@ impl Processes {
         };
         self.idle().push(process);
         self.returned.notify_one();
-        answer
+        response
     }
 
-    fn take(&self) -> Option<Process> {
+    fn take(&self) -> Option<Worker> {
         let mut idle = self.idle();
         loop {
             if let Some(process) = idle.pop() {
@@ -77,50 +77,50 @@ impl Processes {
         }
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<Option<Process>>> {
+    fn idle(&self) -> MutexGuard<'_, Vec<Option<Worker>>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A worker process. It ends when this value is dropped.
 #[derive(Debug)]
-struct Process {
+struct Worker {
     child: Child,
-    questions: Option<ChildStdin>,
-    answers: BufReader<ChildStdout>,
+    requests: Option<ChildStdin>,
+    responses: BufReader<ChildStdout>,
 }
 
-impl Process {
+impl Worker {
     fn start(program: &PathBuf) -> io::Result<Self> {
         let mut child = Command::new(program)
             .arg("worker")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
-        let questions = child.stdin.take();
-        let answers = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        Ok(Self { child, questions, answers: BufReader::new(answers) })
+        let requests = child.stdin.take();
+        let responses = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        Ok(Self { child, requests, responses: BufReader::new(responses) })
     }
 
-    fn ask(&mut self, plan: &Plan) -> io::Result<RunJson> {
-        let questions = self.questions.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
-        writeln!(questions, "{}", question(plan))?;
+    fn run_on(&mut self, plan: &RunPlan) -> io::Result<RunJson> {
+        let requests = self.requests.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
+        writeln!(requests, "{}", encode_request(plan))?;
         let mut line = String::new();
-        self.answers.read_line(&mut line)?;
+        self.responses.read_line(&mut line)?;
         Ok(serde_json::from_str(&line)?)
     }
 }
 
-impl Drop for Process {
+impl Drop for Worker {
     fn drop(&mut self) {
         // The process ends when its standard input is closed.
-        drop(self.questions.take());
+        drop(self.requests.take());
         let _ = self.child.wait();
     }
 }
 
 /// The result of a run whose process died.
-fn died(plan: &Plan, error: &io::Error) -> RunJson {
+fn died(plan: &RunPlan, error: &io::Error) -> RunJson {
     RunJson {
         longest_recovery_ms: None,
         scenario: plan.scenario.name.to_owned(),
@@ -131,19 +131,19 @@ fn died(plan: &Plan, error: &io::Error) -> RunJson {
     }
 }
 
-/// Executes the runs requested by `questions` until the end of the input.
+/// Executes the runs requested by `requests` until the end of the input.
 ///
 /// # Errors
-/// If a request cannot be read or parsed, or an answer cannot be written.
-pub fn answer(questions: impl BufRead, mut answers: impl Write) -> io::Result<()> {
-    for line in questions.lines() {
+/// If a request cannot be read or parsed, or a response cannot be written.
+pub fn serve(requests: impl BufRead, mut responses: impl Write) -> io::Result<()> {
+    for line in requests.lines() {
         let line = line?;
         let plan = plan(&line).ok_or_else(|| {
             io::Error::other(format!("a question is SCENARIO SEED BUG, not {line:?}"))
         })?;
-        serde_json::to_writer(&mut answers, &run(plan).to_json())?;
-        writeln!(answers)?;
-        answers.flush()?;
+        serde_json::to_writer(&mut responses, &run(plan).to_json())?;
+        writeln!(responses)?;
+        responses.flush()?;
     }
     Ok(())
 }
@@ -151,19 +151,19 @@ pub fn answer(questions: impl BufRead, mut answers: impl Write) -> io::Result<()
 /// Means "no planted bug" in a request.
 const NO_BUG: &str = "-";
 
-fn question(plan: &Plan) -> String {
+fn encode_request(plan: &RunPlan) -> String {
     format!("{} {} {}", plan.scenario.name, plan.seed, plan.planted.unwrap_or(NO_BUG))
 }
 
-fn plan(question: &str) -> Option<Plan> {
-    let mut words = question.split(' ');
+fn plan(encode_request: &str) -> Option<RunPlan> {
+    let mut words = encode_request.split(' ');
     let scenario = scenarios::find(words.next()?)?;
     let seed = words.next()?.parse().ok()?;
     let planted = match words.next()? {
         NO_BUG => None,
         name => Some(planted_bugs::find(name)?.name),
     };
-    words.next().is_none().then_some(Plan { scenario, seed, planted, log: false })
+    words.next().is_none().then_some(RunPlan { scenario, seed, planted, log: false })
 }
 
 #[cfg(test)]
@@ -174,17 +174,17 @@ mod tests {
     fn a_request_is_decoded_as_it_was_encoded() {
         let scenario = scenarios::find("steady").expect("it exists");
         for planted in [None, Some("forget-vote")] {
-            let asked = Plan { scenario, seed: 7, planted, log: false };
-            let understood = plan(&question(&asked)).expect("it is understood");
-            assert_eq!(question(&understood), question(&asked));
-            assert_eq!(understood.planted, planted);
+            let sent = RunPlan { scenario, seed: 7, planted, log: false };
+            let decoded = plan(&encode_request(&sent)).expect("it is understood");
+            assert_eq!(encode_request(&decoded), encode_request(&sent));
+            assert_eq!(decoded.planted, planted);
         }
     }
 
     #[test]
     fn a_request_with_an_unknown_scenario_or_bug_is_refused() {
         for text in ["steady", "steady 7", "steady x -", "nonsense 7 -", "steady 7 nonsense"] {
-            assert!(answer(text.as_bytes(), io::sink()).is_err(), "{text:?} was taken");
+            assert!(serve(text.as_bytes(), io::sink()).is_err(), "{text:?} was taken");
         }
     }
 }

@@ -6,18 +6,18 @@
 use bytes::Bytes;
 use mainstay_disaster_recovery::{Archive, Target};
 
-use super::{Scenario, usual};
+use super::{Scenario, default_workload};
 use crate::{
     checkers::Rule,
-    cluster::Shape,
+    cluster::ClusterSpec,
     driver::{
-        Story, Stuck,
-        archive_check::{demand_status_is_true, restored_revision},
+        Driver, WaitTimeout,
+        archive_check::{require_true_status, restored_revision},
     },
-    rng::Dice,
+    rng::Rng,
     simulated::{
         addresses::EPOCH_MS,
-        bucket::{BucketHardship, Quirks, Requests},
+        bucket::{BucketFaults, BucketQuirks, RequestCounts},
     },
     workload::Workload,
 };
@@ -25,17 +25,17 @@ use crate::{
 pub(super) const DAMAGE: Scenario = Scenario {
     name: "archive-damage",
     summary: "objects of the archive are deleted or foreign, listings and puts lie, clocks jump",
-    shape: |_dice| Shape { is_archived: true, ..Shape::default() },
+    spec: |_rng| ClusterSpec { is_archived: true, ..ClusterSpec::default() },
     workload: few_calls,
-    story: damage,
+    script: damage,
 };
 
 pub(super) const IDLE: Scenario = Scenario {
     name: "archive-idle",
     summary: "an idle cluster with an archive; the timeline has the price of its requests",
-    shape: |_dice| Shape { is_archived: true, ..Shape::default() },
-    workload: |dice| Workload { holders: 0, ..few_calls(dice) },
-    story: idle,
+    spec: |_rng| ClusterSpec { is_archived: true, ..ClusterSpec::default() },
+    workload: |rng| Workload { holders: 0, ..few_calls(rng) },
+    script: idle,
 };
 
 /// The time limit for the repair of lost objects, in milliseconds: that for the alarm, which the
@@ -44,81 +44,87 @@ const REPAIR_MS: u64 = 60_000;
 
 const MONTH_MS: u64 = 730 * 60 * 60 * 1_000;
 
-fn few_calls(dice: &mut Dice) -> Workload {
-    Workload { workers: 2, think_ms: 100..=600, holders: 1, residents: 0, ..usual(dice) }
+fn few_calls(rng: &mut Rng) -> Workload {
+    Workload {
+        workers: 2,
+        think_ms: 100..=600,
+        holders: 1,
+        pinned_clients: 0,
+        ..default_workload(rng)
+    }
 }
 
-fn damage(story: &mut Story) -> Result<(), Stuck> {
-    let quirks = Quirks::any(story.dice());
-    story.bucket().set_quirks(quirks);
-    story.bucket().set(BucketHardship { conflicts: 40, ..BucketHardship::default() });
-    story.begin()?;
-    let cluster_id = story.consensus(0).map_or(0, |node| node.status().cluster_id);
-    let archive = Archive::new(story.bucket().for_a_command(), cluster_id)
-        .with_buggify(crate::simulated::buggify_hook::planting(story.shape().planted));
-    wait_for_repair(story, &archive)?;
-    story.bucket().set(BucketHardship::default());
-    let repairs = repairs(story);
-    story.demand(repairs == 0, Rule::StatusTruth, || "an object counted as written".to_owned());
-    set_clocks_wrong(story, &archive)?;
-    let names = story.bucket().objects().names();
+fn damage(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    let quirks = BucketQuirks::any(driver.rng());
+    driver.bucket().set_quirks(quirks);
+    driver.bucket().set(BucketFaults { conflicts: 40, ..BucketFaults::default() });
+    driver.begin()?;
+    let cluster_id = driver.consensus(0).map_or(0, |node| node.status().cluster_id);
+    let archive = Archive::new(driver.bucket().for_a_command(), cluster_id)
+        .with_buggify(crate::simulated::buggify_hook::buggify_with_bug(driver.spec().planted));
+    wait_for_repair(driver, &archive)?;
+    driver.bucket().set(BucketFaults::default());
+    let repairs = repairs(driver);
+    driver.require(repairs == 0, Rule::StatusTruth, || "an object counted as written".to_owned());
+    set_clocks_wrong(driver, &archive)?;
+    let names = driver.bucket().objects().names();
     let segments: Vec<&String> = names.iter().filter(|name| name.contains("/segments/")).collect();
-    for name in story.dice().pick(&[&segments[..1], &segments[..]]).iter() {
-        story.bucket().objects().overwrite(&format!("{name}.partial"), Bytes::from_static(b"x"));
+    for name in driver.rng().pick(&[&segments[..1], &segments[..]]).iter() {
+        driver.bucket().objects().overwrite(&format!("{name}.partial"), Bytes::from_static(b"x"));
     }
-    wait_for_repair(story, &archive)?;
+    wait_for_repair(driver, &archive)?;
     let (archived, middle) =
         (restored_revision(&archive, Target::Newest), segments[segments.len() / 2]);
-    let doomed = *story.dice().pick(&["", "/segments/", "/bases/", "/parts/", middle.as_str()]);
-    story.note(format!("objects with {doomed:?} in their name are deleted"));
-    story.bucket().delete_where(|name| name.contains(doomed));
+    let doomed = *driver.rng().pick(&["", "/segments/", "/bases/", "/parts/", middle.as_str()]);
+    driver.note(format!("objects with {doomed:?} in their name are deleted"));
+    driver.bucket().delete_where(|name| name.contains(doomed));
     let restored = restored_revision(&archive, Target::Newest);
-    story.demand(restored.is_err() || restored == archived, Rule::StatusTruth, || {
+    driver.require(restored.is_err() || restored == archived, Rule::StatusTruth, || {
         format!("a restore of the newest point gives {restored:?} in place of {archived:?}")
     });
-    if story.dice().percent(30) {
-        story.cut_all_power();
-        story.heal();
+    if driver.rng().percent(30) {
+        driver.cut_all_power();
+        driver.heal();
     }
-    wait_for_repair(story, &archive)?;
-    for node in story.nodes() {
-        let status = story.call(node, async |client| client.backup().await);
-        story.wait("status of the archive", 10_000, |_story| status.is_ready())?;
+    wait_for_repair(driver, &archive)?;
+    for node in driver.nodes() {
+        let status = driver.call(node, async |client| client.backup().await);
+        driver.wait("status of the archive", 10_000, |_driver| status.is_ready())?;
         if let Some(Ok(status)) = status.take() {
-            demand_status_is_true(story, &archive, &status.value);
+            require_true_status(driver, &archive, &status.value);
         }
     }
     Ok(())
 }
 
 /// How often the leader has found that the archive lost objects.
-fn repairs(story: &mut Story) -> u64 {
-    let Some(leader) = story.leader() else { return 0 };
-    let status = story.call(leader, async |client| client.backup().await);
-    story.run_until(10_000, |_cluster| status.is_ready());
+fn repairs(driver: &mut Driver) -> u64 {
+    let Some(leader) = driver.leader() else { return 0 };
+    let status = driver.call(leader, async |client| client.backup().await);
+    driver.run_until(10_000, |_cluster| status.is_ready());
     status.take().and_then(Result::ok).map_or(0, |status| status.value.gaps)
 }
 
 /// Waits until a restore has every write that is acknowledged now. One that succeeds must reach the
 /// last segment.
-fn wait_for_repair(story: &mut Story, archive: &Archive) -> Result<(), Stuck> {
-    story.wait_for_writes(5)?;
-    let wanted = story.newest_revision();
-    let direct = Archive::new(story.bucket().objects(), archive.cluster_id());
+fn wait_for_repair(driver: &mut Driver, archive: &Archive) -> Result<(), WaitTimeout> {
+    driver.wait_for_writes(5)?;
+    let wanted = driver.newest_revision();
+    let direct = Archive::new(driver.bucket().objects(), archive.cluster_id());
     for _second in 0..REPAIR_MS / 1_000 {
-        story.run_ms(1_000);
+        driver.run_ms(1_000);
         let (restored, held) = (
             restored_revision(archive, Target::Newest),
             restored_revision(&direct, Target::Newest),
         );
-        story.demand(restored.is_err() || restored == held, Rule::StatusTruth, || {
+        driver.require(restored.is_err() || restored == held, Rule::StatusTruth, || {
             format!("a restore of the newest point gives {restored:?} in place of {held:?}")
         });
-        if restored.is_ok_and(|revision| revision >= wanted) || story.is_over() {
+        if restored.is_ok_and(|revision| revision >= wanted) || driver.is_over() {
             return Ok(());
         }
     }
-    story.demand(false, Rule::ArchiveComplete, || {
+    driver.require(false, Rule::ArchiveComplete, || {
         format!(
             "revision {wanted} cannot be restored: {:?}",
             restored_revision(archive, Target::Newest)
@@ -128,22 +134,22 @@ fn wait_for_repair(story: &mut Story, archive: &Archive) -> Result<(), Stuck> {
 }
 
 /// All wall clocks are wrong by two months for some seconds. A later time must be restored exactly.
-fn set_clocks_wrong(story: &mut Story, archive: &Archive) -> Result<(), Stuck> {
-    let by_ms = *story.dice().pick(&[2, -2]) * MONTH_MS.cast_signed();
+fn set_clocks_wrong(driver: &mut Driver, archive: &Archive) -> Result<(), WaitTimeout> {
+    let by_ms = *driver.rng().pick(&[2, -2]) * MONTH_MS.cast_signed();
     for by_ms in [by_ms, -by_ms] {
-        story.nodes().for_each(|node| story.jump_clock(node, by_ms));
-        story.wait_for_writes(10)?;
+        driver.nodes().for_each(|node| driver.jump_clock(node, by_ms));
+        driver.wait_for_writes(10)?;
     }
-    let before = story.newest_revision();
-    story.run_ms(50);
-    let time_ms = EPOCH_MS + story.now_us() / 1_000;
-    story.run_ms(50);
-    let applied = story.nodes().filter_map(|node| story.consensus(node));
+    let before = driver.newest_revision();
+    driver.run_ms(50);
+    let time_ms = EPOCH_MS + driver.now_us() / 1_000;
+    driver.run_ms(50);
+    let applied = driver.nodes().filter_map(|node| driver.consensus(node));
     let after = applied.map(|node| node.read(mainstay_kv::Store::revision)).max().unwrap_or(0);
-    wait_for_repair(story, archive)?;
+    wait_for_repair(driver, archive)?;
     let restored = restored_revision(archive, Target::Time(time_ms));
     let is_right = restored.as_ref().is_ok_and(|revision| (before..=after).contains(revision));
-    story.demand(is_right, Rule::ArchiveTruth, || {
+    driver.require(is_right, Rule::ArchiveTruth, || {
         format!(
             "at a time between the revisions {before} and {after}, a restore gives {restored:?}"
         )
@@ -151,25 +157,25 @@ fn set_clocks_wrong(story: &mut Story, archive: &Archive) -> Result<(), Stuck> {
     Ok(())
 }
 
-fn idle(story: &mut Story) -> Result<(), Stuck> {
-    story.begin()?;
-    story.orders().stop();
-    story.run_ms(70_000);
-    demand_price(story, 1.0);
+fn idle(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    driver.begin()?;
+    driver.control().stop();
+    driver.run_ms(70_000);
+    require_price(driver, 1.0);
     Ok(())
 }
 
-/// Demands that the requests of the next three minutes cost less than `dollars` a month at the prices
-/// of Amazon S3.
-pub(super) fn demand_price(story: &mut Story, dollars: f64) {
+/// Requires that the requests of the next three minutes cost less than `dollars` a month at the
+/// prices of Amazon S3.
+pub(super) fn require_price(driver: &mut Driver, dollars: f64) {
     const MS: u64 = 180_000;
-    story.bucket().take_requests();
-    story.run_ms(MS);
-    let Requests { puts, lists, gets } = story.bucket().take_requests();
+    driver.bucket().take_requests();
+    driver.run_ms(MS);
+    let RequestCounts { puts, lists, gets } = driver.bucket().take_requests();
     let price = ((puts + lists) * 50 + gets * 4) * MONTH_MS / MS / 100_000;
     let price = f64::from(u32::try_from(price).unwrap_or(u32::MAX)) / 100.0;
     let text =
         format!("{puts} puts, {lists} listings and {gets} reads in 3 min: ${price:.2} a month");
-    story.note(text.clone());
-    story.demand(price < dollars, Rule::RequestsBounded, || text);
+    driver.note(text.clone());
+    driver.require(price < dollars, Rule::RequestsBounded, || text);
 }

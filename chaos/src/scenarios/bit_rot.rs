@@ -1,31 +1,31 @@
 //! Bit flips in stored data: the node serves correct data or refuses to start, and the others
 //! continue.
 
-use super::{Scenario, three_nodes, usual};
-use crate::driver::{Story, Stuck};
+use super::{Scenario, default_workload, three_nodes};
+use crate::driver::{Driver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "bit-rot",
     summary: "bits flip in one node's files, and the node restarts",
-    shape: three_nodes,
-    workload: usual,
-    story,
+    spec: three_nodes,
+    workload: default_workload,
+    script,
 };
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
-    story.begin()?;
-    story.run_ms(2_000);
-    let node = story.any_node();
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    driver.begin()?;
+    driver.run_ms(2_000);
+    let node = driver.random_node();
     for _bit in 0..3 {
-        story.rot_disk(node);
+        driver.flip_bit(node);
     }
-    story.run_ms(500);
-    story.kill_process(node);
-    story.run_ms(200);
-    story.restart(node);
-    story.run_ms(1_000);
-    if let Some(why) = story.ended(node) {
-        story.note(format!("node {node}: {why}"));
+    driver.run_ms(500);
+    driver.kill_process(node);
+    driver.run_ms(200);
+    driver.restart(node);
+    driver.run_ms(1_000);
+    if let Some(why) = driver.ended(node) {
+        driver.note(format!("node {node}: {why}"));
     }
-    story.wait_for_writes(10)
+    driver.wait_for_writes(10)
 }

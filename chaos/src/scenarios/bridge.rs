@@ -1,26 +1,26 @@
 //! Two groups of nodes are connected only through one node. A majority exists, but candidates of
 //! both groups compete.
 
-use super::{Scenario, five_nodes, usual};
-use crate::driver::{Story, Stuck};
+use super::{Scenario, default_workload, five_nodes};
+use crate::driver::{Driver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "bridge",
     summary: "a partition in which only one of five nodes reaches both halves",
-    shape: five_nodes,
-    workload: usual,
-    story,
+    spec: five_nodes,
+    workload: default_workload,
+    script,
 };
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
     for _round in 0..2 {
-        story.begin()?;
-        let bridge = story.any_node();
-        let cut = story.partition_but_for(bridge);
-        story.run_ms(4_000);
-        story.wait_for_writes(5)?;
-        story.end(cut);
-        story.run_ms(1_000);
+        driver.begin()?;
+        let bridge = driver.random_node();
+        let cut = driver.partition_with_bridge(bridge);
+        driver.run_ms(4_000);
+        driver.wait_for_writes(5)?;
+        driver.end(cut);
+        driver.run_ms(1_000);
     }
     Ok(())
 }

@@ -1,33 +1,33 @@
 //! Cascading failures: two of five nodes lose power as leaders, then a third leader is killed. Its
 //! restart restores the majority.
 
-use super::{Scenario, five_nodes, usual};
-use crate::driver::{Story, Stuck};
+use super::{Scenario, default_workload, five_nodes};
+use crate::driver::{Driver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "cascading-failures",
     summary: "three leaders in a cluster of five fail one after the other, then return",
-    shape: five_nodes,
-    workload: usual,
-    story,
+    spec: five_nodes,
+    workload: default_workload,
+    script,
 };
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
     let mut fallen = Vec::new();
     for _failure in 0..2 {
-        let leader = story.begin()?;
-        story.cut_power(leader);
+        let leader = driver.begin()?;
+        driver.cut_power(leader);
         fallen.push(leader);
-        story.wait_for_writes(5)?;
+        driver.wait_for_writes(5)?;
     }
-    let leader = story.wait_for_leader()?;
-    story.kill_process(leader);
-    story.run_ms(2_000);
-    story.restart(leader);
-    story.wait_for_writes(5)?;
+    let leader = driver.wait_for_leader()?;
+    driver.kill_process(leader);
+    driver.run_ms(2_000);
+    driver.restart(leader);
+    driver.wait_for_writes(5)?;
     for node in fallen {
-        story.restart(node);
-        story.run_ms(300);
+        driver.restart(node);
+        driver.run_ms(300);
     }
-    story.wait_for_writes(5)
+    driver.wait_for_writes(5)
 }

@@ -1,37 +1,37 @@
 //! Clock rates with an error of up to 10 %: a follower with a fast clock must not replace a leader
 //! with a slow one.
 
-use super::{Scenario, usual};
+use super::{Scenario, default_workload};
 use crate::{
-    cluster::Shape,
-    driver::{Story, Stuck},
-    rng::Dice,
+    cluster::ClusterSpec,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "clock-rates",
     summary: "the leader's clock runs 10 % too slow and the others' too fast; leadership must not change",
-    shape,
-    workload: usual,
-    story,
+    spec,
+    workload: default_workload,
+    script,
 };
 
-fn shape(_dice: &mut Dice) -> Shape {
-    Shape { clock_error_per_mille: 110, ..Shape::default() }
+fn spec(_rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { clock_error_per_mille: 110, ..ClusterSpec::default() }
 }
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
-    story.begin()?;
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    driver.begin()?;
     for rates in [[900, 1_100], [1_100, 900]] {
-        story.run_ms(1_000);
-        let title = story.title()?;
-        let bent: Vec<_> = story
+        driver.run_ms(1_000);
+        let leadership = driver.leadership()?;
+        let bent: Vec<_> = driver
             .nodes()
-            .map(|node| story.bend_clock(node, rates[usize::from(node != title.leader)]))
+            .map(|node| driver.set_clock_rate(node, rates[usize::from(node != leadership.leader)]))
             .collect();
-        story.run_ms(15_000);
-        story.demand_same_title(title, "clocks ran at different rates");
-        bent.into_iter().for_each(|fault| story.end(fault));
+        driver.run_ms(15_000);
+        driver.require_same_leader(leadership, "clocks ran at different rates");
+        bent.into_iter().for_each(|fault| driver.end(fault));
     }
-    story.wait_for_writes(5)
+    driver.wait_for_writes(5)
 }

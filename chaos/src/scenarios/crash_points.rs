@@ -1,20 +1,20 @@
 //! Power losses at the most critical points: between an append and its sync, a vote and its reply,
 //! a rename and the sync of the directory, and during a snapshot.
 
-use super::{Scenario, usual};
+use super::{Scenario, default_workload};
 use crate::{
-    cluster::Shape,
-    driver::{Story, Stuck},
-    rng::Dice,
+    cluster::ClusterSpec,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
     workload::Workload,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "crash-points",
     summary: "nodes lose power exactly between a write and its sync, a vote and its reply, a rename and its sync",
-    shape,
+    spec,
     workload: busy,
-    story,
+    script,
 };
 
 /// The crash points.
@@ -33,40 +33,40 @@ const SITES: &[&str] = &[
     "consensus.before-apply",
 ];
 
-fn shape(_dice: &mut Dice) -> Shape {
-    Shape { log_bytes_min: 16 * 1024, ..Shape::default() }
+fn spec(_rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { log_bytes_min: 16 * 1024, ..ClusterSpec::default() }
 }
 
-fn busy(dice: &mut Dice) -> Workload {
-    Workload { think_ms: 10..=60, value_len: 300, ..usual(dice) }
+fn busy(rng: &mut Rng) -> Workload {
+    Workload { think_ms: 10..=60, value_len: 300, ..default_workload(rng) }
 }
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
     for _round in 0..8 {
-        let leader = story.begin()?;
-        let site = *story.dice().pick(SITES);
+        let leader = driver.begin()?;
+        let site = *driver.rng().pick(SITES);
         let votes = site.contains("vote");
         let victim =
-            if !votes && story.dice().percent(60) { leader } else { story.another(leader) };
-        story.set_trap(victim, site);
+            if !votes && driver.rng().percent(60) { leader } else { driver.other_node(leader) };
+        driver.set_crash_point(victim, site);
         if votes {
             // Votes are only stored during elections.
-            story.kill_process(leader);
-            story.run_ms(700);
-            story.restart(leader);
+            driver.kill_process(leader);
+            driver.run_ms(700);
+            driver.restart(leader);
         } else if site.contains("seal") {
             // The end of the log is sealed when a node starts.
-            story.kill_process(victim);
-            story.restart(victim);
-            story.set_trap(victim, site);
+            driver.kill_process(victim);
+            driver.restart(victim);
+            driver.set_crash_point(victim, site);
         }
-        if story.wait_for_trap(victim, 1_500) {
-            story.note(format!("node {victim} is at {site}"));
+        if driver.wait_for_crash_point(victim, 1_500) {
+            driver.note(format!("node {victim} is at {site}"));
         }
-        story.cut_power(victim);
-        let down_ms = story.dice().between(1..=800);
-        story.run_ms(down_ms);
-        story.restart(victim);
+        driver.cut_power(victim);
+        let down_ms = driver.rng().between(1..=800);
+        driver.run_ms(down_ms);
+        driver.restart(victim);
     }
-    story.wait_for_writes(10)
+    driver.wait_for_writes(10)
 }

@@ -1,22 +1,22 @@
 //! A follower responds but falls further and further behind. The others must not keep the log for
 //! it without limit.
 
-use super::{Scenario, usual};
+use super::{Scenario, default_workload};
 use crate::{
     checkers::Rule,
-    cluster::Shape,
-    driver::{Story, Stuck},
-    rng::Dice,
+    cluster::ClusterSpec,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
     timeline::FaultKind,
-    workload::{Errand, Workload},
+    workload::{AdminOp, Workload},
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "falling-behind",
     summary: "a follower's disk is too slow for the load; the size of the leader's log must stay limited",
-    shape,
+    spec,
     workload: busy,
-    story,
+    script,
 };
 
 /// The minimum size of the log that is kept, in bytes.
@@ -33,36 +33,36 @@ const ON_TOP_BYTES: u64 = 512 * 1024;
 /// then.
 const SECONDS: u64 = 40;
 
-fn shape(_dice: &mut Dice) -> Shape {
-    Shape { log_bytes_min: LOG_BYTES_MIN, ..Shape::default() }
+fn spec(_rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { log_bytes_min: LOG_BYTES_MIN, ..ClusterSpec::default() }
 }
 
-fn busy(dice: &mut Dice) -> Workload {
-    Workload { think_ms: 5..=30, value_len: 1_200, ..usual(dice) }
+fn busy(rng: &mut Rng) -> Workload {
+    Workload { think_ms: 5..=30, value_len: 1_200, ..default_workload(rng) }
 }
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
-    let leader = story.begin()?;
-    let follower = story.another(leader);
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    let leader = driver.begin()?;
+    let follower = driver.other_node(leader);
     let detail = format!("{BYTES_PER_S} bytes a second");
-    let slow = story.trouble_disk(follower, FaultKind::SlowDisk, &detail, |disk| {
+    let slow = driver.inject_disk_fault(follower, FaultKind::SlowDisk, &detail, |disk| {
         disk.bytes_per_s = BYTES_PER_S;
     });
     let mut state_max = 0;
     for _second in 0..SECONDS {
         // Without compaction, old versions would grow the store, and with it the allowed size of
         // the log.
-        story.send(Errand::Compact { through: leader });
-        story.run_ms(1_000);
-        let Some((log, state)) = story.log_and_state_bytes(leader) else { continue };
+        driver.send(AdminOp::Compact { through: leader });
+        driver.run_ms(1_000);
+        let Some((log, state)) = driver.log_and_state_bytes(leader) else { continue };
         state_max = state.max(state_max);
         let bound = (4 * LOG_BYTES_MIN).max(2 * state_max) + ON_TOP_BYTES;
-        story.demand(log <= bound, Rule::LogBounded, || {
+        driver.require(log <= bound, Rule::LogBounded, || {
             format!(
                 "node {leader} keeps {log} bytes of log for a slow follower, of {bound} at most"
             )
         });
     }
-    story.end(slow);
-    story.wait_for_writes(10)
+    driver.end(slow);
+    driver.wait_for_writes(10)
 }

@@ -1,48 +1,49 @@
 //! A write fails, and later reads fail during a start: reported disk errors must not cause a loss
 //! of data.
 
-use super::{Scenario, three_nodes, usual};
+use super::{Scenario, default_workload, three_nodes};
 use crate::{
-    driver::{Story, Stuck},
+    driver::{Driver, WaitTimeout},
     timeline::FaultKind,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "io-errors",
     summary: "a write fails and the node restarts, then reads fail during the start",
-    shape: three_nodes,
-    workload: usual,
-    story,
+    spec: three_nodes,
+    workload: default_workload,
+    script,
 };
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
     for _round in 0..3 {
-        let leader = story.begin()?;
-        let node = if story.dice().percent(50) { leader } else { story.another(leader) };
-        let failing = story.trouble_disk(node, FaultKind::IoError, "the next write", |disk| {
-            disk.failing_writes = 1;
-        });
-        story.run_ms(500);
-        story.kill_process(node);
-        story.end(failing);
-        story.restart(node);
-        story.wait_for_writes(5)?;
-        let node = story.any_node();
-        story.kill_process(node);
-        let reads = u32::try_from(story.dice().between(1..=3)).unwrap_or(1);
+        let leader = driver.begin()?;
+        let node = if driver.rng().percent(50) { leader } else { driver.other_node(leader) };
+        let failing =
+            driver.inject_disk_fault(node, FaultKind::IoError, "the next write", |disk| {
+                disk.failing_writes = 1;
+            });
+        driver.run_ms(500);
+        driver.kill_process(node);
+        driver.end(failing);
+        driver.restart(node);
+        driver.wait_for_writes(5)?;
+        let node = driver.random_node();
+        driver.kill_process(node);
+        let reads = u32::try_from(driver.rng().between(1..=3)).unwrap_or(1);
         let detail = format!("the next {reads} reads");
-        let failing = story.trouble_disk(node, FaultKind::IoError, &detail, |disk| {
+        let failing = driver.inject_disk_fault(node, FaultKind::IoError, &detail, |disk| {
             disk.failing_reads = reads;
         });
-        story.restart(node);
-        story.run_ms(500);
-        if let Some(why) = story.ended(node) {
-            story.note(format!("node {node}: {why}"));
+        driver.restart(node);
+        driver.run_ms(500);
+        if let Some(why) = driver.ended(node) {
+            driver.note(format!("node {node}: {why}"));
         }
-        story.kill_process(node);
-        story.end(failing);
-        story.restart(node);
-        story.run_ms(500);
+        driver.kill_process(node);
+        driver.end(failing);
+        driver.restart(node);
+        driver.run_ms(500);
     }
-    story.wait_for_writes(10)
+    driver.wait_for_writes(10)
 }

@@ -1,45 +1,45 @@
 //! A follower is cut off until the entries that it needs are purged, so that it receives a
 //! snapshot.
 
-use super::{Scenario, usual};
+use super::{Scenario, default_workload};
 use crate::{
-    cluster::Shape,
-    driver::{Story, Stuck},
-    rng::Dice,
+    cluster::ClusterSpec,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
     workload::Workload,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "lagging-follower",
     summary: "a follower is absent until it needs a snapshot, whose transfer is interrupted once",
-    shape,
+    spec,
     workload: busy,
-    story,
+    script,
 };
 
-fn shape(_dice: &mut Dice) -> Shape {
-    Shape { log_bytes_min: 8 * 1024, ..Shape::default() }
+fn spec(_rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { log_bytes_min: 8 * 1024, ..ClusterSpec::default() }
 }
 
-fn busy(dice: &mut Dice) -> Workload {
-    Workload { think_ms: 5..=30, value_len: 400, ..usual(dice) }
+fn busy(rng: &mut Rng) -> Workload {
+    Workload { think_ms: 5..=30, value_len: 400, ..default_workload(rng) }
 }
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
     for _round in 0..2 {
-        let leader = story.begin()?;
-        let follower = story.another(leader);
-        let cut = story.partition(&[follower]);
-        story.run_ms(5_000);
-        story.end(cut);
-        if story.dice().percent(50) {
-            let ms = story.dice().between(1..=600);
-            story.run_ms(ms);
-            story.cut_power(follower);
-            story.run_ms(100);
-            story.restart(follower);
+        let leader = driver.begin()?;
+        let follower = driver.other_node(leader);
+        let cut = driver.partition(&[follower]);
+        driver.run_ms(5_000);
+        driver.end(cut);
+        if driver.rng().percent(50) {
+            let ms = driver.rng().between(1..=600);
+            driver.run_ms(ms);
+            driver.cut_power(follower);
+            driver.run_ms(100);
+            driver.restart(follower);
         }
-        story.run_ms(3_000);
+        driver.run_ms(3_000);
     }
-    story.wait_for_writes(10)
+    driver.wait_for_writes(10)
 }

@@ -5,20 +5,20 @@
 //! and all tasks of the node are paused for as long as the store works without yielding. How long
 //! other writes wait depends on real processors and is not checked.
 
-use super::{Scenario, usual};
+use super::{Scenario, default_workload};
 use crate::{
-    cluster::Shape,
-    driver::{Story, Stuck},
-    rng::Dice,
-    workload::{Errand, ErrandOutcome, Workload},
+    cluster::ClusterSpec,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
+    workload::{AdminOp, AdminOutcome, Workload},
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "large-work",
     summary: "a delete of 60,000 keys and the end of a lease with as many keys, beside ordinary writes",
-    shape,
+    spec,
     workload: busy,
-    story,
+    script,
 };
 
 /// Without yielding, the deletion of so many keys would take longer than the election timeout of
@@ -28,31 +28,31 @@ const KEYS: u32 = 60_000;
 /// Models a very slow processor: the measured time for a changed key is below half a microsecond.
 const US_PER_CHANGE: u64 = 10;
 
-fn shape(_dice: &mut Dice) -> Shape {
-    Shape { us_per_change: US_PER_CHANGE, ..Shape::default() }
+fn spec(_rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { us_per_change: US_PER_CHANGE, ..ClusterSpec::default() }
 }
 
-fn busy(dice: &mut Dice) -> Workload {
-    Workload { think_ms: 5..=30, holders: 0, ..usual(dice) }
+fn busy(rng: &mut Rng) -> Workload {
+    Workload { think_ms: 5..=30, holders: 0, ..default_workload(rng) }
 }
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
-    let leader = story.begin()?;
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    let leader = driver.begin()?;
     // The first election may take several terms.
-    story.run_ms(3_000);
-    let title = story.title()?;
+    driver.run_ms(3_000);
+    let leadership = driver.leadership()?;
     for ttl_ms in [None, Some(600_000)] {
-        let written = story.send(Errand::WriteMany { through: leader, keys: KEYS, ttl_ms });
-        let ErrandOutcome::Written { lease } = story.wait_for_errand(written)? else {
-            return Err(Stuck { what: "way to write that many keys", ms: 0 });
+        let written = driver.send(AdminOp::WriteMany { through: leader, keys: KEYS, ttl_ms });
+        let AdminOutcome::Written { lease } = driver.wait_for_admin_op(written)? else {
+            return Err(WaitTimeout { what: "way to write that many keys", ms: 0 });
         };
-        let deleted = story.send(match ttl_ms {
-            None => Errand::DeleteMany { through: leader },
-            Some(_) => Errand::EndLease { through: leader, lease },
+        let deleted = driver.send(match ttl_ms {
+            None => AdminOp::DeleteMany { through: leader },
+            Some(_) => AdminOp::RevokeLease { through: leader, lease },
         });
-        let _outcome = story.wait_for_errand(deleted)?;
-        story.run_ms(1_000);
+        let _outcome = driver.wait_for_admin_op(deleted)?;
+        driver.run_ms(1_000);
     }
-    story.demand_same_title(title, "many keys were deleted");
-    story.wait_for_writes(10)
+    driver.require_same_leader(leadership, "many keys were deleted");
+    driver.wait_for_writes(10)
 }

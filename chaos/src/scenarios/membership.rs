@@ -3,7 +3,7 @@
 //! The checkers verify the rules of membership changes: elections follow the configuration in the
 //! log, voters change through joint configurations, one change at a time, no id is reused, no
 //! lagging node is promoted, and no change reduces the number of failures tolerated. The scenarios
-//! perform the operations and check that the answers are correct.
+//! perform the operations and check that the responses are correct.
 
 mod by_force;
 mod come_and_go;
@@ -26,8 +26,8 @@ pub(super) use self::{
 };
 use crate::{
     checkers::Rule,
-    driver::{Story, Stuck},
-    workload::{Errand, ErrandOutcome},
+    driver::{Driver, WaitTimeout},
+    workload::{AdminOp, AdminOutcome},
 };
 
 /// The time limit for a new node to become a voter. A learner must keep up for ten seconds. A
@@ -42,8 +42,8 @@ const CHANGE_ENDS_WITHIN_MS: u64 = 15_000;
 const REMOVED_ENDS_WITHIN_MS: u64 = 20_000;
 
 /// The voters in the newest committed configuration; empty before the first one.
-pub(super) fn voters(story: &Story) -> BTreeSet<u64> {
-    let configurations = story.configurations();
+pub(super) fn voters(driver: &Driver) -> BTreeSet<u64> {
+    let configurations = driver.configurations();
     let committed = configurations.first();
     committed
         .map(|committed| committed.voters.iter().flatten().copied().collect())
@@ -51,52 +51,56 @@ pub(super) fn voters(story: &Story) -> BTreeSet<u64> {
 }
 
 /// Whether the node is a voter and no change is in progress.
-pub(super) fn has_vote(story: &Story, node: u32) -> bool {
-    story.identity(node).is_some_and(|id| voters(story).contains(&id)) && !is_half_done(story)
+pub(super) fn has_vote(driver: &Driver, node: u32) -> bool {
+    driver.identity(node).is_some_and(|id| voters(driver).contains(&id)) && !is_joint(driver)
 }
 
 /// Whether a joint configuration is in force.
-pub(super) fn is_half_done(story: &Story) -> bool {
-    story.configurations().iter().any(|configuration| configuration.voters.len() > 1)
+pub(super) fn is_joint(driver: &Driver) -> bool {
+    driver.configurations().iter().any(|configuration| configuration.voters.len() > 1)
 }
 
 /// A random running node other than this one; this one if there is no other.
-pub(super) fn another_that_runs(story: &mut Story, node: u32) -> u32 {
-    let runs = |other: &u32| *other != node && story.is_up(*other) && story.ended(*other).is_none();
-    let others: Vec<_> = story.nodes().filter(runs).collect();
-    if others.is_empty() { node } else { *story.dice().pick(&others) }
+pub(super) fn other_running_node(driver: &mut Driver, node: u32) -> u32 {
+    let runs =
+        |other: &u32| *other != node && driver.is_up(*other) && driver.ended(*other).is_none();
+    let others: Vec<_> = driver.nodes().filter(runs).collect();
+    if others.is_empty() { node } else { *driver.rng().pick(&others) }
 }
 
 /// Acts like a supervisor: restarts processes that ended by themselves. Removed nodes are not
 /// restarted, and their hosts become available. Nodes that could not join get the URL of another
 /// member, as an operator would do.
-pub(super) fn revive(story: &mut Story) {
-    for node in story.nodes() {
-        let Some(why) = story.ended(node) else { continue };
-        if story.was_removed(node) {
-            story.retire(node);
+pub(super) fn restart_ended_nodes(driver: &mut Driver) {
+    for node in driver.nodes() {
+        let Some(why) = driver.ended(node) else { continue };
+        if driver.was_removed(node) {
+            driver.retire(node);
             continue;
         }
-        story.kill(node);
+        driver.kill(node);
         if why.contains("join") {
-            let through = another_that_runs(story, node);
-            story.start_to_join(node, through);
+            let through = other_running_node(driver, node);
+            driver.start_to_join(node, through);
         } else {
-            story.restart(node);
+            driver.restart(node);
         }
     }
 }
 
-/// Sends a request that concerns members, and demands that the answer is correct.
-pub(super) fn ask(story: &mut Story, errand: Errand) -> Result<ErrandOutcome, Stuck> {
-    let sent = story.send(errand);
-    let outcome = story.wait_for_errand(sent)?;
-    story.note(format!("{errand:?}: {outcome:?}"));
-    let configurations = story.configurations();
+/// Sends a request that concerns members, and requires that the response is correct.
+pub(super) fn send_and_check(
+    driver: &mut Driver,
+    op: AdminOp,
+) -> Result<AdminOutcome, WaitTimeout> {
+    let sent = driver.send(op);
+    let outcome = driver.wait_for_admin_op(sent)?;
+    driver.note(format!("{op:?}: {outcome:?}"));
+    let configurations = driver.configurations();
     let Some(committed) = configurations.first() else { return Ok(outcome) };
     let members = committed.members();
     let is_true = match &outcome {
-        ErrandOutcome::Members { change, id, replaces } => match change.as_str() {
+        AdminOutcome::Members { change, id, replaces } => match change.as_str() {
             "removed" => !members.contains(id),
             "promoted" => committed.is_voter(*id),
             "replaced" => {
@@ -105,70 +109,70 @@ pub(super) fn ask(story: &mut Story, errand: Errand) -> Result<ErrandOutcome, St
             "added" | "described" => members.contains(id),
             _ => true,
         },
-        ErrandOutcome::Refused { code } => match errand {
-            Errand::RemoveMember { id, .. } => {
+        AdminOutcome::Refused { code } => match op {
+            AdminOp::RemoveMember { id, .. } => {
                 members.contains(&id) || matches!(code.as_str(), "removed" | "unknown_member")
             }
             _ => true,
         },
         _ => true,
     };
-    story.demand(is_true, Rule::ChangeTruth, || {
-        format!("{errand:?} was answered with {outcome:?}, and the members are {committed:?}")
+    driver.require(is_true, Rule::ChangeTruth, || {
+        format!("{op:?} was answered with {outcome:?}, and the members are {committed:?}")
     });
     Ok(outcome)
 }
 
 /// Waits until the node is a voter, and restarts processes that end in the meantime.
-pub(super) fn wait_for_vote(story: &mut Story, node: u32) -> Result<(), Stuck> {
+pub(super) fn wait_for_vote(driver: &mut Driver, node: u32) -> Result<(), WaitTimeout> {
     for _second in 0..VOTE_WITHIN_MS / 1_000 {
-        if has_vote(story, node) {
+        if has_vote(driver, node) {
             return Ok(());
         }
-        revive(story);
-        story.run_ms(1_000);
-        if story.is_over() {
+        restart_ended_nodes(driver);
+        driver.run_ms(1_000);
+        if driver.is_over() {
             break;
         }
     }
-    if has_vote(story, node) {
+    if has_vote(driver, node) {
         Ok(())
     } else {
-        Err(Stuck { what: "vote for a node that joins", ms: VOTE_WITHIN_MS })
+        Err(WaitTimeout { what: "vote for a node that joins", ms: VOTE_WITHIN_MS })
     }
 }
 
-/// Demands that no change stays incomplete: the leader must complete or undo it.
-pub(super) fn demand_that_it_ends(story: &mut Story) {
-    let ended = story.run_until(CHANGE_ENDS_WITHIN_MS, |cluster| {
+/// Requires that no change stays incomplete: the leader must complete or undo it.
+pub(super) fn require_change_to_end(driver: &mut Driver) {
+    let ended = driver.run_until(CHANGE_ENDS_WITHIN_MS, |cluster| {
         let configurations = cluster.configurations();
         configurations.iter().all(|configuration| configuration.voters.len() == 1)
     });
-    story.demand(ended, Rule::ChangeEnds, || {
+    driver.require(ended, Rule::ChangeEnds, || {
         format!("a change of voters is half done after {CHANGE_ENDS_WITHIN_MS} ms without a fault")
     });
 }
 
-/// Ends all faults, and demands that the voters are exactly the nodes that the operator runs.
-pub(super) fn settle(story: &mut Story) -> Result<(), Stuck> {
-    story.heal();
-    demand_that_it_ends(story);
-    for node in story.nodes() {
-        if story.nodes().any(|used| used == node) {
-            wait_for_vote(story, node)?;
+/// Ends all faults, and requires that the voters are exactly the nodes that the operator runs.
+pub(super) fn settle(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    driver.heal();
+    require_change_to_end(driver);
+    for node in driver.nodes() {
+        if driver.nodes().any(|used| used == node) {
+            wait_for_vote(driver, node)?;
         }
     }
-    let ids: BTreeSet<u64> = story.nodes().filter_map(|node| story.identity(node)).collect();
+    let ids: BTreeSet<u64> = driver.nodes().filter_map(|node| driver.identity(node)).collect();
     // Members that lost their disks and were not replaced are removed by the leader after ten
-    // minutes without an answer. The operator removes them immediately.
-    for id in voters(story).difference(&ids).copied() {
-        let through = story.wait_for_leader()?;
-        ask(story, Errand::RemoveMember { through, id, force: false })?;
+    // minutes without a response. The operator removes them immediately.
+    for id in voters(driver).difference(&ids).copied() {
+        let through = driver.wait_for_leader()?;
+        send_and_check(driver, AdminOp::RemoveMember { through, id, force: false })?;
     }
-    demand_that_it_ends(story);
-    let voters = voters(story);
-    story.demand(voters == ids, Rule::ChangeTruth, || {
+    require_change_to_end(driver);
+    let voters = voters(driver);
+    driver.require(voters == ids, Rule::ChangeTruth, || {
         format!("the nodes that are run are {ids:x?}, and the voters are {voters:x?}")
     });
-    story.wait_for_writes(10)
+    driver.wait_for_writes(10)
 }

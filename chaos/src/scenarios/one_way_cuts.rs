@@ -1,32 +1,32 @@
 //! Links that fail in one direction: a leader that can send but not receive, and vice versa.
 
-use super::{Scenario, three_nodes, usual};
-use crate::driver::{Story, Stuck};
+use super::{Scenario, default_workload, three_nodes};
+use crate::driver::{Driver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "one-way-cuts",
     summary: "the leader receives nothing, then sends nothing, then the same for a follower",
-    shape: three_nodes,
-    workload: usual,
-    story,
+    spec: three_nodes,
+    workload: default_workload,
+    script,
 };
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
-    let leader = story.begin()?;
-    let deaf = story.deafen(&[leader]);
-    story.run_ms(3_000);
-    story.end(deaf);
-    story.wait_for_writes(10)?;
-    let leader = story.wait_for_leader()?;
-    let mute = story.mute(&[leader]);
-    story.run_ms(3_000);
-    story.end(mute);
-    story.wait_for_writes(10)?;
-    let leader = story.wait_for_leader()?;
-    let follower = story.another(leader);
-    let mute = story.mute(&[follower]);
-    story.wait_for_writes(10)?;
-    story.run_ms(2_000);
-    story.end(mute);
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    let leader = driver.begin()?;
+    let deaf = driver.drop_incoming(&[leader]);
+    driver.run_ms(3_000);
+    driver.end(deaf);
+    driver.wait_for_writes(10)?;
+    let leader = driver.wait_for_leader()?;
+    let mute = driver.drop_outgoing(&[leader]);
+    driver.run_ms(3_000);
+    driver.end(mute);
+    driver.wait_for_writes(10)?;
+    let leader = driver.wait_for_leader()?;
+    let follower = driver.other_node(leader);
+    let mute = driver.drop_outgoing(&[follower]);
+    driver.wait_for_writes(10)?;
+    driver.run_ms(2_000);
+    driver.end(mute);
     Ok(())
 }

@@ -1,203 +1,220 @@
 //! More load than the cluster can take, too little memory, and dependencies that fail together.
 //!
-//! The usual clients run beside the crowds, so all rules for them hold under these conditions, too.
+//! The usual clients run beside the open-loop clients, so all rules for them hold under these
+//! conditions, too.
 
-use super::{Scenario, five_nodes, three_nodes, usual};
+use super::{Scenario, default_workload, five_nodes, three_nodes};
 use crate::{
     checkers::Rule,
-    cluster::Shape,
-    driver::{Story, Stuck},
-    rng::Dice,
-    simulated::bucket::BucketHardship,
+    cluster::ClusterSpec,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
+    simulated::bucket::BucketFaults,
     workload::{
-        Errand,
-        open_loop::{Crowd, Deed, Tally},
+        AdminOp,
+        open_loop::{OpenLoopClient, OpenLoopOp, OpenLoopStats},
     },
 };
 
 pub(super) const STACK_UNDER_LOAD: Scenario = Scenario {
     name: "protective-stack-under-load",
     summary: "a client offers three times the capacity and keeps a lease, while one of five nodes fails",
-    shape: distant,
-    workload: usual,
-    story: stack_under_load,
+    spec: distant,
+    workload: default_workload,
+    script: stack_under_load,
 };
 
 pub(super) const FAILING_DEPENDENCIES: Scenario = Scenario {
     name: "failing-dependencies",
     summary: "the object store and both endpoints of a client fail one after the other",
-    shape: archived,
-    workload: usual,
-    story: failing_dependencies,
+    spec: archived,
+    workload: default_workload,
+    script: failing_dependencies,
 };
 
 pub(super) const MEMORY_EXHAUSTION: Scenario = Scenario {
     name: "memory-exhaustion",
     summary: "writes fill the memory of the nodes; scans are shed first, and a compaction helps",
-    shape: three_nodes,
-    workload: usual,
-    story: memory_exhaustion,
+    spec: three_nodes,
+    workload: default_workload,
+    script: memory_exhaustion,
 };
 
 pub(super) const RETURNING_CLIENTS: Scenario = Scenario {
     name: "returning-clients",
     summary: "ten thousand clients connect within a second after all nodes lost power",
-    shape: three_nodes,
-    workload: usual,
-    story: returning_clients,
+    spec: three_nodes,
+    workload: default_workload,
+    script: returning_clients,
 };
 
 /// Simulated work takes no time, so a node's capacity is determined by a low concurrency limit and
 /// a constant commit latency.
-fn distant(dice: &mut Dice) -> Shape {
-    Shape { link_ms_min: 8, link_ms_max: 8, ..five_nodes(dice) }
+fn distant(rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { link_ms_min: 8, link_ms_max: 8, ..five_nodes(rng) }
 }
 
-fn archived(dice: &mut Dice) -> Shape {
-    Shape { is_archived: true, ..five_nodes(dice) }
+fn archived(rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { is_archived: true, ..five_nodes(rng) }
 }
 
-fn stack_under_load(story: &mut Story) -> Result<(), Stuck> {
-    story.protect("concurrency", "12");
-    story.protect("client_concurrency", "6");
-    story.begin()?;
-    story.run_ms(2_000);
-    let title = story.title()?;
-    let failing = story.another(title.leader);
-    let loaded = [story.another(failing)];
+fn stack_under_load(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    driver.protect("concurrency", "12");
+    driver.protect("client_concurrency", "6");
+    driver.begin()?;
+    driver.run_ms(2_000);
+    let leadership = driver.leadership()?;
+    let failing = driver.other_node(leadership.leader);
+    let loaded = [driver.other_node(failing)];
     // Measures the capacity with a backlog that outlasts the measurement and never times out.
-    let backlog = Crowd { calls: 900, timeout_ms: 30_000, ..Crowd::writing(&loaded, 0, 1_000) };
-    let began_ms = now_ms(story);
-    let served = run(story, backlog)?.served(began_ms + 500..began_ms + 2_500);
+    let backlog = OpenLoopClient {
+        calls: 900,
+        timeout_ms: 30_000,
+        ..OpenLoopClient::writing(&loaded, 0, 1_000)
+    };
+    let began_ms = now_ms(driver);
+    let served = run(driver, backlog)?.served(began_ms + 500..began_ms + 2_500);
     let capacity = served / 2;
-    let began_ms = now_ms(story);
-    let flood =
-        story.gather(Crowd { keeps_lease: true, ..Crowd::writing(&loaded, 3 * capacity, 7_000) });
-    story.run_ms(2_000);
-    story.kill_process(failing);
-    story.run_ms(3_000);
-    story.restart(failing);
-    await_end(story, &flood)?;
-    demand_lease(story, &flood);
+    let began_ms = now_ms(driver);
+    let flood = driver.start_open_loop(OpenLoopClient {
+        keeps_lease: true,
+        ..OpenLoopClient::writing(&loaded, 3 * capacity, 7_000)
+    });
+    driver.run_ms(2_000);
+    driver.kill_process(failing);
+    driver.run_ms(3_000);
+    driver.restart(failing);
+    await_end(driver, &flood)?;
+    require_lease(driver, &flood);
     let goodput = flood.served(began_ms + 1_000..began_ms + 7_000) / 6;
-    story.note(format!("capacity {capacity}/s, goodput {goodput}/s"));
-    story.demand(capacity > 0 && goodput * 100 >= capacity * 90, Rule::Goodput, || {
+    driver.note(format!("capacity {capacity}/s, goodput {goodput}/s"));
+    driver.require(capacity > 0 && goodput * 100 >= capacity * 90, Rule::Goodput, || {
         format!("{goodput} writes a second under overload, {capacity} before")
     });
-    let afterwards = run(story, Crowd::writing(&loaded, capacity * 95 / 100, 2_000))?;
-    demand_all_served(story, &afterwards, Rule::Goodput);
-    story.demand_same_title(title, "a node was overloaded");
+    let afterwards = run(driver, OpenLoopClient::writing(&loaded, capacity * 95 / 100, 2_000))?;
+    require_all_served(driver, &afterwards, Rule::Goodput);
+    driver.require_same_leader(leadership, "a node was overloaded");
     Ok(())
 }
 
-fn failing_dependencies(story: &mut Story) -> Result<(), Stuck> {
+fn failing_dependencies(driver: &mut Driver) -> Result<(), WaitTimeout> {
     const OUTAGE_SECONDS: u32 = 5;
     const PER_SECOND: u32 = 50;
-    story.begin()?;
-    story.run_ms(1_000);
-    let leader = story.wait_for_leader()?;
+    driver.begin()?;
+    driver.run_ms(1_000);
+    let leader = driver.wait_for_leader()?;
     let (dead, cut_off) = ((leader + 1) % 5, (leader + 2) % 5);
-    let reads = Crowd::writing(&[dead, cut_off], PER_SECOND.into(), 9_000);
+    let reads = OpenLoopClient::writing(&[dead, cut_off], PER_SECOND.into(), 9_000);
     let calls = reads.calls;
-    let crowd = story.gather(Crowd { deed: Deed::Scan, timeout_ms: 600, ..reads });
-    story.bucket().set(BucketHardship { is_away: true, ..BucketHardship::default() });
-    story.run_ms(500);
-    // The partitioned node still answers with errors, so the client keeps trying other nodes.
-    let cut = story.partition(&[cut_off]);
-    story.run_ms(500);
-    story.kill_process(dead);
+    let load =
+        driver.start_open_loop(OpenLoopClient { op: OpenLoopOp::Scan, timeout_ms: 600, ..reads });
+    driver.bucket().set(BucketFaults { is_down: true, ..BucketFaults::default() });
+    driver.run_ms(500);
+    // The partitioned node still responds with errors, so the client keeps trying other nodes.
+    let cut = driver.partition(&[cut_off]);
+    driver.run_ms(500);
+    driver.kill_process(dead);
     // A dead host is silent, so the third failure is the timeout (300 ms) of the third call.
-    story.run_ms(400);
-    let before = crowd.dialled(dead);
-    story.run_ms(u64::from(OUTAGE_SECONDS) * 1_000);
-    let dialled = crowd.dialled(dead) - before;
-    story.restart(dead);
-    let restarted_ms = now_ms(story);
-    await_end(story, &crowd)?;
+    driver.run_ms(400);
+    let before = load.dialled(dead);
+    driver.run_ms(u64::from(OUTAGE_SECONDS) * 1_000);
+    let dialled = load.dialled(dead) - before;
+    driver.restart(dead);
+    let restarted_ms = now_ms(driver);
+    await_end(driver, &load)?;
     let retries: u32 =
-        crowd.lock().failed.iter().map(|(_at, error)| error.attempts.saturating_sub(1)).sum();
-    let served = crowd.lock().served_ms.iter().find_map(|at| at.checked_sub(restarted_ms));
-    story.note(format!(
+        load.lock().failed.iter().map(|(_at, error)| error.attempts.saturating_sub(1)).sum();
+    let served = load.lock().served_ms.iter().find_map(|at| at.checked_sub(restarted_ms));
+    driver.note(format!(
         "{dialled} attempts at the dead node, {retries} retries, served after {served:?} ms"
     ));
     // The retry budget: a reserve of 50, ten per second, and one for every five calls.
-    story.demand(retries <= 50 + 10 * 10 + calls / 5, Rule::RetriesBounded, || {
+    driver.require(retries <= 50 + 10 * 10 + calls / 5, Rule::RetriesBounded, || {
         format!("{calls} calls in ten seconds were retried {retries} times")
     });
-    story.demand(dialled <= 2 * OUTAGE_SECONDS as usize, Rule::CascadeEnds, || {
+    driver.require(dialled <= 2 * OUTAGE_SECONDS as usize, Rule::CascadeEnds, || {
         format!("{dialled} attempts at a dead node in the {OUTAGE_SECONDS} s after three failures")
     });
-    story.demand(served.is_some_and(|ms| ms <= 1_100), Rule::CascadeEnds, || {
+    driver.require(served.is_some_and(|ms| ms <= 1_100), Rule::CascadeEnds, || {
         format!("the first call succeeded {served:?} ms after the restart of the node")
     });
-    story.end(cut);
-    story.bucket().set(BucketHardship::default());
-    story.wait_for_writes(5)
+    driver.end(cut);
+    driver.bucket().set(BucketFaults::default());
+    driver.wait_for_writes(5)
 }
 
-fn memory_exhaustion(story: &mut Story) -> Result<(), Stuck> {
+fn memory_exhaustion(driver: &mut Driver) -> Result<(), WaitTimeout> {
     const LIMIT: usize = 1 << 20;
     const VALUE: usize = 8 * 1024;
-    story.protect("memory_bytes", &LIMIT.to_string());
-    let leader = story.begin()?;
-    let steady = Crowd { timeout_ms: 200, ..Crowd::writing(&[leader], 40, 8_000) };
-    let scans = story.gather(Crowd { deed: Deed::Scan, ..steady.clone() });
-    let puts = run(story, Crowd { deed: Deed::Put(VALUE), keeps_lease: true, ..steady })?;
-    demand_lease(story, &puts);
+    driver.protect("memory_bytes", &LIMIT.to_string());
+    let leader = driver.begin()?;
+    let steady =
+        OpenLoopClient { timeout_ms: 200, ..OpenLoopClient::writing(&[leader], 40, 8_000) };
+    let scans = driver.start_open_loop(OpenLoopClient { op: OpenLoopOp::Scan, ..steady.clone() });
+    let puts =
+        run(driver, OpenLoopClient { op: OpenLoopOp::Put(VALUE), keeps_lease: true, ..steady })?;
+    require_lease(driver, &puts);
     let stored = puts.lock().served_ms.len() * VALUE;
-    story.demand((LIMIT * 3 / 4..LIMIT).contains(&stored), Rule::MemoryBounded, || {
+    driver.require((LIMIT * 3 / 4..LIMIT).contains(&stored), Rule::MemoryBounded, || {
         format!("nodes with {LIMIT} bytes of memory took {stored} bytes")
     });
-    let [last_scan, last_put] = [scans, puts].map(|tally| tally.lock().served_ms.last().copied());
-    story.demand(last_scan.is_some() && last_scan < last_put, Rule::MemoryBounded, || {
+    let [last_scan, last_put] = [scans, puts].map(|stats| stats.lock().served_ms.last().copied());
+    driver.require(last_scan.is_some() && last_scan < last_put, Rule::MemoryBounded, || {
         format!("the last scan was served at {last_scan:?} ms, the last put at {last_put:?} ms")
     });
-    let compaction = story.send(Errand::Compact { through: leader });
-    story.wait_for_errand(compaction)?;
-    story.run_ms(1_000);
-    let again = run(story, Crowd { deed: Deed::Scan, ..Crowd::writing(&[leader], 20, 500) })?;
-    demand_all_served(story, &again, Rule::MemoryBounded);
+    let compaction = driver.send(AdminOp::Compact { through: leader });
+    driver.wait_for_admin_op(compaction)?;
+    driver.run_ms(1_000);
+    let again = run(
+        driver,
+        OpenLoopClient { op: OpenLoopOp::Scan, ..OpenLoopClient::writing(&[leader], 20, 500) },
+    )?;
+    require_all_served(driver, &again, Rule::MemoryBounded);
     Ok(())
 }
 
-fn returning_clients(story: &mut Story) -> Result<(), Stuck> {
-    story.begin()?;
-    story.cut_all_power();
-    story.run_ms(500);
-    story.heal();
-    let crowd = |host: u32| {
+fn returning_clients(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    driver.begin()?;
+    driver.cut_all_power();
+    driver.run_ms(500);
+    driver.heal();
+    let load = |host: u32| {
         let nodes = [host % 3, (host + 1) % 3, (host + 2) % 3];
-        Crowd { deed: Deed::Return, timeout_ms: 5_000, ..Crowd::writing(&nodes, 1_000, 1_000) }
+        OpenLoopClient {
+            op: OpenLoopOp::Reconnect,
+            timeout_ms: 5_000,
+            ..OpenLoopClient::writing(&nodes, 1_000, 1_000)
+        }
     };
-    let crowds: Vec<_> = (0..10).map(|host| story.gather(crowd(host))).collect();
-    story.wait_for_writes(1)?;
-    let title = story.title()?;
-    for crowd in &crowds {
-        await_end(story, crowd)?;
-        demand_all_served(story, crowd, Rule::Goodput);
+    let loads: Vec<_> = (0..10).map(|host| driver.start_open_loop(load(host))).collect();
+    driver.wait_for_writes(1)?;
+    let leadership = driver.leadership()?;
+    for load in &loads {
+        await_end(driver, load)?;
+        require_all_served(driver, load, Rule::Goodput);
     }
-    story.demand_same_title(title, "all clients returned");
+    driver.require_same_leader(leadership, "all clients returned");
     Ok(())
 }
 
-fn run(story: &mut Story, crowd: Crowd) -> Result<Tally, Stuck> {
-    let tally = story.gather(crowd);
-    await_end(story, &tally).map(|()| tally)
+fn run(driver: &mut Driver, load: OpenLoopClient) -> Result<OpenLoopStats, WaitTimeout> {
+    let stats = driver.start_open_loop(load);
+    await_end(driver, &stats).map(|()| stats)
 }
 
-fn await_end(story: &mut Story, crowd: &Tally) -> Result<(), Stuck> {
-    story.wait("end of a crowd's calls", 60_000, |_story| crowd.lock().is_done)
+fn await_end(driver: &mut Driver, load: &OpenLoopStats) -> Result<(), WaitTimeout> {
+    driver.wait("end of a crowd's calls", 60_000, |_driver| load.lock().is_done)
 }
 
-fn demand_lease(story: &Story, crowd: &Tally) {
-    story.demand(!crowd.lock().lost_lease, Rule::UrgentPasses, || {
+fn require_lease(driver: &Driver, load: &OpenLoopStats) {
+    driver.require(!load.lock().lost_lease, Rule::UrgentPasses, || {
         "a program lost its lease while its writes were refused".to_owned()
     });
 }
 
-fn demand_all_served(story: &Story, crowd: &Tally, rule: Rule) {
-    let failed = &crowd.lock().failed;
-    story.demand(failed.is_empty(), rule, || {
+fn require_all_served(driver: &Driver, load: &OpenLoopStats, rule: Rule) {
+    let failed = &load.lock().failed;
+    driver.require(failed.is_empty(), rule, || {
         format!(
             "{} calls failed, the first at {} ms: {}",
             failed.len(),
@@ -207,6 +224,6 @@ fn demand_all_served(story: &Story, crowd: &Tally, rule: Rule) {
     });
 }
 
-fn now_ms(story: &Story) -> u64 {
-    story.now_us() / 1_000
+fn now_ms(driver: &Driver) -> u64 {
+    driver.now_us() / 1_000
 }

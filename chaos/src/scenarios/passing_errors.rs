@@ -1,11 +1,11 @@
 //! Disk calls fail with temporary errors, such as too few descriptors or too little memory: the
 //! node must retry and continue.
 
-use super::{Scenario, three_nodes, usual};
+use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
-    driver::{Story, Stuck},
-    rng::Dice,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
     timeline::FaultKind,
     workload::Workload,
 };
@@ -13,46 +13,50 @@ use crate::{
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "passing-errors",
     summary: "files cannot be opened for seconds, then writes and syncs fail temporarily; no storage may fail for good",
-    shape: three_nodes,
+    spec: three_nodes,
     workload: busy,
-    story,
+    script,
 };
 
 /// Enough writes that the log needs new files continuously.
-fn busy(dice: &mut Dice) -> Workload {
-    Workload { think_ms: 5..=30, value_len: 800, ..usual(dice) }
+fn busy(rng: &mut Rng) -> Workload {
+    Workload { think_ms: 5..=30, value_len: 800, ..default_workload(rng) }
 }
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
     for _round in 0..4 {
-        let leader = story.begin()?;
-        let node = if story.dice().percent(60) { leader } else { story.another(leader) };
-        let ms = story.dice().between(500..=4_000);
+        let leader = driver.begin()?;
+        let node = if driver.rng().percent(60) { leader } else { driver.other_node(leader) };
+        let ms = driver.rng().between(500..=4_000);
         let refuses =
-            story.trouble_disk(node, FaultKind::PassingError, "no file is opened", |disk| {
+            driver.inject_disk_fault(node, FaultKind::PassingError, "no file is opened", |disk| {
                 disk.refuses_files = true;
             });
-        story.run_ms(ms);
-        goes_on(story, node);
-        story.end(refuses);
-        story.run_ms(1_000);
-        let failures = u32::try_from(story.dice().between(1..=3)).unwrap_or(1);
+        driver.run_ms(ms);
+        goes_on(driver, node);
+        driver.end(refuses);
+        driver.run_ms(1_000);
+        let failures = u32::try_from(driver.rng().between(1..=3)).unwrap_or(1);
         let detail = format!("the next {failures} writes or syncs");
-        let fails = story.trouble_disk(node, FaultKind::PassingError, &detail, |disk| {
-            disk.passing_failures = failures;
+        let fails = driver.inject_disk_fault(node, FaultKind::PassingError, &detail, |disk| {
+            disk.transient_failures = failures;
         });
-        story.run_ms(1_500);
-        goes_on(story, node);
-        story.end(fails);
-        story.wait_for_writes(10)?;
+        driver.run_ms(1_500);
+        goes_on(driver, node);
+        driver.end(fails);
+        driver.wait_for_writes(10)?;
     }
     Ok(())
 }
 
-fn goes_on(story: &Story, node: u32) {
-    let ended = story.ended(node);
-    story.demand(ended.is_none() && !story.storage_failed(node), Rule::PassingErrorPasses, || {
-        let what = ended.unwrap_or_else(|| "its storage gave up".to_owned());
-        format!("calls of the disk of node {node} failed for a reason that passes: {what}")
-    });
+fn goes_on(driver: &Driver, node: u32) {
+    let ended = driver.ended(node);
+    driver.require(
+        ended.is_none() && !driver.storage_failed(node),
+        Rule::PassingErrorPasses,
+        || {
+            let what = ended.unwrap_or_else(|| "its storage gave up".to_owned());
+            format!("calls of the disk of node {node} failed for a reason that passes: {what}")
+        },
+    );
 }

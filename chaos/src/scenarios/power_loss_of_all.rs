@@ -1,34 +1,34 @@
 //! All nodes lose power at the same time: acknowledged writes must be on the disks.
 
-use super::{Scenario, three_nodes, usual};
+use super::{Scenario, default_workload, three_nodes};
 use crate::{
-    driver::{Story, Stuck},
-    rng::Dice,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
     workload::Workload,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "power-loss-of-all",
     summary: "all nodes lose power at once, several times, under load",
-    shape: three_nodes,
+    spec: three_nodes,
     workload: busy,
-    story,
+    script,
 };
 
-fn busy(dice: &mut Dice) -> Workload {
-    Workload { think_ms: 5..=40, value_len: 200, ..usual(dice) }
+fn busy(rng: &mut Rng) -> Workload {
+    Workload { think_ms: 5..=40, value_len: 200, ..default_workload(rng) }
 }
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
     for _round in 0..4 {
-        story.begin()?;
-        let ms = story.dice().between(100..=1_500);
-        story.run_ms(ms);
-        story.cut_all_power();
-        story.run_ms(100);
-        for node in story.nodes() {
-            story.restart(node);
+        driver.begin()?;
+        let ms = driver.rng().between(100..=1_500);
+        driver.run_ms(ms);
+        driver.cut_all_power();
+        driver.run_ms(100);
+        for node in driver.nodes() {
+            driver.restart(node);
         }
     }
-    story.wait_for_writes(10)
+    driver.wait_for_writes(10)
 }

@@ -1,45 +1,45 @@
 //! At any time one of five nodes has a fault, for half a minute.
 
-use super::{Scenario, five_nodes, usual};
+use super::{Scenario, default_workload, five_nodes};
 use crate::{
-    driver::{Story, Stuck},
+    driver::{Driver, WaitTimeout},
     timeline::FaultKind,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "raft-under-chaos",
     summary: "one of five nodes always has a fault: partition, crash, power loss, pause or a disk that hangs",
-    shape: five_nodes,
-    workload: usual,
-    story,
+    spec: five_nodes,
+    workload: default_workload,
+    script,
 };
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
-    story.begin()?;
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    driver.begin()?;
     for _round in 0..12 {
-        let node = story.any_node();
-        let fault = match story.dice().below(5) {
-            0 => Some(story.partition(&[node])),
-            1 => Some(story.pause(node)),
-            2 => Some(story.trouble_disk(node, FaultKind::DiskStall, "", |disk| {
+        let node = driver.random_node();
+        let fault = match driver.rng().below(5) {
+            0 => Some(driver.partition(&[node])),
+            1 => Some(driver.pause(node)),
+            2 => Some(driver.inject_disk_fault(node, FaultKind::DiskStall, "", |disk| {
                 disk.stalled = true;
             })),
             3 => {
-                story.kill_process(node);
+                driver.kill_process(node);
                 None
             }
             _ => {
-                story.cut_power(node);
+                driver.cut_power(node);
                 None
             }
         };
-        let ms = story.dice().between(500..=2_500);
-        story.run_ms(ms);
+        let ms = driver.rng().between(500..=2_500);
+        driver.run_ms(ms);
         match fault {
-            Some(fault) => story.end(fault),
-            None => story.restart(node),
+            Some(fault) => driver.end(fault),
+            None => driver.restart(node),
         }
-        story.wait_for_writes(1)?;
+        driver.wait_for_writes(1)?;
     }
     Ok(())
 }

@@ -1,39 +1,39 @@
 //! A permission is granted and revoked again and again, while leaders change and nodes fall behind.
 
-use super::{Scenario, three_nodes, usual};
+use super::{Scenario, default_workload, three_nodes};
 use crate::{
-    driver::{Story, Stuck},
-    rng::Dice,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
     workload::Workload,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "revoked-permissions",
     summary: "what a permission allowed is refused at once when it is revoked, whoever leads",
-    shape: three_nodes,
+    spec: three_nodes,
     workload: guarded,
-    story,
+    script,
 };
 
-fn guarded(dice: &mut Dice) -> Workload {
-    Workload { is_guarded: true, ..usual(dice) }
+fn guarded(rng: &mut Rng) -> Workload {
+    Workload { has_auth: true, ..default_workload(rng) }
 }
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
     for _round in 0..4 {
-        let leader = story.begin()?;
+        let leader = driver.begin()?;
         // A follower that lags because its links are slow.
-        let late = story.another(leader);
-        let slow = story.slow_links(&[late], 30);
-        story.run_ms(2_000);
-        story.kill(leader);
-        story.run_ms(1_000);
-        story.restart(leader);
-        story.end(slow);
-        let leader = story.wait_for_leader()?;
-        let cut = story.partition(&[leader]);
-        story.wait_for_writes(5)?;
-        story.end(cut);
+        let late = driver.other_node(leader);
+        let slow = driver.slow_links(&[late], 30);
+        driver.run_ms(2_000);
+        driver.kill(leader);
+        driver.run_ms(1_000);
+        driver.restart(leader);
+        driver.end(slow);
+        let leader = driver.wait_for_leader()?;
+        let cut = driver.partition(&[leader]);
+        driver.wait_for_writes(5)?;
+        driver.end(cut);
     }
     Ok(())
 }

@@ -1,31 +1,31 @@
 //! Slow, jittery and lossy links, and links that delay all messages for a while.
 
-use super::{Scenario, three_nodes, usual};
-use crate::driver::{Story, Stuck};
+use super::{Scenario, default_workload, three_nodes};
+use crate::driver::{Driver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "shaky-links",
     summary: "links are slow, then jittery, then lossy, then hold messages back",
-    shape: three_nodes,
-    workload: usual,
-    story,
+    spec: three_nodes,
+    workload: default_workload,
+    script,
 };
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
-    let leader = story.begin()?;
-    let slow = story.slow_links(&[leader], 20);
-    story.run_ms(3_000);
-    story.end(slow);
-    let jitter = story.jittery_links(&[leader], 60);
-    story.run_ms(3_000);
-    story.end(jitter);
-    let node = story.any_node();
-    let lossy = story.lossy_links(&[node], 20);
-    story.run_ms(4_000);
-    story.end(lossy);
-    let leader = story.wait_for_leader()?;
-    let held = story.hold(&[leader]);
-    story.run_ms(2_000);
-    story.end(held);
-    story.wait_for_writes(10)
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    let leader = driver.begin()?;
+    let slow = driver.slow_links(&[leader], 20);
+    driver.run_ms(3_000);
+    driver.end(slow);
+    let jitter = driver.jittery_links(&[leader], 60);
+    driver.run_ms(3_000);
+    driver.end(jitter);
+    let node = driver.random_node();
+    let lossy = driver.lossy_links(&[node], 20);
+    driver.run_ms(4_000);
+    driver.end(lossy);
+    let leader = driver.wait_for_leader()?;
+    let held = driver.hold(&[leader]);
+    driver.run_ms(2_000);
+    driver.end(held);
+    driver.wait_for_writes(10)
 }

@@ -3,44 +3,44 @@
 
 use super::Scenario;
 use crate::{
-    cluster::Shape,
-    driver::{Story, Stuck},
-    rng::Dice,
+    cluster::ClusterSpec,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
     workload::Workload,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "skewed-clocks",
     summary: "the wall clocks of the nodes differ while leaders change; no lease may expire early",
-    shape,
+    spec,
     workload: many_leases,
-    story,
+    script,
 };
 
-fn shape(_dice: &mut Dice) -> Shape {
-    Shape { clock_error_per_mille: 60, ..Shape::default() }
+fn spec(_rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { clock_error_per_mille: 60, ..ClusterSpec::default() }
 }
 
-fn many_leases(_dice: &mut Dice) -> Workload {
+fn many_leases(_rng: &mut Rng) -> Workload {
     Workload { workers: 2, holders: 4, ..Workload::default() }
 }
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
-    for node in story.nodes() {
-        let hours = i64::try_from(story.dice().below(48)).unwrap_or(0) - 24;
-        story.jump_clock(node, hours * 3_600_000);
-        let per_mille = story.dice().between(950..=1_050);
-        let _bent = story.bend_clock(node, per_mille);
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    for node in driver.nodes() {
+        let hours = i64::try_from(driver.rng().below(48)).unwrap_or(0) - 24;
+        driver.jump_clock(node, hours * 3_600_000);
+        let per_mille = driver.rng().between(950..=1_050);
+        let _bent = driver.set_clock_rate(node, per_mille);
     }
-    story.begin()?;
+    driver.begin()?;
     for _round in 0..4 {
-        story.run_ms(1_500);
-        let leader = story.wait_for_leader()?;
-        story.jump_clock(leader, 3_600_000);
-        story.kill_process(leader);
-        story.run_ms(1_000);
-        story.restart(leader);
-        story.wait_for_writes(3)?;
+        driver.run_ms(1_500);
+        let leader = driver.wait_for_leader()?;
+        driver.jump_clock(leader, 3_600_000);
+        driver.kill_process(leader);
+        driver.run_ms(1_000);
+        driver.restart(leader);
+        driver.wait_for_writes(3)?;
     }
     Ok(())
 }

@@ -1,40 +1,40 @@
 //! Stale reads while new leaders do not know yet which entries are committed.
 
-use super::{Scenario, three_nodes, usual};
+use super::{Scenario, default_workload, three_nodes};
 use crate::{
-    driver::{Story, Stuck},
-    rng::Dice,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
     workload::Workload,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "stale-reads",
     summary: "many stale reads while leaders change and do not know the commit index yet",
-    shape: three_nodes,
+    spec: three_nodes,
     workload: stale,
-    story,
+    script,
 };
 
-fn stale(dice: &mut Dice) -> Workload {
-    Workload { stale_percent: 60, think_ms: 2..=12, ..usual(dice) }
+fn stale(rng: &mut Rng) -> Workload {
+    Workload { stale_percent: 60, think_ms: 2..=12, ..default_workload(rng) }
 }
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
     for _round in 0..5 {
-        let leader = story.begin()?;
-        story.cut_all_power();
-        story.run_ms(50);
-        for node in story.nodes() {
-            story.restart(node);
+        let leader = driver.begin()?;
+        driver.cut_all_power();
+        driver.run_ms(50);
+        for node in driver.nodes() {
+            driver.restart(node);
         }
         // The first entry of the new leader commits slowly.
-        let slow = story.slow_links(&[leader], 15);
-        story.wait_for_writes(5)?;
-        let leader = story.wait_for_leader()?;
-        let cut = story.partition(&[leader]);
-        story.wait_for_writes(5)?;
-        story.end(cut);
-        story.end(slow);
+        let slow = driver.slow_links(&[leader], 15);
+        driver.wait_for_writes(5)?;
+        let leader = driver.wait_for_leader()?;
+        let cut = driver.partition(&[leader]);
+        driver.wait_for_writes(5)?;
+        driver.end(cut);
+        driver.end(slow);
     }
     Ok(())
 }

@@ -1,38 +1,39 @@
 //! First one disk at a time is stalled, then all disks are slow.
 
-use super::{Scenario, three_nodes, usual};
+use super::{Scenario, default_workload, three_nodes};
 use crate::{
-    driver::{Story, Stuck},
+    driver::{Driver, WaitTimeout},
     timeline::FaultKind,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "stalled-disk",
     summary: "a follower's disk hangs, then the leader's, then all disks are slow",
-    shape: three_nodes,
-    workload: usual,
-    story,
+    spec: three_nodes,
+    workload: default_workload,
+    script,
 };
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
-    let leader = story.begin()?;
-    let follower = story.another(leader);
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    let leader = driver.begin()?;
+    let follower = driver.other_node(leader);
     for node in [follower, leader] {
-        let stall = story.trouble_disk(node, FaultKind::DiskStall, "", |disk| disk.stalled = true);
-        let ms = story.dice().between(500..=4_000);
-        story.run_ms(ms);
-        story.end(stall);
-        story.wait_for_writes(5)?;
+        let stall =
+            driver.inject_disk_fault(node, FaultKind::DiskStall, "", |disk| disk.stalled = true);
+        let ms = driver.rng().between(500..=4_000);
+        driver.run_ms(ms);
+        driver.end(stall);
+        driver.wait_for_writes(5)?;
     }
-    let slow: Vec<_> = story
+    let slow: Vec<_> = driver
         .nodes()
         .map(|node| {
-            story.trouble_disk(node, FaultKind::SlowDisk, "10 to 60 ms", |disk| {
+            driver.inject_disk_fault(node, FaultKind::SlowDisk, "10 to 60 ms", |disk| {
                 disk.sync_ms = 10..=60;
             })
         })
         .collect();
-    story.run_ms(3_000);
-    slow.into_iter().for_each(|fault| story.end(fault));
-    story.wait_for_writes(5)
+    driver.run_ms(3_000);
+    slow.into_iter().for_each(|fault| driver.end(fault));
+    driver.wait_for_writes(5)
 }

@@ -1,18 +1,18 @@
 //! No faults: the cluster must serve requests, and the leader must stay in office.
 
-use super::{Scenario, three_nodes, usual};
-use crate::driver::{Story, Stuck};
+use super::{Scenario, default_workload, three_nodes};
+use crate::driver::{Driver, WaitTimeout};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "steady",
     summary: "no faults; the baseline for measurements",
-    shape: three_nodes,
-    workload: usual,
-    story,
+    spec: three_nodes,
+    workload: default_workload,
+    script,
 };
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
-    story.begin()?;
-    story.run_ms(10_000);
-    story.wait_for_writes(10)
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    driver.begin()?;
+    driver.run_ms(10_000);
+    driver.wait_for_writes(10)
 }

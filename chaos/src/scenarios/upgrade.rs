@@ -11,31 +11,30 @@
 use mainstay_consensus::Versions;
 
 use super::{
-    Scenario,
-    maintenance::{compact, stop, transfer, trouble},
-    usual,
+    Scenario, default_workload,
+    maintenance::{compact, inject_random_fault, stop, transfer},
 };
 use crate::{
     checkers::Rule,
-    cluster::Shape,
-    driver::{Story, Stuck},
-    rng::Dice,
+    cluster::ClusterSpec,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "rolling-upgrade",
     summary: "the nodes are upgraded one after the other, and some are downgraded in between",
-    shape: |dice| shape(dice, previous()),
-    workload: usual,
-    story: |story| upgrade(story, previous()),
+    spec: |rng| spec(rng, previous()),
+    workload: default_workload,
+    script: |driver| upgrade(driver, previous()),
 };
 
 pub(super) const FROM_RELEASE: Scenario = Scenario {
     name: "upgrade-from-release",
     summary: "as `rolling-upgrade`, from the peer protocol and format of the last release",
-    shape: |dice| shape(dice, RELEASED),
-    workload: usual,
-    story: |story| upgrade(story, RELEASED),
+    spec: |rng| spec(rng, RELEASED),
+    workload: default_workload,
+    script: |driver| upgrade(driver, RELEASED),
 };
 
 /// The versions that commit 79d0e00 supports.
@@ -54,104 +53,105 @@ fn previous() -> Versions {
     Versions { formats: (formats.0, formats.1 - 1), protocols: (protocols.0, protocols.1 - 1) }
 }
 
-fn shape(dice: &mut Dice, versions: Versions) -> Shape {
-    let log_bytes_min = *dice.pick(&[16 * 1024, 64 * 1024 * 1024]);
-    let nodes = if dice.percent(70) { 3 } else { 5 };
-    Shape { nodes, log_bytes_min, versions, ..Shape::default() }
+fn spec(rng: &mut Rng, versions: Versions) -> ClusterSpec {
+    let log_bytes_min = *rng.pick(&[16 * 1024, 64 * 1024 * 1024]);
+    let nodes = if rng.percent(70) { 3 } else { 5 };
+    ClusterSpec { nodes, log_bytes_min, versions, ..ClusterSpec::default() }
 }
 
-fn upgrade(story: &mut Story, from: Versions) -> Result<(), Stuck> {
-    story.begin()?;
+fn upgrade(driver: &mut Driver, from: Versions) -> Result<(), WaitTimeout> {
+    driver.begin()?;
     let (before, newest) = (from.formats.1, Versions::default().formats.1);
-    demand_everywhere(story, before);
-    let mut waiting: Vec<u32> = story.nodes().collect();
-    let mut goes_back = story.dice().percent(50).then(|| story.any_node());
+    require_format(driver, before);
+    let mut waiting: Vec<u32> = driver.nodes().collect();
+    let mut goes_back = driver.rng().percent(50).then(|| driver.random_node());
     while !waiting.is_empty() {
-        demand_none_newer(story, before);
-        let turn = usize::try_from(story.dice().below(waiting.len() as u64)).unwrap_or_default();
+        require_no_newer_format(driver, before);
+        let turn = usize::try_from(driver.rng().below(waiting.len() as u64)).unwrap_or_default();
         let node = waiting.swap_remove(turn);
-        let other = story.another(node);
-        let fault = if story.dice().percent(40) { trouble(story, other) } else { None };
-        start_with(story, node, Versions::default());
-        let ms = story.dice().between(200..=3_000);
-        story.run_ms(ms);
+        let other = driver.other_node(node);
+        let fault =
+            if driver.rng().percent(40) { inject_random_fault(driver, other) } else { None };
+        start_with(driver, node, Versions::default());
+        let ms = driver.rng().between(200..=3_000);
+        driver.run_ms(ms);
         if let Some(fault) = fault {
-            story.end(fault);
+            driver.end(fault);
         }
-        story.restart(other);
-        story.wait_for_writes(5)?;
-        if story.dice().percent(40) {
-            transfer(story)?;
+        driver.restart(other);
+        driver.wait_for_writes(5)?;
+        if driver.rng().percent(40) {
+            transfer(driver)?;
         }
         if goes_back == Some(node) && !waiting.is_empty() {
             goes_back = None;
-            start_with(story, node, from);
+            start_with(driver, node, from);
             waiting.push(node);
-            story.wait_for_writes(5)?;
+            driver.wait_for_writes(5)?;
         }
-        if story.dice().percent(30) {
-            compact(story)?;
+        if driver.rng().percent(30) {
+            compact(driver)?;
         }
     }
-    demand_everywhere(story, newest);
-    story.wait_for_writes(10)?;
-    let node = story.any_node();
-    start_with(story, node, from);
+    require_format(driver, newest);
+    driver.wait_for_writes(10)?;
+    let node = driver.random_node();
+    start_with(driver, node, from);
     if newest > before {
-        demand_refusal(story, node)?;
+        require_refusal(driver, node)?;
     } else {
-        story.wait_for_agreement()?;
-        start_with(story, node, Versions::default());
+        driver.wait_for_agreement()?;
+        start_with(driver, node, Versions::default());
     }
-    demand_everywhere(story, newest);
-    story.wait_for_writes(10)
+    require_format(driver, newest);
+    driver.wait_for_writes(10)
 }
 
 /// Stops the node in an orderly way and starts it with these supported versions.
-fn start_with(story: &mut Story, node: u32, versions: Versions) {
-    stop(story, node, false);
-    story.set_versions(node, versions);
-    story.note(format!("node {node} goes on with formats {:?}", versions.formats));
-    story.restart(node);
+fn start_with(driver: &mut Driver, node: u32, versions: Versions) {
+    stop(driver, node, false);
+    driver.set_versions(node, versions);
+    driver.note(format!("node {node} goes on with formats {:?}", versions.formats));
+    driver.restart(node);
 }
 
 /// The node was started with an older version after the new format came into force. It must report
 /// why it cannot continue, and must work again with the newer version.
-fn demand_refusal(story: &mut Story, node: u32) -> Result<(), Stuck> {
+fn require_refusal(driver: &mut Driver, node: u32) -> Result<(), WaitTimeout> {
     // Until the new process has run, `ended` returns the reason of the previous one.
-    story.run_ms(10);
-    let gave_up = story.run_until(GIVES_UP_WITHIN_MS, |cluster| cluster.ended(node).is_some());
-    let why = story.ended(node).unwrap_or_default();
-    story.demand(gave_up && why.contains("start this node with"), Rule::FormatInForce, || {
+    driver.run_ms(10);
+    let gave_up = driver.run_until(GIVES_UP_WITHIN_MS, |cluster| cluster.ended(node).is_some());
+    let why = driver.ended(node).unwrap_or_default();
+    driver.require(gave_up && why.contains("start this node with"), Rule::FormatInForce, || {
         format!("node {node} cannot follow the format in force, and says {why:?}")
     });
-    story.wait_for_writes(5)?;
-    story.kill(node);
-    story.set_versions(node, Versions::default());
-    story.restart(node);
-    story.wait_for_agreement()
+    driver.wait_for_writes(5)?;
+    driver.kill(node);
+    driver.set_versions(node, Versions::default());
+    driver.restart(node);
+    driver.wait_for_agreement()
 }
 
-/// Demands that this format, which all members support, comes into force on every node.
-fn demand_everywhere(story: &mut Story, format: u64) {
-    let in_force = story.run_until(IN_FORCE_WITHIN_MS, |cluster| {
+/// Requires that this format, which all members support, comes into force on every node.
+fn require_format(driver: &mut Driver, format: u64) {
+    let in_force = driver.run_until(IN_FORCE_WITHIN_MS, |cluster| {
         cluster.nodes().all(|node| cluster.format(node) == Some(format))
     });
-    story.demand(in_force, Rule::FormatInForce, || {
+    driver.require(in_force, Rule::FormatInForce, || {
         format!("all members support format {format}, and it is not in force everywhere")
     });
 }
 
-/// Demands that no running node uses a newer format than this one.
-fn demand_none_newer(story: &Story, format: u64) {
-    let others: Vec<_> = story
+/// Requires that no running node uses a newer format than this one.
+fn require_no_newer_format(driver: &Driver, format: u64) {
+    let others: Vec<_> = driver
         .nodes()
         .filter_map(|node| {
-            Some((node, story.format(node).filter(|_| story.ended(node).is_none())?))
+            Some((node, driver.format(node).filter(|_| driver.ended(node).is_none())?))
         })
         .filter(|(_node, found)| *found > format)
         .collect();
-    story.demand(others.is_empty(), Rule::FormatInForce, || {
+    driver.require(others.is_empty(), Rule::FormatInForce, || {
         format!(
             "not all members support a newer format than {format}, but (node, format) {others:?}"
         )

@@ -1,6 +1,6 @@
-//! The simulated object store of the archive. Its faults are slow and hanging calls, lost answers,
-//! puts that take effect late, false conflicts, unreliable listings, and outages. Hosts may also find
-//! another store than the others.
+//! The simulated object store of the archive. Its faults are slow and hanging calls, lost
+//! responses, puts that take effect late, false conflicts, unreliable listings, and outages. Hosts
+//! may also find another store than the others.
 //!
 //! It is not a host of the simulated network: a node that is cut off from all others may still
 //! reach it, which is the hard case.
@@ -19,23 +19,23 @@ use mainstay_world::{
 };
 
 use self::stores::Stores;
-pub(crate) use self::stores::{Content, StoreId};
-use crate::rng::Dice;
+pub(crate) use self::stores::{InitialContent, StoreId};
+use crate::rng::Rng;
 
 /// How long a put that takes effect late may take, in milliseconds.
 const LATE_MS_MAX: u64 = 15_000;
 
 /// How the store behaves.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct BucketHardship {
+pub struct BucketFaults {
     /// Whether the store is unavailable, so that every call fails.
-    pub is_away: bool,
+    pub is_down: bool,
     /// The minimum duration of a call in milliseconds.
-    pub least_ms: u64,
+    pub latency_ms_min: u64,
     /// The maximum duration of a call in milliseconds.
-    pub slow_ms: u64,
-    /// Puts that take effect and whose answer is lost, in percent.
-    pub lost_answers: u64,
+    pub latency_ms_max: u64,
+    /// Puts that take effect and whose response is lost, in percent.
+    pub lost_responses: u64,
     /// Puts that take effect after their sender has given up, in percent.
     pub late_puts: u64,
     /// Puts that store nothing and report that the object exists, in percent.
@@ -44,7 +44,7 @@ pub struct BucketHardship {
 
 /// How a kind of store differs from the ideal one, for a whole run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Quirks {
+pub(crate) struct BucketQuirks {
     /// Pages of a listing are unsorted and end early.
     pub(crate) has_short_pages: bool,
     /// A listing of segments lacks the newest ones.
@@ -53,19 +53,19 @@ pub(crate) struct Quirks {
     pub(crate) refuses_deletes: bool,
 }
 
-impl Quirks {
-    pub(crate) fn any(dice: &mut Dice) -> Self {
+impl BucketQuirks {
+    pub(crate) fn any(rng: &mut Rng) -> Self {
         Self {
-            has_short_pages: dice.percent(30),
-            has_stale_listings: dice.percent(30),
-            refuses_deletes: dice.percent(30),
+            has_short_pages: rng.percent(30),
+            has_stale_listings: rng.percent(30),
+            refuses_deletes: rng.percent(30),
         }
     }
 }
 
 /// The number of requests of each kind that are charged for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Requests {
+pub(crate) struct RequestCounts {
     pub(crate) puts: u64,
     pub(crate) lists: u64,
     pub(crate) gets: u64,
@@ -74,18 +74,18 @@ pub(crate) struct Requests {
 /// The store, shared by all nodes. Clones refer to the same one.
 #[derive(Clone)]
 pub struct SimulatedBucket {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<BucketState>>,
     /// The host that calls through this clone, and the URL that its process was given.
     host: Option<u32>,
     place: String,
 }
 
-struct State {
-    dice: Dice,
-    hardship: BucketHardship,
-    quirks: Quirks,
+struct BucketState {
+    rng: Rng,
+    faults: BucketFaults,
+    quirks: BucketQuirks,
     stores: Stores,
-    requests: Requests,
+    requests: RequestCounts,
     /// The hosts that cannot reach it.
     cut_off: Vec<u32>,
     /// The hosts whose next call never returns.
@@ -93,21 +93,21 @@ struct State {
 }
 
 /// The outcome of a put.
-enum Fate {
-    Answered,
-    AnswerLost,
+enum PutOutcome {
+    Succeeded,
+    ResponseLost,
     Late { after_ms: u64 },
     Conflict,
 }
 
 impl SimulatedBucket {
     pub(crate) fn new(seed: u64) -> Self {
-        let state = State {
-            dice: Dice::derive(seed, "bucket", 0),
-            hardship: BucketHardship::default(),
-            quirks: Quirks::default(),
+        let state = BucketState {
+            rng: Rng::derive(seed, "bucket", 0),
+            faults: BucketFaults::default(),
+            quirks: BucketQuirks::default(),
             stores: Stores::default(),
-            requests: Requests::default(),
+            requests: RequestCounts::default(),
             cut_off: Vec::new(),
             hanging: Vec::new(),
         };
@@ -115,7 +115,7 @@ impl SimulatedBucket {
     }
 
     /// A clone for the calls of a new process of `host`.
-    pub(crate) fn seen_from(&self, host: u32) -> Self {
+    pub(crate) fn for_host(&self, host: u32) -> Self {
         let place = format!("simulated://bucket-{}", self.state().stores.url_of(host));
         Self { state: Arc::clone(&self.state), host: Some(host), place }
     }
@@ -131,16 +131,16 @@ impl SimulatedBucket {
     }
 
     /// Changes how the store behaves.
-    pub fn set(&self, hardship: BucketHardship) {
-        self.state().hardship = hardship;
+    pub fn set(&self, faults: BucketFaults) {
+        self.state().faults = faults;
     }
 
-    pub(crate) fn set_quirks(&self, quirks: Quirks) {
+    pub(crate) fn set_quirks(&self, quirks: BucketQuirks) {
         self.state().quirks = quirks;
     }
 
     /// The requests since the last call.
-    pub(crate) fn take_requests(&self) -> Requests {
+    pub(crate) fn take_requests(&self) -> RequestCounts {
         std::mem::take(&mut self.state().requests)
     }
 
@@ -156,20 +156,20 @@ impl SimulatedBucket {
         Arc::new(Self { host: None, ..self.clone() })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, BucketState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Simulates the latency of a call, then applies the late puts that are due. Returns the store
     /// that the call reaches.
-    async fn pass(&self, count: fn(&mut Requests)) -> Result<StoreId, ObjectError> {
+    async fn simulate_call(&self, count: fn(&mut RequestCounts)) -> Result<StoreId, ObjectError> {
         let Some(host) = self.host else { return Ok(self.state().stores.of(None)) };
         let (ms, hangs) = {
             let mut state = self.state();
             count(&mut state.requests);
-            let slow_ms = state.hardship.slow_ms.max(2);
+            let latency_ms_max = state.faults.latency_ms_max.max(2);
             let hangs = state.hanging.extract_if(.., |hanging| *hanging == host).count() > 0;
-            (state.dice.between(1..=slow_ms).max(state.hardship.least_ms), hangs)
+            (state.rng.between(1..=latency_ms_max).max(state.faults.latency_ms_min), hangs)
         };
         if hangs {
             std::future::pending::<()>().await;
@@ -177,23 +177,23 @@ impl SimulatedBucket {
         sleep(Duration::from_millis(ms)).await;
         let mut state = self.state();
         state.stores.apply_late_puts(now_ms());
-        if state.hardship.is_away || state.cut_off.contains(&host) {
+        if state.faults.is_down || state.cut_off.contains(&host) {
             return Err(ObjectError::new(ObjectErrorKind::Temporary, "it cannot be reached"));
         }
         Ok(state.stores.of(self.host))
     }
 
-    fn fate(&self) -> Fate {
+    fn put_outcome(&self) -> PutOutcome {
         let mut state = self.state();
-        let BucketHardship { lost_answers, late_puts, conflicts, .. } = state.hardship;
-        if state.dice.percent(lost_answers) {
-            Fate::AnswerLost
-        } else if state.dice.percent(late_puts) {
-            Fate::Late { after_ms: state.dice.between(1..=LATE_MS_MAX) }
-        } else if state.dice.percent(conflicts) {
-            Fate::Conflict
+        let BucketFaults { lost_responses, late_puts, conflicts, .. } = state.faults;
+        if state.rng.percent(lost_responses) {
+            PutOutcome::ResponseLost
+        } else if state.rng.percent(late_puts) {
+            PutOutcome::Late { after_ms: state.rng.between(1..=LATE_MS_MAX) }
+        } else if state.rng.percent(conflicts) {
+            PutOutcome::Conflict
         } else {
-            Fate::Answered
+            PutOutcome::Succeeded
         }
     }
 
@@ -218,20 +218,22 @@ impl ObjectStore for SimulatedBucket {
 
     fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), ObjectError>> {
         Box::pin(async move {
-            let store = self.pass(|requests| requests.puts += 1).await?;
-            let fate = self.fate();
+            let store = self.simulate_call(|requests| requests.puts += 1).await?;
+            let put_outcome = self.put_outcome();
             let stores = &mut self.state().stores;
-            match fate {
-                Fate::Answered => stores.create(store, name, bytes, now_ms()),
-                Fate::AnswerLost => {
+            match put_outcome {
+                PutOutcome::Succeeded => stores.create(store, name, bytes, now_ms()),
+                PutOutcome::ResponseLost => {
                     let _taken = stores.create(store, name, bytes, now_ms());
                     Err(lost())
                 }
-                Fate::Late { after_ms } => {
+                PutOutcome::Late { after_ms } => {
                     stores.create_late(store, name, bytes, now_ms() + after_ms);
                     Err(lost())
                 }
-                Fate::Conflict => Err(ObjectError::new(ObjectErrorKind::AlreadyExists, "409")),
+                PutOutcome::Conflict => {
+                    Err(ObjectError::new(ObjectErrorKind::AlreadyExists, "409"))
+                }
             }
         })
     }
@@ -242,7 +244,7 @@ impl ObjectStore for SimulatedBucket {
         bytes_max: usize,
     ) -> BoxFuture<'a, Result<Bytes, ObjectError>> {
         Box::pin(async move {
-            let store = self.pass(|requests| requests.gets += 1).await?;
+            let store = self.simulate_call(|requests| requests.gets += 1).await?;
             self.objects_of(store).get(name, bytes_max).await
         })
     }
@@ -253,15 +255,15 @@ impl ObjectStore for SimulatedBucket {
         after: &'a str,
     ) -> BoxFuture<'a, Result<Vec<ObjectEntry>, ObjectError>> {
         Box::pin(async move {
-            let store = self.pass(|requests| requests.lists += 1).await?;
+            let store = self.simulate_call(|requests| requests.lists += 1).await?;
             let mut page = self.objects_of(store).list(prefix, after).await?;
-            let State { dice, quirks, .. } = &mut *self.state();
+            let BucketState { rng, quirks, .. } = &mut *self.state();
             if quirks.has_stale_listings && prefix.ends_with("/segments/") {
-                page.truncate(page.len().saturating_sub(dice.index(4)));
+                page.truncate(page.len().saturating_sub(rng.index(4)));
             }
             if quirks.has_short_pages && !page.is_empty() {
-                page.truncate(page.len().div_ceil(2) + dice.index(page.len()));
-                dice.shuffle(&mut page);
+                page.truncate(page.len().div_ceil(2) + rng.index(page.len()));
+                rng.shuffle(&mut page);
             }
             Ok(page)
         })
@@ -269,7 +271,7 @@ impl ObjectStore for SimulatedBucket {
 
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ObjectError>> {
         Box::pin(async move {
-            let store = self.pass(|_free| {}).await?;
+            let store = self.simulate_call(|_free| {}).await?;
             if self.state().quirks.refuses_deletes {
                 return Err(ObjectError::new(ObjectErrorKind::Refused, "it denies the access"));
             }

@@ -12,18 +12,18 @@ use std::{
 
 use mainstay_world::{Buggify, Saboteur};
 
-use crate::{rng::Dice, simulated::cpu::Processor};
+use crate::{rng::Rng, simulated::cpu::SimulatedCpu};
 
 /// How long a task blocks at a crash point: longer than any scenario lasts.
-const TRAPPED: Duration = Duration::from_secs(3600);
+const BLOCKED: Duration = Duration::from_secs(3600);
 
 /// The maximum delay of a task in milliseconds.
 const DELAY_MS_MAX: u64 = 20;
 
 /// The hook of one node. It exists for the whole run.
 #[derive(Clone)]
-pub struct NodeSaboteur {
-    state: Arc<Mutex<State>>,
+pub struct BuggifyHook {
+    state: Arc<Mutex<HookState>>,
 }
 
 /// An event that the node's code reported.
@@ -37,47 +37,47 @@ pub struct Note {
     pub numbers: Vec<u64>,
 }
 
-struct State {
-    dice: Dice,
+struct HookState {
+    rng: Rng,
     seed: u64,
     planted: Option<&'static str>,
     /// The probability of a delay at an active site, in thousandths.
     delays_per_mille: u64,
     delays: u64,
-    passes: BTreeMap<&'static str, u64>,
-    trap: Option<&'static str>,
-    sprung: Option<&'static str>,
+    hits: BTreeMap<&'static str, u64>,
+    crash_point: Option<&'static str>,
+    reached_crash_point: Option<&'static str>,
     notes: Vec<Note>,
     order: Arc<AtomicU64>,
-    processor: Arc<Processor>,
+    cpu: Arc<SimulatedCpu>,
 }
 
 /// The note with the number of keys that the store changed since its last yield.
 const WORKED: &str = "store.worked";
 
-impl NodeSaboteur {
+impl BuggifyHook {
     /// Creates the hook of `node` with the planted bug of this run, if any. `order` numbers the
-    /// notes of all nodes; `processor` models the CPU time of this node.
+    /// notes of all nodes; `cpu` models the CPU time of this node.
     #[must_use]
     pub(crate) fn new(
         seed: u64,
         node: u32,
         planted: Option<&'static str>,
         order: Arc<AtomicU64>,
-        processor: Arc<Processor>,
+        cpu: Arc<SimulatedCpu>,
     ) -> Self {
-        let state = State {
-            dice: Dice::derive(seed, "saboteur", u64::from(node)),
+        let state = HookState {
+            rng: Rng::derive(seed, "saboteur", u64::from(node)),
             seed,
             planted,
             delays_per_mille: 0,
             delays: 0,
-            passes: BTreeMap::new(),
-            trap: None,
-            sprung: None,
+            hits: BTreeMap::new(),
+            crash_point: None,
+            reached_crash_point: None,
             notes: Vec::new(),
             order,
-            processor,
+            cpu,
         };
         Self { state: Arc::new(Mutex::new(state)) }
     }
@@ -94,25 +94,25 @@ impl NodeSaboteur {
         self.state().delays_per_mille = per_mille;
     }
 
-    /// Sets a crash point: the next task that reaches `site` blocks there, and [`Self::sprung`]
+    /// Sets a crash point: the next task that reaches `site` blocks there, and [`Self::reached_crash_point`]
     /// returns the site.
-    pub fn set_trap(&self, site: &'static str) {
+    pub fn set_crash_point(&self, site: &'static str) {
         let mut state = self.state();
-        state.trap = Some(site);
-        state.sprung = None;
+        state.crash_point = Some(site);
+        state.reached_crash_point = None;
     }
 
     /// The crash point at which a task has blocked. Each is returned once.
     #[must_use]
-    pub fn sprung(&self) -> Option<&'static str> {
-        self.state().sprung.take()
+    pub fn reached_crash_point(&self) -> Option<&'static str> {
+        self.state().reached_crash_point.take()
     }
 
     /// Removes the crash point.
-    pub fn disarm(&self) {
+    pub fn clear_crash_point(&self) {
         let mut state = self.state();
-        state.trap = None;
-        state.sprung = None;
+        state.crash_point = None;
+        state.reached_crash_point = None;
     }
 
     /// The notes since the last call, in order.
@@ -129,43 +129,43 @@ impl NodeSaboteur {
 
     /// How often each site was reached.
     #[must_use]
-    pub fn passes(&self) -> BTreeMap<&'static str, u64> {
-        self.state().passes.clone()
+    pub fn hits(&self) -> BTreeMap<&'static str, u64> {
+        self.state().hits.clone()
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, HookState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Saboteur for NodeSaboteur {
+impl Saboteur for BuggifyHook {
     fn is_planted(&self, bug: &'static str) -> bool {
         self.state().planted == Some(bug)
     }
 
     fn delay(&self, site: &'static str) -> Option<Duration> {
         let mut state = self.state();
-        *state.passes.entry(site).or_default() += 1;
-        if state.trap == Some(site) {
-            state.trap = None;
-            state.sprung = Some(site);
-            return Some(TRAPPED);
+        *state.hits.entry(site).or_default() += 1;
+        if state.crash_point == Some(site) {
+            state.crash_point = None;
+            state.reached_crash_point = Some(site);
+            return Some(BLOCKED);
         }
         if state.delays_per_mille == 0 || !is_active(state.seed, site) {
             return None;
         }
         let per_mille = state.delays_per_mille;
-        if !state.dice.per_mille(per_mille) {
+        if !state.rng.per_mille(per_mille) {
             return None;
         }
         state.delays += 1;
-        Some(Duration::from_millis(state.dice.between(1..=DELAY_MS_MAX)))
+        Some(Duration::from_millis(state.rng.between(1..=DELAY_MS_MAX)))
     }
 
     fn note(&self, step: &'static str, numbers: &[u64]) {
         let mut state = self.state();
         if let (WORKED, &[changes]) = (step, numbers) {
-            state.processor.worked(changes);
+            state.cpu.worked(changes);
             return;
         }
         let order = state.order.fetch_add(1, Ordering::Relaxed);
@@ -173,25 +173,25 @@ impl Saboteur for NodeSaboteur {
     }
 }
 
-impl std::fmt::Debug for NodeSaboteur {
+impl std::fmt::Debug for BuggifyHook {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_struct("NodeSaboteur").finish_non_exhaustive()
     }
 }
 
 fn is_active(seed: u64, site: &str) -> bool {
-    Dice::derive(seed, site, 0).percent(25)
+    Rng::derive(seed, site, 0).percent(25)
 }
 
 /// A hook that only activates the planted bug.
-pub(crate) fn planting(bug: Option<&'static str>) -> Buggify {
-    Buggify::with(Arc::new(Planted(bug)))
+pub(crate) fn buggify_with_bug(bug: Option<&'static str>) -> Buggify {
+    Buggify::with(Arc::new(PlantedBugHook(bug)))
 }
 
 /// The planted bug of the run, for code that runs outside the nodes.
-struct Planted(Option<&'static str>);
+struct PlantedBugHook(Option<&'static str>);
 
-impl Saboteur for Planted {
+impl Saboteur for PlantedBugHook {
     fn is_planted(&self, bug: &'static str) -> bool {
         self.0 == Some(bug)
     }
@@ -207,14 +207,14 @@ mod tests {
 
     #[test]
     fn a_crash_point_blocks_one_task_and_reports_it() {
-        let saboteur = NodeSaboteur::new(1, 0, None, Arc::default(), Arc::default());
-        saboteur.set_trap("here");
-        assert_eq!(Saboteur::delay(&saboteur, "there"), None);
-        assert_eq!(saboteur.sprung(), None);
-        assert_eq!(Saboteur::delay(&saboteur, "here"), Some(TRAPPED));
-        assert_eq!(Saboteur::delay(&saboteur, "here"), None);
-        assert_eq!((saboteur.sprung(), saboteur.sprung()), (Some("here"), None));
-        assert_eq!(saboteur.passes()["here"], 2);
+        let hook = BuggifyHook::new(1, 0, None, Arc::default(), Arc::default());
+        hook.set_crash_point("here");
+        assert_eq!(Saboteur::delay(&hook, "there"), None);
+        assert_eq!(hook.reached_crash_point(), None);
+        assert_eq!(Saboteur::delay(&hook, "here"), Some(BLOCKED));
+        assert_eq!(Saboteur::delay(&hook, "here"), None);
+        assert_eq!((hook.reached_crash_point(), hook.reached_crash_point()), (Some("here"), None));
+        assert_eq!(hook.hits()["here"], 2);
     }
 
     #[test]
@@ -226,8 +226,8 @@ mod tests {
 
     #[test]
     fn only_the_planted_bug_is_active() {
-        let saboteur = NodeSaboteur::new(1, 0, Some("forget-vote"), Arc::default(), Arc::default());
-        assert!(saboteur.is_planted("forget-vote"));
-        assert!(!saboteur.is_planted("skip-dir-sync"));
+        let hook = BuggifyHook::new(1, 0, Some("forget-vote"), Arc::default(), Arc::default());
+        assert!(hook.is_planted("forget-vote"));
+        assert!(!hook.is_planted("skip-dir-sync"));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The node reports the number of changed keys whenever its apply task yields. All tasks of the
 //! node are then paused for the corresponding time, as on a busy processor, so heartbeats, votes
-//! and answers to clients are delayed. A long uninterrupted operation therefore causes a long
+//! and responses to clients are delayed. A long uninterrupted operation therefore causes a long
 //! delay.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,29 +14,29 @@ const STEP_US: u64 = 1_000;
 
 /// The processor of one node.
 #[derive(Debug, Default)]
-pub(crate) struct Processor {
+pub(crate) struct SimulatedCpu {
     /// The CPU time for one changed key; 0 disables the model.
     us_per_change: u64,
-    state: Mutex<State>,
+    state: Mutex<CpuState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct CpuState {
     clock: Option<Arc<NodeClock>>,
     /// The CPU time that has not been simulated yet.
-    owed_us: u64,
+    pending_us: u64,
     /// Whether the process is paused by a fault.
     is_stopped: bool,
 }
 
-impl Processor {
+impl SimulatedCpu {
     pub(crate) fn new(us_per_change: u64) -> Self {
         Self { us_per_change, state: Mutex::default() }
     }
 
     /// Resets the processor for a new process with this clock.
     pub(crate) fn start(&self, clock: Arc<NodeClock>) {
-        *self.state() = State { clock: Some(clock), ..State::default() };
+        *self.state() = CpuState { clock: Some(clock), ..CpuState::default() };
     }
 
     /// Releases the clock of an ended process, with the tasks that wait for it.
@@ -52,15 +52,15 @@ impl Processor {
             return;
         }
         let mut state = self.state();
-        state.owed_us += changes * self.us_per_change;
+        state.pending_us += changes * self.us_per_change;
         state.hold_or_release();
     }
 
     /// Called at the beginning of each simulation step.
     pub(crate) fn step_begins(&self) {
         let mut state = self.state();
-        if state.owed_us >= STEP_US {
-            state.owed_us -= STEP_US;
+        if state.pending_us >= STEP_US {
+            state.pending_us -= STEP_US;
             state.hold_or_release();
         }
     }
@@ -72,15 +72,15 @@ impl Processor {
         state.hold_or_release();
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, CpuState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl CpuState {
     fn hold_or_release(&self) {
         let Some(clock) = &self.clock else { return };
-        if self.is_stopped || self.owed_us >= STEP_US { clock.pause() } else { clock.resume() }
+        if self.is_stopped || self.pending_us >= STEP_US { clock.pause() } else { clock.resume() }
     }
 }
 
@@ -97,32 +97,32 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn simulated_work_pauses_the_node_for_its_duration() {
         let clock = Arc::new(NodeClock::simulated(0, 1.0));
-        let processor = Processor::new(100);
-        processor.start(Arc::clone(&clock));
+        let cpu = SimulatedCpu::new(100);
+        cpu.start(Arc::clone(&clock));
         let node = mainstay_world::spawn(Scope::simulated(1, clock).run(sleep(MS)));
         tokio::task::yield_now().await;
-        processor.worked(30);
+        cpu.worked(30);
         for _step in 0..2 {
             tokio::time::sleep(MS).await;
-            processor.step_begins();
+            cpu.step_begins();
         }
         assert!(!node.is_finished(), "it went on in the midst of its work");
-        processor.step_begins();
+        cpu.step_begins();
         node.await.expect("it goes on");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_paused_process_stays_paused_when_its_work_is_done() {
         let clock = Arc::new(NodeClock::simulated(0, 1.0));
-        let processor = Processor::new(1_000);
-        processor.start(Arc::clone(&clock));
+        let cpu = SimulatedCpu::new(1_000);
+        cpu.start(Arc::clone(&clock));
         let node = mainstay_world::spawn(Scope::simulated(1, clock).run(sleep(MS)));
-        processor.stop(true);
-        processor.worked(1);
-        processor.step_begins();
+        cpu.stop(true);
+        cpu.worked(1);
+        cpu.step_begins();
         tokio::time::sleep(Duration::from_millis(5)).await;
         assert!(!node.is_finished(), "it went on although it was stopped");
-        processor.stop(false);
+        cpu.stop(false);
         node.await.expect("it goes on");
     }
 }

@@ -21,21 +21,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mainstay_world::Disk;
 use tokio::sync::Notify;
 
-use crate::{rng::Dice, simulated::trace::Trace};
+use crate::{rng::Rng, simulated::trace::Trace};
 
-pub use self::faults::{Hardship, Rot};
+pub use self::faults::{DiskFaults, FlippedBit};
 pub use self::state::{DiskCounters, DiskImage};
 
-use self::{handle::Lane, state::Platter};
+use self::{handle::DiskHandle, state::DiskState};
 
 /// The simulated disk of one node.
 #[derive(Clone)]
 pub struct SimulatedDisk {
-    shared: Arc<Shared>,
+    shared: Arc<SharedDisk>,
 }
 
-struct Shared {
-    platter: Mutex<Platter>,
+struct SharedDisk {
+    disk_state: Mutex<DiskState>,
     /// Notified when a stall ends.
     unstalled: Notify,
     trace: Trace,
@@ -46,63 +46,68 @@ impl SimulatedDisk {
     /// Creates an empty data folder for `node`.
     #[must_use]
     pub fn new(seed: u64, node: u32, trace: Trace) -> Self {
-        let platter = Platter::new(Dice::derive(seed, "disk", u64::from(node)));
-        let platter = Mutex::new(platter);
-        Self { shared: Arc::new(Shared { platter, unstalled: Notify::new(), trace, node }) }
+        let disk_state = DiskState::new(Rng::derive(seed, "disk", u64::from(node)));
+        let disk_state = Mutex::new(disk_state);
+        Self { shared: Arc::new(SharedDisk { disk_state, unstalled: Notify::new(), trace, node }) }
     }
 
     /// Plants a bug: temporary errors are reported as permanent ones.
-    pub fn let_errors_last(&self) {
-        self.shared.platter().let_errors_last();
+    pub fn make_errors_permanent(&self) {
+        self.shared.disk_state().make_errors_permanent();
     }
 
     /// Returns the disk for a new process. Must be called within the runtime and scope of the
     /// process. After [`Self::kill`], calls of earlier processes fail.
     #[must_use]
-    pub fn lane(&self) -> Arc<dyn Disk> {
-        Arc::new(Lane::start(Arc::clone(&self.shared)))
+    pub fn handle(&self) -> Arc<dyn Disk> {
+        Arc::new(DiskHandle::start(Arc::clone(&self.shared)))
     }
 
     /// Disconnects the process. Its writes stay readable.
     pub fn kill(&self) {
-        self.shared.platter().kill();
+        self.shared.disk_state().kill();
     }
 
     /// Simulates a power loss: unsynced writes and directory changes may be lost.
     pub fn lose_power(&self) {
-        let losses = self.shared.platter().lose_power();
+        let losses = self.shared.disk_state().lose_power();
         self.shared.trace.record("power-loss", self.shared.node, &losses, &[]);
     }
 
     /// Replaces the disk by an empty one.
     pub fn lose_everything(&self) {
-        self.shared.platter().lose_everything();
+        self.shared.disk_state().lose_everything();
         self.shared.trace.record("disk-lost", self.shared.node, &[], &[]);
     }
 
     /// What the disk holds now.
     #[must_use]
     pub fn image(&self) -> DiskImage {
-        self.shared.platter().image()
+        self.shared.disk_state().image()
     }
 
     /// Replaces what the disk holds, and disconnects the process.
     pub fn put_back(&self, image: &DiskImage) {
-        self.shared.platter().put_back(image.clone());
+        self.shared.disk_state().put_back(image.clone());
     }
 
     /// Flips a bit of synced data; `None` if there is none.
-    pub fn rot(&self) -> Option<Rot> {
-        let rot = self.shared.platter().rot()?;
-        self.shared.trace.record("rot", self.shared.node, &[rot.offset], rot.file.as_bytes());
-        Some(rot)
+    pub fn flip_bit(&self) -> Option<FlippedBit> {
+        let flipped = self.shared.disk_state().flip_bit()?;
+        self.shared.trace.record(
+            "rot",
+            self.shared.node,
+            &[flipped.offset],
+            flipped.file.as_bytes(),
+        );
+        Some(flipped)
     }
 
     /// Changes the behaviour of the disk.
-    pub fn set(&self, change: impl FnOnce(&mut Hardship)) {
-        let mut platter = self.shared.platter();
-        change(platter.hardship_mut());
-        if !platter.hardship().stalled {
+    pub fn set(&self, change: impl FnOnce(&mut DiskFaults)) {
+        let mut disk_state = self.shared.disk_state();
+        change(disk_state.faults_mut());
+        if !disk_state.faults().stalled {
             self.shared.unstalled.notify_waiters();
         }
     }
@@ -110,13 +115,13 @@ impl SimulatedDisk {
     /// The counters of the disk.
     #[must_use]
     pub fn counters(&self) -> DiskCounters {
-        self.shared.platter().counters()
+        self.shared.disk_state().counters()
     }
 }
 
-impl Shared {
-    fn platter(&self) -> MutexGuard<'_, Platter> {
-        self.platter.lock().unwrap_or_else(PoisonError::into_inner)
+impl SharedDisk {
+    fn disk_state(&self) -> MutexGuard<'_, DiskState> {
+        self.disk_state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

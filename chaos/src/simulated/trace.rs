@@ -15,11 +15,11 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 /// The hash and the log of a run. Clones refer to the same state.
 #[derive(Clone, Default)]
 pub struct Trace {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<TraceState>>,
 }
 
 #[derive(Default)]
-struct State {
+struct TraceState {
     hasher: Xxh3,
     now_us: u64,
     events: u64,
@@ -46,14 +46,14 @@ impl Trace {
         self.state().now_us
     }
 
-    /// Adds an event of `kind` on the host `place`, with its numbers and its payload.
-    pub fn record(&self, kind: &'static str, place: u32, numbers: &[u64], bytes: &[u8]) {
+    /// Adds an event of `kind` on the host `host`, with its numbers and its payload.
+    pub fn record(&self, kind: &'static str, host: u32, numbers: &[u64], bytes: &[u8]) {
         let mut state = self.state();
         let now_us = state.now_us;
         state.events += 1;
         state.hasher.update(&now_us.to_le_bytes());
         state.hasher.update(kind.as_bytes());
-        state.hasher.update(&place.to_le_bytes());
+        state.hasher.update(&host.to_le_bytes());
         for number in numbers {
             state.hasher.update(&number.to_le_bytes());
         }
@@ -63,7 +63,7 @@ impl Trace {
             let hash = xxh3_64(bytes);
             let len = bytes.len();
             // Writing to a string cannot fail.
-            let _ = writeln!(log, "{now_us} {kind} {place} {numbers:?} {len} {hash:016x}");
+            let _ = writeln!(log, "{now_us} {kind} {host} {numbers:?} {len} {hash:016x}");
         }
     }
 
@@ -85,7 +85,7 @@ impl Trace {
         self.state().log.clone().unwrap_or_default()
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, TraceState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -102,10 +102,10 @@ mod tests {
 
     #[test]
     fn the_hash_depends_on_order_time_host_and_payload() {
-        let hash = |time, place, bytes: &[u8]| {
+        let hash = |time, host, bytes: &[u8]| {
             let trace = Trace::default();
             trace.set_now_us(time);
-            trace.record("sent", place, &[1], bytes);
+            trace.record("sent", host, &[1], bytes);
             trace.record("sent", 9, &[], b"");
             trace.hash()
         };

@@ -1,5 +1,5 @@
 //! The clients of two sites. Each always uses the same site, whatever its role, and reaches it
-//! during every fault, so a site that answers when it must not is detected.
+//! during every fault, so a site that responds when it must not is detected.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,16 +10,16 @@ use mainstay_world::{self as world, Net, NodeClock, Scope};
 
 use crate::{
     checkers::sites::HeldLock,
-    cluster::SitesShape,
+    cluster::SitesSpec,
     record::SharedRecord,
-    rng::Dice,
+    rng::Rng,
     simulated::{
         addresses::{EPOCH_MS, client_url},
         network::SimulatedNet,
         trace::Trace,
     },
     timeline::EventKind,
-    workload::{CLIENTS_IN_TRACE, Orders},
+    workload::{CLIENTS_IN_TRACE, ClientControl},
 };
 
 /// The time to live of a lock: longer than a failover takes.
@@ -29,18 +29,18 @@ const LOCK_TTL_MS: u64 = 20_000;
 const CALL_MAX: Duration = Duration::from_millis(800);
 
 #[derive(Clone)]
-struct Caller {
+struct RecordingClient {
     site: u32,
     nodes: Vec<(u32, Client)>,
     record: SharedRecord,
-    orders: Orders,
+    control: ClientControl,
 }
 
 /// Runs the host of all clients.
 pub(crate) async fn run(
     seed: u64,
-    shape: SitesShape,
-    orders: Orders,
+    spec: SitesSpec,
+    control: ClientControl,
     record: SharedRecord,
     trace: Trace,
 ) -> turmoil::Result {
@@ -60,8 +60,9 @@ pub(crate) async fn run(
     };
     let life = async {
         for site in [0, 1] {
-            let nodes = shape.cluster(site).into_iter().map(client).collect();
-            let caller = Caller { site, nodes, record: record.clone(), orders: orders.clone() };
+            let nodes = spec.cluster(site).into_iter().map(client).collect();
+            let caller =
+                RecordingClient { site, nodes, record: record.clone(), control: control.clone() };
             world::spawn(caller.clone().write());
             world::spawn(caller.clone().read());
             world::spawn(caller.clone().lock());
@@ -69,15 +70,15 @@ pub(crate) async fn run(
         }
         std::future::pending().await
     };
-    Scope::simulated(Dice::derive(seed, "clients", 0).next_u64(), clock).run(life).await
+    Scope::simulated(Rng::derive(seed, "clients", 0).next_u64(), clock).run(life).await
 }
 
-impl Caller {
+impl RecordingClient {
     /// Pauses for about `ms`, and picks a node; `None` at the end of the run.
     async fn next(&self, ms: u64) -> Option<&(u32, Client)> {
-        let mut dice = Dice::new(world::random_u64());
-        world::sleep(Duration::from_millis(dice.between(ms / 2..=ms + ms / 2))).await;
-        (!self.orders.is_stopped()).then(|| dice.pick(&self.nodes))
+        let mut rng = Rng::new(world::random_u64());
+        world::sleep(Duration::from_millis(rng.between(ms / 2..=ms + ms / 2))).await;
+        (!self.control.is_stopped()).then(|| rng.pick(&self.nodes))
     }
 
     fn note(&self, written: Option<String>, sent_us: u64, revision: u64) {
@@ -89,23 +90,23 @@ impl Caller {
             let sent_us = now_us();
             let key = format!("key/{}/{sent_us}", self.site);
             let event = match client.put(PutRequest::new(key.clone(), "")).await {
-                Ok(answer) => {
-                    let revision = answer.header.revision;
+                Ok(response) => {
+                    let revision = response.header.revision;
                     self.note(Some(key), sent_us, revision);
                     EventKind::Acknowledged { client: self.site, invoked_us: sent_us, revision }
                 }
                 Err(error) if error.took_effect == TookEffect::No => continue,
                 Err(_unknown) => EventKind::OutcomeUnknown { client: self.site },
             };
-            self.record.lock().happened(now_us(), Some(*node), event);
+            self.record.lock().record_event(now_us(), Some(*node), event);
         }
     }
 
     async fn read(self) {
         while let Some((_node, client)) = self.next(400).await {
             let sent_us = now_us();
-            if let Ok(answer) = client.get("any").await {
-                self.note(None, sent_us, answer.header.revision);
+            if let Ok(response) = client.get("any").await {
+                self.note(None, sent_us, response.header.revision);
             }
         }
     }
@@ -144,7 +145,7 @@ impl Caller {
     async fn operate(self) {
         while let Some((_node, client)) = self.next(200).await.cloned() {
             if self.record.lock().sites.switchover_at.take_if(|site| *site == self.site).is_some() {
-                // The answer is ignored: the scenario checks the effect of the switchover.
+                // The response is ignored: the scenario checks the effect of the switchover.
                 world::spawn(async move {
                     drop(client.order_site(SiteOrder::Switchover, SiteRequest::default()).await)
                 });

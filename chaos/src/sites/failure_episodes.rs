@@ -3,12 +3,12 @@
 use mainstay_consensus::ArchiveAck;
 
 use crate::{
-    checkers::Rule, cluster::WITNESS, simulated::bucket::BucketHardship, sites::pair_driver::Pair,
-    timeline::FaultKind,
+    checkers::Rule, cluster::WITNESS, simulated::bucket::BucketFaults,
+    sites::pair_driver::PairDriver, timeline::FaultKind,
 };
 
 /// An episode; its second argument is the number of the primary site.
-pub(crate) type Episode = fn(&mut Pair<'_>, u32);
+pub(crate) type Episode = fn(&mut PairDriver<'_>, u32);
 
 /// The time limit from the loss of a site to a write at the other, in milliseconds.
 pub(crate) const RTO_MS: u64 = 15_000;
@@ -17,19 +17,20 @@ pub(crate) const RTO_MS: u64 = 15_000;
 const SWITCHOVER_MS: u64 = 2_000;
 
 /// All machines at the primary's location lose power, or all their processes are killed.
-pub(crate) fn lose_the_site(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn lose_the_site(pair: &mut PairDriver<'_>, primary: u32) {
     let (is_killed, since_us, promised) =
-        (pair.dice().percent(50), pair.now_us(), pair.revision(1 - primary));
-    for node in pair.sites.place(primary) {
+        (pair.rng().percent(50), pair.now_us(), pair.revision(1 - primary));
+    for node in pair.sites.location(primary) {
         if is_killed { pair.kill_process(node) } else { pair.cut_power(node) }
     }
     // By now the standby has the whole chain, and `dr status` shows this revision.
-    pair.pass(pair.sites.permit_ms / 2);
+    pair.run_for(pair.sites.permit_ms / 2);
     let predicted = pair.revision(1 - primary);
     let rto_ms = RTO_MS.min(pair.sites.permit_ms * 5 / 3);
-    pair.demand_write(1 - primary, since_us, rto_ms, FaultKind::LostSite);
-    let kept = pair.ledger(|ledger| ledger.openings.last().map(|last| last.kept_revision));
-    pair.demand(
+    pair.require_write(1 - primary, since_us, rto_ms, FaultKind::LostSite);
+    let kept = pair
+        .sites_record(|sites_record| sites_record.promotions.last().map(|last| last.kept_revision));
+    pair.require(
         kept == Some(predicted) && predicted >= promised || pair.is_over(),
         Rule::LossBounded,
         || format!("the standby had revision {promised}, then {predicted}, and kept {kept:?}"),
@@ -37,125 +38,127 @@ pub(crate) fn lose_the_site(pair: &mut Pair<'_>, primary: u32) {
 }
 
 /// A new primary is lost as soon as its standby is eligible.
-pub(crate) fn lose_a_young_site(pair: &mut Pair<'_>) {
+pub(crate) fn lose_a_young_site(pair: &mut PairDriver<'_>) {
     pair.wait_for_status(RTO_MS, 1, |status| status.loss_ms_max.is_some());
     lose_the_site(pair, 0);
 }
 
 /// The primary reaches nothing but its clients, with clocks that are as slow as allowed.
-pub(crate) fn isolate_the_site(pair: &mut Pair<'_>, primary: u32) {
-    let (place, since_us) = (pair.sites.place(primary), pair.now_us());
-    for node in &place {
-        let _until_healed = pair.bend_clock(*node, 955);
+pub(crate) fn isolate_the_site(pair: &mut PairDriver<'_>, primary: u32) {
+    let (location, since_us) = (pair.sites.location(primary), pair.now_us());
+    for node in &location {
+        let _until_healed = pair.set_clock_rate(*node, 955);
     }
-    let _until_healed = pair.partition(&place);
-    pair.bucket().cut_off(&place);
-    pair.demand_write(1 - primary, since_us, RTO_MS, FaultKind::IsolatedSite);
+    let _until_healed = pair.partition(&location);
+    pair.bucket().cut_off(&location);
+    pair.require_write(1 - primary, since_us, RTO_MS, FaultKind::IsolatedSite);
     let revision = pair.revision(primary);
-    pair.pass(3_000);
-    pair.demand(pair.revision(primary) == revision, Rule::ClosedSiteRests, || {
+    pair.run_for(3_000);
+    pair.require(pair.revision(primary) == revision, Rule::ClosedSiteRests, || {
         format!("site {primary} was replaced and went on from revision {revision}")
     });
 }
 
-/// The primary is paused while the witness answers slowly, and is isolated when it wakes.
-pub(crate) fn pause_the_site(pair: &mut Pair<'_>, primary: u32) {
+/// The primary is paused while the witness responds slowly, and is isolated when it wakes.
+pub(crate) fn pause_the_site(pair: &mut PairDriver<'_>, primary: u32) {
     let nodes = pair.sites.cluster(primary);
     let _until_healed = pair.slow_links(&nodes, 300);
     let permit_ms = pair.sites.permit_ms;
     let (before_ms, paused_ms) =
-        (pair.dice().between(1_000..=4_000), pair.dice().between(2_000..=permit_ms + 3_000));
-    pair.pass(before_ms);
+        (pair.rng().between(1_000..=4_000), pair.rng().between(2_000..=permit_ms + 3_000));
+    pair.run_for(before_ms);
     let pauses: Vec<_> = nodes.iter().map(|node| pair.pause(*node)).collect();
-    pair.pass(700);
+    pair.run_for(700);
     let _until_healed = pair.partition(&nodes);
     pair.bucket().cut_off(&nodes);
-    pair.pass(paused_ms);
+    pair.run_for(paused_ms);
     pauses.into_iter().for_each(|pause| pair.end(pause));
-    pair.pass(permit_ms + 4_000 - paused_ms);
+    pair.run_for(permit_ms + 4_000 - paused_ms);
 }
 
 /// A majority of the primary is lost; the rest still reaches the witness.
-pub(crate) fn lose_the_quorum(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn lose_the_quorum(pair: &mut PairDriver<'_>, primary: u32) {
     let (mut nodes, since_us) = (pair.sites.cluster(primary), pair.now_us());
-    pair.dice().shuffle(&mut nodes);
+    pair.rng().shuffle(&mut nodes);
     for node in &nodes[..=nodes.len() / 2] {
         pair.cut_power(*node);
     }
-    pair.demand_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
+    pair.require_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
 }
 
 /// The whole witness is away for longer than the permit lasts.
-pub(crate) fn lose_the_witness(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn lose_the_witness(pair: &mut PairDriver<'_>, primary: u32) {
     for node in pair.sites.cluster(WITNESS) {
         pair.cut_power(node);
     }
     for _look in 0..pair.sites.permit_ms / 1_000 + 3 {
-        pair.demand_write(primary, pair.now_us(), 500, FaultKind::LostWitness);
-        pair.pass(1_000);
+        pair.require_write(primary, pair.now_us(), 500, FaultKind::LostWitness);
+        pair.run_for(1_000);
     }
 }
 
 /// The primary cannot archive and is then lost. If it kept acknowledging writes, the standby must
 /// not take over.
-pub(crate) fn lose_the_store(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn lose_the_store(pair: &mut PairDriver<'_>, primary: u32) {
     pair.bucket().cut_off(&pair.sites.cluster(primary));
-    pair.pass(8_000);
+    pair.run_for(8_000);
     if pair.sites.ack == ArchiveAck::Before {
-        pair.demand_write(primary, pair.now_us(), 500, FaultKind::LostStore);
+        pair.require_write(primary, pair.now_us(), 500, FaultKind::LostStore);
     }
     for node in pair.sites.cluster(primary) {
         pair.kill_process(node);
     }
-    pair.pass(pair.sites.permit_ms + 3_000);
+    pair.run_for(pair.sites.permit_ms + 3_000);
 }
 
 /// Cuts random one-way links between the three locations, and a random site from the object store.
-pub(crate) fn cut_at_random(pair: &mut Pair<'_>, _primary: u32) {
+pub(crate) fn cut_at_random(pair: &mut PairDriver<'_>, _primary: u32) {
     for (from, to) in [(0, 1), (1, 0), (0, WITNESS), (WITNESS, 0), (1, WITNESS), (WITNESS, 1)] {
-        if pair.dice().percent(40) {
-            let (from, to) = (pair.sites.place(from), pair.sites.place(to));
+        if pair.rng().percent(40) {
+            let (from, to) = (pair.sites.location(from), pair.sites.location(to));
             let _until_healed = pair.cut_between(&from, &to);
         }
     }
     for _phase in 0..2 {
         let (site, ms) =
-            (*pair.dice().pick(&[0, 1, WITNESS, WITNESS]), pair.dice().between(3_000..=12_000));
+            (*pair.rng().pick(&[0, 1, WITNESS, WITNESS]), pair.rng().between(3_000..=12_000));
         pair.bucket().cut_off(&pair.sites.cluster(site));
-        pair.pass(ms);
+        pair.run_for(ms);
     }
 }
 
 /// The primary loses the witness and stays open by appending to the archive's chain, while the
 /// standby races to fence it by ending the chain.
-pub(crate) fn race_for_the_chain(pair: &mut Pair<'_>, primary: u32) {
-    let place = pair.sites.place(primary);
-    let _until_healed = pair.partition(&place);
+pub(crate) fn race_for_the_chain(pair: &mut PairDriver<'_>, primary: u32) {
+    let location = pair.sites.location(primary);
+    let _until_healed = pair.partition(&location);
     unreliable_store(pair);
-    pair.until(2 * RTO_MS, |pair| pair.primary() != primary);
-    pair.pass(1_500);
+    pair.wait_until(2 * RTO_MS, |pair| pair.primary() != primary);
+    pair.run_for(1_500);
 }
 
 /// An operator switches over.
-pub(crate) fn switch_over(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn switch_over(pair: &mut PairDriver<'_>, primary: u32) {
     order_switchover(pair, primary);
-    pair.demand_write(1 - primary, pair.now_us(), SWITCHOVER_MS, FaultKind::Switchover);
+    pair.require_write(1 - primary, pair.now_us(), SWITCHOVER_MS, FaultKind::Switchover);
 }
 
 /// Nodes of both sites are killed between the steps of a switchover.
-pub(crate) fn interrupt_a_switchover(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn interrupt_a_switchover(pair: &mut PairDriver<'_>, primary: u32) {
     order_switchover(pair, primary);
     unreliable_store(pair);
     kill_repeatedly(pair, &[0, 1]);
 }
 
 /// Nodes of the standby are killed between the steps of a failover.
-pub(crate) fn interrupt_a_failover(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn interrupt_a_failover(pair: &mut PairDriver<'_>, primary: u32) {
     for node in pair.sites.cluster(primary) {
         pair.cut_power(node);
     }
     unreliable_store(pair);
-    pair.until(RTO_MS, |pair| pair.running(1 - primary).any(|node| node.site().takeover.is_some()));
+    pair.wait_until(RTO_MS, |pair| {
+        pair.running(1 - primary).any(|node| node.site().takeover.is_some())
+    });
     kill_repeatedly(pair, &[1 - primary]);
     // The old primary returns during the failover, and is killed while it resynchronizes.
     pair.heal();
@@ -163,29 +166,29 @@ pub(crate) fn interrupt_a_failover(pair: &mut Pair<'_>, primary: u32) {
 }
 
 /// Requests a switchover and waits until the primary has closed.
-fn order_switchover(pair: &mut Pair<'_>, primary: u32) {
-    pair.ledger(|ledger| ledger.switchover_at = Some(primary));
-    pair.until(10_000, |pair| pair.running(primary).any(|node| !node.site().is_primary()));
+fn order_switchover(pair: &mut PairDriver<'_>, primary: u32) {
+    pair.sites_record(|sites_record| sites_record.switchover_at = Some(primary));
+    pair.wait_until(10_000, |pair| pair.running(primary).any(|node| !node.site().is_primary()));
 }
 
-fn unreliable_store(pair: &mut Pair<'_>) {
-    let slow_ms = *pair.dice().pick(&[20, 100, 400]);
-    pair.bucket().set(BucketHardship {
-        slow_ms,
-        lost_answers: 30,
+fn unreliable_store(pair: &mut PairDriver<'_>) {
+    let latency_ms_max = *pair.rng().pick(&[20, 100, 400]);
+    pair.bucket().set(BucketFaults {
+        latency_ms_max,
+        lost_responses: 30,
         late_puts: 20,
         conflicts: 10,
-        ..BucketHardship::default()
+        ..BucketFaults::default()
     });
 }
 
-fn kill_repeatedly(pair: &mut Pair<'_>, sites: &[u32]) {
+fn kill_repeatedly(pair: &mut PairDriver<'_>, sites: &[u32]) {
     for _kill in 0..3 {
-        let (site, ms_max) = (*pair.dice().pick(sites), *pair.dice().pick(&[30, 300, 1_500]));
-        let ms = pair.dice().between(1..=ms_max);
-        pair.pass(ms);
+        let (site, ms_max) = (*pair.rng().pick(sites), *pair.rng().pick(&[30, 300, 1_500]));
+        let ms = pair.rng().between(1..=ms_max);
+        pair.run_for(ms);
         for node in pair.sites.cluster(site) {
-            if pair.dice().percent(70) {
+            if pair.rng().percent(70) {
                 pair.kill_process(node);
                 pair.restart(node);
             }

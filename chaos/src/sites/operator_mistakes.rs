@@ -9,10 +9,10 @@ use crate::{
     checkers::Rule,
     cluster::WITNESS,
     driver::archive_check::{recovered_image, restored_image},
-    simulated::bucket::{BucketHardship, Content},
+    simulated::bucket::{BucketFaults, InitialContent},
     sites::{
         failure_episodes::{RTO_MS, lose_the_site},
-        pair_driver::Pair,
+        pair_driver::PairDriver,
     },
     timeline::FaultKind,
 };
@@ -25,67 +25,67 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// The primary is restored from its archive, or recovered from one disk, and started with its old
 /// options. It then replaces the pair by force, or becomes the standby.
-pub(crate) fn restore_beside_the_standby(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn restore_beside_the_standby(pair: &mut PairDriver<'_>, primary: u32) {
     let (nodes, since_us) = (pair.sites.cluster(primary), pair.now_us());
-    let (seed, chain) = (pair.dice().next_u64(), pair.chain(primary));
+    let (seed, chain) = (pair.rng().next_u64(), pair.chain(primary));
     nodes.iter().for_each(|node| pair.kill_process(*node));
-    let made = if pair.dice().percent(50) {
-        recovered_image(&pair.snapshot_disk(nodes[0]), seed, pair.shape(), nodes[0])
+    let made = if pair.rng().percent(50) {
+        recovered_image(&pair.snapshot_disk(nodes[0]), seed, pair.spec(), nodes[0])
     } else {
-        restored_image(&pair.archive(chain.id), Target::Newest, seed, pair.shape(), nodes[0])
+        restored_image(&pair.archive(chain.id), Target::Newest, seed, pair.spec(), nodes[0])
     };
     let (image, revision) = match made {
         Ok(made) => made,
-        Err(why) => return pair.demand(false, Rule::ArchiveTruth, || why),
+        Err(why) => return pair.require(false, Rule::ArchiveTruth, || why),
     };
     nodes.iter().for_each(|node| pair.rebuild(*node));
-    pair.put_disk_back(nodes[0], &image);
+    pair.restore_disk(nodes[0], &image);
     pair.restart(nodes[0]);
-    let is_forced = pair.dice().percent(60);
-    if !is_forced || pair.dice().percent(50) {
-        pair.demand_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
+    let is_forced = pair.rng().percent(60);
+    if !is_forced || pair.rng().percent(50) {
+        pair.require_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
     }
-    let ms = pair.dice().between(1_000..=6_000);
-    pair.pass(ms);
+    let ms = pair.rng().between(1_000..=6_000);
+    pair.run_for(ms);
     if !is_forced {
         return make_the_standby(pair, primary);
     }
-    pair.ledger(|ledger| ledger.restored_revision = Some(revision));
+    pair.sites_record(|sites_record| sites_record.restored_revision = Some(revision));
     force_failover(pair, primary);
     nodes[1..].iter().for_each(|node| pair.start_to_join(*node, nodes[0]));
 }
 
 /// A lost site is built anew with empty disks and its old options.
-pub(crate) fn rebuild_the_site(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn rebuild_the_site(pair: &mut PairDriver<'_>, primary: u32) {
     let (nodes, since_us) = (pair.sites.cluster(primary), pair.now_us());
     nodes.iter().for_each(|node| pair.rebuild(*node));
     let ms_max = pair.sites.permit_ms + 3_000;
-    let ms = pair.dice().below(ms_max);
-    pair.pass(ms);
+    let ms = pair.rng().below(ms_max);
+    pair.run_for(ms);
     // Either of the two is enough to fence it, and so is their silence.
-    match pair.dice().below(4) {
-        0 => pair.bucket().divert(&nodes, Content::Empty, false),
+    match pair.rng().below(4) {
+        0 => pair.bucket().divert(&nodes, InitialContent::Empty, false),
         1 => drop(pair.partition(&nodes)),
         _ => {}
     }
     nodes.iter().for_each(|node| pair.restart(*node));
-    pair.demand_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
-    pair.pass(3_000);
-    pair.bucket().reunite(None);
+    pair.require_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
+    pair.run_for(3_000);
+    pair.bucket().undo_diversion(None);
     make_the_standby(pair, primary);
 }
 
 /// All disks of the primary are put back to a snapshot.
-pub(crate) fn roll_back_the_primary(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn roll_back_the_primary(pair: &mut PairDriver<'_>, primary: u32) {
     let since_us = roll_back(pair, &pair.sites.cluster(primary));
-    pair.demand_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
+    pair.require_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
 }
 
 /// The disks of the standby, or of one node of a larger primary, are put back to a snapshot.
-pub(crate) fn roll_back_a_part(pair: &mut Pair<'_>, primary: u32) {
-    let nodes = if pair.sites.nodes_each > 1 && pair.dice().percent(70) {
+pub(crate) fn roll_back_a_part(pair: &mut PairDriver<'_>, primary: u32) {
+    let nodes = if pair.sites.nodes_each > 1 && pair.rng().percent(70) {
         let nodes = pair.sites.cluster(primary);
-        vec![*pair.dice().pick(&nodes)]
+        vec![*pair.rng().pick(&nodes)]
     } else {
         pair.sites.cluster(1 - primary)
     };
@@ -93,39 +93,44 @@ pub(crate) fn roll_back_a_part(pair: &mut Pair<'_>, primary: u32) {
 }
 
 /// The disks of a site are put back to a time before it changed its role.
-pub(crate) fn roll_back_a_change_of_roles(pair: &mut Pair<'_>, primary: u32) {
-    let site = pair.dice().below(2).try_into().unwrap_or(0);
+pub(crate) fn roll_back_a_change_of_roles(pair: &mut PairDriver<'_>, primary: u32) {
+    let site = pair.rng().below(2).try_into().unwrap_or(0);
     let images: Vec<_> =
         pair.sites.cluster(site).into_iter().map(|node| (node, pair.snapshot_disk(node))).collect();
     lose_the_site(pair, primary);
     if pair.settle().is_ok() {
         for (node, image) in &images {
-            pair.put_disk_back(*node, image);
+            pair.restore_disk(*node, image);
             pair.restart(*node);
         }
-        pair.pass(2_000);
+        pair.run_for(2_000);
     }
 }
 
 /// A copy of a primary of one node runs beside it, and is asked to write.
-pub(crate) fn clone_the_primary(pair: &mut Pair<'_>, primary: u32) {
-    let (node, host) = (pair.sites.cluster(primary)[0], pair.shape().nodes);
+pub(crate) fn clone_the_primary(pair: &mut PairDriver<'_>, primary: u32) {
+    let (node, host) = (pair.sites.cluster(primary)[0], pair.spec().nodes);
     let image = pair.snapshot_disk(node);
     // Until one of the two has archived an entry, nothing tells them apart, and only `after` holds
     // their writes back.
     let age_ms = if pair.sites.ack == ArchiveAck::After { 0 } else { REPORT_MS };
-    let ms = age_ms + pair.dice().below(1_000);
-    pair.pass(ms);
+    let ms = age_ms + pair.rng().below(1_000);
+    pair.run_for(ms);
     pair.start_clone(node, &image, host);
     for attempt in 0..4 {
         let (key, sent_us) = (format!("clone/{}/{attempt}", pair.now_us()), pair.now_us());
         let put = PutRequest::new(key.clone(), "");
         let put = pair.call(host, async |client| client.put(put).await);
-        pair.until(1_000, |_pair| put.is_ready());
-        if let Some(Ok(answer)) = put.take() {
-            let answered_us = pair.now_us();
-            pair.ledger(|ledger| {
-                ledger.note(primary, Some(key), sent_us..answered_us, answer.header.revision);
+        pair.wait_until(1_000, |_pair| put.is_ready());
+        if let Some(Ok(response)) = put.take() {
+            let completed_us = pair.now_us();
+            pair.sites_record(|sites_record| {
+                sites_record.note(
+                    primary,
+                    Some(key),
+                    sent_us..completed_us,
+                    response.header.revision,
+                );
             });
         }
     }
@@ -134,27 +139,28 @@ pub(crate) fn clone_the_primary(pair: &mut Pair<'_>, primary: u32) {
 
 /// The primary is restarted with another archive, or finds another store at the same URL, and is then
 /// lost for a while. The standby must not take over.
-pub(crate) fn move_the_primary(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn move_the_primary(pair: &mut PairDriver<'_>, primary: u32) {
     let nodes = pair.sites.cluster(primary);
-    let (content, has_own_url) = *pair.dice().pick(&[
-        (Content::Empty, true),
-        (Content::Copy, true),
-        (Content::Empty, false),
+    let (content, has_own_url) = *pair.rng().pick(&[
+        (InitialContent::Empty, true),
+        (InitialContent::Copy, true),
+        (InitialContent::Empty, false),
     ]);
     pair.allow_lost_objects();
     nodes.iter().for_each(|node| pair.kill_process(*node));
     pair.bucket().divert(&nodes, content, has_own_url);
     nodes.iter().for_each(|node| pair.restart(*node));
-    if pair.dice().percent(40) {
-        // The witness never learns of it, so the standby takes over and the primary must not answer.
+    if pair.rng().percent(40) {
+        // The witness never learns of it, so the standby takes over and the primary must not
+        // respond.
         let _until_healed = pair.partition(&nodes);
         outlast_the_permit(pair);
         return pair.share_the_store(None);
     }
-    let ms = pair.dice().between(1..=8_000);
-    pair.pass(ms);
+    let ms = pair.rng().between(1..=8_000);
+    pair.run_for(ms);
     if ms > 2 * REPORT_MS {
-        pair.demand_ineligible(1 - primary);
+        pair.require_ineligible(1 - primary);
     }
     nodes.iter().for_each(|node| pair.kill_process(*node));
     outlast_the_permit(pair);
@@ -163,23 +169,27 @@ pub(crate) fn move_the_primary(pair: &mut Pair<'_>, primary: u32) {
 
 /// The standby finds a copy or a lagging replica in place of the store. The primary then loses the
 /// witness and goes on by its chain, so the standby must not take over.
-pub(crate) fn divert_the_standby(pair: &mut Pair<'_>, primary: u32) {
-    let lag_ms = pair.dice().between(2_000..=4_000);
-    let content = *pair.dice().pick(&[Content::Copy, Content::Replica { lag_ms }, Content::Empty]);
+pub(crate) fn divert_the_standby(pair: &mut PairDriver<'_>, primary: u32) {
+    let lag_ms = pair.rng().between(2_000..=4_000);
+    let content = *pair.rng().pick(&[
+        InitialContent::Copy,
+        InitialContent::Replica { lag_ms },
+        InitialContent::Empty,
+    ]);
     pair.allow_lost_objects();
     pair.bucket().divert(&pair.sites.cluster(1 - primary), content, false);
-    pair.pass(2 * REPORT_MS);
-    pair.demand_ineligible(1 - primary);
+    pair.run_for(2 * REPORT_MS);
+    pair.require_ineligible(1 - primary);
     let nodes = pair.sites.cluster(primary);
     let _until_healed = pair.partition(&nodes);
     outlast_the_permit(pair);
-    pair.bucket().reunite(None);
+    pair.bucket().undo_diversion(None);
 }
 
 /// Objects are deleted below the running or stopped primary, which is lost when it has repaired that.
-pub(crate) fn empty_the_store(pair: &mut Pair<'_>, primary: u32) {
-    let (nodes, is_stopped) = (pair.sites.cluster(primary), pair.dice().percent(40));
-    let doomed = *pair.dice().pick(&["", "", "/segments/", "/bases/", "/parts/"]);
+pub(crate) fn empty_the_store(pair: &mut PairDriver<'_>, primary: u32) {
+    let (nodes, is_stopped) = (pair.sites.cluster(primary), pair.rng().percent(40));
+    let doomed = *pair.rng().pick(&["", "", "/segments/", "/bases/", "/parts/"]);
     pair.allow_lost_objects();
     nodes.iter().filter(|_node| is_stopped).for_each(|node| pair.kill_process(*node));
     pair.bucket().delete_where(|name| name.contains(doomed));
@@ -191,90 +201,95 @@ pub(crate) fn empty_the_store(pair: &mut Pair<'_>, primary: u32) {
 
 /// An operator forces a failover although the primary has moved to another store. That primary must
 /// stay closed when the witness is lost, although its chain has no END.
-pub(crate) fn force_a_moved_primary_out(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn force_a_moved_primary_out(pair: &mut PairDriver<'_>, primary: u32) {
     let nodes = pair.sites.cluster(primary);
     pair.allow_lost_objects();
     nodes.iter().for_each(|node| pair.kill_process(*node));
-    pair.bucket().divert(&nodes, Content::Empty, true);
+    pair.bucket().divert(&nodes, InitialContent::Empty, true);
     nodes.iter().for_each(|node| pair.restart(*node));
-    pair.demand_write(primary, pair.now_us(), RTO_MS, FaultKind::LostStore);
-    pair.pass(REPORT_MS);
+    pair.require_write(primary, pair.now_us(), RTO_MS, FaultKind::LostStore);
+    pair.run_for(REPORT_MS);
     nodes.iter().for_each(|node| pair.kill_process(*node));
     force_failover(pair, 1 - primary);
-    pair.pass(REPORT_MS);
+    pair.run_for(REPORT_MS);
     nodes.iter().for_each(|node| pair.restart(*node));
-    pair.pass(REPORT_MS);
+    pair.run_for(REPORT_MS);
     pair.sites.cluster(WITNESS).into_iter().for_each(|node| pair.kill_process(node));
     outlast_the_permit(pair);
     pair.share_the_store(None);
 }
 
 /// Only the primary loses the store. If it cannot write without it, the standby must take over.
-pub(crate) fn cut_the_primary_from_the_store(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn cut_the_primary_from_the_store(pair: &mut PairDriver<'_>, primary: u32) {
     let since_us = pair.now_us();
     pair.bucket().cut_off(&pair.sites.cluster(primary));
     match pair.sites.ack {
-        ArchiveAck::After => pair.demand_write(1 - primary, since_us, 20_000, FaultKind::LostStore),
-        ArchiveAck::Before | ArchiveAck::Bounded => pair.pass(8_000),
+        ArchiveAck::After => {
+            pair.require_write(1 - primary, since_us, 20_000, FaultKind::LostStore)
+        }
+        ArchiveAck::Before | ArchiveAck::Bounded => pair.run_for(8_000),
     }
 }
 
 /// The standby loses the store when it has taken the permit, and the primary returns.
-pub(crate) fn strand_a_failover(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn strand_a_failover(pair: &mut PairDriver<'_>, primary: u32) {
     let (nodes, standby) = (pair.sites.cluster(primary), pair.sites.cluster(1 - primary));
     nodes.iter().for_each(|node| pair.kill_process(*node));
-    pair.bucket().set(BucketHardship { least_ms: 30, ..BucketHardship::default() });
-    pair.until(RTO_MS, |pair| pair.running(1 - primary).any(|node| node.site().takeover.is_some()));
-    let ms = pair.dice().between(30..=150);
-    pair.pass(ms);
+    pair.bucket().set(BucketFaults { latency_ms_min: 30, ..BucketFaults::default() });
+    pair.wait_until(RTO_MS, |pair| {
+        pair.running(1 - primary).any(|node| node.site().takeover.is_some())
+    });
+    let ms = pair.rng().between(30..=150);
+    pair.run_for(ms);
     pair.bucket().cut_off(&standby);
     nodes.iter().for_each(|node| pair.restart(*node));
-    let has_ended = |pair: &Pair<'_>| pair.running(primary).any(|node| !node.site().is_primary());
-    let has_permit = |pair: &Pair<'_>| {
+    let has_ended =
+        |pair: &PairDriver<'_>| pair.running(primary).any(|node| !node.site().is_primary());
+    let has_permit = |pair: &PairDriver<'_>| {
         pair.running(primary)
             .any(|node| node.gate().facts(node.site().chain.epoch).permit_until.is_some())
     };
-    let is_decided = pair.until(RTO_MS, |pair| has_ended(pair) || has_permit(pair));
-    pair.demand(is_decided, Rule::RecoveryTime, || "the standby kept the permit".to_owned());
+    let is_decided = pair.wait_until(RTO_MS, |pair| has_ended(pair) || has_permit(pair));
+    pair.require(is_decided, Rule::RecoveryTime, || "the standby kept the permit".to_owned());
 }
 
 /// The primary is lost, and a call of the standby never returns.
-pub(crate) fn hang_a_call(pair: &mut Pair<'_>, primary: u32) {
+pub(crate) fn hang_a_call(pair: &mut PairDriver<'_>, primary: u32) {
     let since_us = pair.now_us();
     pair.sites.cluster(primary).into_iter().for_each(|node| pair.cut_power(node));
-    let ms = pair.sites.permit_ms - 2_000 + pair.dice().below(2_500);
-    pair.pass(ms);
+    let ms = pair.sites.permit_ms - 2_000 + pair.rng().below(2_500);
+    pair.run_for(ms);
     pair.bucket().hang_once(&pair.sites.cluster(1 - primary));
-    pair.demand_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
+    pair.require_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
 }
 
 /// The wall clocks of one site are wrong by months while the primary is lost.
-pub(crate) fn set_clocks_wrong(pair: &mut Pair<'_>, primary: u32) {
-    let site = pair.dice().below(2).try_into().unwrap_or(0);
-    let (nodes, by_ms) = (pair.sites.cluster(site), *pair.dice().pick(&[60, -60]) * DAY_MS);
+pub(crate) fn set_clocks_wrong(pair: &mut PairDriver<'_>, primary: u32) {
+    let site = pair.rng().below(2).try_into().unwrap_or(0);
+    let (nodes, by_ms) = (pair.sites.cluster(site), *pair.rng().pick(&[60, -60]) * DAY_MS);
     nodes.iter().for_each(|node| pair.jump_clock(*node, by_ms));
-    pair.pass(REPORT_MS);
+    pair.run_for(REPORT_MS);
     lose_the_site(pair, primary);
     nodes.iter().for_each(|node| pair.jump_clock(*node, -by_ms));
 }
 
 /// Waits for so long that a standby which may take over has done so.
-fn outlast_the_permit(pair: &mut Pair<'_>) {
-    pair.pass(pair.sites.permit_ms + 3_000);
+fn outlast_the_permit(pair: &mut PairDriver<'_>) {
+    pair.run_for(pair.sites.permit_ms + 3_000);
 }
 
 /// Puts the disks of `nodes` back by some seconds; returns when they were stopped.
-fn roll_back(pair: &mut Pair<'_>, nodes: &[u32]) -> u64 {
+fn roll_back(pair: &mut PairDriver<'_>, nodes: &[u32]) -> u64 {
     let images: Vec<_> = nodes.iter().map(|node| pair.snapshot_disk(*node)).collect();
-    let ms = pair.dice().between(REPORT_MS..=5_000);
-    pair.pass(ms);
-    nodes.iter().zip(&images).for_each(|(node, image)| pair.put_disk_back(*node, image));
+    let ms = pair.rng().between(REPORT_MS..=5_000);
+    pair.run_for(ms);
+    nodes.iter().zip(&images).for_each(|(node, image)| pair.restore_disk(*node, image));
     nodes.iter().for_each(|node| pair.restart(*node));
     pair.now_us()
 }
 
 /// Builds a fenced site anew with `standby_of`.
-fn make_the_standby(pair: &mut Pair<'_>, site: u32) {
+fn make_the_standby(pair: &mut PairDriver<'_>, site: u32) {
     let chain = pair.chain(1 - site).id;
     for node in pair.sites.cluster(site) {
         pair.rebuild(node);
@@ -283,10 +298,10 @@ fn make_the_standby(pair: &mut Pair<'_>, site: u32) {
 }
 
 /// Runs `dr failover --force` at a site, which must then take writes.
-fn force_failover(pair: &mut Pair<'_>, site: u32) {
+fn force_failover(pair: &mut PairDriver<'_>, site: u32) {
     let (node, since_us) = (pair.sites.cluster(site)[0], pair.now_us());
-    pair.ledger(|ledger| ledger.forced = Some(site));
+    pair.sites_record(|sites_record| sites_record.forced = Some(site));
     let request = SiteRequest { dry_run: false, force: true };
     pair.call(node, async move |client| client.order_site(SiteOrder::Failover, request).await);
-    pair.demand_write(site, since_us, RTO_MS, FaultKind::LostSite);
+    pair.require_write(site, since_us, RTO_MS, FaultKind::LostSite);
 }

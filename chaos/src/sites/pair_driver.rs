@@ -13,39 +13,39 @@ use mainstay_kv::{Chain, KeyRange, RangeQuery, Site, SiteEventKind, SiteRole, St
 use crate::{
     checkers::{
         Rule,
-        recovery_time::{Blow, Recovery},
-        sites::{Ledger, NOTICE_US, Opening},
+        recovery_time::{FaultClass, Recovery},
+        sites::{NOTICE_US, Promotion, SitesRecord},
     },
-    cluster::SitesShape,
+    cluster::SitesSpec,
     driver::{
-        Story, Stuck,
-        archive_check::{demand_status_is_true, on_the_side, restored_revision},
+        Driver, WaitTimeout,
+        archive_check::{block_on, require_true_status, restored_revision},
     },
-    simulated::bucket::BucketHardship,
+    simulated::bucket::BucketFaults,
     timeline::{FaultKind, Role},
 };
 
 /// The time limit for one primary and one standby after all faults have ended, in milliseconds.
 const SETTLING_MS: u64 = 60_000;
 
-/// A story with two sites.
-pub(crate) struct Pair<'a> {
-    story: &'a mut Story,
-    pub(crate) sites: SitesShape,
+/// The driver of a scenario with two sites.
+pub(crate) struct PairDriver<'a> {
+    driver: &'a mut Driver,
+    pub(crate) sites: SitesSpec,
 }
 
-impl<'a> Pair<'a> {
-    pub(crate) fn of(story: &'a mut Story) -> Self {
-        Self { sites: story.shape().sites.expect("the scenario has two sites"), story }
+impl<'a> PairDriver<'a> {
+    pub(crate) fn of(driver: &'a mut Driver) -> Self {
+        Self { sites: driver.spec().sites.expect("the scenario has two sites"), driver }
     }
 
-    pub(crate) fn ledger<T>(&self, read: impl FnOnce(&mut Ledger) -> T) -> T {
+    pub(crate) fn sites_record<T>(&self, read: impl FnOnce(&mut SitesRecord) -> T) -> T {
         read(&mut self.record().lock().sites)
     }
 
     /// The site that opened last.
     pub(crate) fn primary(&self) -> u32 {
-        self.ledger(|ledger| ledger.openings.last().map_or(0, |last| last.site))
+        self.sites_record(|sites_record| sites_record.promotions.last().map_or(0, |last| last.site))
     }
 
     /// The running nodes of a site.
@@ -59,17 +59,17 @@ impl<'a> Pair<'a> {
     }
 
     /// Lets `ms` milliseconds pass.
-    pub(crate) fn pass(&mut self, ms: u64) {
-        self.until(ms, |_pair| false);
+    pub(crate) fn run_for(&mut self, ms: u64) {
+        self.wait_until(ms, |_pair| false);
     }
 
     /// Waits until `done` returns true, for at most `ms` milliseconds; returns whether it did.
-    pub(crate) fn until(&mut self, ms: u64, mut done: impl FnMut(&Self) -> bool) -> bool {
+    pub(crate) fn wait_until(&mut self, ms: u64, mut done: impl FnMut(&Self) -> bool) -> bool {
         let end_us = self.now_us() + ms * 1_000;
         while self.now_us() < end_us && !self.is_over() {
             self.run_ms(NOTICE_US / 1_000);
             for site in [0, 1] {
-                self.running(site).for_each(|node| self.note_opening(site, &node.site()));
+                self.running(site).for_each(|node| self.note_promotion(site, &node.site()));
             }
             if done(self) {
                 return true;
@@ -78,20 +78,22 @@ impl<'a> Pair<'a> {
         false
     }
 
-    fn note_opening(&self, site: u32, state: &Site) {
+    fn note_promotion(&self, site: u32, state: &Site) {
         let epoch = state.chain.epoch;
-        let known = self.ledger(|ledger| ledger.openings.last().map_or(0, |last| last.epoch));
+        let known = self.sites_record(|sites_record| {
+            sites_record.promotions.last().map_or(0, |last| last.epoch)
+        });
         let event = state.history.iter().find(|event| event.epoch == epoch);
         let Some(event) = event.filter(|_event| state.is_primary() && epoch > known) else {
             return;
         };
         self.note(format!("site {site} in epoch {epoch}: {}", event.detail));
         let (is_failover, kept_revision) = (event.kind == SiteEventKind::Failover, event.revision);
-        let (is_forced, restored) = self.ledger(|ledger| {
-            let is_forced = ledger.forced.take_if(|forced| *forced == site).is_some();
-            (is_forced, ledger.restored_revision.take_if(|_revision| is_forced))
+        let (is_forced, restored) = self.sites_record(|sites_record| {
+            let is_forced = sites_record.forced.take_if(|forced| *forced == site).is_some();
+            (is_forced, sites_record.restored_revision.take_if(|_revision| is_forced))
         });
-        let opening = Opening {
+        let promotion = Promotion {
             site,
             epoch,
             at_us: self.now_us(),
@@ -100,17 +102,17 @@ impl<'a> Pair<'a> {
             claims_no_loss: event.rpo_ms == Some(0),
             kept_revision: restored.unwrap_or(kept_revision),
         };
-        self.ledger(|ledger| ledger.openings.push(opening));
+        self.sites_record(|sites_record| sites_record.promotions.push(promotion));
         if restored.is_some() {
             return;
         }
         let ended = self.archive(state.earlier_chains.last().copied().unwrap_or(0));
-        let end = on_the_side(async {
+        let end = block_on(async {
             let (last, _digest) =
                 ended.segment(ended.newest_segment(0).await.ok()??).await.ok()??;
             last.end().and(last.to.state).map(|state| state.revision)
         });
-        self.demand(end == Some(kept_revision), Rule::NothingBehindEnd, || {
+        self.require(end == Some(kept_revision), Rule::NothingBehindEnd, || {
             format!("site {site} opened at revision {kept_revision}, and END is at {end:?}")
         });
     }
@@ -132,14 +134,14 @@ impl<'a> Pair<'a> {
     }
 
     pub(crate) fn allow_lost_objects(&self) {
-        self.ledger(|ledger| ledger.has_lost_objects = true);
+        self.sites_record(|sites_record| sites_record.has_lost_objects = true);
     }
 
     /// Restarts both sites with the archive of `host`, or with the usual one.
     pub(crate) fn share_the_store(&mut self, host: Option<u32>) {
         let nodes = [self.sites.cluster(0), self.sites.cluster(1)].concat();
         nodes.into_iter().for_each(|node| self.kill_process(node));
-        self.bucket().reunite(host);
+        self.bucket().undo_diversion(host);
     }
 
     /// The leader of a site, or any of its nodes.
@@ -153,7 +155,7 @@ impl<'a> Pair<'a> {
     fn status(&mut self, site: u32) -> Option<SiteStatus> {
         let leader = self.leader_of(site);
         let status = self.call(leader, async |client| client.site().await);
-        self.until(1_000, |_pair| status.is_ready());
+        self.wait_until(1_000, |_pair| status.is_ready());
         Some(status.take()?.ok()?.value)
     }
 
@@ -170,17 +172,17 @@ impl<'a> Pair<'a> {
             if self.status(site).as_ref().is_some_and(&wanted) {
                 return true;
             }
-            self.pass(200);
+            self.run_for(200);
         }
         false
     }
 
-    /// Demands that a standby which does not read the primary's store says so.
-    pub(crate) fn demand_ineligible(&mut self, standby: u32) {
+    /// Requires that a standby which does not read the primary's store says so.
+    pub(crate) fn require_ineligible(&mut self, standby: u32) {
         let status = self.status(standby);
         let is_true =
             |status: &SiteStatus| status.loss_ms_max.is_none() && !status.alarms.is_empty();
-        self.demand(status.as_ref().is_none_or(is_true), Rule::StatusTruth, || {
+        self.require(status.as_ref().is_none_or(is_true), Rule::StatusTruth, || {
             let said = status.map(|status| (status.loss_ms_max, status.alarms));
             format!("site {standby} reads another store, and its bound and alarms are {said:?}")
         });
@@ -194,65 +196,70 @@ impl<'a> Pair<'a> {
         for _second in 0..SETTLING_MS / 1_000 {
             let leader = self.leader_of(primary);
             let backup = self.call(leader, async |client| client.backup().await);
-            self.until(3_000, |_pair| backup.is_ready());
-            let backup = backup.take().and_then(Result::ok).map(|answer| answer.value);
+            self.wait_until(3_000, |_pair| backup.is_ready());
+            let backup = backup.take().and_then(Result::ok).map(|response| response.value);
             if let Some(backup) = backup.filter(|backup| backup.newest.is_some()) {
-                demand_status_is_true(self, &self.archive(self.chain(primary).id), &backup);
+                require_true_status(self, &self.archive(self.chain(primary).id), &backup);
                 return [primary, 1 - primary]
                     .into_iter()
                     .all(|site| self.wait_for_status(SETTLING_MS, site, is_sound));
             }
-            self.pass(1_000);
+            self.run_for(1_000);
         }
         false
     }
 
-    /// Demands a write at `site` within `ms` milliseconds after `since_us`, and records the time.
-    pub(crate) fn demand_write(&mut self, site: u32, since_us: u64, ms: u64, kind: FaultKind) {
+    /// Requires a write at `site` within `ms` milliseconds after `since_us`, and records the time.
+    pub(crate) fn require_write(&mut self, site: u32, since_us: u64, ms: u64, kind: FaultKind) {
         let first = |pair: &Self| {
-            pair.ledger(|ledger| ledger.first_write(site, since_us).map(|first| first.answered_us))
+            pair.sites_record(|sites_record| {
+                sites_record.first_write(site, since_us).map(|first| first.completed_us)
+            })
         };
-        self.until(ms, |pair| first(pair).is_some());
+        self.wait_until(ms, |pair| first(pair).is_some());
         let recovery = Recovery {
-            blow: Blow { kind, leader: true },
+            class: FaultClass { kind, leader: true },
             from_us: since_us,
             recovered_us: first(self),
-            alone: true,
+            is_single: true,
         };
-        self.ledger(|ledger| ledger.recoveries.push(recovery));
+        self.sites_record(|sites_record| sites_record.recoveries.push(recovery));
         let is_in_time = recovery.took_us().is_some_and(|took_us| took_us <= ms * 1_000);
-        self.demand(is_in_time || self.is_over(), Rule::RecoveryTime, || {
+        self.require(is_in_time || self.is_over(), Rule::RecoveryTime, || {
             format!("site {site} acknowledged no write within {ms} ms after {}", kind.as_str())
         });
     }
 
     /// Ends all faults, waits for a primary with the permit and an eligible standby that has its
-    /// writes, and checks all answers that the clients have received so far.
-    pub(crate) fn settle(&mut self) -> Result<(), Stuck> {
+    /// writes, and checks all responses that the clients have received so far.
+    pub(crate) fn settle(&mut self) -> Result<(), WaitTimeout> {
         self.heal();
-        self.bucket().set(BucketHardship::default());
+        self.bucket().set(BucketFaults::default());
         self.bucket().cut_off(&[]);
         self.bucket().hang_once(&[]);
         let mut since_us = self.now_us();
-        let has_settled = self.until(SETTLING_MS, |pair| {
+        let has_settled = self.wait_until(SETTLING_MS, |pair| {
             if !pair.has_roles() {
                 since_us = pair.now_us();
             }
             // Long enough for all nodes to renew the permit and for both sites to report.
             let first = pair.primary();
-            let written =
-                pair.ledger(|ledger| ledger.first_write(first, since_us + 2_000_000).cloned());
+            let written = pair.sites_record(|sites_record| {
+                sites_record.first_write(first, since_us + 2_000_000).cloned()
+            });
             written.is_some_and(|written| pair.revision(1 - first) >= written.revision)
         });
         let has_settled = has_settled && self.wait_for_green_status();
-        let mut broken = self.ledger(|ledger| ledger.check_answers());
+        let mut broken = self.sites_record(|sites_record| sites_record.check_responses());
         let newest = self.running(self.primary()).max_by_key(|node| node.read(Store::sequence));
         if let Some(node) = newest.filter(|_node| has_settled) {
             let has = |key: &str| {
                 let query = RangeQuery::new(KeyRange::key(key.to_owned().into()));
                 node.read(|store| store.range(&query)).is_ok_and(|found| !found.pairs.is_empty())
             };
-            broken.extend(self.ledger(|ledger| ledger.check_loss(self.sites.ack, has)));
+            broken.extend(
+                self.sites_record(|sites_record| sites_record.check_loss(self.sites.ack, has)),
+            );
         } else if !self.is_over() {
             let roles =
                 [0, 1].map(|site| self.running(site).map(|node| node.site().change()).next());
@@ -263,12 +270,12 @@ impl<'a> Pair<'a> {
             ));
         }
         for (rule, what) in &broken {
-            self.demand(false, *rule, || what.clone());
+            self.require(false, *rule, || what.clone());
         }
         // Advances the time, so that the end of the run is reported after the violation causing it.
         self.run_ms(1);
         let is_well = broken.is_empty() && has_settled;
-        is_well.then_some(()).ok_or(Stuck { what: "healthy pair of sites", ms: SETTLING_MS })
+        is_well.then_some(()).ok_or(WaitTimeout { what: "healthy pair of sites", ms: SETTLING_MS })
     }
 
     /// Whether all nodes of one site are the primary, and all of the other its standby.
@@ -288,16 +295,16 @@ impl<'a> Pair<'a> {
 
     /// The end of a run: no hash of the standby has ever differed, and the archive restores the newest
     /// writes across all changes of roles.
-    pub(crate) fn finish(&mut self) -> Result<(), Stuck> {
+    pub(crate) fn finish(&mut self) -> Result<(), WaitTimeout> {
         self.settle()?;
         let standby = 1 - self.primary();
-        let has_lost_objects = self.ledger(|ledger| ledger.has_lost_objects);
+        let has_lost_objects = self.sites_record(|sites_record| sites_record.has_lost_objects);
         for site in self.running(0).chain(self.running(1)).map(|node| node.site()) {
             let is_needless = |detail: &str| !has_lost_objects || detail.contains("hash");
             let mut fills =
                 site.history.iter().skip(1).filter(|event| event.kind == SiteEventKind::Fill);
             let again = fills.find(|event| is_needless(&event.detail));
-            self.demand(again.is_none(), Rule::SameState, || {
+            self.require(again.is_none(), Rule::SameState, || {
                 format!("a standby was filled again: {again:?}")
             });
         }
@@ -310,25 +317,25 @@ impl<'a> Pair<'a> {
             if restored().is_ok_and(|revision| revision >= followed) {
                 return Ok(());
             }
-            self.pass(1_000);
+            self.run_for(1_000);
         }
-        self.demand(false, Rule::ArchiveTruth, || {
+        self.require(false, Rule::ArchiveTruth, || {
             format!("the standby has revision {followed}, a restore gives {:?}", restored())
         });
         Ok(())
     }
 }
 
-impl Deref for Pair<'_> {
-    type Target = Story;
+impl Deref for PairDriver<'_> {
+    type Target = Driver;
 
-    fn deref(&self) -> &Story {
-        self.story
+    fn deref(&self) -> &Driver {
+        self.driver
     }
 }
 
-impl DerefMut for Pair<'_> {
-    fn deref_mut(&mut self) -> &mut Story {
-        self.story
+impl DerefMut for PairDriver<'_> {
+    fn deref_mut(&mut self) -> &mut Driver {
+        self.driver
     }
 }

@@ -4,7 +4,7 @@ use super::{Event, EventKind, Role};
 
 /// The state of a node at one time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum LaneState {
     /// Its process has never been started.
     Absent,
     /// Its process is not running.
@@ -18,7 +18,7 @@ pub enum Standing {
     },
 }
 
-impl Standing {
+impl LaneState {
     /// The state as one character.
     #[must_use]
     pub const fn letter(self) -> char {
@@ -42,36 +42,36 @@ pub struct Span {
     /// The end in simulated microseconds.
     pub until_us: u64,
     /// The state.
-    pub standing: Standing,
+    pub state: LaneState,
 }
 
 /// The current states of all nodes, updated by each event.
 #[derive(Debug, Clone)]
-pub(super) struct Lanes(pub(super) Vec<Standing>);
+pub(super) struct Lanes(pub(super) Vec<LaneState>);
 
 impl Lanes {
     pub(super) fn new(nodes: u32) -> Self {
-        Self((0..nodes).map(|_node| Standing::Absent).collect())
+        Self((0..nodes).map(|_node| LaneState::Absent).collect())
     }
 
     /// Applies an event. Returns the index of the node whose state changed, if any.
     pub(super) fn follow(&mut self, event: &Event) -> Option<usize> {
         let lane = event.node? as usize;
-        let standing = self.0.get_mut(lane)?;
+        let state = self.0.get_mut(lane)?;
         let now = match event.kind {
-            EventKind::Started { .. } => Standing::Up { role: Role::Outsider, term: 0 },
-            EventKind::Stopped => Standing::Down,
-            EventKind::Role { role, term } => Standing::Up { role, term },
+            EventKind::Started { .. } => LaneState::Up { role: Role::Outsider, term: 0 },
+            EventKind::Stopped => LaneState::Down,
+            EventKind::Role { role, term } => LaneState::Up { role, term },
             _ => return None,
         };
-        (std::mem::replace(standing, now) != now).then_some(lane)
+        (std::mem::replace(state, now) != now).then_some(lane)
     }
 }
 
 /// The periods of each node, in order and without gaps.
 pub(super) fn spans(events: &[Event], nodes: u32) -> Vec<Vec<Span>> {
     let mut lanes = Lanes::new(nodes);
-    let first = |standing: &Standing| vec![Span { from_us: 0, until_us: 0, standing: *standing }];
+    let first = |state: &LaneState| vec![Span { from_us: 0, until_us: 0, state: *state }];
     let mut spans: Vec<Vec<Span>> = lanes.0.iter().map(first).collect();
     let mut end_us = 0;
     for event in events {
@@ -81,8 +81,8 @@ pub(super) fn spans(events: &[Event], nodes: u32) -> Vec<Vec<Span>> {
             if let Some(last) = spans.last_mut() {
                 last.until_us = event.at_us;
             }
-            let standing = lanes.0[lane];
-            spans.push(Span { from_us: event.at_us, until_us: event.at_us, standing });
+            let state = lanes.0[lane];
+            spans.push(Span { from_us: event.at_us, until_us: event.at_us, state });
         }
     }
     for spans in &mut spans {
@@ -111,7 +111,7 @@ mod tests {
         let letters = |lane: usize| -> Vec<_> {
             spans[lane]
                 .iter()
-                .map(|span| (span.from_us, span.until_us, span.standing.letter()))
+                .map(|span| (span.from_us, span.until_us, span.state.letter()))
                 .collect()
         };
         assert_eq!(letters(0), [(0, 5, '.'), (5, 7, 'o'), (7, 9, 'L'), (9, 12, 'x')]);

@@ -13,26 +13,29 @@ const WIDTH: usize = 100;
 
 impl fmt::Display for Timeline {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut page =
-            Page { lanes: Lanes::new(self.node_count()), crowd: Crowd::default(), out: formatter };
+        let mut page = TextWriter {
+            lanes: Lanes::new(self.node_count()),
+            writes: WriteSummary::default(),
+            out: formatter,
+        };
         page.out
             .write_str("L leads, f follows, c asks for votes, l learns, o no member, x down\n\n")?;
         for event in self.events() {
             page.event(event)?;
         }
-        page.end_crowd()
+        page.flush_writes()
     }
 }
 
-struct Page<'a, 'b> {
+struct TextWriter<'a, 'b> {
     lanes: Lanes,
-    crowd: Crowd,
+    writes: WriteSummary,
     out: &'a mut fmt::Formatter<'b>,
 }
 
 /// The frequent events since the last line, which are combined into one.
 #[derive(Default)]
-struct Crowd {
+struct WriteSummary {
     last_us: u64,
     acknowledged: u64,
     /// The lowest and the highest acknowledged revision.
@@ -41,12 +44,12 @@ struct Crowd {
     forwarded: u64,
 }
 
-impl Page<'_, '_> {
+impl TextWriter<'_, '_> {
     fn event(&mut self, event: &Event) -> fmt::Result {
-        if self.crowd.take(event) {
+        if self.writes.take(event) {
             return Ok(());
         }
-        self.end_crowd()?;
+        self.flush_writes()?;
         self.lanes.follow(event);
         let mut what = String::new();
         match event.node {
@@ -56,17 +59,17 @@ impl Page<'_, '_> {
         self.line(event.at_us, mark(&event.kind), &what)
     }
 
-    fn end_crowd(&mut self) -> fmt::Result {
-        let crowd = std::mem::take(&mut self.crowd);
-        let Some(what) = crowd.in_words()? else { return Ok(()) };
-        self.line(crowd.last_us, ' ', &what)
+    fn flush_writes(&mut self) -> fmt::Result {
+        let writes = std::mem::take(&mut self.writes);
+        let Some(what) = writes.in_words()? else { return Ok(()) };
+        self.line(writes.last_us, ' ', &what)
     }
 
     /// Writes a line, wrapped to the maximum width.
     fn line(&mut self, at_us: u64, mark: char, what: &str) -> fmt::Result {
         let mut head = format!("{:>11}  ", Seconds(at_us).to_string());
-        for standing in &self.lanes.0 {
-            head.push(standing.letter());
+        for state in &self.lanes.0 {
+            head.push(state.letter());
             head.push(' ');
         }
         let _ = write!(head, " {mark} ");
@@ -81,7 +84,7 @@ impl Page<'_, '_> {
     }
 }
 
-impl Crowd {
+impl WriteSummary {
     fn take(&mut self, event: &Event) -> bool {
         match event.kind {
             EventKind::Acknowledged { revision, .. } => {
@@ -178,8 +181,8 @@ fn what_happened(kind: &EventKind) -> String {
 /// The numbers of the hosts, with the node id where two voters have the same host.
 fn voters(voters: &[Voter]) -> String {
     let show = |voter: &Voter| {
-        let of_place = voters.iter().filter(|other| other.node == voter.node).count();
-        match of_place {
+        let on_host = voters.iter().filter(|other| other.node == voter.node).count();
+        match on_host {
             1 => voter.node.to_string(),
             _ => format!("{} ({:016x})", voter.node, voter.id),
         }

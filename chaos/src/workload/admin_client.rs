@@ -9,13 +9,13 @@ use std::{
     time::Duration,
 };
 
-use mainstay_client::{Answer, CallError, Client, MemberChange, NewMember, TookEffect};
+use mainstay_client::{CallError, Client, MemberChange, NewMember, TookEffect};
 use mainstay_world::Net;
 
 use crate::{
     record::SharedRecord,
     simulated::addresses::peer_address,
-    workload::{Orders, bulk, recording_client},
+    workload::{ClientControl, bulk, recording_client},
 };
 
 /// The timeout of one attempt. It is longer than a leadership transfer may take, because its
@@ -24,7 +24,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// A request to the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Errand {
+pub enum AdminOp {
     /// Transfers the leadership.
     Transfer {
         /// The node that receives the request.
@@ -52,7 +52,7 @@ pub enum Errand {
         through: u32,
     },
     /// Revokes a lease, which deletes its keys.
-    EndLease {
+    RevokeLease {
         /// The node that receives the request.
         through: u32,
         /// The lease.
@@ -82,25 +82,25 @@ pub enum Errand {
         force: bool,
     },
     /// Requests the effect of a removal without executing it (dry run).
-    RehearseRemoval {
+    DryRunRemoval {
         /// The node that receives the request.
         through: u32,
         /// The node id of the member.
         id: u64,
-        /// See [`Errand::RemoveMember`].
+        /// See [`AdminOp::RemoveMember`].
         force: bool,
     },
 }
 
 /// Identifies a request to the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ErrandId(u64);
+pub struct AdminOpId(u64);
 
-/// The outcome of a request, according to its answer.
+/// The outcome of a request, according to its response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ErrandOutcome {
+pub enum AdminOutcome {
     /// The leadership was transferred to this node.
-    Leads(Option<u32>),
+    Transferred(Option<u32>),
     /// The revisions below this one are compacted.
     Compacted(u64),
     /// The keys were written.
@@ -130,120 +130,120 @@ pub enum ErrandOutcome {
 
 /// The requests of a run, and their outcomes.
 #[derive(Debug, Default)]
-pub(super) struct Errands(Mutex<State>);
+pub(super) struct AdminQueue(Mutex<QueueState>);
 
 #[derive(Debug, Default)]
-struct State {
+struct QueueState {
     handed_out: u64,
-    waiting: VecDeque<(ErrandId, Errand)>,
-    outcomes: BTreeMap<ErrandId, ErrandOutcome>,
+    waiting: VecDeque<(AdminOpId, AdminOp)>,
+    outcomes: BTreeMap<AdminOpId, AdminOutcome>,
 }
 
-impl Errands {
-    fn lock(&self) -> MutexGuard<'_, State> {
+impl AdminQueue {
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Orders {
+impl ClientControl {
     /// Sends a request to the operator.
-    pub(crate) fn send(&self, errand: Errand) -> ErrandId {
-        let mut state = self.inner.errands.lock();
+    pub(crate) fn send(&self, op: AdminOp) -> AdminOpId {
+        let mut state = self.inner.admin_ops.lock();
         state.handed_out += 1;
-        let id = ErrandId(state.handed_out);
-        state.waiting.push_back((id, errand));
+        let id = AdminOpId(state.handed_out);
+        state.waiting.push_back((id, op));
         id
     }
 
     /// The outcome of a request; `None` while it is in progress.
     #[must_use]
-    pub(crate) fn outcome(&self, errand: ErrandId) -> Option<ErrandOutcome> {
-        self.inner.errands.lock().outcomes.get(&errand).cloned()
+    pub(crate) fn outcome(&self, op: AdminOpId) -> Option<AdminOutcome> {
+        self.inner.admin_ops.lock().outcomes.get(&op).cloned()
     }
 
     /// The next request that has not been started.
-    pub(super) fn next_errand(&self) -> Option<(ErrandId, Errand)> {
-        self.inner.errands.lock().waiting.pop_front()
+    pub(super) fn next_admin_op(&self) -> Option<(AdminOpId, AdminOp)> {
+        self.inner.admin_ops.lock().waiting.pop_front()
     }
 }
 
-/// The operator; see the module comment.
+/// Executes the requests of the operator through the HTTP API.
 #[derive(Clone)]
-pub(super) struct Operator {
+pub(super) struct AdminClient {
     /// A client for each node.
     clients: Arc<[Client]>,
     record: SharedRecord,
-    orders: Orders,
+    control: ClientControl,
 }
 
-impl Operator {
+impl AdminClient {
     pub(super) fn new(
-        places: u32,
+        host_count: u32,
         net: &Arc<dyn Net>,
         record: SharedRecord,
-        orders: Orders,
+        control: ClientControl,
     ) -> Self {
         let credentials = record.lock().credentials.clone();
         let client = |node| {
             let credentials = credentials.clone();
             recording_client::client(Arc::clone(net), &[node], ATTEMPT_TIMEOUT, false, credentials)
         };
-        let clients = (0..places).map(client);
-        Self { clients: clients.collect(), record, orders }
+        let clients = (0..host_count).map(client);
+        Self { clients: clients.collect(), record, control }
     }
 
     /// Executes a request.
-    pub(super) async fn carry_out(self, (id, errand): (ErrandId, Errand)) {
-        let outcome = match errand {
-            Errand::Transfer { through, to } => self.transfer(through, to).await,
-            Errand::Compact { through } => self.compact(through).await,
-            Errand::WriteMany { through, keys, ttl_ms } => {
+    pub(super) async fn execute(self, (id, op): (AdminOpId, AdminOp)) {
+        let outcome = match op {
+            AdminOp::Transfer { through, to } => self.transfer(through, to).await,
+            AdminOp::Compact { through } => self.compact(through).await,
+            AdminOp::WriteMany { through, keys, ttl_ms } => {
                 let written = bulk::write(self.of(through), keys, ttl_ms).await;
-                written.map(|lease| ErrandOutcome::Written { lease })
+                written.map(|lease| AdminOutcome::Written { lease })
             }
-            Errand::DeleteMany { through } => {
-                bulk::delete(self.of(through)).await.map(|()| ErrandOutcome::Deleted)
+            AdminOp::DeleteMany { through } => {
+                bulk::delete(self.of(through)).await.map(|()| AdminOutcome::Deleted)
             }
-            Errand::EndLease { through, lease } => {
+            AdminOp::RevokeLease { through, lease } => {
                 let revoked = self.of(through).lease_revoke(lease).await;
-                revoked.map(|_answer| ErrandOutcome::Deleted)
+                revoked.map(|_response| AdminOutcome::Deleted)
             }
-            Errand::AddMember { through, node } => {
+            AdminOp::AddMember { through, node } => {
                 let member = NewMember { peer_address: peer_address(node), id: None };
                 changed(self.of(through).add_member(&member, false).await)
             }
-            Errand::PromoteMember { through, id } => {
+            AdminOp::PromoteMember { through, id } => {
                 changed(self.of(through).promote_member(&id.to_string(), false).await)
             }
-            Errand::RemoveMember { through, id, force } => {
+            AdminOp::RemoveMember { through, id, force } => {
                 changed(self.of(through).remove_member(&id.to_string(), force, false).await)
             }
-            Errand::RehearseRemoval { through, id, force } => {
+            AdminOp::DryRunRemoval { through, id, force } => {
                 changed(self.of(through).remove_member(&id.to_string(), force, true).await)
             }
         };
-        self.orders.inner.errands.lock().outcomes.insert(
+        self.control.inner.admin_ops.lock().outcomes.insert(
             id,
             outcome.unwrap_or_else(|error| {
                 if error.took_effect == TookEffect::No {
-                    ErrandOutcome::Refused { code: error.code().unwrap_or("not_sent").to_owned() }
+                    AdminOutcome::Refused { code: error.code().unwrap_or("not_sent").to_owned() }
                 } else {
-                    ErrandOutcome::Unknown
+                    AdminOutcome::Unknown
                 }
             }),
         );
     }
 
-    async fn transfer(&self, through: u32, to: Option<u32>) -> Result<ErrandOutcome, CallError> {
+    async fn transfer(&self, through: u32, to: Option<u32>) -> Result<AdminOutcome, CallError> {
         let to = to.map(|node| format!("n{node}"));
-        let answer = self.of(through).transfer_leadership(to.as_deref()).await?;
-        Ok(ErrandOutcome::Leads(self.record.lock().node_of(answer.value.leader)))
+        let response = self.of(through).transfer_leadership(to.as_deref()).await?;
+        Ok(AdminOutcome::Transferred(self.record.lock().node_of(response.value.leader)))
     }
 
-    async fn compact(&self, through: u32) -> Result<ErrandOutcome, CallError> {
+    async fn compact(&self, through: u32) -> Result<AdminOutcome, CallError> {
         let revision = self.of(through).cluster().await?.value.revision;
-        let answer = self.of(through).compact(revision).await?;
-        Ok(ErrandOutcome::Compacted(answer.value.compact_revision))
+        let response = self.of(through).compact(revision).await?;
+        Ok(AdminOutcome::Compacted(response.value.compact_revision))
     }
 
     fn of(&self, node: u32) -> &Client {
@@ -251,7 +251,9 @@ impl Operator {
     }
 }
 
-fn changed(answer: Result<Answer<MemberChange>, CallError>) -> Result<ErrandOutcome, CallError> {
-    let MemberChange { change, id, replaces, .. } = answer?.value;
-    Ok(ErrandOutcome::Members { change, id, replaces })
+fn changed(
+    response: Result<mainstay_client::Answer<MemberChange>, CallError>,
+) -> Result<AdminOutcome, CallError> {
+    let MemberChange { change, id, replaces, .. } = response?.value;
+    Ok(AdminOutcome::Members { change, id, replaces })
 }

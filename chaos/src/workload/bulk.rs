@@ -31,7 +31,7 @@ pub(super) async fn write(
                 want_previous: false,
             })
         };
-        carry_out(client, (first..keys.min(first + PUTS)).map(put).collect()).await?;
+        execute(client, (first..keys.min(first + PUTS)).map(put).collect()).await?;
     }
     Ok(lease)
 }
@@ -39,10 +39,10 @@ pub(super) async fn write(
 /// Deletes all these keys with one command.
 pub(super) async fn delete(client: &Client) -> Result<(), CallError> {
     let range = KeyRange::prefix(Bytes::from_static(PREFIX));
-    carry_out(client, vec![Operation::Delete(Delete { range, want_previous: false })]).await
+    execute(client, vec![Operation::Delete(Delete { range, want_previous: false })]).await
 }
 
-async fn carry_out(client: &Client, success: Vec<Operation>) -> Result<(), CallError> {
+async fn execute(client: &Client, success: Vec<Operation>) -> Result<(), CallError> {
     let txn = Txn { compares: Vec::new(), success, failure: Vec::new() };
-    client.txn(TxnRequest::new(txn)).await.map(|_answer| ())
+    client.txn(TxnRequest::new(txn)).await.map(|_response| ())
 }

@@ -6,22 +6,22 @@ use bytes::Bytes;
 use mainstay_world as world;
 
 use crate::{
-    history::{Answer, Call, Consistency, Expected, Origin, Outcome},
-    workload::{Orders, Workload, recording_client::Caller},
+    history::{Call, Consistency, ExpectedState, Origin, Outcome, Response},
+    workload::{ClientControl, Workload, recording_client::RecordingClient},
 };
 
 /// Sends requests until the clients are stopped.
-pub(super) async fn run(mut caller: Caller, workload: Workload, orders: Orders) {
+pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control: ClientControl) {
     let mut written = 0;
     let mut seen: Option<(Bytes, u64, Bytes)> = None;
-    while !orders.is_stopped() {
-        let think_ms = caller.dice.between(workload.think_ms.clone());
+    while !control.is_stopped() {
+        let think_ms = caller.rng.between(workload.think_ms.clone());
         world::sleep(Duration::from_millis(think_ms)).await;
-        let key = key(caller.dice.below(workload.keys));
+        let key = key(caller.rng.below(workload.keys));
         written += 1;
         let value = value(caller.number, written, workload.value_len);
-        let stale = caller.dice.percent(workload.stale_percent);
-        let call = match caller.dice.below(100) {
+        let stale = caller.rng.percent(workload.stale_percent);
+        let call = match caller.rng.below(100) {
             _ if stale => Call::Get { key, consistency: Consistency::Stale },
             0..41 => {
                 let origin = caller.next_origin().await;
@@ -38,17 +38,17 @@ pub(super) async fn run(mut caller: Caller, workload: Workload, orders: Orders) 
         let outcome = call_and_perhaps_again(&mut caller, call.clone()).await;
         if let (
             Call::Get { key, .. },
-            Outcome::Ok { answer: Answer::Got { found: Some(found), .. }, .. },
+            Outcome::Ok { response: Response::Got { found: Some(found), .. }, .. },
         ) = (call, outcome)
         {
             seen = Some((key, found.mod_revision, found.value));
         }
     }
-    orders.one_stopped();
+    control.client_stopped();
 }
 
 /// Repeats an identifiable write if its outcome is unknown, and occasionally without a reason.
-async fn call_and_perhaps_again(caller: &mut Caller, call: Call) -> Outcome {
+async fn call_and_perhaps_again(caller: &mut RecordingClient, call: Call) -> Outcome {
     let outcome = caller.call(call.clone()).await;
     if call.origin() == &Origin::Unnumbered {
         return outcome;
@@ -59,39 +59,45 @@ async fn call_and_perhaps_again(caller: &mut Caller, call: Call) -> Outcome {
         caller.drop_session();
     }
     let again = match outcome {
-        Outcome::Unknown => caller.dice.percent(80),
-        _ => caller.dice.percent(5),
+        Outcome::Unknown => caller.rng.percent(80),
+        _ => caller.rng.percent(5),
     };
     if again { caller.call(call).await } else { outcome }
 }
 
 fn expectation(
-    caller: &mut Caller,
+    caller: &mut RecordingClient,
     key: Bytes,
     seen: Option<(Bytes, u64, Bytes)>,
-) -> (Bytes, Expected) {
+) -> (Bytes, ExpectedState) {
     match seen {
-        Some((key, _revision, value)) if caller.dice.percent(30) => (key, Expected::Value(value)),
-        Some((key, revision, _value)) => (key, Expected::ModRevision(revision)),
-        None => (key, Expected::Absent),
+        Some((key, _revision, value)) if caller.rng.percent(30) => {
+            (key, ExpectedState::Value(value))
+        }
+        Some((key, revision, _value)) => (key, ExpectedState::ModRevision(revision)),
+        None => (key, ExpectedState::Absent),
     }
 }
 
 /// Reads every key through every node, so that the checkers can find lost writes.
-pub(super) async fn read_all(mut caller: Caller, workload: &Workload, orders: &Orders) {
+pub(super) async fn read_all(
+    mut caller: RecordingClient,
+    workload: &Workload,
+    control: &ClientControl,
+) {
     let nodes = caller.record.lock().in_use.clone();
     for node in nodes {
-        caller.stay_with(node);
+        caller.pin_to(node);
         for number in 0..workload.keys {
             let call = Call::Get { key: key(number), consistency: Consistency::Linearizable };
             if matches!(caller.call(call).await, Outcome::Ok { .. }) {
-                orders.one_checked();
+                control.one_checked();
             } else {
                 break;
             }
         }
     }
-    orders.check_ended();
+    control.check_ended();
 }
 
 fn key(number: u64) -> Bytes {

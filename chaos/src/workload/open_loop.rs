@@ -1,8 +1,9 @@
-//! Crowds: open-loop load generators, which call at a fixed rate through the Rust client without
-//! waiting for answers.
+//! Open-loop load generators, which call at a fixed rate through the Rust client without
+//! waiting for responses.
 //!
-//! A crowd has its own host, so nodes treat it as one client, separate from those of the workload.
-//! Its calls are too many for the history; they are only counted, and use separate keys.
+//! An open-loop client has its own host, so nodes treat it as one client, separate from those of
+//! the workload. Its calls are too many for the history; they are only counted, and use separate
+//! keys.
 
 use std::{
     ops::Range,
@@ -15,12 +16,12 @@ use mainstay_world::{self as world, Buggify, Instant, Listener, Net, NetFuture, 
 
 use crate::simulated::addresses::{client_address, client_url};
 
-/// The time to live of the lease that a crowd keeps.
+/// The time to live of the lease that an open-loop client keeps.
 const LEASE_TTL: Duration = Duration::from_secs(3);
 
-/// The parameters of a crowd.
+/// The parameters of an open-loop client.
 #[derive(Debug, Clone)]
-pub struct Crowd {
+pub struct OpenLoopClient {
     /// The nodes that it knows, in the order of preference.
     pub nodes: Vec<u32>,
     /// The number of its calls.
@@ -28,31 +29,31 @@ pub struct Crowd {
     /// The time over which they are spread, in milliseconds.
     pub within_ms: u64,
     /// The operation that each call performs.
-    pub deed: Deed,
+    pub op: OpenLoopOp,
     /// The timeout of a call in milliseconds.
     pub timeout_ms: u64,
     /// Whether the same program keeps a lease meanwhile.
     pub keeps_lease: bool,
 }
 
-/// One call of a crowd.
+/// One call of an open-loop client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Deed {
+pub enum OpenLoopOp {
     /// Writes a value of this many bytes.
     Put(usize),
-    /// Lists the crowd's keys.
+    /// Lists the client's keys.
     Scan,
     /// A new program connects and reads its configuration, then writes a key.
-    Return,
+    Reconnect,
 }
 
-/// The outcomes of a crowd's calls, updated while the simulation runs.
+/// The outcomes of an open-loop client's calls, updated while the simulation runs.
 #[derive(Debug, Clone, Default)]
-pub struct Tally(Arc<Mutex<Counted>>);
+pub struct OpenLoopStats(Arc<Mutex<OpenLoopCounts>>);
 
-/// The content of a [`Tally`]. Times are simulated milliseconds.
+/// The content of a [`OpenLoopStats`]. Times are simulated milliseconds.
 #[derive(Debug, Default)]
-pub struct Counted {
+pub struct OpenLoopCounts {
     /// When each successful call ended.
     pub served_ms: Vec<u64>,
     /// The calls that failed, and when.
@@ -65,9 +66,9 @@ pub struct Counted {
     pub is_done: bool,
 }
 
-impl Tally {
+impl OpenLoopStats {
     /// Locks the counts.
-    pub fn lock(&self) -> MutexGuard<'_, Counted> {
+    pub fn lock(&self) -> MutexGuard<'_, OpenLoopCounts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -85,7 +86,7 @@ impl Tally {
     }
 }
 
-impl Crowd {
+impl OpenLoopClient {
     /// Small writes at `per_second` for `ms` milliseconds.
     #[must_use]
     pub fn writing(nodes: &[u32], per_second: u64, ms: u64) -> Self {
@@ -93,15 +94,15 @@ impl Crowd {
             nodes: nodes.to_vec(),
             calls: u32::try_from(per_second * ms / 1_000).unwrap_or(u32::MAX),
             within_ms: ms,
-            deed: Deed::Put(8),
+            op: OpenLoopOp::Put(8),
             timeout_ms: 2_000,
             keeps_lease: false,
         }
     }
 
     /// Makes all calls.
-    pub(crate) async fn run(self, net: impl Net + 'static, buggify: Buggify, tally: Tally) {
-        let net: Arc<dyn Net> = Arc::new(CountingNet { net, tally: tally.clone() });
+    pub(crate) async fn run(self, net: impl Net + 'static, buggify: Buggify, stats: OpenLoopStats) {
+        let net: Arc<dyn Net> = Arc::new(CountingNet { net, stats: stats.clone() });
         let program = || Client::simulated(Arc::clone(&net), self.options(), buggify.clone());
         let shared = program();
         let lease = if self.keeps_lease { Some(shared.keep_lease(LEASE_TTL).await) } else { None };
@@ -111,15 +112,15 @@ impl Crowd {
             if due > Instant::now() {
                 world::sleep_until(due).await;
             }
-            let client = if self.deed == Deed::Return { program() } else { shared.clone() };
-            calls.push(world::spawn(self.deed.count(client, tally.clone())));
+            let client = if self.op == OpenLoopOp::Reconnect { program() } else { shared.clone() };
+            calls.push(world::spawn(self.op.count(client, stats.clone())));
         }
-        tally.lock().lost_lease =
+        stats.lock().lost_lease =
             lease.is_some_and(|lease| !lease.is_ok_and(|lease| lease.is_sure()));
         for call in calls {
             let _ended = call.await;
         }
-        tally.lock().is_done = true;
+        stats.lock().is_done = true;
     }
 
     fn options(&self) -> ClientOptions {
@@ -136,18 +137,18 @@ impl Crowd {
     }
 }
 
-impl Deed {
-    async fn count(self, client: Client, tally: Tally) {
-        let outcome = self.carry_out(&client).await;
+impl OpenLoopOp {
+    async fn count(self, client: Client, stats: OpenLoopStats) {
+        let outcome = self.execute(&client).await;
         let now = turmoil::sim_elapsed().unwrap_or_default();
         let now_ms = whole_ms(now);
         match outcome {
-            Ok(()) => tally.lock().served_ms.push(now_ms),
-            Err(error) => tally.lock().failed.push((now_ms, error)),
+            Ok(()) => stats.lock().served_ms.push(now_ms),
+            Err(error) => stats.lock().failed.push((now_ms, error)),
         }
     }
 
-    async fn carry_out(self, client: &Client) -> Result<(), CallError> {
+    async fn execute(self, client: &Client) -> Result<(), CallError> {
         let len = match self {
             Self::Put(len) => len,
             Self::Scan => {
@@ -158,7 +159,7 @@ impl Deed {
                 };
                 return client.page(&keys).await.map(drop);
             }
-            Self::Return => client.get("crowd/configuration").await.map(|_answer| 8)?,
+            Self::Reconnect => client.get("crowd/configuration").await.map(|_response| 8)?,
         };
         client.put(PutRequest::new("crowd/key", vec![b'x'; len])).await.map(drop)
     }
@@ -167,12 +168,12 @@ impl Deed {
 /// A network that counts the attempts to connect.
 struct CountingNet<N> {
     net: N,
-    tally: Tally,
+    stats: OpenLoopStats,
 }
 
 impl<N: Net> Net for CountingNet<N> {
     fn connect<'a>(&'a self, address: &'a str) -> NetFuture<'a, Stream> {
-        self.tally.lock().dialled.push(address.to_owned());
+        self.stats.lock().dialled.push(address.to_owned());
         self.net.connect(address)
     }
 

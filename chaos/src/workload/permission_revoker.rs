@@ -17,7 +17,7 @@ use crate::{
     checkers::{Rule, Violation},
     record::SharedRecord,
     simulated::addresses::client_url,
-    workload::{Orders, recording_client::now_us},
+    workload::{ClientControl, recording_client::now_us},
 };
 
 /// Both the user name and the password with which all other clients log in.
@@ -33,21 +33,21 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(800);
 /// The pause between two attempts of the administrator.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// See the module comment.
-pub(super) struct Revoker {
+/// Grants and revokes a permission in turn, and checks that each revocation holds at once.
+pub(super) struct PermissionRevoker {
     root: Client,
     /// A client of the user for each node.
     user: Vec<Client>,
     record: SharedRecord,
-    orders: Orders,
+    control: ClientControl,
 }
 
-impl Revoker {
+impl PermissionRevoker {
     pub(super) fn new(
-        places: u32,
+        host_count: u32,
         net: &Arc<dyn Net>,
         record: SharedRecord,
-        orders: Orders,
+        control: ClientControl,
     ) -> Self {
         let client = |name: &str, nodes: &[u32]| {
             let endpoints = nodes
@@ -64,28 +64,28 @@ impl Revoker {
             Client::new(Arc::clone(net), options)
                 .with_credentials(Some(Credentials::new(name, name)))
         };
-        let all: Vec<u32> = (0..places).collect();
+        let all: Vec<u32> = (0..host_count).collect();
         Self {
             root: client(ROOT, &all),
             user: all.iter().map(|node| client(USER, &[*node])).collect(),
             record,
-            orders,
+            control,
         }
     }
 
     pub(super) async fn run(self) {
         self.enable().await;
-        while !self.orders.is_stopped() {
+        while !self.control.is_stopped() {
             self.change(self.permission(true)).await;
             // Waits until the permission works, so that later refusals are due to the revocation.
-            while !self.orders.is_stopped() && !self.attempts().await.contains(&true) {
+            while !self.control.is_stopped() && !self.attempts().await.contains(&true) {
                 world::sleep(PAUSE).await;
             }
             if self.change(self.permission(false)).await {
-                self.demand_refusals().await;
+                self.require_refusals().await;
             }
         }
-        self.orders.one_stopped();
+        self.control.client_stopped();
     }
 
     /// Adds the users and enables authentication.
@@ -122,10 +122,10 @@ impl Revoker {
 
     /// Repeats a change until it is acknowledged; returns false if the clients stop before.
     async fn change(&self, change: AuthChange) -> bool {
-        while !self.orders.is_stopped() {
+        while !self.control.is_stopped() {
             match self.root.change_auth(&change).await {
                 Ok(_changed) => return true,
-                // An earlier attempt without an answer took effect.
+                // An earlier attempt without a response took effect.
                 Err(error) if is_done(&error) => return true,
                 Err(_temporary) => world::sleep(PAUSE).await,
             }
@@ -133,7 +133,7 @@ impl Revoker {
         false
     }
 
-    async fn demand_refusals(&self) {
+    async fn require_refusals(&self) {
         for (node, succeeded) in (0..).zip(self.attempts().await) {
             if succeeded {
                 let what = "a request began after the permission was revoked, and was carried out";

@@ -1,9 +1,9 @@
-//! A resident: a client that always writes to the same node and renews a lease there, even after
+//! A client that always writes to the same node and renews a lease there, even after
 //! errors.
 //!
-//! Clients that change nodes after an error hide the nodes that do not serve requests. A resident
-//! shows for how long its node was unavailable. It retries soon after an error, and otherwise sends
-//! few requests.
+//! Clients that change nodes after an error hide the nodes that do not serve requests. A pinned
+//! client shows for how long its node was unavailable. It retries soon after an error, and
+//! otherwise sends few requests.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use bytes::Bytes;
 use mainstay_world as world;
 
 use crate::{
-    history::{Answer, Call, Origin, Outcome},
-    workload::{Orders, recording_client::Caller},
+    history::{Call, Origin, Outcome, Response},
+    workload::{ClientControl, recording_client::RecordingClient},
 };
 
 /// The time to live of its lease: twice the time for which a healthy node may refuse requests, plus
@@ -23,10 +23,10 @@ pub(crate) const TTL_MS: u64 = 5_000;
 const WRITES_PER_RENEWAL: u64 = 3;
 
 /// Sends requests until the clients are stopped.
-pub(super) async fn run(mut caller: Caller, orders: Orders) {
+pub(super) async fn run(mut caller: RecordingClient, control: ClientControl) {
     let mut lease = None;
     let mut calls = 0_u64;
-    while !orders.is_stopped() {
+    while !control.is_stopped() {
         let call = match lease {
             None => Call::LeaseGrant { ttl_ms: TTL_MS },
             Some(lease) if calls.is_multiple_of(WRITES_PER_RENEWAL + 1) => {
@@ -39,23 +39,23 @@ pub(super) async fn run(mut caller: Caller, orders: Orders) {
             // The same call is retried, so that the renewal of the lease is not delayed by a whole
             // cycle.
             Outcome::Refused { .. } | Outcome::Unknown => 20..=60,
-            Outcome::Ok { answer, .. } => {
-                match answer {
-                    Answer::LeaseGranted { lease: granted, .. } => lease = Some(*granted),
-                    Answer::LeaseKeptAlive { ttl_ms: None } => lease = None,
+            Outcome::Ok { response, .. } => {
+                match response {
+                    Response::LeaseGranted { lease: granted, .. } => lease = Some(*granted),
+                    Response::LeaseKeptAlive { ttl_ms: None } => lease = None,
                     _ => {}
                 }
                 calls += 1;
                 200..=300
             }
         };
-        let think_ms = caller.dice.between(think_ms);
+        let think_ms = caller.rng.between(think_ms);
         world::sleep(Duration::from_millis(think_ms)).await;
     }
-    orders.one_stopped();
+    control.client_stopped();
 }
 
-fn put(caller: &Caller, calls: u64) -> Call {
+fn put(caller: &RecordingClient, calls: u64) -> Call {
     Call::Put {
         key: Bytes::from(format!("resident/{}", caller.number)),
         value: Bytes::from(format!("{}-{calls}", caller.number)),

@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_client::{
-    AnswerHeader, CallError, Client, ClientOptions, Consistency as AskedConsistency, Credentials,
-    DeleteRequest, GetRequest, Origin as AskedOrigin, PutRequest, Staleness as ToldStaleness,
+    AnswerHeader, CallError, Client, ClientOptions, Consistency as ClientConsistency, Credentials,
+    DeleteRequest, GetRequest, Origin as ClientOrigin, PutRequest, Staleness as ClientStaleness,
     TookEffect, TxnRequest,
     command::{Compare, KeyRange, Operand, Operation, Put, Relation, Txn},
 };
@@ -13,10 +13,11 @@ use mainstay_world::Net;
 
 use crate::{
     history::{
-        Answer, Call, Consistency, Expected, Found, OperationId, Origin, Outcome, Staleness,
+        Call, Consistency, ExpectedState, FoundValue, OperationId, Origin, Outcome, Response,
+        Staleness,
     },
     record::SharedRecord,
-    rng::Dice,
+    rng::Rng,
     simulated::addresses::client_url,
     workload::etcd::EtcdCalls,
 };
@@ -27,14 +28,14 @@ const TIMEOUT: Duration = Duration::from_millis(3_000);
 /// The timeout of one attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// The timeout of an attempt by a resident. It is short, because residents measure how soon the
-/// node serves requests again.
-const RESIDENT_TIMEOUT: Duration = Duration::from_millis(300);
+/// The timeout of an attempt by a pinned client. It is short, because pinned clients measure how
+/// soon the node serves requests again.
+const PINNED_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// A client; see the module comment.
-pub(super) struct Caller {
+/// A client that records each call and its outcome in the history.
+pub(super) struct RecordingClient {
     pub(super) number: u32,
-    pub(super) dice: Dice,
+    pub(super) rng: Rng,
     pub(super) record: SharedRecord,
     /// A client for each host, and optionally one that knows all nodes.
     of_node: Vec<Client>,
@@ -43,25 +44,25 @@ pub(super) struct Caller {
     etcd: Option<EtcdCalls>,
     node: u32,
     /// Whether the client always uses the same node, even after errors.
-    stays: bool,
-    session: Option<Numbered>,
+    is_pinned: bool,
+    session: Option<ManualSession>,
 }
 
 /// A session in which this client numbers the writes itself, so that it can repeat them.
 #[derive(Debug, Clone, Copy)]
-struct Numbered {
+struct ManualSession {
     session: u64,
     last: u64,
 }
 
-/// The outcome of a call, and the id of the member that answered.
-type Ended = (Outcome, Option<u64>);
+/// The outcome of a call, and the id of the member that responded.
+type CallResult = (Outcome, Option<u64>);
 
-impl Caller {
+impl RecordingClient {
     pub(super) fn new(
         number: u32,
-        places: u32,
-        mut dice: Dice,
+        host_count: u32,
+        mut rng: Rng,
         net: Arc<dyn Net>,
         record: SharedRecord,
     ) -> Self {
@@ -70,35 +71,35 @@ impl Caller {
             client(Arc::clone(&net), order, ATTEMPT_TIMEOUT, discover, credentials.clone())
         };
         let mut order = record.lock().in_use.clone();
-        dice.shuffle(&mut order);
+        rng.shuffle(&mut order);
         // If spare hosts exist, nodes may join later, and a client that knows all nodes must
         // discover them.
-        let discover = places as usize > order.len();
+        let discover = host_count as usize > order.len();
         Self {
             number,
-            of_node: (0..places).map(|node| client(&[node], false)).collect(),
+            of_node: (0..host_count).map(|node| client(&[node], false)).collect(),
             roaming: (number % 2 == 1).then(|| client(&order, discover)),
             etcd: None,
             node: order[0],
-            stays: false,
-            dice,
+            is_pinned: false,
+            rng,
             record,
             session: None,
         }
     }
 
     /// Makes the client use the etcd API: one node at a time, and without retries.
-    pub(super) fn over_etcd(mut self, places: u32, net: Arc<dyn Net>) -> Self {
-        self.etcd = Some(EtcdCalls::new(places, net, self.record.clone()));
+    pub(super) fn over_etcd(mut self, host_count: u32, net: Arc<dyn Net>) -> Self {
+        self.etcd = Some(EtcdCalls::new(host_count, net, self.record.clone()));
         self
     }
 
-    /// Makes the client a resident of this node.
+    /// Makes the client pinned to this node.
     pub(super) fn of(mut self, node: u32, net: Arc<dyn Net>) -> Self {
         let credentials = self.record.lock().credentials.clone();
-        self.of_node[node as usize] = client(net, &[node], RESIDENT_TIMEOUT, false, credentials);
-        self.record.lock().history.residents.insert(self.number);
-        self.stay_with(node);
+        self.of_node[node as usize] = client(net, &[node], PINNED_TIMEOUT, false, credentials);
+        self.record.lock().history.pinned_clients.insert(self.number);
+        self.pin_to(node);
         self
     }
 
@@ -121,16 +122,16 @@ impl Caller {
     }
 
     /// Changes to the next node.
-    pub(super) fn move_on(&mut self) {
+    pub(super) fn switch_node(&mut self) {
         let record = self.record.lock();
         let after = record.in_use.iter().find(|node| **node > self.node);
         self.node = after.or(record.in_use.first()).copied().unwrap_or(self.node);
     }
 
     /// Uses only this node from now on.
-    pub(super) fn stay_with(&mut self, node: u32) {
+    pub(super) fn pin_to(&mut self, node: u32) {
         self.roaming = None;
-        self.stays = true;
+        self.is_pinned = true;
         self.node = node;
     }
 
@@ -142,15 +143,15 @@ impl Caller {
     pub(super) async fn call(&mut self, call: Call) -> Outcome {
         let id = self.begin(call.clone());
         let (outcome, member) = match &self.etcd {
-            Some(etcd) => etcd.carry_out(self.node, &call, &mut self.dice).await,
-            None => self.carry_out(&call).await,
+            Some(etcd) => etcd.execute(self.node, &call, &mut self.rng).await,
+            None => self.execute(&call).await,
         };
         let settled = matches!(outcome, Outcome::Ok { .. });
         self.end(id, member, outcome.clone());
         // Clients of the etcd API also change nodes without an error, to detect nodes that lag
         // behind.
-        if !self.stays && (!settled || self.etcd.is_some() && self.dice.percent(10)) {
-            self.move_on();
+        if !self.is_pinned && (!settled || self.etcd.is_some() && self.rng.percent(10)) {
+            self.switch_node();
         }
         outcome
     }
@@ -165,78 +166,79 @@ impl Caller {
         record.returned(now_us(), id, node, outcome);
     }
 
-    async fn carry_out(&self, call: &Call) -> Ended {
+    async fn execute(&self, call: &Call) -> CallResult {
         let client = self.client();
         match call {
             Call::Put { key, value, lease, origin } => {
                 let request = PutRequest {
                     lease: *lease,
-                    origin: asked(origin),
+                    origin: client_origin(origin),
                     ..PutRequest::new(key.clone(), value.clone())
                 };
-                let answer = client.put(request).await.map(|answer| {
-                    let created = answer.value.created;
-                    (answer.header, answer.value.revision, Answer::Put { created })
+                let response = client.put(request).await.map(|response| {
+                    let created = response.value.created;
+                    (response.header, response.value.revision, Response::Put { created })
                 });
-                ended(answer, true)
+                to_result(response, true)
             }
             Call::Get { key, consistency } => {
                 let consistency = match consistency {
-                    Consistency::Linearizable => AskedConsistency::Linearizable,
-                    Consistency::Stale => AskedConsistency::Stale,
+                    Consistency::Linearizable => ClientConsistency::Linearizable,
+                    Consistency::Stale => ClientConsistency::Stale,
                     Consistency::Past(_) => unreachable!("only etcd's clients read the past"),
                 };
                 let request = GetRequest { consistency, ..GetRequest::new(key.clone()) };
-                let answer = client.get(request).await.map(|answer| {
-                    let found = answer
-                        .value
-                        .map(|pair| Found { value: pair.value, mod_revision: pair.mod_revision });
-                    let staleness = answer.header.staleness.map(|staleness| match staleness {
-                        ToldStaleness::Ms(ms) => Staleness::Ms(ms),
-                        ToldStaleness::Unknown => Staleness::Unknown,
+                let response = client.get(request).await.map(|response| {
+                    let found = response.value.map(|pair| FoundValue {
+                        value: pair.value,
+                        mod_revision: pair.mod_revision,
                     });
-                    (answer.header, answer.header.revision, Answer::Got { found, staleness })
+                    let staleness = response.header.staleness.map(|staleness| match staleness {
+                        ClientStaleness::Ms(ms) => Staleness::Ms(ms),
+                        ClientStaleness::Unknown => Staleness::Unknown,
+                    });
+                    (response.header, response.header.revision, Response::Got { found, staleness })
                 });
-                ended(answer, false)
+                to_result(response, false)
             }
             Call::Delete { key, origin } => {
                 let request = DeleteRequest {
                     key: key.clone(),
                     if_mod_revision: None,
-                    origin: asked(origin),
+                    origin: client_origin(origin),
                 };
-                let answer = client.delete(request).await.map(|answer| {
-                    let deleted = answer.value.deleted > 0;
-                    (answer.header, answer.value.revision, Answer::Deleted { deleted })
+                let response = client.delete(request).await.map(|response| {
+                    let deleted = response.value.deleted > 0;
+                    (response.header, response.value.revision, Response::Deleted { deleted })
                 });
-                ended(answer, true)
+                to_result(response, true)
             }
             Call::CompareAndSet { key, expected, value, lease, origin } => {
                 let txn = compare_and_set(key, expected, value, *lease);
-                let request = TxnRequest { origin: asked(origin), ..TxnRequest::new(txn) };
-                let answer = client.txn(request).await.map(|answer| {
-                    let succeeded = answer.value.outcome.succeeded;
-                    (answer.header, answer.value.revision, Answer::Compared { succeeded })
+                let request = TxnRequest { origin: client_origin(origin), ..TxnRequest::new(txn) };
+                let response = client.txn(request).await.map(|response| {
+                    let succeeded = response.value.outcome.succeeded;
+                    (response.header, response.value.revision, Response::Compared { succeeded })
                 });
-                ended(answer, true)
+                to_result(response, true)
             }
             Call::LeaseGrant { ttl_ms } => {
-                let answer = client.lease_grant(*ttl_ms, 0).await.map(|answer| {
-                    let granted = Answer::LeaseGranted {
-                        lease: answer.value.id,
-                        ttl_ms: answer.value.ttl_ms,
+                let response = client.lease_grant(*ttl_ms, 0).await.map(|response| {
+                    let granted = Response::LeaseGranted {
+                        lease: response.value.id,
+                        ttl_ms: response.value.ttl_ms,
                     };
-                    (answer.header, answer.header.revision, granted)
+                    (response.header, response.header.revision, granted)
                 });
-                ended(answer, true)
+                to_result(response, true)
             }
             Call::LeaseKeepAlive { lease } => kept_alive(client.lease_keep_alive(*lease).await),
             Call::LeaseRevoke { lease } => {
-                let answer = client.lease_revoke(*lease).await.map(|answer| {
-                    let deleted = answer.value.deleted;
-                    (answer.header, answer.value.revision, Answer::LeaseRevoked { deleted })
+                let response = client.lease_revoke(*lease).await.map(|response| {
+                    let deleted = response.value.deleted;
+                    (response.header, response.value.revision, Response::LeaseRevoked { deleted })
                 });
-                ended(answer, true)
+                to_result(response, true)
             }
             Call::LeaseTimeToLive { .. } | Call::Compact { .. } => {
                 unreachable!("only etcd's clients ask for this")
@@ -250,14 +252,14 @@ impl Caller {
         if self.etcd.is_some() {
             return Origin::Unnumbered;
         }
-        match self.dice.below(3) {
+        match self.rng.below(3) {
             0 => Origin::Unnumbered,
-            1 => Origin::Key(Bytes::from(format!("{:016x}", self.dice.next_u64()))),
+            1 => Origin::Key(Bytes::from(format!("{:016x}", self.rng.next_u64()))),
             _ => {
                 if self.session.is_none() {
                     let opened = self.client().open_session().await.ok();
                     self.session =
-                        opened.map(|session| Numbered { session: session.id(), last: 0 });
+                        opened.map(|session| ManualSession { session: session.id(), last: 0 });
                 }
                 match &mut self.session {
                     Some(numbered) => {
@@ -308,10 +310,13 @@ pub(super) fn now_us() -> u64 {
         .map_or(0, |elapsed| u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX))
 }
 
-fn ended(answer: Result<(AnswerHeader, u64, Answer), CallError>, writes: bool) -> Ended {
-    match answer {
-        Ok((header, revision, answer)) => {
-            let outcome = Outcome::Ok { revision, repeated: header.repeated, answer };
+fn to_result(
+    response: Result<(AnswerHeader, u64, Response), CallError>,
+    writes: bool,
+) -> CallResult {
+    match response {
+        Ok((header, revision, response)) => {
+            let outcome = Outcome::Ok { revision, repeated: header.repeated, response };
             (outcome, Some(header.member_id))
         }
         Err(error) => (failed(&error, writes), None),
@@ -327,41 +332,41 @@ fn failed(error: &CallError, writes: bool) -> Outcome {
 }
 
 fn kept_alive(
-    answer: Result<mainstay_client::Answer<mainstay_client::LeaseGranted>, CallError>,
-) -> Ended {
-    match answer {
+    response: Result<mainstay_client::Answer<mainstay_client::LeaseGranted>, CallError>,
+) -> CallResult {
+    match response {
         Err(error) if error.code() == Some("lease_not_found") => {
-            let answer = Answer::LeaseKeptAlive { ttl_ms: None };
-            (Outcome::Ok { revision: 0, repeated: false, answer }, None)
+            let response = Response::LeaseKeptAlive { ttl_ms: None };
+            (Outcome::Ok { revision: 0, repeated: false, response }, None)
         }
-        answer => ended(
-            answer.map(|answer| {
-                let ttl_ms = Some(answer.value.ttl_ms);
-                (answer.header, answer.header.revision, Answer::LeaseKeptAlive { ttl_ms })
+        response => to_result(
+            response.map(|response| {
+                let ttl_ms = Some(response.value.ttl_ms);
+                (response.header, response.header.revision, Response::LeaseKeptAlive { ttl_ms })
             }),
             true,
         ),
     }
 }
 
-fn asked(origin: &Origin) -> AskedOrigin {
+fn client_origin(origin: &Origin) -> ClientOrigin {
     match origin {
-        Origin::Unnumbered => AskedOrigin::Unnumbered,
-        Origin::Key(key) => AskedOrigin::Key(key.clone()),
+        Origin::Unnumbered => ClientOrigin::Unnumbered,
+        Origin::Key(key) => ClientOrigin::Key(key.clone()),
         // A worker sends one write at a time, and may only repeat the last one.
         Origin::Session { session, number } => {
-            AskedOrigin::Session { session: *session, number: *number, lowest_awaited: *number }
+            ClientOrigin::Session { session: *session, number: *number, lowest_awaited: *number }
         }
     }
 }
 
-fn compare_and_set(key: &Bytes, expected: &Expected, value: &Bytes, lease: u64) -> Txn {
+fn compare_and_set(key: &Bytes, expected: &ExpectedState, value: &Bytes, lease: u64) -> Txn {
     let operand = match expected {
-        Expected::Absent => Operand::Version(0),
-        Expected::ModRevision(revision) => {
+        ExpectedState::Absent => Operand::Version(0),
+        ExpectedState::ModRevision(revision) => {
             Operand::ModRevision(i64::try_from(*revision).unwrap_or(i64::MAX))
         }
-        Expected::Value(value) => Operand::Value(value.clone()),
+        ExpectedState::Value(value) => Operand::Value(value.clone()),
     };
     Txn {
         compares: vec![Compare {

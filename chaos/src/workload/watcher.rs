@@ -3,23 +3,23 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_client::{EventKind, WatchError, WatchMessage as Told, WatchRequest};
+use mainstay_client::{EventKind, WatchError, WatchMessage as ClientMessage, WatchRequest};
 use mainstay_world as world;
 
-use super::Orders;
+use super::ClientControl;
 use crate::{
-    history::{WatchEvent, WatchMessage, Watched},
-    workload::recording_client::{Caller, now_us},
+    history::{ReceivedWatchMessage, WatchEvent, WatchMessage},
+    workload::recording_client::{RecordingClient, now_us},
 };
 
 /// The watched prefix: the keys of the workers and the lock.
 const PREFIX: &[u8] = b"k/";
 
 /// Watches until the clients are stopped.
-pub(super) async fn run(caller: Caller, orders: Orders) {
+pub(super) async fn run(caller: RecordingClient, control: ClientControl) {
     let watcher = caller.record.lock().history.watch_opened(Bytes::from_static(PREFIX), 1);
     let mut from_revision = 1;
-    while !orders.is_stopped() {
+    while !control.is_stopped() {
         let request = WatchRequest {
             from_revision: Some(from_revision),
             ..WatchRequest::prefix(Bytes::from_static(PREFIX))
@@ -30,12 +30,12 @@ pub(super) async fn run(caller: Caller, orders: Orders) {
         };
         let mut resumed_from = Some(from_revision);
         loop {
-            let told = tokio::select! {
+            let received = tokio::select! {
                 biased;
-                told = watch.next() => told,
-                () = stopped(&orders) => break,
+                received = watch.next() => received,
+                () = stopped(&control) => break,
             };
-            let Some(message) = message(told) else { break };
+            let Some(message) = message(received) else { break };
             from_revision = watch.next_revision();
             if let WatchMessage::Compacted { compact_revision } = &message {
                 from_revision = *compact_revision;
@@ -43,27 +43,32 @@ pub(super) async fn run(caller: Caller, orders: Orders) {
             let ended = matches!(message, WatchMessage::Compacted { .. });
             let node = 0;
             let at_us = now_us();
-            let watched =
-                Watched { watcher, node, at_us, resumed_from: resumed_from.take(), message };
+            let watched = ReceivedWatchMessage {
+                watcher,
+                node,
+                at_us,
+                resumed_from: resumed_from.take(),
+                message,
+            };
             caller.record.lock().history.watched(watched);
             if ended {
                 break;
             }
         }
     }
-    orders.one_stopped();
+    control.client_stopped();
 }
 
-async fn stopped(orders: &Orders) {
-    while !orders.is_stopped() {
+async fn stopped(control: &ClientControl) {
+    while !control.is_stopped() {
         world::sleep(Duration::from_millis(50)).await;
     }
 }
 
 /// Converts the message for the checkers; `None` if the watch has ended and must be reopened.
-fn message(told: Result<Told, WatchError>) -> Option<WatchMessage> {
-    match told {
-        Ok(Told::Change(change)) => Some(WatchMessage::Changed {
+fn message(received: Result<ClientMessage, WatchError>) -> Option<WatchMessage> {
+    match received {
+        Ok(ClientMessage::Change(change)) => Some(WatchMessage::Changed {
             revision: change.revision,
             events: change
                 .events
@@ -74,7 +79,7 @@ fn message(told: Result<Told, WatchError>) -> Option<WatchMessage> {
                 })
                 .collect(),
         }),
-        Ok(Told::Progress { revision }) => Some(WatchMessage::Progress { revision }),
+        Ok(ClientMessage::Progress { revision }) => Some(WatchMessage::Progress { revision }),
         Err(WatchError::Compacted { compact_revision }) => {
             Some(WatchMessage::Compacted { compact_revision })
         }

@@ -1,7 +1,7 @@
 //! Tests that a seed always produces the same run, in a new process as well as after other runs. If
 //! this fails, the output of `chaos replay --trace` for both cases shows the first difference.
 
-use crate::{PROCESSES, clean_run, on_all_cores, plan};
+use crate::{WORKERS, clean_run, on_all_cores, plan};
 
 /// Scenarios that cover all possible sources of differences: crashes, clocks, snapshots, crash
 /// points, nodes that join and leave, and gRPC clients.
@@ -22,7 +22,7 @@ const SCENARIOS: [&str; 11] = [
 #[test]
 fn a_seed_gives_the_same_run_in_a_new_process_and_after_other_runs() {
     on_all_cores(SCENARIOS.to_vec(), |scenario| {
-        let afresh = PROCESSES.carry_out_afresh(&plan(scenario, 1, None));
+        let afresh = WORKERS.execute_in_new_process(&plan(scenario, 1, None));
         let afresh = afresh.expect("the program starts");
         // The processes are shared with all other tests, so they have usually executed runs before.
         let among_others = clean_run(scenario, 1);

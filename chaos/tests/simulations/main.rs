@@ -16,27 +16,27 @@ use std::{
 };
 
 use mainstay_chaos::{
-    run::{Plan, RunJson, worker_pool::Processes},
+    run::{RunJson, RunPlan, worker_pool::WorkerPool},
     scenarios::find,
 };
 
 /// The program under test.
 const CHAOS: &str = env!("CARGO_BIN_EXE_chaos");
 
-static PROCESSES: LazyLock<Processes> = LazyLock::new(|| Processes::new(CHAOS.into(), cores()));
+static WORKERS: LazyLock<WorkerPool> = LazyLock::new(|| WorkerPool::new(CHAOS.into(), cores()));
 
 /// The results of runs without a planted bug, by scenario and seed.
 type Clean = BTreeMap<(&'static str, u64), Arc<OnceLock<RunJson>>>;
 
 static CLEAN: Mutex<Clean> = Mutex::new(BTreeMap::new());
 
-fn plan(scenario: &str, seed: u64, planted: Option<&'static str>) -> Plan {
+fn plan(scenario: &str, seed: u64, planted: Option<&'static str>) -> RunPlan {
     let scenario = find(scenario).expect("the scenario exists");
-    Plan { scenario, seed, planted, log: false }
+    RunPlan { scenario, seed, planted, log: false }
 }
 
-fn carry_out(plan: &Plan) -> RunJson {
-    PROCESSES.carry_out(plan).expect("the program starts")
+fn execute(plan: &RunPlan) -> RunJson {
+    WORKERS.execute(plan).expect("the program starts")
 }
 
 /// The result of a run without a planted bug, which is executed if necessary.
@@ -45,11 +45,11 @@ fn clean_run(scenario: &str, seed: u64) -> RunJson {
     let mut known = CLEAN.lock().unwrap_or_else(PoisonError::into_inner);
     let run = Arc::clone(known.entry((plan.scenario.name, seed)).or_default());
     drop(known);
-    run.get_or_init(|| carry_out(&plan)).clone()
+    run.get_or_init(|| execute(&plan)).clone()
 }
 
 /// The first violation in a run without a planted bug, with the command that replays the run.
-fn complaint(scenario: &str, seed: u64) -> Option<String> {
+fn first_violation(scenario: &str, seed: u64) -> Option<String> {
     let run = clean_run(scenario, seed);
     let violation = run.violations.first()?;
     Some(format!("{violation}\n{}", plan(scenario, seed, None).replay_command()))

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 
 use mainstay_chaos::{
     checkers::Rule,
-    planted_bugs::{self, PLANTS, Plant, etcd_record::ENTRIES},
+    planted_bugs::{self, PLANTED_BUGS, PlantedBug, etcd_record::ENTRIES},
 };
 
-use crate::{carry_out, complaint, on_all_cores, plan};
+use crate::{execute, first_violation, on_all_cores, plan};
 
 #[test]
 fn every_planted_bug_is_detected_within_50_seeds_and_clean_runs_pass() {
-    let cases = PLANTS.iter().map(|plant| {
-        let Plant { name, scenario, rules, .. } = plant;
+    let cases = PLANTED_BUGS.iter().map(|plant| {
+        let PlantedBug { name, scenario, rules, .. } = plant;
         Case { name, scenario, plant, rules }
     });
     assert_eq!(missed(cases.collect(), 50), [""; 0], "not caught within 50 seeds");
@@ -52,7 +52,7 @@ fn every_bug_of_etcds_record_is_detected_in_its_scenario() {
 struct Case {
     name: &'static str,
     scenario: &'static str,
-    plant: &'static Plant,
+    plant: &'static PlantedBug,
     /// The rules that must detect it. Violations of other rules do not count.
     rules: &'static [Rule],
 }
@@ -65,7 +65,7 @@ impl Case {
             self.rules.iter().any(|broken| Some(broken.as_str()) == rule)
         };
         (1..=seeds_max).find(|seed| {
-            let run = carry_out(&plan(self.scenario, *seed, Some(self.plant.name)));
+            let run = execute(&plan(self.scenario, *seed, Some(self.plant.name)));
             run.violations.iter().any(shows)
         })
     }
@@ -85,8 +85,9 @@ fn missed(cases: Vec<Case>, seeds_max: u64) -> Vec<&'static str> {
     }
     let seeds =
         clean.into_iter().flat_map(|(scenario, last)| (1..=last).map(move |at| (scenario, at)));
-    let complaints = on_all_cores(seeds.collect(), |(scenario, seed)| complaint(scenario, seed));
-    let complaints: Vec<_> = complaints.into_iter().flatten().collect();
-    assert!(complaints.is_empty(), "without a bug: {}", complaints.join("\n"));
+    let violations =
+        on_all_cores(seeds.collect(), |(scenario, seed)| first_violation(scenario, seed));
+    let violations: Vec<_> = violations.into_iter().flatten().collect();
+    assert!(violations.is_empty(), "without a bug: {}", violations.join("\n"));
     caught.iter().filter(|(_, seed)| seed.is_none()).map(|(case, _)| case.name).collect()
 }

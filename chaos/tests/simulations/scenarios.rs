@@ -3,16 +3,16 @@
 
 use mainstay_chaos::scenarios::SCENARIOS;
 
-use crate::{clean_run, complaint, on_all_cores};
+use crate::{clean_run, first_violation, on_all_cores};
 
 #[test]
 fn no_scenario_has_a_violation() {
     let mut names: Vec<_> = SCENARIOS.iter().map(|scenario| scenario.name).collect();
     // The longest scenario starts first, so that it does not extend the total time.
     names.sort_by_key(|name| *name != "restless-leaders");
-    let complaints = on_all_cores(names, |name| complaint(name, 1));
-    let complaints: Vec<_> = complaints.into_iter().flatten().collect();
-    assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+    let violations = on_all_cores(names, |name| first_violation(name, 1));
+    let violations: Vec<_> = violations.into_iter().flatten().collect();
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
 #[test]

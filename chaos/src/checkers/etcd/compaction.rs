@@ -1,17 +1,20 @@
 //! Checks that reads and watches fail as compacted exactly if their revision was compacted.
 //!
 //! A read of an old revision may fail as compacted only if a compaction beyond it was requested
-//! before the answer, and may succeed only if no such compaction was acknowledged before the read
+//! before the response, and may succeed only if no such compaction was acknowledged before the read
 //! was sent. A compaction may cancel a watcher only if it had not received all events below the
-//! compaction revision; the answer names the revision to resume from. Nodes may apply a compaction
-//! at different times. A revision refused as a future one must be above every acknowledged
-//! revision.
+//! compaction revision; the response names the revision to resume from. Nodes may apply a
+//! compaction at different times. A revision refused as a future one must be above every
+//! acknowledged revision.
 
 use std::collections::BTreeMap;
 
 use crate::{
     checkers::{Rule, Violation},
-    history::{Answer, Call, Consistency, History, Operation, Outcome, StreamMessage, Streamed},
+    history::{
+        Call, Consistency, History, Operation, Outcome, ReceivedStreamMessage, Response,
+        StreamMessage,
+    },
 };
 
 /// etcd's error for a compacted revision.
@@ -23,7 +26,7 @@ const FUTURE: &str = "mvcc: required revision is a future revision";
 pub(super) fn check(history: &History) -> Vec<Violation> {
     let compactions = Compactions::of(history);
     let mut violations = Vec::new();
-    let mut newest = Newest::of(history);
+    let mut newest = NewestRevision::of(history);
     for operation in &history.operations {
         newest.advance(operation.invoked_us);
         let wrong = match (&operation.call, &operation.outcome) {
@@ -48,26 +51,26 @@ pub(super) fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// The highest revision in any answer up to a given time.
-struct Newest {
-    told: Vec<(u64, u64)>,
+/// The highest revision in any response up to a given time.
+struct NewestRevision {
+    reported: Vec<(u64, u64)>,
     next: usize,
     revision: u64,
 }
 
-impl Newest {
+impl NewestRevision {
     fn of(history: &History) -> Self {
-        let mut told: Vec<(u64, u64)> = history
+        let mut reported: Vec<(u64, u64)> = history
             .operations
             .iter()
-            .filter_map(|operation| Some((operation.settled_us(), operation.answer()?.0)))
+            .filter_map(|operation| Some((operation.settled_us(), operation.response()?.0)))
             .collect();
-        told.sort_unstable();
-        Self { told, next: 0, revision: 0 }
+        reported.sort_unstable();
+        Self { reported, next: 0, revision: 0 }
     }
 
     fn advance(&mut self, until_us: u64) {
-        while let Some((at_us, revision)) = self.told.get(self.next)
+        while let Some((at_us, revision)) = self.reported.get(self.next)
             && *at_us < until_us
         {
             self.revision = self.revision.max(*revision);
@@ -92,7 +95,7 @@ impl<'a> Compactions<'a> {
     /// The highest compaction revision that was acknowledged before this time.
     fn certain(&self, before_us: u64) -> u64 {
         let done = self.0.iter().filter(|(_revision, operation)| {
-            matches!(operation.answer(), Some((_, Answer::Compacted)))
+            matches!(operation.response(), Some((_, Response::Compacted)))
                 && operation.settled_us() < before_us
         });
         done.map(|(revision, _operation)| *revision).max().unwrap_or(0)
@@ -132,7 +135,7 @@ impl<'a> Compactions<'a> {
         let mut next: BTreeMap<(u32, i64), u64> = BTreeMap::new();
         let mut violations = Vec::new();
         for streamed in &history.streamed {
-            let Streamed { stream, header_revision, .. } = *streamed;
+            let ReceivedStreamMessage { stream, header_revision, .. } = *streamed;
             let Some(id) = streamed.watch_id else {
                 let watchers = next.range_mut((stream, i64::MIN)..=(stream, i64::MAX));
                 watchers.for_each(|(_id, next)| *next = (*next).max(header_revision + 1));
@@ -188,7 +191,7 @@ mod tests {
     }
 
     fn got() -> Outcome {
-        ok(3, Answer::Got { found: None, staleness: None })
+        ok(3, Response::Got { found: None, staleness: None })
     }
 
     /// Two writes, a compaction to revision 3, and a read sent at `at_us`.
@@ -196,7 +199,7 @@ mod tests {
         check(&history(vec![
             (0, 1, put("a", "1"), created(2)),
             (2, 3, put("a", "2"), overwritten(3)),
-            (10, 20, Call::Compact { revision: 3 }, ok(3, Answer::Compacted)),
+            (10, 20, Call::Compact { revision: 3 }, ok(3, Response::Compacted)),
             (at_us, at_us + 3, past(revision), outcome),
         ]))
     }
@@ -220,11 +223,12 @@ mod tests {
 
     fn watched(from_revision: u64, message: StreamMessage) -> Vec<Violation> {
         let mut history =
-            history(vec![(10, 20, Call::Compact { revision: 3 }, ok(3, Answer::Compacted))]);
+            history(vec![(10, 20, Call::Compact { revision: 3 }, ok(3, Response::Compacted))]);
         let mut note = |at_us, message| {
             let (stream, watch_id, node) = (0, Some(1), 0);
             let header_revision = 3;
-            let streamed = Streamed { stream, watch_id, node, at_us, header_revision, message };
+            let streamed =
+                ReceivedStreamMessage { stream, watch_id, node, at_us, header_revision, message };
             history.streamed.push(streamed);
         };
         note(31, StreamMessage::Created { from_revision });

@@ -7,18 +7,18 @@
 use crate::{
     checkers::{
         Rule, Violation,
-        known_writes::{Writes, shown},
+        known_writes::{KnownWrites, shown},
     },
-    history::{History, Shown, StreamEvent, StreamMessage},
+    history::{Escaped, History, StreamEvent, StreamMessage},
 };
 
-pub(super) fn check(history: &History, writes: &Writes<'_>) -> Vec<Violation> {
+pub(super) fn check(history: &History, writes: &KnownWrites<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
     for streamed in &history.streamed {
         let StreamMessage::Events(events) = &streamed.message else { continue };
         violations.extend(events.iter().filter_map(|event| {
             let what = wrong(event, writes)?;
-            let (key, revision) = (Shown(&event.pair.key), event.pair.mod_revision);
+            let (key, revision) = (Escaped(&event.pair.key), event.pair.mod_revision);
             Some(Violation {
                 at_us: streamed.at_us,
                 rule: Rule::WatchPrevious,
@@ -30,7 +30,7 @@ pub(super) fn check(history: &History, writes: &Writes<'_>) -> Vec<Violation> {
     violations
 }
 
-fn wrong(event: &StreamEvent, writes: &Writes<'_>) -> Option<String> {
+fn wrong(event: &StreamEvent, writes: &KnownWrites<'_>) -> Option<String> {
     let StreamEvent { pair, deleted, previous } = event;
     if !deleted && (pair.version == 1) != (pair.create_revision == pair.mod_revision) {
         let (version, created) = (pair.version, pair.create_revision);
@@ -49,15 +49,15 @@ fn wrong(event: &StreamEvent, writes: &Writes<'_>) -> Option<String> {
         ));
     }
     let (newest, write) = writes.newest(&pair.key, pair.mod_revision - 1)?;
-    let stands = newest < previous.mod_revision
+    let observe_state = newest < previous.mod_revision
         || newest == previous.mod_revision && write.value == Some(&previous.value);
-    (!stands).then(|| {
+    (!observe_state).then(|| {
         format!(
             "says that it was {} of revision {} before; but revision {newest} is {} by {}",
-            Shown(&previous.value),
+            Escaped(&previous.value),
             previous.mod_revision,
             shown(write.value),
-            write.witness
+            write.source
         )
     })
 }
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
     use crate::{
         checkers::test_histories::{bytes, created, history, overwritten, put},
-        history::{StreamPair, Streamed},
+        history::{ReceivedStreamMessage, StreamPair},
     };
 
     fn pair(value: &str, mod_revision: u64, version: u64) -> StreamPair {
@@ -80,7 +80,7 @@ mod tests {
         }
     }
 
-    fn told(pair: StreamPair, previous: Option<StreamPair>) -> Vec<Violation> {
+    fn reported(pair: StreamPair, previous: Option<StreamPair>) -> Vec<Violation> {
         let mut history = history(vec![
             (0, 1, put("a", "1"), created(2)),
             (2, 3, put("a", "2"), overwritten(3)),
@@ -88,24 +88,31 @@ mod tests {
         ]);
         let message = StreamMessage::Events(vec![StreamEvent { pair, deleted: false, previous }]);
         let (stream, watch_id, node, at_us, header_revision) = (0, Some(0), 0, 9, 4);
-        history.streamed.push(Streamed { stream, watch_id, node, at_us, header_revision, message });
-        let (writes, _contradictions) = Writes::gather(&history);
+        history.streamed.push(ReceivedStreamMessage {
+            stream,
+            watch_id,
+            node,
+            at_us,
+            header_revision,
+            message,
+        });
+        let (writes, _contradictions) = KnownWrites::gather(&history);
         check(&history, &writes)
     }
 
     #[test]
     fn the_previous_value_is_the_preceding_write_or_absent() {
-        assert_eq!(told(pair("3", 4, 3), Some(pair("2", 3, 2))), []);
-        assert_eq!(told(pair("3", 4, 3), None), []);
-        assert_eq!(told(pair("1", 2, 1), None), []);
+        assert_eq!(reported(pair("3", 4, 3), Some(pair("2", 3, 2))), []);
+        assert_eq!(reported(pair("3", 4, 3), None), []);
+        assert_eq!(reported(pair("1", 2, 1), None), []);
     }
 
     #[test]
     fn an_older_write_or_another_value_is_found() {
         for previous in [pair("1", 2, 1), pair("1", 2, 2), pair("x", 3, 2)] {
-            let violations = told(pair("3", 4, 3), Some(previous));
+            let violations = reported(pair("3", 4, 3), Some(previous));
             assert_eq!(violations[0].rule, Rule::WatchPrevious);
         }
-        assert_eq!(told(pair("1", 2, 1), Some(pair("0", 1, 1))).len(), 1);
+        assert_eq!(reported(pair("1", 2, 1), Some(pair("0", 1, 1))).len(), 1);
     }
 }

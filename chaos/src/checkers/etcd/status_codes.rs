@@ -27,11 +27,11 @@ pub(super) fn check(history: &History) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Status;
+    use crate::history::GrpcError;
 
     fn refused_as(code: &str) -> Vec<Violation> {
         let text = "etcdserver: no leader".to_owned();
-        let status = Status { at_us: 5, node: 1, code: code.to_owned(), text };
+        let status = GrpcError { at_us: 5, node: 1, code: code.to_owned(), text };
         check(&History { statuses: vec![status], ..History::default() })
     }
 

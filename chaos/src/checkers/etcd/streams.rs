@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     checkers::{Rule, Violation},
-    history::{History, StreamEvent, StreamMessage, Streamed},
+    history::{History, ReceivedStreamMessage, StreamEvent, StreamMessage},
 };
 
 pub(super) fn check(history: &History) -> Vec<Violation> {
@@ -35,8 +35,8 @@ struct Stream {
 }
 
 impl Stream {
-    fn follow(&mut self, streamed: &Streamed) -> Option<String> {
-        let Streamed { header_revision, watch_id, .. } = *streamed;
+    fn follow(&mut self, streamed: &ReceivedStreamMessage) -> Option<String> {
+        let ReceivedStreamMessage { header_revision, watch_id, .. } = *streamed;
         let wrong = match (&streamed.message, watch_id) {
             // etcd sets the header revision to 0 in this message.
             (StreamMessage::Compacted { .. }, Some(id)) => return self.ends(id),
@@ -121,14 +121,16 @@ mod tests {
     }
 
     /// Messages of watcher 1, or of the whole stream (`None`), with their header revisions.
-    fn said(messages: Vec<(Option<i64>, u64, StreamMessage)>) -> Vec<String> {
-        let streamed = messages.into_iter().map(|(watch_id, header_revision, message)| Streamed {
-            stream: 4,
-            watch_id,
-            node: 2,
-            at_us: 9,
-            header_revision,
-            message,
+    fn violations_of(messages: Vec<(Option<i64>, u64, StreamMessage)>) -> Vec<String> {
+        let streamed = messages.into_iter().map(|(watch_id, header_revision, message)| {
+            ReceivedStreamMessage {
+                stream: 4,
+                watch_id,
+                node: 2,
+                at_us: 9,
+                header_revision,
+                message,
+            }
         });
         let history = History { streamed: streamed.collect(), ..History::default() };
         check(&history).into_iter().map(|violation| violation.what).collect()
@@ -136,7 +138,7 @@ mod tests {
 
     #[test]
     fn a_stream_in_order_holds() {
-        let told = said(vec![
+        let reported = violations_of(vec![
             (Some(1), 5, created(3)),
             (Some(1), 5, events(&[3, 4])),
             (Some(1), 5, events(&[5, 5])),
@@ -144,36 +146,37 @@ mod tests {
             (Some(1), 6, events(&[6])),
             (Some(1), 0, StreamMessage::Compacted { compact_revision: 9 }),
         ]);
-        assert_eq!(told, [] as [&str; 0]);
+        assert_eq!(reported, [] as [&str; 0]);
     }
 
     #[test]
     fn progress_ahead_of_events_is_found() {
-        let told = said(vec![
+        let reported = violations_of(vec![
             (Some(1), 5, created(0)),
             (None, 8, StreamMessage::Progress),
             (Some(1), 8, events(&[7])),
         ]);
-        assert_eq!(told, ["stream 4 told watcher 1 of revision 7 when 9 was to come"]);
+        assert_eq!(reported, ["stream 4 told watcher 1 of revision 7 when 9 was to come"]);
     }
 
     #[test]
     fn a_header_that_goes_back_is_found() {
-        let told = said(vec![(Some(1), 5, created(0)), (None, 4, StreamMessage::Progress)]);
-        assert_eq!(told, ["stream 4 went back from revision 5 to 4"]);
+        let reported =
+            violations_of(vec![(Some(1), 5, created(0)), (None, 4, StreamMessage::Progress)]);
+        assert_eq!(reported, ["stream 4 went back from revision 5 to 4"]);
     }
 
     #[test]
     fn events_below_the_start_revision_of_a_watcher_are_found() {
-        let told = said(vec![(Some(1), 5, created(9)), (Some(1), 6, events(&[6]))]);
-        assert_eq!(told, ["stream 4 told watcher 1 of revision 6 when 9 was to come"]);
+        let reported = violations_of(vec![(Some(1), 5, created(9)), (Some(1), 6, events(&[6]))]);
+        assert_eq!(reported, ["stream 4 told watcher 1 of revision 6 when 9 was to come"]);
     }
 
     #[test]
     fn events_for_an_unknown_or_cancelled_watcher_are_found() {
-        let unknown = said(vec![(Some(1), 5, events(&[5]))]);
+        let unknown = violations_of(vec![(Some(1), 5, events(&[5]))]);
         assert_eq!(unknown, ["stream 4 told of events of watcher 1, which was not there"]);
-        let ended = said(vec![
+        let ended = violations_of(vec![
             (Some(1), 5, created(0)),
             (Some(1), 5, StreamMessage::Cancelled),
             (Some(1), 6, events(&[6])),

@@ -1,16 +1,16 @@
 //! Tests the search against a brute-force implementation, on small histories.
 //!
 //! The brute-force implementation uses no ranks, no memory of visited states and no sets of states.
-//! It tries every order of calls, every possible revision of an unanswered write and every possible
-//! end of a lease, and replays each combination on a store with one key.
+//! It tries every order of calls, every possible revision of a write without a response and every
+//! possible end of a lease, and replays each combination on a store with one key.
 
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
 use super::{
-    key_model::{Act, Expect, KeyCall, KeyModel, Reply},
-    search::{Interval, Verdict, search},
+    key_model::{Expect, KeyCall, KeyModel, KeyOp, Reply},
+    search::{Interval, SearchResult, search},
 };
 
 /// The maximum number of calls in a history.
@@ -39,22 +39,22 @@ impl Store {
         if let Some(kept) = call.origin.and_then(|origin| self.kept.get(&origin)) {
             return *kept;
         }
-        let reply = match call.act {
-            Act::Get => Reply::Read {
+        let reply = match call.op {
+            KeyOp::Get => Reply::Read {
                 revision: self.revision,
                 found: self.present.map(|(value, revision, _)| (value, revision)),
             },
-            Act::Put { value, lease } => {
+            KeyOp::Put { value, lease } => {
                 let did = self.present.is_none();
                 self.write(Some((value, lease)), revision);
                 Reply::Wrote { revision, did }
             }
-            Act::Delete if self.present.is_some() => {
+            KeyOp::Delete if self.present.is_some() => {
                 self.write(None, revision);
                 Reply::Wrote { revision, did: true }
             }
-            Act::Delete => Reply::Wrote { revision: self.revision, did: false },
-            Act::CompareAndSet { expected, value, lease } => {
+            KeyOp::Delete => Reply::Wrote { revision: self.revision, did: false },
+            KeyOp::CompareAndSet { expected, value, lease } => {
                 let holds = match expected {
                     Expect::Absent => self.present.is_none(),
                     Expect::Value(value) => self.present.is_some_and(|found| found.0 == value),
@@ -80,10 +80,10 @@ impl Store {
     }
 }
 
-/// Whether some order of the remaining calls explains all answers.
+/// Whether some order of the remaining calls explains all responses.
 fn explains(store: &Store, calls: &[Interval<KeyCall>], left: &[usize]) -> bool {
-    let owed = left.iter().filter_map(|at| calls[*at].settled_us);
-    let Some(latest_us) = owed.min() else { return true };
+    let unplaced = left.iter().filter_map(|at| calls[*at].settled_us);
+    let Some(latest_us) = unplaced.min() else { return true };
     let may_end = store.present.is_some_and(|(_, _, lease)| lease == LEASE)
         && latest_us >= LEASE_END_US
         && store.revision < REVISION_MAX;
@@ -102,19 +102,19 @@ fn explains(store: &Store, calls: &[Interval<KeyCall>], left: &[usize]) -> bool 
     })
 }
 
-/// Whether some order that starts with the call `next` explains all answers.
+/// Whether some order that starts with the call `next` explains all responses.
 fn explains_with(store: &Store, calls: &[Interval<KeyCall>], left: &[usize], next: usize) -> bool {
     let call = &calls[next].call;
     let left: Vec<usize> = left.iter().copied().filter(|at| *at != next).collect();
     // Writes to other keys may increase the revision before the call. This matters only if the
-    // call's revision is visible in an answer.
-    let heard = call.reply.is_some() || call.origin.is_some();
-    let highest = if heard { REVISION_MAX } else { store.revision };
+    // call's revision is visible in a response.
+    let is_received = call.reply.is_some() || call.origin.is_some();
+    let highest = if is_received { REVISION_MAX } else { store.revision };
     (store.revision..=highest).any(|found| {
         (found + 1..=REVISION_MAX + 1).any(|revision| {
             let mut store = Store { revision: found, ..store.clone() };
             let reply = store.apply(call, revision);
-            let fits = call.reply.is_none_or(|told| told == reply);
+            let fits = call.reply.is_none_or(|reported| reported == reply);
             fits && explains(&store, calls, &left)
         })
     })
@@ -123,10 +123,11 @@ fn explains_with(store: &Store, calls: &[Interval<KeyCall>], left: &[usize], nex
 /// A call of a generated history, before its times are determined.
 #[derive(Debug, Clone)]
 struct Step {
-    act: Act,
+    op: KeyOp,
     origin: Option<u32>,
-    /// Whether the client receives the answer, and whether the call takes effect without an answer.
-    heard: bool,
+    /// Whether the client receives the response, and whether the call takes effect without a
+    /// response.
+    is_received: bool,
     happens: bool,
     /// The number of writes to other keys before the call.
     others: u64,
@@ -142,15 +143,15 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         (0_u32..3).prop_map(Expect::Value),
         (1_u64..8).prop_map(Expect::ModRevision),
     ];
-    let act = prop_oneof![
-        3 => (0_u32..3, lease.clone()).prop_map(|(value, lease)| Act::Put { value, lease }),
-        1 => Just(Act::Delete),
+    let op = prop_oneof![
+        3 => (0_u32..3, lease.clone()).prop_map(|(value, lease)| KeyOp::Put { value, lease }),
+        1 => Just(KeyOp::Delete),
         3 => (expected, 0_u32..3, lease)
-            .prop_map(|(expected, value, lease)| Act::CompareAndSet { expected, value, lease }),
-        3 => Just(Act::Get),
+            .prop_map(|(expected, value, lease)| KeyOp::CompareAndSet { expected, value, lease }),
+        3 => Just(KeyOp::Get),
     ];
     let step = (
-        act,
+        op,
         prop_oneof![3 => Just(None), 1 => Just(Some(0))],
         prop::bool::weighted(0.7),
         any::<bool>(),
@@ -159,21 +160,30 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         (0_u64..25, 0_u64..25),
     )
         .prop_map(
-            |(act, origin, heard, happens, others, lease_ends_before, (early_us, late_us))| {
+            |(op, origin, is_received, happens, others, lease_ends_before, (early_us, late_us))| {
                 // Only writes have an origin.
-                let origin = origin.filter(|_origin| act != Act::Get);
-                Step { act, origin, heard, happens, others, lease_ends_before, early_us, late_us }
+                let origin = origin.filter(|_origin| op != KeyOp::Get);
+                Step {
+                    op,
+                    origin,
+                    is_received,
+                    happens,
+                    others,
+                    lease_ends_before,
+                    early_us,
+                    late_us,
+                }
             },
         );
     prop::collection::vec(step, 1..=CALLS_MAX)
 }
 
-/// Executes the steps in order, ten microseconds apart, and removes the answers that the clients
+/// Executes the steps in order, ten microseconds apart, and removes the responses that the clients
 /// did not receive. All steps with an origin are the same request.
 fn history(mut steps: Vec<Step>) -> Vec<Interval<KeyCall>> {
-    let first = steps.iter().find(|step| step.origin.is_some()).map(|step| step.act);
+    let first = steps.iter().find(|step| step.origin.is_some()).map(|step| step.op);
     for step in steps.iter_mut().filter(|step| step.origin.is_some()) {
-        step.act = first.expect("this step is one of them");
+        step.op = first.expect("this step is one of them");
     }
     let mut store = Store::default();
     let mut calls: Vec<_> = steps
@@ -186,10 +196,10 @@ fn history(mut steps: Vec<Step>) -> Vec<Interval<KeyCall>> {
             if step.lease_ends_before && leased && at_us >= LEASE_END_US {
                 store.write(None, store.revision + 1);
             }
-            let mut call = KeyCall { act: step.act, origin: step.origin, reply: None };
-            if step.heard || step.happens {
+            let mut call = KeyCall { op: step.op, origin: step.origin, reply: None };
+            if step.is_received || step.happens {
                 let reply = store.apply(&call, store.revision + 1);
-                call.reply = step.heard.then_some(reply);
+                call.reply = step.is_received.then_some(reply);
             }
             Interval {
                 settled_us: call.reply.map(|_reply| at_us + step.late_us),
@@ -198,13 +208,13 @@ fn history(mut steps: Vec<Step>) -> Vec<Interval<KeyCall>> {
                 rank: None,
             }
         })
-        .filter(|interval| interval.call.reply.is_some() || interval.call.act != Act::Get)
+        .filter(|interval| interval.call.reply.is_some() || interval.call.op != KeyOp::Get)
         .collect();
     calls.sort_by_key(|interval| interval.invoked_us);
     calls
 }
 
-/// Changes one answer.
+/// Changes one response.
 fn spoil(calls: &mut [Interval<KeyCall>], at: usize, how: u32) {
     let Some(interval) = calls.get_mut(at) else { return };
     match &mut interval.call.reply {
@@ -224,7 +234,7 @@ fn spoil(calls: &mut [Interval<KeyCall>], at: usize, how: u32) {
     }
 }
 
-/// Sets the ranks as [`super::interval`] does; none for calls whose answer may repeat an earlier
+/// Sets the ranks as [`super::interval`] does; none for calls whose response may repeat an earlier
 /// one.
 fn rank(calls: &mut [Interval<KeyCall>]) {
     for interval in calls {
@@ -232,7 +242,7 @@ fn rank(calls: &mut [Interval<KeyCall>]) {
             (Some(_), _) | (_, None) => None,
             (_, Some(Reply::Read { revision, .. })) => Some(2 * revision + 1),
             (_, Some(Reply::Wrote { revision, did })) => {
-                let writes = did || matches!(interval.call.act, Act::Put { .. });
+                let writes = did || matches!(interval.call.op, KeyOp::Put { .. });
                 Some(2 * revision + u64::from(!writes))
             }
         };
@@ -242,8 +252,8 @@ fn rank(calls: &mut [Interval<KeyCall>]) {
 fn found_by_search(calls: &[Interval<KeyCall>]) -> bool {
     let model = KeyModel { lease_ends_us: &BTreeMap::from([(LEASE, LEASE_END_US)]) };
     let verdict = search(&model, calls, 1_000_000);
-    assert_ne!(verdict, Verdict::GaveUp, "a few calls are few steps");
-    verdict == Verdict::Explained
+    assert_ne!(verdict, SearchResult::GaveUp, "a few calls are few steps");
+    verdict == SearchResult::Linearizable
 }
 
 proptest! {
@@ -269,7 +279,8 @@ proptest! {
         let left: Vec<usize> = (0..calls.len()).collect();
         let explained = explains(&Store::default(), &calls, &left);
         let found = found_by_search(&calls);
-        // If an unanswered write is repeated later, the model does not constrain its revision.
+        // If a write without a response is repeated later, the model does not constrain its
+        // revision.
         let open = calls.iter().any(|interval| {
             interval.call.origin.is_some() && interval.call.reply.is_none()
         });

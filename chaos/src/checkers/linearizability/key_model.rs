@@ -3,7 +3,7 @@
 //! A key is absent or has a value with the revision that wrote it; its revisions only increase. The
 //! revision of a write with an unknown outcome is determined by the first read that returns it. A
 //! key with a lease may disappear at any time after the lease's earliest possible end; whether the
-//! lease did end is checked by the lease checker. A repeated write gets the answer of the first
+//! lease did end is checked by the lease checker. A repeated write gets the response of the first
 //! one.
 //!
 //! The model assumes that the store keeps the outcomes of numbered writes for longer than a run
@@ -24,16 +24,16 @@ pub(super) struct KeyModel<'a> {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct KeyState {
     /// The value, if the key exists.
-    pub(super) present: Option<Present>,
+    pub(super) present: Option<PresentKey>,
     /// The minimum revision of the store.
     pub(super) revision: u64,
     /// The outcomes of writes that are repeated, by origin.
-    pub(super) kept: BTreeMap<u32, Kept>,
+    pub(super) kept: BTreeMap<u32, StoredOutcome>,
 }
 
 /// An existing key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Present {
+pub(super) struct PresentKey {
     /// The number of its value.
     pub(super) value: u32,
     /// The lowest possible mod revision.
@@ -46,26 +46,26 @@ pub(super) struct Present {
 
 /// The outcome of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Kept {
-    /// The revision in its answer; `None` if unknown.
+pub(super) struct StoredOutcome {
+    /// The revision in its response; `None` if unknown.
     revision: Option<u64>,
     did: bool,
 }
 
-/// A call on the key, with its answer if there is one.
+/// A call on the key, with its response if there is one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct KeyCall {
     /// The operation.
-    pub(super) act: Act,
+    pub(super) op: KeyOp,
     /// The number of its origin, if other calls have the same one.
     pub(super) origin: Option<u32>,
-    /// The answer; `None` if the outcome is unknown.
+    /// The response; `None` if the outcome is unknown.
     pub(super) reply: Option<Reply>,
 }
 
 /// An operation on the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Act {
+pub(super) enum KeyOp {
     /// Writes the key.
     Put {
         /// The number of the value.
@@ -99,17 +99,17 @@ pub(super) enum Expect {
     Value(u32),
 }
 
-/// The content of an answer.
+/// The content of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reply {
-    /// The answer to a write, even if it changed nothing.
+    /// The response to a write, even if it changed nothing.
     Wrote {
-        /// The revision in the answer.
+        /// The revision in the response.
         revision: u64,
         /// Whether the key was created, deleted, or as expected.
         did: bool,
     },
-    /// The answer to a read.
+    /// The response to a read.
     Read {
         /// The revision of the store.
         revision: u64,
@@ -128,7 +128,7 @@ impl Model for KeyModel<'_> {
 
     fn step(&self, state: &KeyState, call: &KeyCall, latest_us: u64, after: &mut Vec<KeyState>) {
         apply(state, call, after);
-        if let Some(Present { lease, .. }) = state.present
+        if let Some(PresentKey { lease, .. }) = state.present
             && lease != 0
             && self.lease_ends_us.get(&lease).is_none_or(|end_us| *end_us <= latest_us)
         {
@@ -147,30 +147,35 @@ fn apply(state: &KeyState, call: &KeyCall, after: &mut Vec<KeyState>) {
         after.extend(repeat(state, origin, kept, call.reply));
         return;
     }
-    match call.act {
-        Act::Get => after.extend(read(state, call.reply)),
-        Act::Put { value, lease } => {
+    match call.op {
+        KeyOp::Get => after.extend(read(state, call.reply)),
+        KeyOp::Put { value, lease } => {
             let did = state.present.is_none();
             after.extend(write(state, call, did, Some((value, lease))));
         }
-        Act::Delete => match state.present {
+        KeyOp::Delete => match state.present {
             Some(_) => after.extend(write(state, call, true, None)),
-            None => after.extend(look(state, call)),
+            None => after.extend(apply_without_change(state, call)),
         },
-        Act::CompareAndSet { expected, value, lease } => {
+        KeyOp::CompareAndSet { expected, value, lease } => {
             for (state, holds) in compare(state, expected) {
                 if holds {
                     after.extend(write(&state, call, true, Some((value, lease))));
                 } else {
-                    after.extend(look(&state, call));
+                    after.extend(apply_without_change(&state, call));
                 }
             }
         }
     }
 }
 
-/// A repeated write must have the answer of the first one.
-fn repeat(state: &KeyState, origin: u32, kept: Kept, reply: Option<Reply>) -> Option<KeyState> {
+/// A repeated write must have the response of the first one.
+fn repeat(
+    state: &KeyState,
+    origin: u32,
+    kept: StoredOutcome,
+    reply: Option<Reply>,
+) -> Option<KeyState> {
     let Some(Reply::Wrote { revision, did }) = reply else {
         return reply.is_none().then(|| state.clone());
     };
@@ -178,7 +183,7 @@ fn repeat(state: &KeyState, origin: u32, kept: Kept, reply: Option<Reply>) -> Op
         return None;
     }
     let mut state = state.clone();
-    state.kept.insert(origin, Kept { revision: Some(revision), did });
+    state.kept.insert(origin, StoredOutcome { revision: Some(revision), did });
     Some(state)
 }
 
@@ -191,8 +196,8 @@ fn write(
 ) -> Option<KeyState> {
     let mut next = state.clone();
     let (earliest, latest) = match call.reply {
-        Some(Reply::Wrote { revision, did: told }) => {
-            if told != did || revision <= state.revision {
+        Some(Reply::Wrote { revision, did: reported }) => {
+            if reported != did || revision <= state.revision {
                 return None;
             }
             (revision, revision)
@@ -201,13 +206,13 @@ fn write(
         None => (state.revision + 1, u64::MAX),
     };
     next.revision = earliest;
-    next.present = value.map(|(value, lease)| Present { value, earliest, latest, lease });
+    next.present = value.map(|(value, lease)| PresentKey { value, earliest, latest, lease });
     keep(&mut next, call, did);
     Some(next)
 }
 
 /// A write that changes nothing.
-fn look(state: &KeyState, call: &KeyCall) -> Option<KeyState> {
+fn apply_without_change(state: &KeyState, call: &KeyCall) -> Option<KeyState> {
     let mut next = match call.reply {
         Some(Reply::Wrote { did: true, .. } | Reply::Read { .. }) => return None,
         Some(Reply::Wrote { revision, did: false }) => seen_at(state, revision)?,
@@ -276,6 +281,6 @@ fn keep(state: &mut KeyState, call: &KeyCall, did: bool) {
             Some(Reply::Wrote { revision, .. }) => Some(revision),
             _ => None,
         };
-        state.kept.insert(origin, Kept { revision, did });
+        state.kept.insert(origin, StoredOutcome { revision, did });
     }
 }

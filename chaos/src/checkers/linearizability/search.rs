@@ -1,12 +1,12 @@
-//! Searches for a sequential order of calls that explains every answer.
+//! Searches for a sequential order of calls that explains every response.
 //!
 //! The algorithm is Wing and Gong's (1993) with Lowe's cache of visited states (2017). It selects a
 //! call that may come next, applies it to the state and continues; if no call may come next, it
-//! backtracks. A call may come next if it was invoked before the earliest answer among the
+//! backtracks. A call may come next if it was invoked before the earliest response among the
 //! remaining calls. Calls with an unknown outcome may take effect at any time after their
 //! invocation, or never.
 //!
-//! Two optimizations limit the search. Answers contain the store's revision, which determines the
+//! Two optimizations limit the search. Responses contain the store's revision, which determines the
 //! order of those calls ([`Interval::rank`]). And the search tracks a set of possible states, so an
 //! unknown, for example whether a lease ended before the call, adds a state instead of a branch. If
 //! the search exceeds its number of steps, the result is unknown.
@@ -19,14 +19,14 @@ use std::collections::BTreeSet;
 pub(super) trait Model {
     /// The state. Equal states must behave equally.
     type State: Clone + Ord;
-    /// A call and its answer, if known.
+    /// A call and its response, if known.
     type Call;
 
     /// The state before the first call.
     fn initial(&self) -> Self::State;
 
     /// Adds to `after` every possible state after the call, which took effect at `latest_us` at the
-    /// latest. Adds none if the answer is impossible in `state`.
+    /// latest. Adds none if the response is impossible in `state`.
     fn step(
         &self,
         state: &Self::State,
@@ -43,7 +43,7 @@ pub(super) struct Interval<C> {
     pub(super) call: C,
     /// The time of the invocation.
     pub(super) invoked_us: u64,
-    /// The time of the answer; `None` if the outcome is unknown, so that the call may never take
+    /// The time of the response; `None` if the outcome is unknown, so that the call may never take
     /// effect.
     pub(super) settled_us: Option<u64>,
     /// Calls take effect in the order of their ranks; `None` if the call's position is unknown.
@@ -52,11 +52,11 @@ pub(super) struct Interval<C> {
 
 /// The result of a search.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict<S> {
+pub(super) enum SearchResult<S> {
     /// A valid order exists.
-    Explained,
+    Linearizable,
     /// No valid order exists.
-    Contradicted {
+    NotLinearizable {
         /// The call that could not be placed in the longest partial order.
         stuck: usize,
         /// The possible states before that call.
@@ -71,19 +71,19 @@ pub(super) fn search<M: Model>(
     model: &M,
     calls: &[Interval<M::Call>],
     steps_max: u64,
-) -> Verdict<M::State> {
+) -> SearchResult<M::State> {
     Search::new(model, calls).run(steps_max)
 }
 
 struct Search<'a, M: Model> {
     model: &'a M,
     calls: &'a [Interval<M::Call>],
-    waiting: Waiting,
+    waiting: RemainingCalls,
     /// All ranks in ascending order. The placed calls are a prefix of it.
     ranks: Vec<u64>,
     ranked_placed: usize,
-    /// The number of answered calls that are not placed yet.
-    owed: usize,
+    /// The number of completed calls that are not placed yet.
+    unplaced: usize,
     states: Vec<M::State>,
     tried: BTreeSet<(Vec<u64>, Vec<M::State>)>,
     deepest: Option<Deepest<M::State>>,
@@ -91,7 +91,7 @@ struct Search<'a, M: Model> {
 
 /// The longest partial order found.
 struct Deepest<S> {
-    owed: usize,
+    unplaced: usize,
     stuck: usize,
     states: Vec<S>,
 }
@@ -116,21 +116,21 @@ impl<'a, M: Model> Search<'a, M> {
         Self {
             model,
             calls,
-            waiting: Waiting::new(calls.len()),
+            waiting: RemainingCalls::new(calls.len()),
             ranks,
             ranked_placed: 0,
-            owed: calls.iter().filter(|call| call.settled_us.is_some()).count(),
+            unplaced: calls.iter().filter(|call| call.settled_us.is_some()).count(),
             states: vec![model.initial()],
             tried: BTreeSet::new(),
             deepest: None,
         }
     }
 
-    fn run(mut self, steps_max: u64) -> Verdict<M::State> {
+    fn run(mut self, steps_max: u64) -> SearchResult<M::State> {
         let mut path: Vec<Frame<M::State>> = Vec::new();
         let mut choices = self.choices();
         let mut steps = 0;
-        while self.owed > 0 {
+        while self.unplaced > 0 {
             let Some(call) = choices.calls.pop() else {
                 let Some(frame) = path.pop() else { break };
                 self.take_back(frame.placed, frame.states_before);
@@ -138,7 +138,7 @@ impl<'a, M: Model> Search<'a, M> {
                 continue;
             };
             if steps == steps_max {
-                return Verdict::GaveUp;
+                return SearchResult::GaveUp;
             }
             steps += 1;
             if let Some(states_before) = self.place(call, choices.latest_us) {
@@ -148,10 +148,10 @@ impl<'a, M: Model> Search<'a, M> {
             }
         }
         match self.deepest {
-            Some(Deepest { stuck, states, .. }) if self.owed > 0 => {
-                Verdict::Contradicted { stuck, states }
+            Some(Deepest { stuck, states, .. }) if self.unplaced > 0 => {
+                SearchResult::NotLinearizable { stuck, states }
             }
-            _ => Verdict::Explained,
+            _ => SearchResult::Linearizable,
         }
     }
 
@@ -177,21 +177,22 @@ impl<'a, M: Model> Search<'a, M> {
             }
         }
         calls.retain(|index| self.calls[*index].invoked_us <= latest_us);
-        // Heuristic: answered calls are more likely to have taken effect than unanswered ones, and
-        // those answered first to have taken effect first.
+        // Heuristic: completed calls are more likely to have taken effect than those without a
+        // response, and those completed first to have taken effect first.
         calls.sort_by_key(|index| {
             let call = &self.calls[*index];
             std::cmp::Reverse((call.settled_us.is_none(), call.rank.is_none(), call.settled_us))
         });
         if let Some(stuck) = first_to_settle
-            && self.deepest.as_ref().is_none_or(|deepest| self.owed < deepest.owed)
+            && self.deepest.as_ref().is_none_or(|deepest| self.unplaced < deepest.unplaced)
         {
-            self.deepest = Some(Deepest { owed: self.owed, stuck, states: self.states.clone() });
+            self.deepest =
+                Some(Deepest { unplaced: self.unplaced, stuck, states: self.states.clone() });
         }
         Choices { calls, latest_us }
     }
 
-    /// Places a call next and returns the previous states. `None` if its answer is impossible, or
+    /// Places a call next and returns the previous states. `None` if its response is impossible, or
     /// if the resulting state was visited before.
     fn place(&mut self, index: usize, latest_us: u64) -> Option<Vec<M::State>> {
         let call = &self.calls[index];
@@ -209,7 +210,7 @@ impl<'a, M: Model> Search<'a, M> {
             self.waiting.put_back(index);
             return None;
         }
-        self.owed -= usize::from(call.settled_us.is_some());
+        self.unplaced -= usize::from(call.settled_us.is_some());
         self.ranked_placed += usize::from(call.rank.is_some());
         Some(std::mem::replace(&mut self.states, after))
     }
@@ -217,21 +218,21 @@ impl<'a, M: Model> Search<'a, M> {
     fn take_back(&mut self, index: usize, states_before: Vec<M::State>) {
         let call = &self.calls[index];
         self.waiting.put_back(index);
-        self.owed += usize::from(call.settled_us.is_some());
+        self.unplaced += usize::from(call.settled_us.is_some());
         self.ranked_placed -= usize::from(call.rank.is_some());
         self.states = states_before;
     }
 }
 
 /// The remaining calls as a linked list in order, and the placed ones as a bitset.
-struct Waiting {
+struct RemainingCalls {
     /// Indexed by call + 1; 0 is the end of the list.
     next: Vec<usize>,
     previous: Vec<usize>,
     placed: Vec<u64>,
 }
 
-impl Waiting {
+impl RemainingCalls {
     fn new(len: usize) -> Self {
         Self {
             next: (0..=len).map(|at| if at == len { 0 } else { at + 1 }).collect(),

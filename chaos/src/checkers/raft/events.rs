@@ -32,7 +32,7 @@ pub struct NodeState {
 
 /// Identifies an entry without its payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct EntryMark {
+pub struct EntryDigest {
     /// Its log index.
     pub index: u64,
     /// The term in which it was proposed.
@@ -43,7 +43,7 @@ pub struct EntryMark {
 
 /// A term and the node's vote in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ballot {
+pub struct Vote {
     /// The term.
     pub term: u64,
     /// The candidate that got the vote; `None` if the node only saw the term, or follows its
@@ -90,13 +90,13 @@ pub enum NodeEvent {
         /// The node id in its data folder; a new folder gets a new one.
         identity: u64,
         /// The persisted vote.
-        ballot: Option<Ballot>,
+        vote: Option<Vote>,
         /// The last entry in its newest snapshot.
         snapshot: Option<u64>,
         /// The last purged entry.
         purged: Option<u64>,
         /// The log after the purged entries, contiguous.
-        entries: Vec<EntryMark>,
+        entries: Vec<EntryDigest>,
     },
     /// The process ended by a kill or a power loss.
     Stopped,
@@ -104,7 +104,7 @@ pub enum NodeEvent {
     DiskLost,
     /// A bit was flipped on the disk. In the last batch or in the vote, this is indistinguishable
     /// from an incomplete write, so data that the node reported as persisted may be lost.
-    DiskRotted,
+    BitFlipped,
     /// A configuration that is about to be appended to the log.
     Configured {
         /// The log index of the entry.
@@ -116,7 +116,7 @@ pub enum NodeEvent {
     },
     /// Consecutive entries were appended to the log. The first node that appends an entry has
     /// proposed it.
-    Appended(Vec<EntryMark>),
+    Appended(Vec<EntryDigest>),
     /// Entries from this index on were removed from the log, because they conflicted with the
     /// leader's.
     Truncated {
@@ -129,13 +129,13 @@ pub enum NodeEvent {
         through: u64,
     },
     /// The simulated disk reports that all entries up to this index would survive a power loss. See
-    /// [`Evidence`].
+    /// [`DurabilitySource`].
     Durable {
         /// The last index.
         through: u64,
     },
     /// The storage reported to consensus that this vote is persisted.
-    VoteSaved(Ballot),
+    VoteSaved(Vote),
     /// Entries up to this index were purged because a snapshot covers them.
     Purged {
         /// The last removed index.
@@ -158,7 +158,7 @@ pub enum NodeEvent {
     /// The store applied an entry.
     Applied {
         /// The entry.
-        entry: EntryMark,
+        entry: EntryDigest,
         /// The store's sequence afterwards. Blank and membership entries do not change it.
         sequence: u64,
         /// The store's revision afterwards.
@@ -170,10 +170,10 @@ pub enum NodeEvent {
 
 /// The source of information about persisted data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Evidence {
+pub enum DurabilitySource {
     /// The simulated disks: [`NodeEvent::Durable`] counts.
     Disks,
     /// The nodes: [`NodeEvent::Flushed`] counts. A wrong report is detected only if a power loss
     /// reveals it.
-    Promises,
+    NodeReports,
 }

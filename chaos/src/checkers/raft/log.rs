@@ -3,40 +3,40 @@
 
 use std::collections::VecDeque;
 
-use crate::checkers::EntryMark;
+use crate::checkers::EntryDigest;
 
 /// A contiguous sequence of entries.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Log {
+pub(super) struct LogDigest {
     /// The index of the first entry, or of the next one if the log is empty.
     first: u64,
-    marks: VecDeque<EntryMark>,
+    digests: VecDeque<EntryDigest>,
 }
 
-impl Log {
+impl LogDigest {
     /// A log that starts after the purged entries.
-    pub(super) fn new(purged: Option<u64>, entries: Vec<EntryMark>) -> Self {
+    pub(super) fn new(purged: Option<u64>, entries: Vec<EntryDigest>) -> Self {
         let after_purged = purged.map_or(0, |purged| purged + 1);
         let first = entries.first().map_or(after_purged, |entry| entry.index);
-        Self { first, marks: entries.into() }
+        Self { first, digests: entries.into() }
     }
 
-    pub(super) fn get(&self, index: u64) -> Option<&EntryMark> {
-        self.marks.get(usize::try_from(index.checked_sub(self.first)?).ok()?)
+    pub(super) fn get(&self, index: u64) -> Option<&EntryDigest> {
+        self.digests.get(usize::try_from(index.checked_sub(self.first)?).ok()?)
     }
 
     /// The index after the last entry.
     pub(super) fn next(&self) -> u64 {
-        self.first + self.marks.len() as u64
+        self.first + self.digests.len() as u64
     }
 
-    pub(super) fn last(&self) -> Option<&EntryMark> {
-        self.marks.back()
+    pub(super) fn last(&self) -> Option<&EntryDigest> {
+        self.digests.back()
     }
 
     /// Appends an entry. Returns false if its index is not the next one. The entry is stored at its
     /// own index even then, so that one violation is reported only once.
-    pub(super) fn append(&mut self, entry: EntryMark) -> bool {
+    pub(super) fn append(&mut self, entry: EntryDigest) -> bool {
         let fits = entry.index == self.next();
         if !fits {
             self.truncate(entry.index);
@@ -44,14 +44,14 @@ impl Log {
                 self.restart_after(entry.index.checked_sub(1));
             }
         }
-        self.marks.push_back(entry);
+        self.digests.push_back(entry);
         fits
     }
 
     /// Removes the entries from index `from` on.
     pub(super) fn truncate(&mut self, from: u64) {
         let keep = usize::try_from(from.saturating_sub(self.first)).unwrap_or(usize::MAX);
-        self.marks.truncate(keep);
+        self.digests.truncate(keep);
     }
 
     /// Removes the entries up to index `through`.
@@ -61,13 +61,13 @@ impl Log {
             return;
         }
         while self.first <= through {
-            self.marks.pop_front();
+            self.digests.pop_front();
             self.first += 1;
         }
     }
 
     fn restart_after(&mut self, index: Option<u64>) {
-        self.marks.clear();
+        self.digests.clear();
         self.first = index.map_or(0, |index| index + 1);
     }
 }
@@ -76,12 +76,12 @@ impl Log {
 mod tests {
     use super::*;
 
-    const fn mark(index: u64) -> EntryMark {
-        EntryMark { index, term: 1, hash: index }
+    const fn mark(index: u64) -> EntryDigest {
+        EntryDigest { index, term: 1, hash: index }
     }
 
-    fn log(entries: std::ops::Range<u64>) -> Log {
-        Log::new(None, entries.map(mark).collect())
+    fn log(entries: std::ops::Range<u64>) -> LogDigest {
+        LogDigest::new(None, entries.map(mark).collect())
     }
 
     #[test]

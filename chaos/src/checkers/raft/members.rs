@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::checkers::{Configuration, Rule, raft::Findings};
+use crate::checkers::{Configuration, Rule, raft::NodeViolations};
 
 /// The number of terms whose votes are kept.
 const TERMS_MAX: usize = 64;
@@ -21,13 +21,13 @@ const BEHIND_MAX_US: u64 = 3_000_000;
 const LEARNS_AT_LEAST_US: u64 = 8_500_000;
 
 /// Index and term of a configuration entry.
-pub(super) type Place = (u64, u64);
+pub(super) type EntryId = (u64, u64);
 
-/// The known configurations, votes and lost disks; see the module comment.
+/// Checks changes of membership against the known configurations, votes and lost disks.
 #[derive(Debug, Default)]
-pub(super) struct Members {
+pub(super) struct MembershipChecker {
     /// The configurations by the index and term of their entries.
-    told: BTreeMap<Place, Configuration>,
+    configurations: BTreeMap<EntryId, Configuration>,
     /// The indexes and terms of the committed configurations.
     committed: BTreeMap<u64, u64>,
     /// Node ids of removed members.
@@ -38,21 +38,21 @@ pub(super) struct Members {
     votes: BTreeMap<u64, BTreeMap<u32, BTreeSet<u64>>>,
     /// Configurations proposed in this step: the leader, the previous configuration, and the new
     /// one.
-    proposed: Vec<(u32, Place, Place)>,
+    proposed: Vec<(u32, EntryId, EntryId)>,
     /// The time at which each member was first proposed, in simulated microseconds.
     pub(super) since_us: BTreeMap<u64, u64>,
     /// The highest committed index over time: time, index.
     progress: VecDeque<(u64, u64)>,
 }
 
-impl Members {
-    /// Records the configuration in the entry `place`.
-    pub(super) fn tell(&mut self, place: Place, configuration: Configuration) {
-        self.told.insert(place, configuration);
+impl MembershipChecker {
+    /// Records the configuration in the entry `entry`.
+    pub(super) fn add_configuration(&mut self, entry: EntryId, configuration: Configuration) {
+        self.configurations.insert(entry, configuration);
     }
 
-    pub(super) fn at(&self, place: Place) -> Option<&Configuration> {
-        self.told.get(&place)
+    pub(super) fn at(&self, entry: EntryId) -> Option<&Configuration> {
+        self.configurations.get(&entry)
     }
 
     /// The last configuration before `index` in the log whose terms `term_at` returns.
@@ -60,10 +60,10 @@ impl Members {
         &self,
         index: u64,
         term_at: impl Fn(u64) -> Option<u64>,
-    ) -> Option<(Place, &Configuration)> {
-        let mut earlier = self.told.range(..(index, 0)).rev();
+    ) -> Option<(EntryId, &Configuration)> {
+        let mut earlier = self.configurations.range(..(index, 0)).rev();
         let found = earlier.find(|((index, term), _)| term_at(*index) == Some(*term));
-        found.map(|(place, configuration)| (*place, configuration))
+        found.map(|(entry, configuration)| (*entry, configuration))
     }
 
     /// The configurations after `index` with this term or a later one.
@@ -71,17 +71,17 @@ impl Members {
         &self,
         index: u64,
         term: u64,
-    ) -> impl Iterator<Item = (Place, &Configuration)> {
-        let later = self.told.range((index + 1, 0)..);
+    ) -> impl Iterator<Item = (EntryId, &Configuration)> {
+        let later = self.configurations.range((index + 1, 0)..);
         later
-            .map(|(place, configuration)| (*place, configuration))
+            .map(|(entry, configuration)| (*entry, configuration))
             .filter(move |found| found.0.1 >= term)
     }
 
     /// The newest committed configuration.
-    pub(super) fn newest_committed(&self) -> Option<(Place, &Configuration)> {
+    pub(super) fn newest_committed(&self) -> Option<(EntryId, &Configuration)> {
         let (index, term) = self.committed.last_key_value()?;
-        Some(((*index, *term), self.told.get(&(*index, *term))?))
+        Some(((*index, *term), self.configurations.get(&(*index, *term))?))
     }
 
     /// Records the loss of a disk, and the last entry that it held.
@@ -114,7 +114,7 @@ impl Members {
         id: Option<u64>,
         term: u64,
         configuration: &Configuration,
-        findings: &mut Findings,
+        findings: &mut NodeViolations,
     ) {
         let nobody = BTreeSet::new();
         let votes = self.votes.get(&term).and_then(|votes| votes.get(&leader)).unwrap_or(&nobody);
@@ -138,11 +138,15 @@ impl Members {
     pub(super) fn propose(
         &mut self,
         leader: u32,
-        before: Place,
-        next: Place,
-        findings: &mut Findings,
+        before: EntryId,
+        next: EntryId,
+        findings: &mut NodeViolations,
     ) {
-        let (Some(old), Some(new)) = (self.told.get(&before), self.told.get(&next)) else { return };
+        let (Some(old), Some(new)) =
+            (self.configurations.get(&before), self.configurations.get(&next))
+        else {
+            return;
+        };
         if !may_follow(old, new) {
             let what = format!("it changed {} into {} in one step", show(old), show(new));
             findings.add(Rule::JointChange, what);
@@ -170,12 +174,14 @@ impl Members {
     }
 
     /// The nodes that `next` promotes to voters, each with the last entry that must be on its disk.
-    pub(super) fn promoted(&self, at_us: u64, before: Place, next: Place) -> Vec<(u64, u64)> {
-        let (Some(old), Some(new)) = (self.told.get(&before), self.told.get(&next)) else {
+    pub(super) fn promoted(&self, at_us: u64, before: EntryId, next: EntryId) -> Vec<(u64, u64)> {
+        let (Some(old), Some(new)) =
+            (self.configurations.get(&before), self.configurations.get(&next))
+        else {
             return Vec::new();
         };
         let long_ago = at_us.saturating_sub(BEHIND_MAX_US);
-        let committed = self.progress.iter().rev().find(|(told_us, _)| *told_us <= long_ago);
+        let committed = self.progress.iter().rev().find(|(known_us, _)| *known_us <= long_ago);
         let Some((_, wanted)) = committed else { return Vec::new() };
         let fresh = new.voters.iter().flatten().filter(|id| !old.is_voter(**id));
         fresh.map(|id| (*id, *wanted)).collect()
@@ -183,31 +189,34 @@ impl Members {
 
     /// Records that a configuration is committed. Members of the previous committed configuration
     /// that are missing in it count as removed.
-    pub(super) fn commit(&mut self, place: Place) {
-        let Some(new) = self.told.get(&place) else { return };
-        let before = self.committed.range(..place.0).next_back();
-        if let Some(old) = before.and_then(|(index, term)| self.told.get(&(*index, *term))) {
+    pub(super) fn commit(&mut self, entry: EntryId) {
+        let Some(new) = self.configurations.get(&entry) else { return };
+        let before = self.committed.range(..entry.0).next_back();
+        if let Some(old) =
+            before.and_then(|(index, term)| self.configurations.get(&(*index, *term)))
+        {
             let members = new.members();
             self.removed.extend(old.members().into_iter().filter(|id| !members.contains(id)));
         }
-        self.committed.insert(place.0, place.1);
+        self.committed.insert(entry.0, entry.1);
     }
 
     /// Ends a simulation step in which entries up to `committed` became known as committed. Reports
     /// configurations proposed before the previous one was committed.
-    pub(super) fn step_ended(&mut self, at_us: u64, committed: Option<u64>) -> Vec<Findings> {
+    pub(super) fn step_ended(&mut self, at_us: u64, committed: Option<u64>) -> Vec<NodeViolations> {
         if let Some(committed) = committed
             && self.progress.back().is_none_or(|(_, known)| *known < committed)
         {
             self.progress.push_back((at_us, committed));
-            while self.progress.get(1).is_some_and(|(told_us, _)| told_us + BEHIND_MAX_US < at_us) {
+            while self.progress.get(1).is_some_and(|(known_us, _)| known_us + BEHIND_MAX_US < at_us)
+            {
                 self.progress.pop_front();
             }
         }
         let mut all = Vec::new();
         for (leader, before, next) in self.proposed.drain(..) {
             if self.committed.get(&before.0) != Some(&before.1) {
-                let mut findings = Findings::new(at_us, leader);
+                let mut findings = NodeViolations::new(at_us, leader);
                 let what = format!(
                     "it proposed the members of entry {} before those of entry {} were committed",
                     next.0, before.0

@@ -6,28 +6,28 @@
 
 use crate::{
     checkers::{
-        Ballot, EntryMark, Evidence, NodeState, Rule,
-        raft::{Findings, log::Log},
+        DurabilitySource, EntryDigest, NodeState, Rule, Vote,
+        raft::{NodeViolations, log::LogDigest},
     },
     timeline::Role,
 };
 
 /// The known state of one node.
 #[derive(Debug, Default)]
-pub(super) struct Node {
+pub(super) struct NodeChecker {
     /// The node id in its data folder.
     pub(super) identity: Option<u64>,
     /// The last reported state of the running process.
     pub(super) state: Option<NodeState>,
     /// The entries in its log.
-    pub(super) log: Log,
+    pub(super) log: LogDigest,
     /// The last entry that the running process applied or installed with a snapshot, and its
     /// sequence. `None` if unknown.
     pub(super) applied: Option<Applied>,
     /// The highest term that it is known to have seen.
     pub(super) term: u64,
     /// The last reported term, or the term at the start of the process.
-    stood_in: u64,
+    reported_term: u64,
     /// The last entry that the node reported as persisted.
     flushed: Option<u64>,
     /// The last entry that is persisted on its disk.
@@ -35,9 +35,9 @@ pub(super) struct Node {
     /// The last entry in a persisted snapshot.
     snapshot: Option<u64>,
     /// The newest vote that the node reported as persisted.
-    ballot: Option<Ballot>,
+    vote: Option<Vote>,
     /// The last entry on its disk before a bit was flipped.
-    held_before_rot: Option<u64>,
+    held_before_bit_flip: Option<u64>,
 }
 
 /// The position of the store.
@@ -50,29 +50,34 @@ pub(super) struct Applied {
 }
 
 /// The state that a process read from its disk at the start.
-pub(super) struct Start {
+pub(super) struct RecoveredState {
     pub(super) identity: u64,
-    pub(super) ballot: Option<Ballot>,
+    pub(super) vote: Option<Vote>,
     pub(super) snapshot: Option<u64>,
     pub(super) purged: Option<u64>,
-    pub(super) entries: Vec<EntryMark>,
+    pub(super) entries: Vec<EntryDigest>,
 }
 
-impl Node {
+impl NodeChecker {
     /// Compares the state that the process read from disk with what was persisted before, and
     /// adopts it.
-    pub(super) fn start(&mut self, start: Start, evidence: Evidence, findings: &mut Findings) {
-        let log = Log::new(start.purged, start.entries);
+    pub(super) fn start(
+        &mut self,
+        start: RecoveredState,
+        source: DurabilitySource,
+        findings: &mut NodeViolations,
+    ) {
+        let log = LogDigest::new(start.purged, start.entries);
         let covered = start.snapshot.max(start.purged);
-        if let Some(promised) = self.ballot
-            && !start.ballot.is_some_and(|found| honours(found, promised))
+        if let Some(promised) = self.vote
+            && !start.vote.is_some_and(|found| is_compatible(found, promised))
         {
             findings.add(
                 Rule::PromiseKept,
                 format!(
                     "it promised {}, and started again with {}",
-                    show_ballot(promised),
-                    start.ballot.map_or_else(|| "no vote".to_owned(), show_ballot)
+                    show_vote(promised),
+                    start.vote.map_or_else(|| "no vote".to_owned(), show_vote)
                 ),
             );
         }
@@ -84,7 +89,7 @@ impl Node {
             );
         }
         let last = log.last().map(|last| last.index);
-        if evidence == Evidence::Disks && last > self.durable && last > covered {
+        if source == DurabilitySource::Disks && last > self.durable && last > covered {
             findings.add(
                 Rule::PromiseKept,
                 format!(
@@ -94,26 +99,31 @@ impl Node {
                 ),
             );
         }
-        let ballot = start.ballot.max(self.ballot);
+        let vote = start.vote.max(self.vote);
         *self = Self {
             identity: Some(start.identity),
             state: None,
             log,
             applied: start.snapshot.map(|index| Applied { index, sequence: None }),
-            term: ballot.map_or(0, |ballot| ballot.term),
-            stood_in: ballot.map_or(0, |ballot| ballot.term),
+            term: vote.map_or(0, |vote| vote.term),
+            reported_term: vote.map_or(0, |vote| vote.term),
             flushed: last,
-            durable: match evidence {
-                Evidence::Disks => self.durable.min(last),
-                Evidence::Promises => last,
+            durable: match source {
+                DurabilitySource::Disks => self.durable.min(last),
+                DurabilitySource::NodeReports => last,
             },
             snapshot: covered,
-            ballot,
-            held_before_rot: self.held_before_rot,
+            vote,
+            held_before_bit_flip: self.held_before_bit_flip,
         };
     }
 
-    fn compare_entries(&self, log: &Log, covered: Option<u64>, findings: &mut Findings) {
+    fn compare_entries(
+        &self,
+        log: &LogDigest,
+        covered: Option<u64>,
+        findings: &mut NodeViolations,
+    ) {
         let Some(flushed) = self.flushed else { return };
         let from = covered.map_or(0, |covered| covered + 1);
         let gone = (from..=flushed)
@@ -135,7 +145,7 @@ impl Node {
     /// Resets the node after the loss of its disk. Returns the node id, which must not be reused,
     /// and the last entry that the disk held.
     pub(super) fn lose_disk(&mut self) -> Option<(u64, Option<u64>)> {
-        let held = self.durable.max(self.snapshot).max(self.held_before_rot);
+        let held = self.durable.max(self.snapshot).max(self.held_before_bit_flip);
         let identity = self.identity;
         *self = Self::default();
         identity.map(|identity| (identity, held))
@@ -143,16 +153,21 @@ impl Node {
 
     /// Resets the persisted state after a bit flip, because any part of it may be unreadable. The
     /// entries on the disk before the flip still count as replicas of acknowledged writes.
-    pub(super) fn rot(&mut self) {
-        self.held_before_rot = self.durable.max(self.snapshot).max(self.held_before_rot);
+    pub(super) fn flip_bit(&mut self) {
+        self.held_before_bit_flip = self.durable.max(self.snapshot).max(self.held_before_bit_flip);
         self.flushed = None;
         self.snapshot = None;
-        self.ballot = None;
+        self.vote = None;
     }
 
-    pub(super) fn flush(&mut self, through: u64, evidence: Evidence, findings: &mut Findings) {
+    pub(super) fn flush(
+        &mut self,
+        through: u64,
+        source: DurabilitySource,
+        findings: &mut NodeViolations,
+    ) {
         let on_disk = self.durable.max(self.snapshot);
-        if evidence == Evidence::Disks && on_disk < Some(through) {
+        if source == DurabilitySource::Disks && on_disk < Some(through) {
             findings.add(
                 Rule::PromiseKept,
                 format!(
@@ -163,7 +178,7 @@ impl Node {
             );
         }
         self.flushed = self.flushed.max(Some(through));
-        if evidence == Evidence::Promises {
+        if source == DurabilitySource::NodeReports {
             self.durable = self.durable.max(Some(through));
         }
     }
@@ -183,24 +198,24 @@ impl Node {
         self.snapshot = self.snapshot.max(Some(index));
     }
 
-    pub(super) fn vote(&mut self, ballot: Ballot, findings: &mut Findings) {
-        self.term = self.term.max(ballot.term);
-        if let Some(before) = self.ballot
-            && !honours(ballot, before)
+    pub(super) fn vote(&mut self, vote: Vote, findings: &mut NodeViolations) {
+        self.term = self.term.max(vote.term);
+        if let Some(before) = self.vote
+            && !is_compatible(vote, before)
         {
-            let same_term = ballot.term == before.term;
+            let same_term = vote.term == before.term;
             let rule = if same_term { Rule::OneVotePerTerm } else { Rule::Monotone };
-            let what = format!("it saved {} after {}", show_ballot(ballot), show_ballot(before));
+            let what = format!("it saved {} after {}", show_vote(vote), show_vote(before));
             findings.add(rule, what);
         }
-        self.ballot = self.ballot.max(Some(ballot));
+        self.vote = self.vote.max(Some(vote));
     }
 
     /// Whether its disk has the entry, or had it before a bit was flipped.
-    pub(super) fn holds(&self, entry: &EntryMark) -> bool {
+    pub(super) fn holds(&self, entry: &EntryDigest) -> bool {
         let index = Some(entry.index);
         index <= self.snapshot
-            || index <= self.held_before_rot
+            || index <= self.held_before_bit_flip
             || index <= self.durable && self.log.get(entry.index) == Some(entry)
     }
 
@@ -210,7 +225,7 @@ impl Node {
     }
 
     /// Whether its log contains the entry or a snapshot covers it.
-    pub(super) fn has(&self, entry: &EntryMark) -> bool {
+    pub(super) fn has(&self, entry: &EntryDigest) -> bool {
         let snapshot = self.state.and_then(|state| state.snapshot.max(state.purged));
         Some(entry.index) <= self.snapshot.max(snapshot) || self.log.get(entry.index) == Some(entry)
     }
@@ -219,12 +234,12 @@ impl Node {
     ///
     /// The saved vote is not compared with the reported term: openraft reports the term of the last
     /// completed I/O (`report_metrics` in its `core/raft_core.rs`), which follows the save.
-    pub(super) fn stand(&mut self, now: NodeState, findings: &mut Findings) {
-        if now.term < self.stood_in {
-            let what = format!("it is in term {}, after term {}", now.term, self.stood_in);
+    pub(super) fn check_state(&mut self, now: NodeState, findings: &mut NodeViolations) {
+        if now.term < self.reported_term {
+            let what = format!("it is in term {}, after term {}", now.term, self.reported_term);
             findings.add(Rule::Monotone, what);
         }
-        self.stood_in = self.stood_in.max(now.term);
+        self.reported_term = self.reported_term.max(now.term);
         self.term = self.term.max(now.term);
         if let Some(before) = self.state {
             for (position, before, now) in [
@@ -273,7 +288,7 @@ impl Node {
 /// Whether a node with the persisted vote `earlier` may persist `later`. A node that follows the
 /// elected leader of a term stores this in place of its vote for another candidate, and does not
 /// vote again in this term. The earlier vote stays in force.
-fn honours(later: Ballot, earlier: Ballot) -> bool {
+fn is_compatible(later: Vote, earlier: Vote) -> bool {
     later.term > earlier.term
         || later.term == earlier.term
             && (earlier.voted_for.is_none()
@@ -285,13 +300,13 @@ pub(super) fn show(position: Option<u64>) -> String {
     position.map_or_else(|| "none".to_owned(), |index| index.to_string())
 }
 
-pub(super) fn show_entry(entry: EntryMark) -> String {
+pub(super) fn show_entry(entry: EntryDigest) -> String {
     format!("entry {} of term {} ({:016x})", entry.index, entry.term, entry.hash)
 }
 
-fn show_ballot(ballot: Ballot) -> String {
-    match ballot.voted_for {
-        Some(node) => format!("its vote of term {} for node {node}", ballot.term),
-        None => format!("term {} without a vote", ballot.term),
+fn show_vote(vote: Vote) -> String {
+    match vote.voted_for {
+        Some(node) => format!("its vote of term {} for node {node}", vote.term),
+        None => format!("term {} without a vote", vote.term),
     }
 }

@@ -1,21 +1,21 @@
 //! Adds, removes and replaces random nodes while one of them has a fault.
 
-use super::{another_that_runs, ask, has_vote, revive, settle, voters};
+use super::{has_vote, other_running_node, restart_ended_nodes, send_and_check, settle, voters};
 use crate::{
     checkers::Rule,
-    cluster::Shape,
-    driver::{Story, Stuck},
-    rng::Dice,
-    scenarios::{Scenario, maintenance::trouble, usual},
-    workload::{Errand, ErrandOutcome},
+    cluster::ClusterSpec,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
+    scenarios::{Scenario, default_workload, maintenance::inject_random_fault},
+    workload::{AdminOp, AdminOutcome},
 };
 
 pub(in crate::scenarios) const MEMBERS_COME_AND_GO: Scenario = Scenario {
     name: "members-come-and-go",
     summary: "members are added, removed and replaced during partitions, crashes and restarts",
-    shape,
-    workload: usual,
-    story,
+    spec,
+    workload: default_workload,
+    script,
 };
 
 /// The number of changes to try.
@@ -24,143 +24,147 @@ const ROUNDS: u64 = 8;
 /// The maximum number of voters.
 const VOTERS_MAX: usize = 5;
 
-fn shape(dice: &mut Dice) -> Shape {
-    let log_bytes_min = *dice.pick(&[16 * 1024, 64 * 1024 * 1024]);
-    Shape { spares: 3, log_bytes_min, ..Shape::default() }
+fn spec(rng: &mut Rng) -> ClusterSpec {
+    let log_bytes_min = *rng.pick(&[16 * 1024, 64 * 1024 * 1024]);
+    ClusterSpec { spares: 3, log_bytes_min, ..ClusterSpec::default() }
 }
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
-    story.begin()?;
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    driver.begin()?;
     for _round in 0..ROUNDS {
-        if story.is_over() {
+        if driver.is_over() {
             break;
         }
-        let node = story.any_node();
-        let fault = if story.dice().percent(60) { trouble(story, node) } else { None };
-        change(story)?;
-        let ms = story.dice().between(200..=8_000);
-        story.run_ms(ms);
+        let node = driver.random_node();
+        let fault = if driver.rng().percent(60) { inject_random_fault(driver, node) } else { None };
+        change(driver)?;
+        let ms = driver.rng().between(200..=8_000);
+        driver.run_ms(ms);
         if let Some(fault) = fault {
-            story.end(fault);
+            driver.end(fault);
         }
-        revive(story);
-        for node in story.nodes() {
-            story.restart(node);
+        restart_ended_nodes(driver);
+        for node in driver.nodes() {
+            driver.restart(node);
         }
-        story.wait_for_writes(1)?;
-        let ms = story.dice().between(1_000..=14_000);
-        story.run_ms(ms);
+        driver.wait_for_writes(1)?;
+        let ms = driver.rng().between(1_000..=14_000);
+        driver.run_ms(ms);
     }
-    settle(story)
+    settle(driver)
 }
 
 /// Requests a random change of members, which may be refused.
-pub(in crate::scenarios) fn change(story: &mut Story) -> Result<(), Stuck> {
-    let spares = story.spares();
-    let room = story.nodes().count() < VOTERS_MAX;
-    match story.dice().below(10) {
+pub(in crate::scenarios) fn change(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    let spares = driver.spares();
+    let room = driver.nodes().count() < VOTERS_MAX;
+    match driver.rng().below(10) {
         0..4 if room && !spares.is_empty() => {
-            let node = *story.dice().pick(&spares);
-            let through = another_that_runs(story, node);
-            story.note(format!("node {node} joins through node {through}"));
-            story.start_to_join(node, through);
+            let node = *driver.rng().pick(&spares);
+            let through = other_running_node(driver, node);
+            driver.note(format!("node {node} joins through node {through}"));
+            driver.start_to_join(node, through);
         }
-        0..7 => remove(story)?,
-        7 | 8 => replace(story),
-        _ => promote(story)?,
+        0..7 => remove(driver)?,
+        7 | 8 => replace(driver),
+        _ => promote(driver)?,
     }
     Ok(())
 }
 
 /// Removes a random node: while it is running, after an orderly stop, or while it is cut off.
-fn remove(story: &mut Story) -> Result<(), Stuck> {
-    let node = story.any_node();
-    let Some(id) = story.identity(node) else { return Ok(()) };
+fn remove(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    let node = driver.random_node();
+    let Some(id) = driver.identity(node) else { return Ok(()) };
     // Two voters tolerate no failure, and with a single voter each of its faults stops all writes.
-    if voters(story).len() <= 3 && story.dice().percent(70) {
+    if voters(driver).len() <= 3 && driver.rng().percent(70) {
         return Ok(());
     }
     let mut stops = false;
-    let cut = match story.dice().below(4) {
+    let cut = match driver.rng().below(4) {
         0 => {
             stops = true;
-            story.tell_to_stop(node);
-            story.run_until(35_000, |cluster| cluster.ended(node).is_some());
+            driver.request_stop(node);
+            driver.run_until(35_000, |cluster| cluster.ended(node).is_some());
             None
         }
         1 => {
-            let cut = story.partition(&[node]);
+            let cut = driver.partition(&[node]);
             // Long enough for all nodes to detect it.
-            story.run_ms(2_000);
+            driver.run_ms(2_000);
             Some(cut)
         }
         _ => None,
     };
-    let through = another_that_runs(story, node);
-    let outcome = ask(story, Errand::RemoveMember { through, id, force: false })?;
-    let removed = matches!(&outcome, ErrandOutcome::Members { change, .. } if change == "removed");
+    let through = other_running_node(driver, node);
+    let outcome = send_and_check(driver, AdminOp::RemoveMember { through, id, force: false })?;
+    let removed = matches!(&outcome, AdminOutcome::Members { change, .. } if change == "removed");
     if let Some(cut) = cut {
-        story.end(cut);
+        driver.end(cut);
     }
     if removed {
-        stays_away(story, node, id)?;
+        require_stays_removed(driver, node, id)?;
     } else if stops {
-        story.kill(node);
-        story.restart(node);
+        driver.kill(node);
+        driver.restart(node);
     }
     Ok(())
 }
 
 /// Checks that a removed node cannot be added again with its old id, ends by itself, and does not
 /// get its vote back after a restart.
-pub(super) fn stays_away(story: &mut Story, node: u32, id: u64) -> Result<(), Stuck> {
-    if story.ended(node).is_none() {
-        let through = another_that_runs(story, node);
-        let outcome = ask(story, Errand::AddMember { through, node })?;
-        let is_back = matches!(outcome, ErrandOutcome::Members { .. });
-        story.demand(!is_back, Rule::IdentityReused, || {
+pub(super) fn require_stays_removed(
+    driver: &mut Driver,
+    node: u32,
+    id: u64,
+) -> Result<(), WaitTimeout> {
+    if driver.ended(node).is_none() {
+        let through = other_running_node(driver, node);
+        let outcome = send_and_check(driver, AdminOp::AddMember { through, node })?;
+        let is_back = matches!(outcome, AdminOutcome::Members { .. });
+        driver.require(!is_back, Rule::IdentityReused, || {
             format!("node {node} was removed, and is added again under its id: {outcome:?}")
         });
-        let ended =
-            story.run_until(super::REMOVED_ENDS_WITHIN_MS, |cluster| cluster.ended(node).is_some());
-        let can_be_told = story.is_up(node) && !story.is_troubled(node);
-        story.demand(ended || !can_be_told, Rule::ChangeTruth, || {
+        let ended = driver
+            .run_until(super::REMOVED_ENDS_WITHIN_MS, |cluster| cluster.ended(node).is_some());
+        let can_be_told = driver.is_up(node) && !driver.has_fault(node);
+        driver.require(ended || !can_be_told, Rule::ChangeTruth, || {
             format!(
                 "node {node} was removed and runs on after {} ms",
                 super::REMOVED_ENDS_WITHIN_MS
             )
         });
     }
-    if story.dice().percent(50) {
-        story.kill(node);
-        story.restart(node);
-        story.run_ms(3_000);
-        let is_voter = voters(story).contains(&id);
-        story.demand(!is_voter, Rule::IdentityReused, || {
+    if driver.rng().percent(50) {
+        driver.kill(node);
+        driver.restart(node);
+        driver.run_ms(3_000);
+        let is_voter = voters(driver).contains(&id);
+        driver.require(!is_voter, Rule::IdentityReused, || {
             format!("node {node} was removed, and its old id has a vote again")
         });
     }
-    story.retire(node);
+    driver.retire(node);
     Ok(())
 }
 
 /// Replaces a node whose disk is lost, provided that a majority of disks remains.
-fn replace(story: &mut Story) {
-    let node = story.any_node();
-    if !story.take_disk(node) {
+fn replace(driver: &mut Driver) {
+    let node = driver.random_node();
+    if !driver.destroy_disk(node) {
         return;
     }
-    let ms = story.dice().between(50..=4_000);
-    story.run_ms(ms);
-    let through = another_that_runs(story, node);
-    story.start_to_join(node, through);
+    let ms = driver.rng().between(50..=4_000);
+    driver.run_ms(ms);
+    let through = other_running_node(driver, node);
+    driver.start_to_join(node, through);
 }
 
 /// Promotes a learner manually, possibly earlier than the leader would.
-fn promote(story: &mut Story) -> Result<(), Stuck> {
-    let learners: Vec<_> = story.nodes().filter(|node| !has_vote(story, *node)).collect();
-    let Some(id) = learners.first().and_then(|node| story.identity(*node)) else { return Ok(()) };
-    let through = story.any_node();
-    ask(story, Errand::PromoteMember { through, id })?;
+fn promote(driver: &mut Driver) -> Result<(), WaitTimeout> {
+    let learners: Vec<_> = driver.nodes().filter(|node| !has_vote(driver, *node)).collect();
+    let Some(id) = learners.first().and_then(|node| driver.identity(*node)) else { return Ok(()) };
+    let through = driver.random_node();
+    send_and_check(driver, AdminOp::PromoteMember { through, id })?;
     Ok(())
 }

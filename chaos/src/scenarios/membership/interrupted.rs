@@ -2,111 +2,114 @@
 //! never took effect.
 
 use super::{
-    another_that_runs, ask, demand_that_it_ends, has_vote, is_half_done, settle, wait_for_vote,
+    has_vote, is_joint, other_running_node, require_change_to_end, send_and_check, settle,
+    wait_for_vote,
 };
 use crate::{
-    cluster::Shape,
-    driver::{Story, Stuck},
-    rng::Dice,
-    scenarios::{Scenario, usual},
+    cluster::ClusterSpec,
+    driver::{Driver, WaitTimeout},
+    rng::Rng,
+    scenarios::{Scenario, default_workload},
     timeline::FaultKind,
-    workload::Errand,
+    workload::AdminOp,
 };
 
 pub(in crate::scenarios) const CHANGE_INTERRUPTED: Scenario = Scenario {
     name: "change-interrupted",
     summary: "the leader fails during a joint configuration",
-    shape,
-    workload: usual,
-    story,
+    spec,
+    workload: default_workload,
+    script,
 };
 
 /// The time limit for the change to start. The leader promotes a learner after ten seconds.
 const BEGINS_WITHIN_MS: u64 = 30_000;
 
-fn shape(_dice: &mut Dice) -> Shape {
-    Shape { spares: 2, ..Shape::default() }
+fn spec(_rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { spares: 2, ..ClusterSpec::default() }
 }
 
-fn story(story: &mut Story) -> Result<(), Stuck> {
+fn script(driver: &mut Driver) -> Result<(), WaitTimeout> {
     for round in 0..5 {
-        story.begin()?;
+        driver.begin()?;
         let joins = match round {
             // The numbers of voters are: three, four, three, the same three with a new disk, four.
-            0 | 4 => story.spares().first().copied(),
+            0 | 4 => driver.spares().first().copied(),
             1 => {
-                remove_one(story);
+                remove_one(driver);
                 None
             }
             _ => {
-                let victim = story.any_node();
-                story.take_disk(victim).then_some(victim)
+                let victim = driver.random_node();
+                driver.destroy_disk(victim).then_some(victim)
             }
         };
         if let Some(node) = joins {
-            let through = another_that_runs(story, node);
-            story.start_to_join(node, through);
+            let through = other_running_node(driver, node);
+            driver.start_to_join(node, through);
         }
-        story.run_until(BEGINS_WITHIN_MS, |cluster| {
+        driver.run_until(BEGINS_WITHIN_MS, |cluster| {
             let configurations = cluster.configurations();
             configurations.iter().any(|configuration| configuration.voters.len() > 1)
         });
-        let ms = story.dice().below(4);
-        story.run_ms(ms);
-        if let Some(leader) = story.leader() {
-            let half = if is_half_done(story) { "half done" } else { "over" };
-            story.note(format!("the change is {half}"));
-            lose(story, leader)?;
+        let ms = driver.rng().below(4);
+        driver.run_ms(ms);
+        if let Some(leader) = driver.leader() {
+            let half = if is_joint(driver) { "half done" } else { "over" };
+            driver.note(format!("the change is {half}"));
+            lose(driver, leader)?;
         }
-        demand_that_it_ends(story);
+        require_change_to_end(driver);
         if let Some(node) = joins {
-            wait_for_vote(story, node)?;
+            wait_for_vote(driver, node)?;
         }
-        story.wait_for_writes(5)?;
+        driver.wait_for_writes(5)?;
     }
-    settle(story)
+    settle(driver)
 }
 
 /// Requests the removal of a voter that does not reduce the number of failures tolerated, without
-/// waiting for the answer.
-fn remove_one(story: &mut Story) {
-    let leader = story.leader();
+/// waiting for the response.
+fn remove_one(driver: &mut Driver) {
+    let leader = driver.leader();
     let others: Vec<_> =
-        story.nodes().filter(|node| Some(*node) != leader && has_vote(story, *node)).collect();
-    let victim = (others.len() == 3).then(|| *story.dice().pick(&others));
-    if let Some(id) = victim.and_then(|node| story.identity(node)) {
+        driver.nodes().filter(|node| Some(*node) != leader && has_vote(driver, *node)).collect();
+    let victim = (others.len() == 3).then(|| *driver.rng().pick(&others));
+    if let Some(id) = victim.and_then(|node| driver.identity(node)) {
         let through = leader.unwrap_or(others[0]);
-        let _nobody_waits = story.send(Errand::RemoveMember { through, id, force: false });
+        let _nobody_waits = driver.send(AdminOp::RemoveMember { through, id, force: false });
     }
 }
 
 /// Makes the leader unavailable for a while by a random fault.
-fn lose(story: &mut Story, leader: u32) -> Result<(), Stuck> {
-    let fault = match story.dice().below(4) {
+fn lose(driver: &mut Driver, leader: u32) -> Result<(), WaitTimeout> {
+    let fault = match driver.rng().below(4) {
         0 => {
-            story.cut_power(leader);
+            driver.cut_power(leader);
             None
         }
         1 => {
-            story.kill_process(leader);
+            driver.kill_process(leader);
             None
         }
-        2 => Some(story.partition(&[leader])),
-        _ => Some(story.trouble_disk(leader, FaultKind::DiskStall, "", |disk| disk.stalled = true)),
+        2 => Some(driver.partition(&[leader])),
+        _ => Some(
+            driver.inject_disk_fault(leader, FaultKind::DiskStall, "", |disk| disk.stalled = true),
+        ),
     };
-    let ms = story.dice().between(500..=5_000);
-    story.run_ms(ms);
+    let ms = driver.rng().between(500..=5_000);
+    driver.run_ms(ms);
     if let Some(fault) = fault {
-        story.end(fault);
+        driver.end(fault);
     }
-    story.restart(leader);
-    super::revive(story);
-    if story.dice().percent(50) {
+    driver.restart(leader);
+    super::restart_ended_nodes(driver);
+    if driver.rng().percent(50) {
         // An operator repeats the request, whatever its outcome was.
-        let learner = story.nodes().find(|node| !has_vote(story, *node));
-        if let Some(id) = learner.and_then(|node| story.identity(node)) {
-            let through = story.any_node();
-            ask(story, Errand::PromoteMember { through, id })?;
+        let learner = driver.nodes().find(|node| !has_vote(driver, *node));
+        if let Some(id) = learner.and_then(|node| driver.identity(node)) {
+            let through = driver.random_node();
+            send_and_check(driver, AdminOp::PromoteMember { through, id })?;
         }
     }
     Ok(())

@@ -15,7 +15,7 @@ pub(crate) struct StoreId(usize);
 
 /// What a new store holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Content {
+pub(crate) enum InitialContent {
     /// Nothing, as a new bucket or a mount point without its mount.
     Empty,
     /// What the usual store holds now.
@@ -92,9 +92,9 @@ impl Stores {
 impl SimulatedBucket {
     /// Lets `hosts` find a new store: at once, or with `has_own_url` from their next start on, which
     /// is to follow before any call.
-    pub(crate) fn divert(&self, hosts: &[u32], content: Content, has_own_url: bool) {
+    pub(crate) fn divert(&self, hosts: &[u32], content: InitialContent, has_own_url: bool) {
         let (usual, new) = (self.objects(), Arc::new(MemoryObjects::default()));
-        for name in usual.names().iter().filter(|_name| content != Content::Empty) {
+        for name in usual.names().iter().filter(|_name| content != InitialContent::Empty) {
             let bytes = usual.get(name, usize::MAX).now_or_never().and_then(Result::ok);
             new.overwrite(name, bytes.expect("objects in memory are read at once"));
         }
@@ -103,13 +103,13 @@ impl SimulatedBucket {
         stores.all.push(new);
         let url = if has_own_url { store.0 } else { stores.usual.1 };
         stores.others.extend(hosts.iter().map(|host| (*host, (store, url))));
-        if let Content::Replica { lag_ms } = content {
+        if let InitialContent::Replica { lag_ms } = content {
             stores.replica = Some((store, lag_ms));
         }
     }
 
     /// Gives all hosts the store and the URL of `host`; the usual ones without a host.
-    pub(crate) fn reunite(&self, host: Option<u32>) {
+    pub(crate) fn undo_diversion(&self, host: Option<u32>) {
         let stores = &mut self.state().stores;
         if let Some(theirs) = host.and_then(|host| stores.others.get(&host)) {
             stores.usual = *theirs;
@@ -117,10 +117,10 @@ impl SimulatedBucket {
         (stores.others, stores.replica) = (BTreeMap::new(), None);
     }
 
-    /// Deletes the objects of the usual store that are `doomed`, as a lifecycle rule would.
-    pub(crate) fn delete_where(&self, doomed: impl Fn(&str) -> bool) {
+    /// Deletes the objects of the usual store that are `is_deleted`, as a lifecycle rule would.
+    pub(crate) fn delete_where(&self, is_deleted: impl Fn(&str) -> bool) {
         let objects = self.objects();
-        for name in objects.names().iter().filter(|name| doomed(name)) {
+        for name in objects.names().iter().filter(|name| is_deleted(name)) {
             objects.delete(name).now_or_never();
         }
     }

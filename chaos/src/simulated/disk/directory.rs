@@ -2,27 +2,27 @@
 
 use std::collections::BTreeMap;
 
-use crate::rng::Dice;
+use crate::rng::Rng;
 
 /// Identifies a file independently of its name.
 pub(super) type Inode = u64;
 
 /// The entries of a directory.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Names {
+pub(super) struct Directory {
     shown: BTreeMap<String, Inode>,
     durable: BTreeMap<String, Inode>,
-    pending: Vec<(u64, Change)>,
+    pending: Vec<(u64, DirectoryChange)>,
 }
 
 #[derive(Debug, Clone)]
-enum Change {
+enum DirectoryChange {
     Link { name: String, inode: Inode },
     Rename { from: String, to: String, inode: Inode },
     Remove { name: String },
 }
 
-impl Names {
+impl Directory {
     pub(super) fn find(&self, name: &str) -> Option<Inode> {
         self.shown.get(name).copied()
     }
@@ -44,7 +44,7 @@ impl Names {
     }
 
     pub(super) fn link(&mut self, number: u64, name: &str, inode: Inode) {
-        let change = Change::Link { name: name.to_owned(), inode };
+        let change = DirectoryChange::Link { name: name.to_owned(), inode };
         change.make(&mut self.shown);
         self.pending.push((number, change));
     }
@@ -52,7 +52,7 @@ impl Names {
     /// Renames a file. Returns false if it does not exist.
     pub(super) fn rename(&mut self, number: u64, from: &str, to: &str) -> bool {
         let Some(inode) = self.find(from) else { return false };
-        let change = Change::Rename { from: from.to_owned(), to: to.to_owned(), inode };
+        let change = DirectoryChange::Rename { from: from.to_owned(), to: to.to_owned(), inode };
         change.make(&mut self.shown);
         self.pending.push((number, change));
         true
@@ -63,7 +63,7 @@ impl Names {
         if self.find(name).is_none() {
             return false;
         }
-        let change = Change::Remove { name: name.to_owned() };
+        let change = DirectoryChange::Remove { name: name.to_owned() };
         change.make(&mut self.shown);
         self.pending.push((number, change));
         true
@@ -79,13 +79,13 @@ impl Names {
 
     /// Simulates a power loss: on a journalled file system a prefix of the unsynced changes
     /// survives, otherwise any subset. Returns the number of lost changes.
-    pub(super) fn lose_power(&mut self, dice: &mut Dice) -> u64 {
+    pub(super) fn lose_power(&mut self, rng: &mut Rng) -> u64 {
         let pending = std::mem::take(&mut self.pending);
-        let journalled = dice.percent(50);
-        let prefix = dice.index(pending.len() + 1);
+        let journalled = rng.percent(50);
+        let prefix = rng.index(pending.len() + 1);
         let mut lost = 0;
         for (at, (_number, change)) in pending.into_iter().enumerate() {
-            let arrived = if journalled { at < prefix } else { dice.percent(50) };
+            let arrived = if journalled { at < prefix } else { rng.percent(50) };
             if arrived {
                 change.make(&mut self.durable);
             } else {
@@ -105,7 +105,7 @@ impl Names {
     }
 }
 
-impl Change {
+impl DirectoryChange {
     fn make(&self, names: &mut BTreeMap<String, Inode>) {
         match self {
             Self::Link { name, inode } => {
@@ -137,12 +137,12 @@ mod tests {
     fn a_synced_name_survives_and_an_un_synced_rename_may_not() {
         let mut outcomes = std::collections::BTreeSet::new();
         for seed in 0..50 {
-            let mut names = Names::default();
+            let mut names = Directory::default();
             names.link(1, "old", 7);
             names.sync(1);
             assert!(names.rename(2, "old", "new"));
             assert_eq!(names.list(), ["new"]);
-            names.lose_power(&mut Dice::new(seed));
+            names.lose_power(&mut Rng::new(seed));
             outcomes.insert(names.list());
         }
         assert_eq!(outcomes, [vec!["new".to_owned()], vec!["old".to_owned()]].into());
@@ -151,11 +151,11 @@ mod tests {
     #[test]
     fn a_sync_covers_only_what_was_done_before_it_began() {
         let kept = (0..50).all(|seed| {
-            let mut names = Names::default();
+            let mut names = Directory::default();
             names.link(1, "a", 1);
             names.link(2, "b", 2);
             names.sync(1);
-            names.lose_power(&mut Dice::new(seed));
+            names.lose_power(&mut Rng::new(seed));
             names.find("a") == Some(1)
         });
         assert!(kept);
@@ -164,11 +164,11 @@ mod tests {
     #[test]
     fn a_removed_name_may_come_back() {
         let back = (0..50).any(|seed| {
-            let mut names = Names::default();
+            let mut names = Directory::default();
             names.link(1, "a", 1);
             names.sync(1);
             names.remove(2, "a");
-            names.lose_power(&mut Dice::new(seed));
+            names.lose_power(&mut Rng::new(seed));
             names.find("a").is_some()
         });
         assert!(back);

@@ -2,11 +2,11 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use crate::rng::Dice;
+use crate::rng::Rng;
 
 /// The current behaviour of a disk.
 #[derive(Debug, Clone)]
-pub struct Hardship {
+pub struct DiskFaults {
     /// The duration of a sync in milliseconds.
     pub sync_ms: RangeInclusive<u64>,
     /// How many of a thousand syncs are slow.
@@ -26,12 +26,12 @@ pub struct Hardship {
     /// While true, files cannot be created, opened or listed, for lack of descriptors or memory.
     pub refuses_files: bool,
     /// How many of the next writes and syncs fail with a temporary error.
-    pub passing_failures: u32,
+    pub transient_failures: u32,
     /// The capacity of the folder in bytes.
     pub capacity_bytes: u64,
 }
 
-impl Default for Hardship {
+impl Default for DiskFaults {
     fn default() -> Self {
         Self {
             sync_ms: 1..=2,
@@ -43,19 +43,19 @@ impl Default for Hardship {
             failing_writes: 0,
             failing_reads: 0,
             refuses_files: false,
-            passing_failures: 0,
+            transient_failures: 0,
             capacity_bytes: 1 << 40,
         }
     }
 }
 
-impl Hardship {
+impl DiskFaults {
     /// The duration of a sync after `written` bytes.
-    pub(super) fn sync_duration(&self, written: u64, dice: &mut Dice) -> Duration {
-        let slow = self.slow_syncs_per_mille > 0 && dice.per_mille(self.slow_syncs_per_mille);
+    pub(super) fn sync_duration(&self, written: u64, rng: &mut Rng) -> Duration {
+        let slow = self.slow_syncs_per_mille > 0 && rng.per_mille(self.slow_syncs_per_mille);
         let range = if slow { &self.slow_sync_ms } else { &self.sync_ms };
         let transfer_ms = 1_000 * written / self.bytes_per_s;
-        Duration::from_millis(dice.between(range.clone()) + transfer_ms)
+        Duration::from_millis(rng.between(range.clone()) + transfer_ms)
     }
 }
 
@@ -68,7 +68,7 @@ pub(super) const fn take_failure(left: &mut u32) -> bool {
 
 /// The location of a flipped bit.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rot {
+pub struct FlippedBit {
     /// The file.
     pub file: String,
     /// The offset of the byte.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::rng::Dice;
+use crate::rng::Rng;
 
 /// The size of an atomic disk write. Torn writes end at this granularity.
 const SECTOR_LEN: u64 = 512;
@@ -12,29 +12,29 @@ const SECTOR_LEN: u64 = 512;
 pub(super) struct File {
     durable: Vec<u8>,
     cache: Vec<u8>,
-    pending: Vec<Pending>,
+    pending: Vec<UnsyncedWrite>,
 }
 
 /// An unsynced write.
 #[derive(Debug, Clone)]
-struct Pending {
+struct UnsyncedWrite {
     number: u64,
     offset: u64,
-    content: Content,
+    content: WriteContent,
     /// Whether a failed sync has marked the page as clean: it stays readable until a power loss,
     /// but no later sync will write it (Rebello et al., 2020).
     given_up: bool,
 }
 
 #[derive(Debug, Clone)]
-enum Content {
+enum WriteContent {
     Bytes(Bytes),
     Zeros(u64),
 }
 
 /// The unsynced writes of a file that a power loss dropped or tore.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Losses {
+pub(super) struct UnsyncedLosses {
     pub(super) dropped: u64,
     pub(super) torn: u64,
 }
@@ -51,8 +51,8 @@ impl File {
 
     pub(super) fn write(&mut self, number: u64, offset: u64, data: Bytes) {
         put(&mut self.cache, offset, &data);
-        let content = Content::Bytes(data);
-        self.pending.push(Pending { number, offset, content, given_up: false });
+        let content = WriteContent::Bytes(data);
+        self.pending.push(UnsyncedWrite { number, offset, content, given_up: false });
     }
 
     pub(super) fn extend_with_zeros(&mut self, number: u64, len: u64) {
@@ -61,8 +61,8 @@ impl File {
             return;
         }
         self.cache.resize(index(len), 0);
-        let content = Content::Zeros(len - offset);
-        self.pending.push(Pending { number, offset, content, given_up: false });
+        let content = WriteContent::Zeros(len - offset);
+        self.pending.push(UnsyncedWrite { number, offset, content, given_up: false });
     }
 
     pub(super) fn read(&self, offset: u64, len: usize) -> Bytes {
@@ -81,29 +81,29 @@ impl File {
 
     /// Simulates a failed sync: for each write it is random whether a later sync will still write
     /// it.
-    pub(super) fn fail_sync(&mut self, number: u64, dice: &mut Dice) {
+    pub(super) fn fail_sync(&mut self, number: u64, rng: &mut Rng) {
         for pending in &mut self.pending {
             if pending.number <= number && !pending.given_up {
-                pending.given_up = dice.percent(70);
+                pending.given_up = rng.percent(70);
             }
         }
     }
 
     /// Simulates a power loss: each unsynced write independently reaches the disk completely, in
     /// part or not at all. The order of writes is not preserved.
-    pub(super) fn lose_power(&mut self, dice: &mut Dice) -> Losses {
-        let mut losses = Losses::default();
+    pub(super) fn lose_power(&mut self, rng: &mut Rng) -> UnsyncedLosses {
+        let mut losses = UnsyncedLosses::default();
         for pending in std::mem::take(&mut self.pending) {
             if pending.given_up {
                 losses.dropped += 1;
                 continue;
             }
-            match dice.below(3) {
+            match rng.below(3) {
                 0 => pending.content.put_into(&mut self.durable, pending.offset),
                 1 => losses.dropped += 1,
                 _ => {
                     losses.torn += 1;
-                    tear(&mut self.durable, &pending, dice);
+                    tear(&mut self.durable, &pending, rng);
                 }
             }
         }
@@ -121,7 +121,7 @@ impl File {
     }
 }
 
-impl Content {
+impl WriteContent {
     fn len(&self) -> u64 {
         match self {
             Self::Bytes(bytes) => bytes.len() as u64,
@@ -138,27 +138,27 @@ impl Content {
 }
 
 /// Writes only some of the sectors. The sector that was being written may contain garbage.
-fn tear(target: &mut Vec<u8>, pending: &Pending, dice: &mut Dice) {
-    let Content::Bytes(bytes) = &pending.content else {
-        let kept = dice.below(pending.content.len() + 1);
+fn tear(target: &mut Vec<u8>, pending: &UnsyncedWrite, rng: &mut Rng) {
+    let WriteContent::Bytes(bytes) = &pending.content else {
+        let kept = rng.below(pending.content.len() + 1);
         return fill_with_zeros(target, pending.offset, kept);
     };
     let end = pending.offset + bytes.len() as u64;
-    let prefix_only = dice.percent(50);
-    let stop = pending.offset + dice.below(bytes.len() as u64 + 1);
+    let prefix_only = rng.percent(50);
+    let stop = pending.offset + rng.below(bytes.len() as u64 + 1);
     let mut at = pending.offset;
     while at < end {
         let sector_end = ((at / SECTOR_LEN + 1) * SECTOR_LEN).min(end);
         let part = &bytes[index(at - pending.offset)..index(sector_end - pending.offset)];
-        let arrived = if prefix_only { sector_end <= stop } else { dice.percent(50) };
+        let arrived = if prefix_only { sector_end <= stop } else { rng.percent(50) };
         let cut_here = prefix_only && at <= stop && stop < sector_end;
         if arrived {
             put(target, at, part);
         } else if cut_here {
             put(target, at, &part[..index(stop - at)]);
-            if dice.percent(50) {
+            if rng.percent(50) {
                 let garbage: Vec<u8> =
-                    part.iter().map(|_byte| dice.next_u64().to_le_bytes()[0]).collect();
+                    part.iter().map(|_byte| rng.next_u64().to_le_bytes()[0]).collect();
                 put(target, stop, &garbage[index(stop - at)..]);
             }
         }
@@ -212,7 +212,7 @@ mod tests {
         let mut fates = std::collections::BTreeSet::new();
         for seed in 0..200 {
             let mut file = written();
-            let losses = file.lose_power(&mut Dice::new(seed));
+            let losses = file.lose_power(&mut Rng::new(seed));
             assert_eq!(file.read(0, 1000), vec![1; 1000], "seed {seed} lost synced bytes");
             fates.insert((losses.dropped, losses.torn));
         }
@@ -224,7 +224,7 @@ mod tests {
         let (mut partial, mut garbage) = (false, false);
         for seed in 0..200 {
             let mut file = written();
-            if file.lose_power(&mut Dice::new(seed)).torn == 0 {
+            if file.lose_power(&mut Rng::new(seed)).torn == 0 {
                 continue;
             }
             let tail = file.read(2000, 1000);
@@ -240,7 +240,7 @@ mod tests {
             let mut file = File::default();
             file.write(1, 0, Bytes::from(vec![1; 512]));
             file.write(2, 512, Bytes::from(vec![2; 512]));
-            file.lose_power(&mut Dice::new(seed));
+            file.lose_power(&mut Rng::new(seed));
             file.read(0, 1024) == [vec![0; 512], vec![2; 512]].concat()
         });
         assert!(reordered);
@@ -250,10 +250,10 @@ mod tests {
     fn a_write_dropped_by_a_failed_sync_is_readable_but_never_persisted() {
         let lost = (0..50).any(|seed| {
             let mut file = written();
-            file.fail_sync(2, &mut Dice::new(seed));
+            file.fail_sync(2, &mut Rng::new(seed));
             assert_eq!(file.read(2999, 1), &[2][..], "the cache still shows it");
             file.sync(2);
-            file.lose_power(&mut Dice::new(seed));
+            file.lose_power(&mut Rng::new(seed));
             file.len() == 2000
         });
         assert!(lost);
@@ -264,7 +264,7 @@ mod tests {
         let mut file = written();
         file.flip_bit(7, 3);
         file.sync(2);
-        file.lose_power(&mut Dice::new(1));
+        file.lose_power(&mut Rng::new(1));
         assert_eq!(file.read(7, 1), &[1 ^ 8][..]);
     }
 }

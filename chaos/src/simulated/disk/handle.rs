@@ -17,16 +17,16 @@ use bytes::Bytes;
 use mainstay_world::{self as world, Disk, DiskFuture, FileId};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::simulated::disk::{Shared, directory::Inode, state::Platter};
+use crate::simulated::disk::{SharedDisk, directory::Inode, state::DiskState};
 
 /// The connection of one process.
-pub(super) struct Lane {
-    jobs: mpsc::UnboundedSender<Job>,
-    state: Arc<LaneState>,
+pub(super) struct DiskHandle {
+    jobs: mpsc::UnboundedSender<QueuedCall>,
+    state: Arc<HandleState>,
 }
 
-struct LaneState {
-    shared: Arc<Shared>,
+struct HandleState {
+    shared: Arc<SharedDisk>,
     process: u64,
     open: Mutex<BTreeMap<FileId, Inode>>,
     next_file: AtomicU64,
@@ -34,24 +34,24 @@ struct LaneState {
 }
 
 /// A queued call.
-struct Job {
+struct QueuedCall {
     /// The file or directory to sync before `work` is executed.
-    sync: Option<Syncing>,
+    sync: Option<SyncTarget>,
     work: Work,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Syncing {
+enum SyncTarget {
     File(FileId),
     Directory,
 }
 
-type Work = Box<dyn FnOnce(&LaneState, io::Result<()>) + Send>;
+type Work = Box<dyn FnOnce(&HandleState, io::Result<()>) + Send>;
 
-impl Lane {
-    pub(super) fn start(shared: Arc<Shared>) -> Self {
-        let process = shared.platter().process();
-        let state = Arc::new(LaneState {
+impl DiskHandle {
+    pub(super) fn start(shared: Arc<SharedDisk>) -> Self {
+        let process = shared.disk_state().process();
+        let state = Arc::new(HandleState {
             shared,
             process,
             open: Mutex::default(),
@@ -66,7 +66,7 @@ impl Lane {
     /// Executes `work` immediately if no earlier call is waiting; otherwise it is queued.
     fn submit<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&LaneState) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&HandleState) -> io::Result<T> + Send + 'static,
     ) -> DiskFuture<T> {
         if self.state.waiting.load(Ordering::Relaxed) == 0 {
             return Box::pin(std::future::ready(
@@ -76,22 +76,22 @@ impl Lane {
         self.queue(None, move |state, _synced| work(state))
     }
 
-    fn sync(&self, what: Syncing) -> DiskFuture<()> {
+    fn sync(&self, what: SyncTarget) -> DiskFuture<()> {
         self.queue(Some(what), |_state, synced| synced)
     }
 
     fn queue<T: Send + 'static>(
         &self,
-        sync: Option<Syncing>,
-        work: impl FnOnce(&LaneState, io::Result<()>) -> io::Result<T> + Send + 'static,
+        sync: Option<SyncTarget>,
+        work: impl FnOnce(&HandleState, io::Result<()>) -> io::Result<T> + Send + 'static,
     ) -> DiskFuture<T> {
-        let (answer, outcome) = oneshot::channel();
+        let (reply, outcome) = oneshot::channel();
         let work: Work = Box::new(move |state, synced| {
             // The work is done even if the caller has stopped waiting.
-            let _ = answer.send(work(state, synced));
+            let _ = reply.send(work(state, synced));
         });
         self.state.waiting.fetch_add(1, Ordering::Relaxed);
-        let sent = self.jobs.send(Job { sync, work });
+        let sent = self.jobs.send(QueuedCall { sync, work });
         Box::pin(async move {
             sent.map_err(|_closed| gone())?;
             outcome.await.map_err(|_closed| gone())?
@@ -100,7 +100,7 @@ impl Lane {
 }
 
 /// Executes the queued calls.
-async fn serve(state: Arc<LaneState>, mut queue: mpsc::UnboundedReceiver<Job>) {
+async fn serve(state: Arc<HandleState>, mut queue: mpsc::UnboundedReceiver<QueuedCall>) {
     while let Some(job) = queue.recv().await {
         let synced = match job.sync {
             Some(what) => state.sync(what).await,
@@ -112,37 +112,37 @@ async fn serve(state: Arc<LaneState>, mut queue: mpsc::UnboundedReceiver<Job>) {
     }
 }
 
-impl LaneState {
+impl HandleState {
     /// Returns an error if the process has ended.
     fn alive(&self) -> io::Result<()> {
-        if self.shared.platter().process() == self.process { Ok(()) } else { Err(gone()) }
+        if self.shared.disk_state().process() == self.process { Ok(()) } else { Err(gone()) }
     }
 
-    async fn sync(&self, what: Syncing) -> io::Result<()> {
+    async fn sync(&self, what: SyncTarget) -> io::Result<()> {
         self.alive()?;
         let inode = match what {
-            Syncing::File(file) => Some(self.inode(file)?),
-            Syncing::Directory => None,
+            SyncTarget::File(file) => Some(self.inode(file)?),
+            SyncTarget::Directory => None,
         };
         let (number, duration) = {
-            let mut platter = self.shared.platter();
-            (platter.newest_number(), platter.sync_duration())
+            let mut disk_state = self.shared.disk_state();
+            (disk_state.newest_number(), disk_state.sync_duration())
         };
         if !duration.is_zero() {
             tokio::time::sleep(duration).await;
         }
         loop {
             let woken = self.shared.unstalled.notified();
-            if !self.shared.platter().hardship().stalled {
+            if !self.shared.disk_state().faults().stalled {
                 break;
             }
             woken.await;
         }
         self.alive()?;
         let synced = match inode {
-            Some(inode) => self.shared.platter().finish_sync(inode, number),
+            Some(inode) => self.shared.disk_state().finish_sync(inode, number),
             None => {
-                self.shared.platter().finish_directory_sync(number);
+                self.shared.disk_state().finish_directory_sync(number);
                 Ok(())
             }
         };
@@ -154,14 +154,14 @@ impl LaneState {
         self.open().get(&file).copied().ok_or_else(|| io::Error::other("the file is closed"))
     }
 
-    fn hand_out(&self, inode: Inode) -> FileId {
+    fn new_file_id(&self, inode: Inode) -> FileId {
         let file = FileId(self.next_file.fetch_add(1, Ordering::Relaxed));
         self.open().insert(file, inode);
         file
     }
 
-    fn platter(&self) -> MutexGuard<'_, Platter> {
-        self.shared.platter()
+    fn disk_state(&self) -> MutexGuard<'_, DiskState> {
+        self.shared.disk_state()
     }
 
     fn open(&self) -> MutexGuard<'_, BTreeMap<FileId, Inode>> {
@@ -173,21 +173,21 @@ impl LaneState {
     }
 }
 
-impl Disk for Lane {
+impl Disk for DiskHandle {
     fn create(&self, name: &str) -> DiskFuture<FileId> {
         let name = name.to_owned();
         self.submit(move |state| {
             state.trace("create", &[], name.as_bytes());
-            let inode = state.platter().create(&name)?;
-            Ok(state.hand_out(inode))
+            let inode = state.disk_state().create(&name)?;
+            Ok(state.new_file_id(inode))
         })
     }
 
     fn open(&self, name: &str) -> DiskFuture<FileId> {
         let name = name.to_owned();
         self.submit(move |state| {
-            let inode = state.platter().open(&name)?;
-            Ok(state.hand_out(inode))
+            let inode = state.disk_state().open(&name)?;
+            Ok(state.new_file_id(inode))
         })
     }
 
@@ -202,21 +202,21 @@ impl Disk for Lane {
         self.submit(move |state| {
             let inode = state.inode(file)?;
             state.trace("write", &[inode, offset], &data);
-            state.platter().write(inode, offset, data)
+            state.disk_state().write(inode, offset, data)
         })
     }
 
     fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
         self.submit(move |state| {
             let inode = state.inode(file)?;
-            state.platter().read(inode, offset, len)
+            state.disk_state().read(inode, offset, len)
         })
     }
 
     fn length(&self, file: FileId) -> DiskFuture<u64> {
         self.submit(move |state| {
             let inode = state.inode(file)?;
-            state.platter().len(inode)
+            state.disk_state().len(inode)
         })
     }
 
@@ -224,23 +224,23 @@ impl Disk for Lane {
         self.submit(move |state| {
             let inode = state.inode(file)?;
             state.trace("allocate", &[inode, len], &[]);
-            state.platter().allocate(inode, len)
+            state.disk_state().allocate(inode, len)
         })
     }
 
     fn sync_data(&self, file: FileId) -> DiskFuture<()> {
-        self.sync(Syncing::File(file))
+        self.sync(SyncTarget::File(file))
     }
 
     fn sync_directory(&self) -> DiskFuture<()> {
-        self.sync(Syncing::Directory)
+        self.sync(SyncTarget::Directory)
     }
 
     fn rename(&self, from: &str, to: &str) -> DiskFuture<()> {
         let (from, to) = (from.to_owned(), to.to_owned());
         self.submit(move |state| {
             state.trace("rename", &[], to.as_bytes());
-            state.platter().rename(&from, &to)
+            state.disk_state().rename(&from, &to)
         })
     }
 
@@ -248,16 +248,16 @@ impl Disk for Lane {
         let name = name.to_owned();
         self.submit(move |state| {
             state.trace("remove", &[], name.as_bytes());
-            state.platter().remove(&name)
+            state.disk_state().remove(&name)
         })
     }
 
     fn list(&self) -> DiskFuture<Vec<String>> {
-        self.submit(|state| state.platter().list())
+        self.submit(|state| state.disk_state().list())
     }
 
     fn free_bytes(&self) -> DiskFuture<u64> {
-        self.submit(|state| Ok(state.platter().free_bytes()))
+        self.submit(|state| Ok(state.disk_state().free_bytes()))
     }
 }
 

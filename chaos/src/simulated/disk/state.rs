@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, io};
 use bytes::Bytes;
 
 use crate::{
-    rng::Dice,
+    rng::Rng,
     simulated::disk::{
-        directory::{Inode, Names},
-        faults::{Hardship, Rot, take_failure},
+        directory::{Directory, Inode},
+        faults::{DiskFaults, FlippedBit, take_failure},
         file::File,
     },
 };
@@ -39,67 +39,67 @@ pub struct DiskCounters {
     /// Failed reads and writes.
     pub failed_calls: u64,
     /// Calls that failed with a temporary error.
-    pub passing_errors: u64,
+    pub transient_errors: u64,
 }
 
 /// The content of a disk at one moment, with what was not synced yet.
 #[derive(Debug, Clone)]
 pub struct DiskImage {
     files: BTreeMap<Inode, File>,
-    names: Names,
+    names: Directory,
     used_bytes: u64,
     next_inode: Inode,
     next_number: u64,
 }
 
-/// The state of a disk; see the module comment.
-pub(super) struct Platter {
+/// The files and the directory of a disk, with their unsynced changes.
+pub(super) struct DiskState {
     files: BTreeMap<Inode, File>,
-    names: Names,
+    names: Directory,
     used_bytes: u64,
     /// The number of bytes written since the last sync started.
     unsynced_bytes: u64,
     /// A planted bug: temporary errors are reported as permanent ones.
-    errors_last: bool,
+    errors_are_permanent: bool,
     next_inode: Inode,
     next_number: u64,
     process: u64,
-    hardship: Hardship,
-    dice: Dice,
+    faults: DiskFaults,
+    rng: Rng,
     counters: DiskCounters,
 }
 
-impl Platter {
-    pub(super) fn new(dice: Dice) -> Self {
+impl DiskState {
+    pub(super) fn new(rng: Rng) -> Self {
         Self {
             files: BTreeMap::new(),
-            names: Names::default(),
+            names: Directory::default(),
             used_bytes: 0,
             unsynced_bytes: 0,
-            errors_last: false,
+            errors_are_permanent: false,
             next_inode: 1,
             next_number: 1,
             process: 0,
-            hardship: Hardship::default(),
-            dice,
+            faults: DiskFaults::default(),
+            rng,
             counters: DiskCounters::default(),
         }
     }
 
-    pub(super) const fn hardship(&self) -> &Hardship {
-        &self.hardship
+    pub(super) const fn faults(&self) -> &DiskFaults {
+        &self.faults
     }
 
-    pub(super) const fn hardship_mut(&mut self) -> &mut Hardship {
-        &mut self.hardship
+    pub(super) const fn faults_mut(&mut self) -> &mut DiskFaults {
+        &mut self.faults
     }
 
     pub(super) const fn counters(&self) -> DiskCounters {
         self.counters
     }
 
-    pub(super) const fn let_errors_last(&mut self) {
-        self.errors_last = true;
+    pub(super) const fn make_errors_permanent(&mut self) {
+        self.errors_are_permanent = true;
     }
 
     /// The process whose calls are accepted.
@@ -116,11 +116,11 @@ impl Platter {
         self.process += 1;
         let mut losses = [0; 3];
         for file in self.files.values_mut() {
-            let of_file = file.lose_power(&mut self.dice);
+            let of_file = file.lose_power(&mut self.rng);
             losses[0] += of_file.dropped;
             losses[1] += of_file.torn;
         }
-        losses[2] = self.names.lose_power(&mut self.dice);
+        losses[2] = self.names.lose_power(&mut self.rng);
         self.counters.dropped_writes += losses[0];
         self.counters.torn_writes += losses[1];
         self.counters.lost_names += losses[2];
@@ -131,7 +131,7 @@ impl Platter {
     pub(super) fn lose_everything(&mut self) {
         self.process += 1;
         self.files.clear();
-        self.names = Names::default();
+        self.names = Directory::default();
         self.used_bytes = 0;
     }
 
@@ -148,22 +148,22 @@ impl Platter {
         self.kill();
     }
 
-    pub(super) fn rot(&mut self) -> Option<Rot> {
-        let rotting: Vec<(Inode, u64)> = self
+    pub(super) fn flip_bit(&mut self) -> Option<FlippedBit> {
+        let candidates: Vec<(Inode, u64)> = self
             .names
             .inodes()
             .into_iter()
             .filter_map(|inode| Some((inode, self.files.get(&inode)?.durable_len())))
             .filter(|(_inode, len)| *len > 0)
             .collect();
-        if rotting.is_empty() {
+        if candidates.is_empty() {
             return None;
         }
-        let (inode, len) = *self.dice.pick(&rotting);
-        let offset = self.dice.below(len);
-        let bit = u8::try_from(self.dice.below(8)).unwrap_or(0);
+        let (inode, len) = *self.rng.pick(&candidates);
+        let offset = self.rng.below(len);
+        let bit = u8::try_from(self.rng.below(8)).unwrap_or(0);
         self.files.get_mut(&inode)?.flip_bit(offset, bit);
-        Some(Rot { file: self.names.name_of(inode)?.to_owned(), offset })
+        Some(FlippedBit { file: self.names.name_of(inode)?.to_owned(), offset })
     }
 
     pub(super) fn create(&mut self, name: &str) -> io::Result<Inode> {
@@ -189,30 +189,30 @@ impl Platter {
     }
 
     fn take_descriptor(&mut self) -> io::Result<()> {
-        if self.hardship.refuses_files {
-            return Err(self.passing_error(&[EMFILE, ENFILE, ENOMEM]));
+        if self.faults.refuses_files {
+            return Err(self.transient_error(&[EMFILE, ENFILE, ENOMEM]));
         }
         Ok(())
     }
 
-    fn passing_error(&mut self, numbers: &[i32]) -> io::Error {
-        self.counters.passing_errors += 1;
-        let number = *self.dice.pick(numbers);
-        io::Error::from_raw_os_error(if self.errors_last { EIO } else { number })
+    fn transient_error(&mut self, numbers: &[i32]) -> io::Error {
+        self.counters.transient_errors += 1;
+        let number = *self.rng.pick(numbers);
+        io::Error::from_raw_os_error(if self.errors_are_permanent { EIO } else { number })
     }
 
     pub(super) fn write(&mut self, inode: Inode, offset: u64, data: Bytes) -> io::Result<()> {
-        if take_failure(&mut self.hardship.failing_writes) {
+        if take_failure(&mut self.faults.failing_writes) {
             self.counters.failed_calls += 1;
             // A failed write may have written a part of the data.
-            let part = self.dice.index(data.len() + 1);
+            let part = self.rng.index(data.len() + 1);
             self.put(inode, offset, data.slice(..part))?;
             return Err(io::Error::from_raw_os_error(EIO));
         }
-        if take_failure(&mut self.hardship.passing_failures) {
-            let part = self.dice.index(data.len() + 1);
+        if take_failure(&mut self.faults.transient_failures) {
+            let part = self.rng.index(data.len() + 1);
             self.put(inode, offset, data.slice(..part))?;
-            return Err(self.passing_error(&[ENOMEM, EINTR, ENOSPC]));
+            return Err(self.transient_error(&[ENOMEM, EINTR, ENOSPC]));
         }
         self.put(inode, offset, data)
     }
@@ -233,7 +233,7 @@ impl Platter {
     }
 
     pub(super) fn read(&mut self, inode: Inode, offset: u64, len: usize) -> io::Result<Bytes> {
-        if take_failure(&mut self.hardship.failing_reads) {
+        if take_failure(&mut self.faults.failing_reads) {
             self.counters.failed_calls += 1;
             return Err(io::Error::from_raw_os_error(EIO));
         }
@@ -251,17 +251,17 @@ impl Platter {
 
     pub(super) fn sync_duration(&mut self) -> std::time::Duration {
         let written = std::mem::take(&mut self.unsynced_bytes);
-        self.hardship.sync_duration(written, &mut self.dice)
+        self.faults.sync_duration(written, &mut self.rng)
     }
 
     pub(super) fn finish_sync(&mut self, inode: Inode, number: u64) -> io::Result<()> {
-        if take_failure(&mut self.hardship.failing_syncs) {
+        if take_failure(&mut self.faults.failing_syncs) {
             self.fail_sync(inode, number);
             return Err(io::Error::from_raw_os_error(EIO));
         }
-        if take_failure(&mut self.hardship.passing_failures) {
+        if take_failure(&mut self.faults.transient_failures) {
             self.fail_sync(inode, number);
-            return Err(self.passing_error(&[ENOMEM, EINTR]));
+            return Err(self.transient_error(&[ENOMEM, EINTR]));
         }
         self.counters.syncs += 1;
         self.file(inode)?.sync(number);
@@ -270,9 +270,9 @@ impl Platter {
 
     fn fail_sync(&mut self, inode: Inode, number: u64) {
         self.counters.failed_syncs += 1;
-        let Self { files, dice, .. } = self;
+        let Self { files, rng, .. } = self;
         if let Some(file) = files.get_mut(&inode) {
-            file.fail_sync(number, dice);
+            file.fail_sync(number, rng);
         }
     }
 
@@ -303,7 +303,7 @@ impl Platter {
     }
 
     pub(super) const fn free_bytes(&self) -> u64 {
-        self.hardship.capacity_bytes.saturating_sub(self.used_bytes)
+        self.faults.capacity_bytes.saturating_sub(self.used_bytes)
     }
 
     fn take_space(&mut self, inode: Inode, end: u64) -> io::Result<()> {

@@ -11,35 +11,35 @@ fn disk() -> SimulatedDisk {
     SimulatedDisk::new(1, 1, Trace::default())
 }
 
-async fn write_synced(lane: &Arc<dyn Disk>, name: &str, text: &'static [u8]) {
-    let file = lane.create(name).await.expect("creates");
-    lane.write_at(file, 0, Bytes::from_static(text)).await.expect("writes");
-    lane.sync_data(file).await.expect("syncs");
-    lane.sync_directory().await.expect("syncs the folder");
+async fn write_synced(handle: &Arc<dyn Disk>, name: &str, text: &'static [u8]) {
+    let file = handle.create(name).await.expect("creates");
+    handle.write_at(file, 0, Bytes::from_static(text)).await.expect("writes");
+    handle.sync_data(file).await.expect("syncs");
+    handle.sync_directory().await.expect("syncs the folder");
 }
 
-async fn read(lane: &Arc<dyn Disk>, name: &str) -> io::Result<Bytes> {
-    let file = lane.open(name).await?;
-    lane.read_at(file, 0, 1000).await
+async fn read(handle: &Arc<dyn Disk>, name: &str) -> io::Result<Bytes> {
+    let file = handle.open(name).await?;
+    handle.read_at(file, 0, 1000).await
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_killed_process_leaves_its_page_cache_behind() {
     let disk = disk();
-    let lane = disk.lane();
-    let file = lane.create("a").await.expect("creates");
-    lane.write_at(file, 0, Bytes::from_static(b"cached")).await.expect("writes");
+    let handle = disk.handle();
+    let file = handle.create("a").await.expect("creates");
+    handle.write_at(file, 0, Bytes::from_static(b"cached")).await.expect("writes");
     disk.kill();
-    assert!(lane.list().await.is_err(), "the dead process still reaches the disk");
-    assert_eq!(read(&disk.lane(), "a").await.expect("reads"), &b"cached"[..]);
+    assert!(handle.list().await.is_err(), "the dead process still reaches the disk");
+    assert_eq!(read(&disk.handle(), "a").await.expect("reads"), &b"cached"[..]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn synced_data_survives_a_power_loss() {
     let disk = disk();
-    write_synced(&disk.lane(), "a", b"durable").await;
+    write_synced(&disk.handle(), "a", b"durable").await;
     disk.lose_power();
-    assert_eq!(read(&disk.lane(), "a").await.expect("reads"), &b"durable"[..]);
+    assert_eq!(read(&disk.handle(), "a").await.expect("reads"), &b"durable"[..]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -47,11 +47,11 @@ async fn a_name_without_a_sync_of_the_folder_may_be_lost_with_its_synced_content
     let mut lost = false;
     for seed in 0..50 {
         let disk = SimulatedDisk::new(seed, 1, Trace::default());
-        let lane = disk.lane();
-        let file = lane.create("a").await.expect("creates");
-        lane.sync_data(file).await.expect("syncs");
+        let handle = disk.handle();
+        let file = handle.create("a").await.expect("creates");
+        handle.sync_data(file).await.expect("syncs");
         disk.lose_power();
-        lost |= disk.lane().list().await.expect("lists").is_empty();
+        lost |= disk.handle().list().await.expect("lists").is_empty();
     }
     assert!(lost);
 }
@@ -59,14 +59,14 @@ async fn a_name_without_a_sync_of_the_folder_may_be_lost_with_its_synced_content
 #[tokio::test(start_paused = true)]
 async fn a_stalled_sync_ends_when_the_stall_does_and_nothing_overtakes_it() {
     let disk = disk();
-    let lane = disk.lane();
-    let file = lane.create("a").await.expect("creates");
-    disk.set(|hardship| hardship.stalled = true);
-    let sync = lane.sync_data(file);
-    let list = lane.list();
+    let handle = disk.handle();
+    let file = handle.create("a").await.expect("creates");
+    disk.set(|faults| faults.stalled = true);
+    let sync = handle.sync_data(file);
+    let list = handle.list();
     let early = tokio::time::timeout(Duration::from_secs(5), list).await;
     assert!(early.is_err(), "a call overtook a stalled sync");
-    disk.set(|hardship| hardship.stalled = false);
+    disk.set(|faults| faults.stalled = false);
     sync.await.expect("syncs");
 }
 
@@ -75,18 +75,18 @@ async fn a_write_after_the_sync_began_is_not_covered_by_it() {
     let mut lost = false;
     for seed in 0..50 {
         let disk = SimulatedDisk::new(seed, 1, Trace::default());
-        let (lane, other) = (disk.lane(), disk.lane());
-        write_synced(&lane, "a", b"one").await;
-        let file = lane.open("a").await.expect("opens");
-        disk.set(|hardship| hardship.stalled = true);
-        let sync = lane.sync_data(file);
+        let (handle, other) = (disk.handle(), disk.handle());
+        write_synced(&handle, "a", b"one").await;
+        let file = handle.open("a").await.expect("opens");
+        disk.set(|faults| faults.stalled = true);
+        let sync = handle.sync_data(file);
         tokio::time::sleep(Duration::from_millis(10)).await;
         let file = other.open("a").await.expect("opens");
         other.write_at(file, 0, Bytes::from_static(b"two")).await.expect("writes");
-        disk.set(|hardship| hardship.stalled = false);
+        disk.set(|faults| faults.stalled = false);
         sync.await.expect("syncs");
         disk.lose_power();
-        lost |= read(&disk.lane(), "a").await.expect("reads") == b"one"[..];
+        lost |= read(&disk.handle(), "a").await.expect("reads") == b"one"[..];
     }
     assert!(lost);
 }
@@ -94,72 +94,72 @@ async fn a_write_after_the_sync_began_is_not_covered_by_it() {
 #[tokio::test(start_paused = true)]
 async fn errors_are_those_of_the_operating_system() {
     let disk = disk();
-    let lane = disk.lane();
-    let file = lane.create("a").await.expect("creates");
-    disk.set(|hardship| hardship.failing_syncs = 1);
-    let failed = lane.sync_data(file).await.expect_err("the sync fails");
+    let handle = disk.handle();
+    let file = handle.create("a").await.expect("creates");
+    disk.set(|faults| faults.failing_syncs = 1);
+    let failed = handle.sync_data(file).await.expect_err("the sync fails");
     assert_eq!(failed.raw_os_error(), Some(5));
-    disk.set(|hardship| hardship.failing_writes = 1);
-    let failed = lane.write_at(file, 0, Bytes::from_static(b"x")).await.expect_err("fails");
+    disk.set(|faults| faults.failing_writes = 1);
+    let failed = handle.write_at(file, 0, Bytes::from_static(b"x")).await.expect_err("fails");
     assert_eq!(failed.raw_os_error(), Some(5));
-    disk.set(|hardship| hardship.failing_reads = 1);
-    assert_eq!(lane.read_at(file, 0, 1).await.expect_err("fails").raw_os_error(), Some(5));
+    disk.set(|faults| faults.failing_reads = 1);
+    assert_eq!(handle.read_at(file, 0, 1).await.expect_err("fails").raw_os_error(), Some(5));
 }
 
 #[tokio::test(start_paused = true)]
 async fn transient_errors_differ_from_permanent_ones_unless_that_bug_is_planted() {
     let disk = disk();
-    let lane = disk.lane();
-    write_synced(&lane, "a", b"1234").await;
-    disk.set(|hardship| hardship.refuses_files = true);
-    let refused = lane.open("a").await.expect_err("there is no descriptor").raw_os_error();
+    let handle = disk.handle();
+    write_synced(&handle, "a", b"1234").await;
+    disk.set(|faults| faults.refuses_files = true);
+    let refused = handle.open("a").await.expect_err("there is no descriptor").raw_os_error();
     assert!(matches!(refused, Some(12 | 23 | 24)), "{refused:?}");
-    disk.set(|hardship| hardship.refuses_files = false);
-    let file = lane.open("a").await.expect("there is one again");
-    disk.set(|hardship| hardship.passing_failures = 1);
-    let failed = lane.sync_data(file).await.expect_err("the sync fails").raw_os_error();
+    disk.set(|faults| faults.refuses_files = false);
+    let file = handle.open("a").await.expect("there is one again");
+    disk.set(|faults| faults.transient_failures = 1);
+    let failed = handle.sync_data(file).await.expect_err("the sync fails").raw_os_error();
     assert!(matches!(failed, Some(4 | 12)), "{failed:?}");
-    disk.let_errors_last();
-    disk.set(|hardship| hardship.passing_failures = 1);
-    assert_eq!(lane.sync_data(file).await.expect_err("fails").raw_os_error(), Some(5));
+    disk.make_errors_permanent();
+    disk.set(|faults| faults.transient_failures = 1);
+    assert_eq!(handle.sync_data(file).await.expect_err("fails").raw_os_error(), Some(5));
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_duration_of_a_sync_depends_on_the_bytes_written_before_it() {
     let disk = disk();
-    let lane = disk.lane();
-    disk.set(|hardship| hardship.bytes_per_s = 1_000);
-    let file = lane.create("a").await.expect("creates");
-    lane.write_at(file, 0, Bytes::from(vec![0; 3_000])).await.expect("writes");
+    let handle = disk.handle();
+    disk.set(|faults| faults.bytes_per_s = 1_000);
+    let file = handle.create("a").await.expect("creates");
+    handle.write_at(file, 0, Bytes::from(vec![0; 3_000])).await.expect("writes");
     let began = tokio::time::Instant::now();
-    lane.sync_data(file).await.expect("syncs");
-    lane.sync_data(file).await.expect("syncs");
+    handle.sync_data(file).await.expect("syncs");
+    handle.sync_data(file).await.expect("syncs");
     assert_eq!(began.elapsed().as_secs(), 3, "only the first one had anything to wait for");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_writes_that_need_space_until_there_is_room() {
     let disk = disk();
-    let lane = disk.lane();
-    write_synced(&lane, "a", b"1234").await;
-    disk.set(|hardship| hardship.capacity_bytes = 6);
-    let file = lane.open("a").await.expect("opens");
-    lane.write_at(file, 0, Bytes::from_static(b"abcd")).await.expect("needs no room");
-    let full = lane.allocate(file, 8).await.expect_err("there is no room");
+    let handle = disk.handle();
+    write_synced(&handle, "a", b"1234").await;
+    disk.set(|faults| faults.capacity_bytes = 6);
+    let file = handle.open("a").await.expect("opens");
+    handle.write_at(file, 0, Bytes::from_static(b"abcd")).await.expect("needs no room");
+    let full = handle.allocate(file, 8).await.expect_err("there is no room");
     assert_eq!(full.kind(), io::ErrorKind::StorageFull);
-    assert_eq!(lane.free_bytes().await.expect("tells"), 2);
-    lane.remove("a").await.expect("removes");
-    assert_eq!(lane.free_bytes().await.expect("tells"), 6);
+    assert_eq!(handle.free_bytes().await.expect("tells"), 2);
+    handle.remove("a").await.expect("removes");
+    assert_eq!(handle.free_bytes().await.expect("tells"), 6);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_disk_is_empty_and_bit_rot_persists() {
     let disk = disk();
-    write_synced(&disk.lane(), "a", b"sound").await;
-    let rot = disk.rot().expect("there is something to rot");
-    assert_eq!(rot.file, "a");
-    assert_ne!(read(&disk.lane(), "a").await.expect("reads"), &b"sound"[..]);
+    write_synced(&disk.handle(), "a", b"sound").await;
+    let flipped = disk.flip_bit().expect("there is something to rot");
+    assert_eq!(flipped.file, "a");
+    assert_ne!(read(&disk.handle(), "a").await.expect("reads"), &b"sound"[..]);
     disk.lose_everything();
-    assert!(disk.lane().list().await.expect("lists").is_empty());
-    assert!(disk.rot().is_none());
+    assert!(disk.handle().list().await.expect("lists").is_empty());
+    assert!(disk.flip_bit().is_none());
 }

@@ -1,4 +1,4 @@
-//! Sends calls over the etcd API and converts the answers for the checkers.
+//! Sends calls over the etcd API and converts the responses for the checkers.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,24 +13,24 @@ use mainstay_etcd_protocol::etcdserverpb::{
 use mainstay_world::{self as world, Net};
 use tonic::{Code, Request, Status};
 
-use super::channel::{Broken, Channel};
+use super::channel::{Channel, NoResponse};
 use crate::{
-    history::{self, Answer, Call, Consistency, Expected, Found, Outcome, Staleness},
+    history::{self, Call, Consistency, ExpectedState, FoundValue, Outcome, Response, Staleness},
     record::SharedRecord,
-    rng::Dice,
+    rng::Rng,
     workload::recording_client::now_us,
 };
 
 /// The timeout of a call, as sent to the node.
 const TIMEOUT: Duration = Duration::from_millis(1_000);
 
-/// How long the client waits for an answer: slightly longer than the timeout.
-const PATIENCE: Duration = Duration::from_millis(1_300);
+/// How long the client waits for a response: slightly longer than the timeout.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_300);
 
 const MS_PER_SECOND: u64 = 1_000;
 
 /// Messages with the code `Unavailable` that guarantee that the call had no effect.
-const NOT_TAKEN: [&str; 2] = ["etcdserver: no leader", "etcdserver: unhealthy cluster"];
+const WITHOUT_EFFECT: [&str; 2] = ["etcdserver: no leader", "etcdserver: unhealthy cluster"];
 
 /// Status codes that guarantee that the call had no effect.
 const REFUSED: [Code; 5] = [
@@ -48,34 +48,39 @@ pub(in crate::workload) struct EtcdCalls {
     record: SharedRecord,
 }
 
-type Came = Result<(Option<ResponseHeader>, Answer), Status>;
+type CallResult = Result<(Option<ResponseHeader>, Response), Status>;
 
 impl EtcdCalls {
-    pub(in crate::workload) fn new(places: u32, net: Arc<dyn Net>, record: SharedRecord) -> Self {
-        let channels = (0..places).map(|node| Channel::new(Arc::clone(&net), node)).collect();
+    pub(in crate::workload) fn new(
+        host_count: u32,
+        net: Arc<dyn Net>,
+        record: SharedRecord,
+    ) -> Self {
+        let channels = (0..host_count).map(|node| Channel::new(Arc::clone(&net), node)).collect();
         Self { channels, net, record }
     }
 
     /// Creates a separate connection to the node.
-    pub(super) fn channel_of_its_own(&self, node: u32) -> Channel {
+    pub(super) fn new_channel(&self, node: u32) -> Channel {
         Channel::new(Arc::clone(&self.net), node)
     }
 
-    /// Executes a call. Returns its outcome and the id of the member that answered.
-    pub(in crate::workload) async fn carry_out(
+    /// Executes a call. Returns its outcome and the id of the member that responded.
+    pub(in crate::workload) async fn execute(
         &self,
         node: u32,
         call: &Call,
-        dice: &mut Dice,
+        rng: &mut Rng,
     ) -> (Outcome, Option<u64>) {
         let channel = &self.channels[node as usize];
-        let came = world::timeout(PATIENCE, Box::pin(self.send(channel, call, dice))).await;
+        let result =
+            world::timeout(RESPONSE_TIMEOUT, Box::pin(self.send(channel, call, rng))).await;
         let writes = !matches!(call, Call::Get { .. } | Call::LeaseTimeToLive { .. });
-        match came {
-            Ok(Ok((header, answer))) => {
+        match result {
+            Ok(Ok((header, response))) => {
                 let header = header.unwrap_or_default();
                 let revision = unsigned(header.revision);
-                (Outcome::Ok { revision, repeated: false, answer }, Some(header.member_id))
+                (Outcome::Ok { revision, repeated: false, response }, Some(header.member_id))
             }
             Ok(Err(status)) => {
                 let outcome = failed(&status, writes);
@@ -94,17 +99,17 @@ impl EtcdCalls {
         }
     }
 
-    async fn send(&self, channel: &Channel, call: &Call, dice: &mut Dice) -> Came {
+    async fn send(&self, channel: &Channel, call: &Call, rng: &mut Rng) -> CallResult {
         match call {
             Call::Put { .. } | Call::Get { .. } | Call::Delete { .. } | Call::Compact { .. } => {
                 key_value(channel, call).await
             }
             Call::CompareAndSet { key, expected, value, lease, .. } => {
-                let past = dice.percent(20).then(|| self.some_past_revision(dice));
+                let past = rng.percent(20).then(|| self.some_past_revision(rng));
                 let txn = compare_and_set(key, expected, value, *lease, past);
                 let mut client = KvClient::with_origin(channel.clone(), channel.origin());
-                let came = client.txn(request(txn)).await?.into_inner();
-                Ok((came.header, Answer::Compared { succeeded: came.succeeded }))
+                let result = client.txn(request(txn)).await?.into_inner();
+                Ok((result.header, Response::Compared { succeeded: result.succeeded }))
             }
             Call::LeaseGrant { .. }
             | Call::LeaseKeepAlive { .. }
@@ -114,19 +119,19 @@ impl EtcdCalls {
     }
 
     /// A random revision close to the compaction revision, which may be compacted.
-    fn some_past_revision(&self, dice: &mut Dice) -> u64 {
+    fn some_past_revision(&self, rng: &mut Rng) -> u64 {
         let compacted = self.record.lock().compacted();
-        (compacted + dice.below(6)).saturating_sub(3).max(1)
+        (compacted + rng.below(6)).saturating_sub(3).max(1)
     }
 }
 
-async fn key_value(channel: &Channel, call: &Call) -> Came {
+async fn key_value(channel: &Channel, call: &Call) -> CallResult {
     let mut client = KvClient::with_origin(channel.clone(), channel.origin());
     match call {
         Call::Put { key, value, lease, .. } => {
             let put = PutRequest { prev_kv: true, ..put(key, value, *lease) };
-            let came = client.put(request(put)).await?.into_inner();
-            Ok((came.header, Answer::Put { created: came.prev_kv.is_none() }))
+            let result = client.put(request(put)).await?.into_inner();
+            Ok((result.header, Response::Put { created: result.prev_kv.is_none() }))
         }
         Call::Get { key, consistency } => {
             let range = RangeRequest {
@@ -138,58 +143,57 @@ async fn key_value(channel: &Channel, call: &Call) -> Came {
                 },
                 ..RangeRequest::default()
             };
-            let came = client.range(request(range)).await?.into_inner();
-            let found = came
-                .kvs
-                .into_iter()
-                .next()
-                .map(|pair| Found { value: pair.value, mod_revision: unsigned(pair.mod_revision) });
+            let result = client.range(request(range)).await?.into_inner();
+            let found = result.kvs.into_iter().next().map(|pair| FoundValue {
+                value: pair.value,
+                mod_revision: unsigned(pair.mod_revision),
+            });
             // etcd does not report the staleness of serializable reads.
             let staleness = (*consistency == Consistency::Stale).then_some(Staleness::Unknown);
-            Ok((came.header, Answer::Got { found, staleness }))
+            Ok((result.header, Response::Got { found, staleness }))
         }
         Call::Delete { key, .. } => {
             let delete = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
-            let came = client.delete_range(request(delete)).await?.into_inner();
-            Ok((came.header, Answer::Deleted { deleted: came.deleted > 0 }))
+            let result = client.delete_range(request(delete)).await?.into_inner();
+            Ok((result.header, Response::Deleted { deleted: result.deleted > 0 }))
         }
         Call::Compact { revision } => {
             let compaction =
                 CompactionRequest { revision: signed(*revision), ..CompactionRequest::default() };
-            let came = client.compact(request(compaction)).await?.into_inner();
-            Ok((came.header, Answer::Compacted))
+            let result = client.compact(request(compaction)).await?.into_inner();
+            Ok((result.header, Response::Compacted))
         }
         other => unreachable!("{other} is not about keys"),
     }
 }
 
-async fn lease(channel: &Channel, call: &Call) -> Came {
+async fn lease(channel: &Channel, call: &Call) -> CallResult {
     let mut client = LeaseClient::with_origin(channel.clone(), channel.origin());
     match call {
         Call::LeaseGrant { ttl_ms } => {
             let ttl = signed(ttl_ms.div_ceil(MS_PER_SECOND));
-            let came = client.lease_grant(request(LeaseGrantRequest { ttl, id: 0 })).await?;
-            let came = came.into_inner();
-            let (lease, ttl_ms) = (unsigned(came.id), unsigned(came.ttl) * MS_PER_SECOND);
-            Ok((came.header, Answer::LeaseGranted { lease, ttl_ms }))
+            let result = client.lease_grant(request(LeaseGrantRequest { ttl, id: 0 })).await?;
+            let result = result.into_inner();
+            let (lease, ttl_ms) = (unsigned(result.id), unsigned(result.ttl) * MS_PER_SECOND);
+            Ok((result.header, Response::LeaseGranted { lease, ttl_ms }))
         }
         Call::LeaseKeepAlive { lease } => {
             let once = stream::iter([LeaseKeepAliveRequest { id: signed(*lease) }]);
-            let mut answers = client.lease_keep_alive(Request::new(once)).await?.into_inner();
-            let came = answers.message().await?.ok_or_else(broken)?;
-            let ttl_ms = (came.ttl > 0).then(|| unsigned(came.ttl) * MS_PER_SECOND);
-            Ok((came.header, Answer::LeaseKeptAlive { ttl_ms }))
+            let mut responses = client.lease_keep_alive(Request::new(once)).await?.into_inner();
+            let result = responses.message().await?.ok_or_else(broken)?;
+            let ttl_ms = (result.ttl > 0).then(|| unsigned(result.ttl) * MS_PER_SECOND);
+            Ok((result.header, Response::LeaseKeptAlive { ttl_ms }))
         }
         Call::LeaseRevoke { lease } => {
             let revocation = LeaseRevokeRequest { id: signed(*lease) };
-            let came = client.lease_revoke(request(revocation)).await?.into_inner();
-            Ok((came.header, Answer::LeaseRevoked { deleted: 0 }))
+            let result = client.lease_revoke(request(revocation)).await?.into_inner();
+            Ok((result.header, Response::LeaseRevoked { deleted: 0 }))
         }
         Call::LeaseTimeToLive { lease } => {
             let question = LeaseTimeToLiveRequest { id: signed(*lease), keys: false };
-            let came = client.lease_time_to_live(request(question)).await?.into_inner();
-            let left_ms = u64::try_from(came.ttl).ok().map(|ttl| ttl * MS_PER_SECOND);
-            Ok((came.header, Answer::LeaseTold { left_ms }))
+            let result = client.lease_time_to_live(request(question)).await?.into_inner();
+            let left_ms = u64::try_from(result.ttl).ok().map(|ttl| ttl * MS_PER_SECOND);
+            Ok((result.header, Response::LeaseTimeToLive { left_ms }))
         }
         other => unreachable!("{other} is not about leases"),
     }
@@ -200,7 +204,7 @@ pub(super) fn note_status(record: &SharedRecord, node: u32, status: &Status) {
     if std::error::Error::source(status).is_some() {
         return;
     }
-    let status = history::Status {
+    let status = history::GrpcError {
         at_us: now_us(),
         node,
         code: format!("{:?}", status.code()),
@@ -212,18 +216,18 @@ pub(super) fn note_status(record: &SharedRecord, node: u32, status: &Status) {
 fn failed(status: &Status, writes: bool) -> Outcome {
     let refused = || Outcome::Refused { code: status.message().to_owned() };
     let Some(source) = std::error::Error::source(status) else {
-        let not_taken = REFUSED.contains(&status.code())
-            || status.code() == Code::Unavailable && NOT_TAKEN.contains(&status.message());
-        return if !writes || not_taken { refused() } else { Outcome::Unknown };
+        let had_no_effect = REFUSED.contains(&status.code())
+            || status.code() == Code::Unavailable && WITHOUT_EFFECT.contains(&status.message());
+        return if !writes || had_no_effect { refused() } else { Outcome::Unknown };
     };
-    let unsent = source.downcast_ref::<Broken>().is_some_and(|broken| !broken.sent);
+    let unsent = source.downcast_ref::<NoResponse>().is_some_and(|broken| !broken.sent);
     if !writes || unsent { refused() } else { Outcome::Unknown }
 }
 
-/// The error for a stream that ended without an answer.
+/// The error for a stream that ended without a response.
 fn broken() -> Status {
     let mut status = Status::unavailable("no answer");
-    status.set_source(Arc::new(Broken { sent: true }));
+    status.set_source(Arc::new(NoResponse { sent: true }));
     status
 }
 
@@ -246,7 +250,7 @@ fn put(key: &Bytes, value: &Bytes, lease: u64) -> PutRequest {
 /// fails without writing if it is compacted.
 fn compare_and_set(
     key: &Bytes,
-    expected: &Expected,
+    expected: &ExpectedState,
     value: &Bytes,
     lease: u64,
     past: Option<u64>,
@@ -254,11 +258,11 @@ fn compare_and_set(
     use mainstay_etcd_protocol::etcdserverpb::compare::{CompareResult, CompareTarget};
 
     let (target, operand) = match expected {
-        Expected::Absent => (CompareTarget::Create, TargetUnion::CreateRevision(0)),
-        Expected::ModRevision(revision) => {
+        ExpectedState::Absent => (CompareTarget::Create, TargetUnion::CreateRevision(0)),
+        ExpectedState::ModRevision(revision) => {
             (CompareTarget::Mod, TargetUnion::ModRevision(signed(*revision)))
         }
-        Expected::Value(value) => (CompareTarget::Value, TargetUnion::Value(value.clone())),
+        ExpectedState::Value(value) => (CompareTarget::Value, TargetUnion::Value(value.clone())),
     };
     let compare = Compare {
         result: CompareResult::Equal.into(),

@@ -26,10 +26,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
 /// The flow-control windows in bytes: the initial size defined by HTTP/2.
 const WINDOW_BYTES: u32 = 65_535;
 
-/// A call without an answer.
+/// A call without a response.
 #[derive(Debug, thiserror::Error)]
 #[error("no answer")]
-pub(super) struct Broken {
+pub(super) struct NoResponse {
     /// Whether the request may have been sent.
     pub(super) sent: bool,
 }
@@ -59,22 +59,22 @@ impl Channel {
         *self.open() = None;
     }
 
-    async fn connection(&self) -> Result<SendRequest<Body>, Broken> {
+    async fn connection(&self) -> Result<SendRequest<Body>, NoResponse> {
         let kept = self.open().clone().filter(|sender| !sender.is_closed());
         if let Some(kept) = kept {
             return Ok(kept);
         }
-        let unsent = || Broken { sent: false };
+        let unsent = || NoResponse { sent: false };
         let address = client_address(self.node);
         let dialled = world::timeout(CONNECT_TIMEOUT, self.net.connect(&address)).await;
         let stream = dialled.map_err(|_elapsed| unsent())?.map_err(|_error| unsent())?;
         // With small windows, unread data accumulates on the node.
-        let shaken = Builder::new(Executor)
+        let handshake = Builder::new(Executor)
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
             .handshake(TokioIo::new(stream))
             .await;
-        let (sender, connection) = shaken.map_err(|_error| unsent())?;
+        let (sender, connection) = handshake.map_err(|_error| unsent())?;
         world::spawn(async move {
             let _ended = connection.await;
         });
@@ -82,15 +82,18 @@ impl Channel {
         Ok(sender)
     }
 
-    async fn send(self, request: http::Request<Body>) -> Result<http::Response<Incoming>, Broken> {
+    async fn send(
+        self,
+        request: http::Request<Body>,
+    ) -> Result<http::Response<Incoming>, NoResponse> {
         let mut sender = self.connection().await?;
         if sender.ready().await.is_err() {
             self.forget();
-            return Err(Broken { sent: false });
+            return Err(NoResponse { sent: false });
         }
         sender.send_request(request).await.map_err(|_error| {
             self.forget();
-            Broken { sent: true }
+            NoResponse { sent: true }
         })
     }
 
@@ -101,10 +104,10 @@ impl Channel {
 
 impl tower::Service<http::Request<Body>> for Channel {
     type Response = http::Response<Incoming>;
-    type Error = Broken;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Broken>> + Send>>;
+    type Error = NoResponse;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, NoResponse>> + Send>>;
 
-    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), Broken>> {
+    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), NoResponse>> {
         Poll::Ready(Ok(()))
     }
 

@@ -7,28 +7,32 @@ use mainstay_world as world;
 
 use crate::{
     history::{Call, Consistency},
-    workload::{Orders, recording_client::Caller},
+    workload::{ClientControl, recording_client::RecordingClient},
 };
 
 /// Reads until the clients are stopped.
-pub(in crate::workload) async fn run(mut caller: Caller, keys: u64, orders: Orders) {
-    while !orders.is_stopped() {
-        let ms = caller.dice.between(20..=120);
+pub(in crate::workload) async fn run(
+    mut caller: RecordingClient,
+    keys: u64,
+    control: ClientControl,
+) {
+    while !control.is_stopped() {
+        let ms = caller.rng.between(20..=120);
         world::sleep(Duration::from_millis(ms)).await;
         let (compacted, newest) = {
             let record = caller.record.lock();
             (record.compacted(), record.newest_revision())
         };
-        let revision = match caller.dice.below(4) {
+        let revision = match caller.rng.below(4) {
             0 => compacted,
             1 => compacted.saturating_sub(1),
             2 => newest,
-            _ => caller.dice.between(compacted.min(newest)..=newest),
+            _ => caller.rng.between(compacted.min(newest)..=newest),
         };
         if revision > 0 {
-            let key = Bytes::from(format!("k/{}", caller.dice.below(keys)));
+            let key = Bytes::from(format!("k/{}", caller.rng.below(keys)));
             caller.call(Call::Get { key, consistency: Consistency::Past(revision) }).await;
         }
     }
-    orders.one_stopped();
+    control.client_stopped();
 }

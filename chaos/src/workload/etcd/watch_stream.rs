@@ -17,8 +17,8 @@ use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
 use crate::{
     history::{
-        History, StreamEvent, StreamMessage, StreamPair, Streamed, WatchEvent, WatchMessage,
-        Watched,
+        History, ReceivedStreamMessage, ReceivedWatchMessage, StreamEvent, StreamMessage,
+        StreamPair, WatchEvent, WatchMessage,
     },
     record::SharedRecord,
     workload::{
@@ -32,7 +32,7 @@ use crate::{
 
 /// The options of a watcher.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Manner {
+pub(super) struct WatchOptions {
     /// Whether events contain the previous value (`prev_kv`).
     pub(super) previous: bool,
     /// Whether large messages may be fragmented.
@@ -40,7 +40,7 @@ pub(super) struct Manner {
 }
 
 /// A watcher of the stream.
-struct Followed {
+struct StreamWatcher {
     /// Its number in the history; `None` until the creation is confirmed, if it starts at the next
     /// revision.
     watcher: Option<u32>,
@@ -54,7 +54,7 @@ struct Followed {
 
 /// The effect of a message on the main watcher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Told {
+pub(super) enum MainWatchUpdate {
     /// No effect.
     Nothing,
     /// The main watcher has received all events below this revision.
@@ -71,9 +71,9 @@ pub(super) struct WatchStream {
     node: u32,
     record: SharedRecord,
     requests: mpsc::UnboundedSender<WatchRequest>,
-    answers: Streaming<WatchResponse>,
-    awaiting: VecDeque<Followed>,
-    by_id: BTreeMap<i64, Followed>,
+    responses: Streaming<WatchResponse>,
+    awaiting: VecDeque<StreamWatcher>,
+    by_id: BTreeMap<i64, StreamWatcher>,
 }
 
 impl WatchStream {
@@ -93,28 +93,39 @@ impl WatchStream {
         if needs_leader {
             request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
         }
-        let answers = client.watch(request).await?.into_inner();
+        let responses = client.watch(request).await?.into_inner();
         let (awaiting, by_id) = (VecDeque::new(), BTreeMap::new());
-        Ok(Self { number, node, record, requests, answers, awaiting, by_id })
+        Ok(Self { number, node, record, requests, responses, awaiting, by_id })
     }
 
     /// Resumes the watch `watcher` from a revision.
-    pub(super) fn resume(&mut self, watcher: u32, prefix: &[u8], from: u64, manner: Manner) {
-        self.create(prefix, from, manner, Some(watcher), true);
+    pub(super) fn resume(
+        &mut self,
+        watcher: u32,
+        prefix: &[u8],
+        from: u64,
+        watch_options: WatchOptions,
+    ) {
+        self.create(prefix, from, watch_options, Some(watcher), true);
     }
 
     /// Creates an additional watcher that starts at revision `from`, or at the next one if it is 0.
-    pub(super) fn watch_too(&mut self, prefix: &'static [u8], from: u64, manner: Manner) {
+    pub(super) fn add_watcher(
+        &mut self,
+        prefix: &'static [u8],
+        from: u64,
+        watch_options: WatchOptions,
+    ) {
         let watcher = (from > 0)
             .then(|| self.record.lock().history.watch_opened(Bytes::from_static(prefix), from));
-        self.create(prefix, from, manner, watcher, false);
+        self.create(prefix, from, watch_options, watcher, false);
     }
 
     fn create(
         &mut self,
         prefix: &[u8],
         from: u64,
-        manner: Manner,
+        watch_options: WatchOptions,
         watcher: Option<u32>,
         is_main: bool,
     ) {
@@ -122,15 +133,15 @@ impl WatchStream {
         if let Some(last) = end.last_mut() {
             *last += 1;
         }
-        self.ask(RequestUnion::CreateRequest(WatchCreateRequest {
+        self.send(RequestUnion::CreateRequest(WatchCreateRequest {
             key: Bytes::copy_from_slice(prefix),
             range_end: end.into(),
             start_revision: signed(from),
-            prev_kv: manner.previous,
-            fragment: manner.fragment,
+            prev_kv: watch_options.previous,
+            fragment: watch_options.fragment,
             ..WatchCreateRequest::default()
         }));
-        self.awaiting.push_back(Followed {
+        self.awaiting.push_back(StreamWatcher {
             watcher,
             from_revision: from,
             resumed_from: is_main.then_some(from),
@@ -140,15 +151,15 @@ impl WatchStream {
     }
 
     /// Requests a progress notification for all watchers.
-    pub(super) fn ask_progress(&self) {
-        self.ask(RequestUnion::ProgressRequest(WatchProgressRequest {}));
+    pub(super) fn request_progress(&self) {
+        self.send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
     }
 
     /// Cancels a watcher other than the main one, if there is any.
     pub(super) fn cancel_one(&self) {
         let other = self.by_id.iter().find(|(_id, followed)| !followed.is_main);
         if let Some((watch_id, _followed)) = other {
-            self.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: *watch_id }));
+            self.send(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: *watch_id }));
         }
     }
 
@@ -157,19 +168,20 @@ impl WatchStream {
         self.awaiting.len() + self.by_id.len()
     }
 
-    fn ask(&self, request: RequestUnion) {
+    fn send(&self, request: RequestUnion) {
         // A broken stream returns an error when it is read.
         let _asked = self.requests.send(WatchRequest { request_union: Some(request) });
     }
 
     /// Receives and records the next message.
-    pub(super) async fn next(&mut self) -> Result<Told, Status> {
-        let answer = self.answers.message().await?.ok_or_else(|| Status::unavailable("ended"))?;
-        Ok(self.take(answer))
+    pub(super) async fn next(&mut self) -> Result<MainWatchUpdate, Status> {
+        let response =
+            self.responses.message().await?.ok_or_else(|| Status::unavailable("ended"))?;
+        Ok(self.take(response))
     }
 
-    fn take(&mut self, answer: WatchResponse) -> Told {
-        let header = answer.header.unwrap_or_default();
+    fn take(&mut self, response: WatchResponse) -> MainWatchUpdate {
+        let header = response.header.unwrap_or_default();
         let header_revision = unsigned(header.revision);
         let at_us = now_us();
         let record = self.record.clone();
@@ -177,63 +189,72 @@ impl WatchStream {
         let (stream, node) = (self.number, self.node);
         let history = &mut record.history;
         let mut note = |watch_id, message| {
-            let streamed = Streamed { stream, watch_id, node, at_us, header_revision, message };
+            let streamed =
+                ReceivedStreamMessage { stream, watch_id, node, at_us, header_revision, message };
             history.streamed.push(streamed);
         };
-        let id = answer.watch_id;
-        if answer.created {
+        let id = response.watch_id;
+        if response.created {
             let Some(mut followed) = self.awaiting.pop_front() else {
                 note(Some(id), StreamMessage::Cancelled);
-                return Told::Nothing;
+                return MainWatchUpdate::Nothing;
             };
             let from_revision = followed.from_revision;
             note(Some(id), StreamMessage::Created { from_revision });
-            if answer.canceled {
+            if response.canceled {
                 note(Some(id), StreamMessage::Cancelled);
-                return if followed.is_main { Told::Gone } else { Told::Nothing };
+                return if followed.is_main {
+                    MainWatchUpdate::Gone
+                } else {
+                    MainWatchUpdate::Nothing
+                };
             }
             if followed.watcher.is_none() {
                 let from = header_revision + 1;
                 followed.watcher = Some(history.watch_opened(Bytes::from_static(b"k/"), from));
             }
             self.by_id.insert(id, followed);
-            return Told::Nothing;
+            return MainWatchUpdate::Nothing;
         }
-        if answer.canceled {
-            let compact_revision = unsigned(answer.compact_revision);
+        if response.canceled {
+            let compact_revision = unsigned(response.compact_revision);
             let followed = self.by_id.remove(&id);
             let is_main = followed.as_ref().is_some_and(|followed| followed.is_main);
             if compact_revision == 0 {
                 note(Some(id), StreamMessage::Cancelled);
-                return if is_main { Told::Gone } else { Told::Nothing };
+                return if is_main { MainWatchUpdate::Gone } else { MainWatchUpdate::Nothing };
             }
             note(Some(id), StreamMessage::Compacted { compact_revision });
             if let Some(mut followed) = followed {
                 let message = WatchMessage::Compacted { compact_revision };
                 followed.note(history, node, at_us, message);
             }
-            return if is_main { Told::Compacted(compact_revision) } else { Told::Nothing };
+            return if is_main {
+                MainWatchUpdate::Compacted(compact_revision)
+            } else {
+                MainWatchUpdate::Nothing
+            };
         }
-        if answer.events.is_empty() {
+        if response.events.is_empty() {
             note((id >= 0).then_some(id), StreamMessage::Progress);
-            let mut told = Told::Nothing;
+            let mut update = MainWatchUpdate::Nothing;
             for (of, followed) in &mut self.by_id {
                 if id < 0 || id == *of {
                     let message = WatchMessage::Progress { revision: header_revision };
                     followed.note(history, node, at_us, message);
                     if followed.is_main {
-                        told = Told::Below(header_revision + 1);
+                        update = MainWatchUpdate::Below(header_revision + 1);
                     }
                 }
             }
-            return told;
+            return update;
         }
-        let events: Vec<StreamEvent> = answer.events.into_iter().map(event).collect();
+        let events: Vec<StreamEvent> = response.events.into_iter().map(event).collect();
         note(Some(id), StreamMessage::Events(events.clone()));
-        let Some(followed) = self.by_id.get_mut(&id) else { return Told::Nothing };
+        let Some(followed) = self.by_id.get_mut(&id) else { return MainWatchUpdate::Nothing };
         followed.partial.extend(events);
-        if answer.fragment {
-            return Told::Nothing;
+        if response.fragment {
+            return MainWatchUpdate::Nothing;
         }
         let events = std::mem::take(&mut followed.partial);
         let last = events.last().map_or(0, |event| event.pair.mod_revision);
@@ -248,15 +269,15 @@ impl WatchStream {
             let message = WatchMessage::Changed { revision, events: events.collect() };
             followed.note(history, node, at_us, message);
         }
-        if followed.is_main { Told::Below(last + 1) } else { Told::Nothing }
+        if followed.is_main { MainWatchUpdate::Below(last + 1) } else { MainWatchUpdate::Nothing }
     }
 }
 
-impl Followed {
+impl StreamWatcher {
     fn note(&mut self, history: &mut History, node: u32, at_us: u64, message: WatchMessage) {
         let Some(watcher) = self.watcher else { return };
         let resumed_from = self.resumed_from.take();
-        history.watched(Watched { watcher, node, at_us, resumed_from, message });
+        history.watched(ReceivedWatchMessage { watcher, node, at_us, resumed_from, message });
     }
 }
 

@@ -9,9 +9,9 @@ use tonic::Status;
 
 use super::calls::note_status;
 use crate::workload::{
-    Orders,
-    etcd::watch_stream::{Manner, Told, WatchStream},
-    recording_client::Caller,
+    ClientControl,
+    etcd::watch_stream::{MainWatchUpdate, WatchOptions, WatchStream},
+    recording_client::RecordingClient,
 };
 
 /// The watched prefix: the keys of the workers and the lock.
@@ -31,67 +31,67 @@ struct Position {
     watcher: u32,
     next: u64,
     /// The duration of the occasional pauses in reading, in milliseconds.
-    naps_ms: RangeInclusive<u64>,
+    read_pause_ms: RangeInclusive<u64>,
 }
 
 /// Watches until the clients are stopped.
 pub(in crate::workload) async fn run(
-    mut caller: Caller,
-    naps_ms: RangeInclusive<u64>,
-    orders: Orders,
+    mut caller: RecordingClient,
+    read_pause_ms: RangeInclusive<u64>,
+    control: ClientControl,
 ) {
     let watcher = caller.record.lock().history.watch_opened(Bytes::from_static(PREFIX), 1);
-    let mut position = Position { watcher, next: 1, naps_ms };
-    while !orders.is_stopped() {
-        let ended = Box::pin(watch(&mut caller, &mut position, &orders)).await;
+    let mut position = Position { watcher, next: 1, read_pause_ms };
+    while !control.is_stopped() {
+        let ended = Box::pin(watch(&mut caller, &mut position, &control)).await;
         if let Err(status) = ended {
             note_status(&caller.record, caller.node(), &status);
             world::sleep(Duration::from_millis(50)).await;
         }
-        caller.move_on();
+        caller.switch_node();
     }
-    orders.one_stopped();
+    control.client_stopped();
 }
 
 /// Watches over one stream until it ends or the client abandons it.
 async fn watch(
-    caller: &mut Caller,
+    caller: &mut RecordingClient,
     position: &mut Position,
-    orders: &Orders,
+    control: &ClientControl,
 ) -> Result<(), Status> {
-    let (node, needs_leader) = (caller.node(), caller.dice.percent(50));
+    let (node, needs_leader) = (caller.node(), caller.rng.percent(50));
     let number = caller.record.lock().next_stream();
-    let channel = caller.etcd().channel_of_its_own(node);
+    let channel = caller.etcd().new_channel(node);
     let opened = WatchStream::open(channel, number, node, caller.record.clone(), needs_leader);
     let Ok(opened) = world::timeout(OPEN_TIMEOUT, Box::pin(opened)).await else { return Ok(()) };
     let mut stream = opened?;
-    let manner = manner(caller);
-    stream.resume(position.watcher, PREFIX, position.next, manner);
+    let watch_options = watch_options(caller);
+    stream.resume(position.watcher, PREFIX, position.next, watch_options);
     let mut heard = Instant::now();
-    while !orders.is_stopped() {
-        let ms = caller.dice.between(30..=300);
-        let told = tokio::select! {
+    while !control.is_stopped() {
+        let ms = caller.rng.between(30..=300);
+        let update = tokio::select! {
             biased;
-            told = stream.next() => Some(told?),
+            update = stream.next() => Some(update?),
             () = world::sleep(Duration::from_millis(ms)) => None,
         };
-        match told {
-            Some(told) => {
+        match update {
+            Some(update) => {
                 heard = Instant::now();
-                match told {
-                    Told::Nothing => {}
-                    Told::Below(next) => position.next = position.next.max(next),
-                    Told::Compacted(revision) => {
+                match update {
+                    MainWatchUpdate::Nothing => {}
+                    MainWatchUpdate::Below(next) => position.next = position.next.max(next),
+                    MainWatchUpdate::Compacted(revision) => {
                         position.next = position.next.max(revision);
-                        stream.resume(position.watcher, PREFIX, position.next, manner);
+                        stream.resume(position.watcher, PREFIX, position.next, watch_options);
                     }
-                    Told::Gone => return Ok(()),
+                    MainWatchUpdate::Gone => return Ok(()),
                 }
             }
             None if heard.elapsed() > SILENCE_MAX => return Ok(()),
             None => {}
         }
-        if caller.dice.percent(25) && !act(caller, &mut stream, position).await {
+        if caller.rng.percent(25) && !act(caller, &mut stream, position).await {
             return Ok(());
         }
     }
@@ -99,29 +99,29 @@ async fn watch(
 }
 
 /// Performs a random action. Returns whether the client keeps the stream.
-async fn act(caller: &mut Caller, stream: &mut WatchStream, position: &Position) -> bool {
-    match caller.dice.below(100) {
-        0..60 => stream.ask_progress(),
+async fn act(caller: &mut RecordingClient, stream: &mut WatchStream, position: &Position) -> bool {
+    match caller.rng.below(100) {
+        0..60 => stream.request_progress(),
         60..85 if stream.count() <= OTHERS_MAX => {
             let (compacted, newest) = {
                 let record = caller.record.lock();
                 (record.compacted(), record.newest_revision())
             };
-            let from = match caller.dice.below(5) {
+            let from = match caller.rng.below(5) {
                 0 => 0,
                 // A future revision, possibly only from the point of view of this node.
-                1 => newest + caller.dice.between(1..=12),
+                1 => newest + caller.rng.between(1..=12),
                 2 => compacted.saturating_sub(1),
                 3 => position.next,
                 _ => compacted,
             };
-            let manner = manner(caller);
-            stream.watch_too(PREFIX, from, manner);
+            let watch_options = watch_options(caller);
+            stream.add_watcher(PREFIX, from, watch_options);
         }
         85..92 => stream.cancel_one(),
         92..96 => {
             // The client stops reading for a while.
-            let ms = caller.dice.between(position.naps_ms.clone());
+            let ms = caller.rng.between(position.read_pause_ms.clone());
             world::sleep(Duration::from_millis(ms)).await;
         }
         96..98 => return false,
@@ -130,6 +130,6 @@ async fn act(caller: &mut Caller, stream: &mut WatchStream, position: &Position)
     true
 }
 
-fn manner(caller: &mut Caller) -> Manner {
-    Manner { previous: caller.dice.percent(70), fragment: caller.dice.percent(50) }
+fn watch_options(caller: &mut RecordingClient) -> WatchOptions {
+    WatchOptions { previous: caller.rng.percent(70), fragment: caller.rng.percent(50) }
 }
