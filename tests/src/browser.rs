@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::{
-    client::Client, patience::until, port::free_port, process::Process, skip::find_program,
+    client::Client, free_ports::free_port, process::Process, skip::find_program, wait::until,
 };
 
 /// The longest time for one command.

@@ -17,10 +17,10 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{
     client::Client,
+    free_ports::free_port,
     node::{Node, NodePlan},
-    patience::until,
-    port::free_port,
     process::Signal,
+    wait::until,
 };
 
 /// The maximum number of tests with running clusters.

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     client::Client,
-    patience::until,
     process::{Process, Signal},
+    wait::until,
 };
 
 /// The parameters of a node, which stay the same across restarts.

@@ -14,7 +14,7 @@ use std::{
     process::{Child, Command, ExitStatus, Stdio},
 };
 
-use crate::patience::until;
+use crate::wait::until;
 
 /// The signals that tests send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

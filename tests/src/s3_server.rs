@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{client::Client, patience::pause, port::free_port, skip::find_program};
+use crate::{client::Client, free_ports::free_port, skip::find_program, wait::pause};
 
 /// How long the server may take to start: it imports much, and other tests are busy meanwhile.
 const START_MAX: Duration = Duration::from_secs(180);

@@ -11,7 +11,7 @@ use tokio::{task::JoinHandle, time::timeout};
 use crate::{
     client::Client,
     from_base64,
-    patience::{PATIENCE, pause, until},
+    wait::{PATIENCE, pause, until},
 };
 
 /// The maximum size of a message in bytes.

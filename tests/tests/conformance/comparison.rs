@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use mainstay_tests::or_skip;
 
 use crate::{
+    case_format,
+    case_format::Case,
+    case_runner::Stage,
     differences::{DIFFERENCES, Difference},
-    script::{self, Case},
-    side::{Etcd, Side, Version},
-    stage::Stage,
+    system_under_test::{Etcd, Side, Version},
 };
 
 /// The systems to compare.
@@ -57,7 +58,7 @@ impl Comparison {
     /// If an answer differs from the expected one, or from etcd's without a listed difference; or
     /// if a listed difference does not occur.
     pub(crate) async fn hold(&self, text: &str) {
-        let cases = script::cases(text);
+        let cases = case_format::cases(text);
         assert!(!cases.is_empty(), "the file has no case");
         let mut wrong = Vec::new();
         for (at, case) in cases.iter().enumerate() {

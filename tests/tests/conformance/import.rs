@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use tokio::sync::{Mutex, MutexGuard};
 use tonic::body::Body;
 
-use crate::side::{Etcd, Side};
+use crate::system_under_test::{Etcd, Side};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_mainstay-under-test");
 

@@ -7,25 +7,25 @@
 //! answers.
 //!
 //! A difference fails the test unless `differences` lists it, and a listed difference that does not
-//! occur fails it, too. `script` describes the format of the cases.
+//! occur fails it, too. `case_format` describes the format of the cases.
 
-mod calls;
-mod commands;
+mod case_format;
+mod case_runner;
 mod comparison;
 mod differences;
+mod etcdctl;
+mod grpc_client;
 mod http_calls;
 mod import;
-mod messages;
+mod message_text;
 mod patroni;
-mod random;
-mod script;
-mod side;
+mod random_histories;
 mod snapshots;
-mod stage;
+mod system_under_test;
 
 use comparison::Comparison;
 use mainstay_tests::{find_program, or_skip};
-use side::{Etcd, Side};
+use system_under_test::{Etcd, Side};
 
 macro_rules! files {
     ($($name:ident = $file:literal;)*) => {$(
@@ -50,13 +50,13 @@ files! {
 
 #[tokio::test]
 async fn etcdctl_prints_the_same_output_as_with_etcd() {
-    let Some(_etcdctl) = or_skip(commands::etcdctl()) else { return };
+    let Some(_etcdctl) = or_skip(etcdctl::etcdctl()) else { return };
     Comparison::start().await.hold(include_str!("cases/etcdctl.txt")).await;
 }
 
 #[tokio::test]
 async fn users_have_the_same_permissions_as_in_etcd() {
-    let Some(_etcdctl) = or_skip(commands::etcdctl()) else { return };
+    let Some(_etcdctl) = or_skip(etcdctl::etcdctl()) else { return };
     let comparison = Comparison::start().await;
     for side in comparison.sides() {
         side.takes_users().await;
@@ -92,7 +92,7 @@ async fn random_histories_are_the_same_as_in_etcd() {
     let Some(etcd) = or_skip(Etcd::find()) else { return };
     let (mainstay, etcd) = (Side::mainstay().await, Side::etcd(&etcd).await);
     for seed in 1..=12 {
-        random::hold(&mainstay, &etcd, seed).await;
+        random_histories::hold(&mainstay, &etcd, seed).await;
     }
 }
 

@@ -15,9 +15,9 @@ use tempfile::TempDir;
 use tonic::Code;
 
 use crate::{
-    commands::etcdctl,
+    etcdctl::etcdctl,
     import::{Api, ONE_AT_A_TIME},
-    side::{Etcd, Side},
+    system_under_test::{Etcd, Side},
 };
 
 /// `etcdctl` and a folder for its files.

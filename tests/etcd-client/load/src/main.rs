@@ -7,7 +7,7 @@
 
 mod arguments;
 mod requests;
-mod tally;
+mod stats;
 mod watches;
 
 use std::process::ExitCode;

@@ -7,7 +7,7 @@ use etcd_client::{Client, Error};
 use crate::{
     arguments::{Arguments, Mode},
     connect, key,
-    tally::{Clock, Tally},
+    stats::{Clock, Tally},
 };
 
 /// The workload that all clients run.
@@ -41,11 +41,11 @@ impl Work {
 
     async fn client(self, mut client: Client, seed: u64) -> Tally {
         let value = vec![b'v'; self.value_size];
-        let (mut random, mut tally) = (seed, Tally::default());
+        let (mut random, mut stats) = (seed, Tally::default());
         loop {
             let began = Instant::now();
             if began >= self.end {
-                return tally;
+                return stats;
             }
             let key = key(pick(&mut random, self.keys));
             let answered = match self.mode {
@@ -55,8 +55,8 @@ impl Work {
                 }
             };
             match answered {
-                Ok(()) => tally.took(began.elapsed()),
-                Err(_refused) => tally.failed += 1,
+                Ok(()) => stats.took(began.elapsed()),
+                Err(_refused) => stats.failed += 1,
             }
         }
     }
@@ -65,9 +65,9 @@ impl Work {
 pub(crate) async fn measure(arguments: &Arguments) -> Result<String, Error> {
     let connections = connect(&arguments.endpoints, arguments.connections).await?;
     let clock = Clock::start()?;
-    let mut tally = Work::of(arguments).run(&connections, arguments.clients).await;
-    let operations = tally.operations();
-    tally.report(&clock, operations)
+    let mut stats = Work::of(arguments).run(&connections, arguments.clients).await;
+    let operations = stats.operations();
+    stats.report(&clock, operations)
 }
 
 /// A random number below `keys`, from SplitMix64.

@@ -12,7 +12,7 @@ use std::{
 
 use etcd_client::{Error, WatchOptions, WatchStream};
 
-use crate::{arguments::Arguments, connect, requests::Work, tally::Clock};
+use crate::{arguments::Arguments, connect, requests::Work, stats::Clock};
 
 /// How long to wait for events after the last write.
 const DRAIN: Duration = Duration::from_secs(10);

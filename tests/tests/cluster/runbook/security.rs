@@ -10,8 +10,8 @@ use mainstay_world::RealNet;
 use super::{SOME, page, written};
 use crate::{
     PROGRAM,
-    programs::Programs,
-    users::{enable_for_root_and_ann, log_in},
+    client_load::Programs,
+    security::users::{enable_for_root_and_ann, log_in},
 };
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];

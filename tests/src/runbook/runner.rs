@@ -1,0 +1,268 @@
+//! Executes the commands of the runbook on three simulated machines, which are folders.
+//!
+//! The commands run unchanged in a shell, except for machine-specific parts: addresses,
+//! `/etc/mainstay` and `/var/lib/mainstay` are replaced, and `systemctl` starts and stops real
+//! processes of the program under test.
+
+use std::{collections::BTreeMap, fs, path::PathBuf};
+
+use tempfile::TempDir;
+
+use crate::{
+    client::Client,
+    cluster::{Place, place, print_end_of},
+    command_line::{CommandLine, Finished},
+    free_ports::free_port,
+    process::{Process, Signal},
+    runbook::page::{Page, Step},
+    wait::until,
+};
+
+/// The node names in the runbook.
+const NODES: [&str; 3] = ["n1", "n2", "n3"];
+
+/// Three machines with one node each.
+pub struct Operator {
+    program: PathBuf,
+    folder: TempDir,
+    shell: CommandLine,
+    processes: BTreeMap<String, Process>,
+    /// Replacements for texts in the pages.
+    places: Vec<(String, String)>,
+    ports: BTreeMap<String, u16>,
+    /// The `export` commands of the present page so far.
+    exports: String,
+    /// The number of nodes that commands use as endpoints.
+    endpoints: usize,
+    _place: Place,
+}
+
+impl Operator {
+    /// Starts a cluster of three nodes and waits until they serve requests. `options` is appended
+    /// to each configuration file.
+    ///
+    /// # Panics
+    /// If the nodes do not serve requests.
+    pub async fn three(program: &str, options: &str) -> Self {
+        let operator = Self::set_up(program, [options; 3], false).await;
+        for name in NODES {
+            let client = operator.client(name);
+            until(&format!("a write through {name}"), async || {
+                let written = client.put("operator/serves", "yes").send().await;
+                written.map_err(|error| error.to_string()).and_then(|answer| match answer.status {
+                    200 => Ok(()),
+                    _ => Err(answer.text()),
+                })
+            })
+            .await;
+        }
+        operator
+    }
+
+    /// Starts three clusters of one node, each with its own options: two sites, which are the
+    /// endpoints of commands, and a witness.
+    pub async fn sites(program: &str, options: [&str; 3]) -> Self {
+        Self::set_up(program, options, true).await
+    }
+
+    async fn set_up(program: &str, options: [&str; 3], are_sites: bool) -> Self {
+        let place = place().await;
+        let folder = tempfile::tempdir().expect("the system has a temporary folder");
+        let (etc, data) = (folder.path().join("etc"), folder.path().join("data"));
+        let bin = folder.path().join("bin");
+        for made in [&etc, &data, &bin] {
+            fs::create_dir(made).expect("the folder is ours");
+        }
+        std::os::unix::fs::symlink(program, bin.join("mainstay")).expect("the folder is ours");
+        let mut places = vec![
+            ("/etc/mainstay".to_owned(), etc.display().to_string()),
+            ("/var/lib/mainstay".to_owned(), data.display().to_string()),
+        ];
+        let mut ports = BTreeMap::new();
+        let mut bootstrap = Vec::new();
+        for (at, name) in NODES.iter().enumerate() {
+            let (client, peer) = (free_port(), free_port());
+            for (port, here) in [(2379, client), (2380, peer)] {
+                places.push((format!("10.0.0.{}:{port}", at + 1), format!("127.0.0.1:{here}")));
+            }
+            ports.insert((*name).to_owned(), client);
+            bootstrap.push(format!("\"{name}=127.0.0.1:{peer}\""));
+            let file = format!(
+                "name = \"{name}\"\ndata_dir = \"{}\"\nclient_addr = \"127.0.0.1:{client}\"\n\
+                 peer_addr = \"127.0.0.1:{peer}\"\nlog = \"info,openraft=warn\"\n",
+                data.join(name).display(),
+            );
+            fs::write(etc.join(format!("{name}.toml")), file).expect("the folder is ours");
+        }
+        for (at, name) in NODES.iter().enumerate() {
+            let options = places
+                .iter()
+                .fold(options[at].to_owned(), |text, (there, here)| text.replace(there, here));
+            let founders = if are_sites { &bootstrap[at..=at] } else { &bootstrap };
+            let file = etc.join(format!("{name}.toml"));
+            let text = fs::read_to_string(&file).expect("it was written");
+            let list = format!("bootstrap = [{}]\n{text}{options}", founders.join(", "));
+            fs::write(&file, list).expect("the folder is ours");
+        }
+        let mut operator = Self {
+            program: PathBuf::from(program),
+            shell: CommandLine::new("/bin/sh"),
+            processes: BTreeMap::new(),
+            places,
+            ports,
+            exports: String::new(),
+            endpoints: NODES.len() - usize::from(are_sites),
+            folder,
+            _place: place,
+        };
+        for name in NODES {
+            operator.start(name);
+        }
+        operator
+    }
+
+    /// Creates a client for a node.
+    ///
+    /// # Panics
+    /// If the node does not exist.
+    #[must_use]
+    pub fn client(&self, name: &str) -> Client {
+        Client::new(&format!("http://127.0.0.1:{}", self.ports[name]))
+    }
+
+    /// Replaces the placeholder `there` in the commands of the pages with `here`.
+    pub fn replace(&mut self, there: &str, here: &str) {
+        self.places.push((there.to_owned(), here.to_owned()));
+    }
+
+    /// A file below the folder in which the commands run; `etc` there is `/etc/mainstay`.
+    #[must_use]
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// The initial data folder of a node.
+    #[must_use]
+    pub fn data_dir(&self, name: &str) -> PathBuf {
+        self.folder.path().join("data").join(name)
+    }
+
+    /// Kills a node, as `kill -9` does.
+    ///
+    /// # Panics
+    /// If the node is not running.
+    pub async fn kill(&mut self, name: &str) {
+        let mut process = self.processes.remove(name).expect("the node runs");
+        process.signal(Signal::Kill);
+        process.end().await;
+    }
+
+    /// Executes all steps of the page in order, in a new shell.
+    ///
+    /// # Panics
+    /// If a command does not end with the expected exit code.
+    pub async fn follow(&mut self, page: &Page) {
+        self.exports.clear();
+        for step in &page.steps {
+            self.take(page, step).await;
+        }
+    }
+
+    async fn take(&mut self, page: &Page, step: &Step) {
+        for command in &step.commands {
+            let what = format!("{}, line {}: {command}", page.name, step.line);
+            if let Some(words) = command.strip_prefix("systemctl ") {
+                self.systemctl(&what, words).await;
+            } else if command.starts_with("export ") {
+                self.exports += &format!("{command}\n");
+            } else if step.until {
+                until(&what, async || {
+                    let finished = self.run(command).await;
+                    if step.exits.contains(&finished.exit) {
+                        return Ok(());
+                    }
+                    Err(format!("{}: {}{}", finished.exit, finished.stdout, finished.stderr))
+                })
+                .await;
+            } else {
+                let finished = self.run(command).await;
+                let Finished { exit, stdout, stderr } = &finished;
+                let wanted = &step.exits;
+                assert!(
+                    wanted.contains(exit),
+                    "{what}\nended with {exit}, not {wanted:?}\n{stdout}\n{stderr}"
+                );
+            }
+        }
+    }
+
+    /// Runs a command in a shell after the replacements.
+    pub async fn run(&self, command: &str) -> Finished {
+        let mut command = format!("{}{command}", self.exports);
+        for (there, here) in &self.places {
+            command = command.replace(there, here);
+        }
+        let endpoints: Vec<_> = self
+            .ports
+            .values()
+            .take(self.endpoints)
+            .map(|port| format!("127.0.0.1:{port}"))
+            .collect();
+        let script = format!(
+            "cd '{}'\nexport PATH='{}':\"$PATH\" MAINSTAY_ENDPOINTS={}\n{command}",
+            self.folder.path().display(),
+            self.folder.path().join("bin").display(),
+            endpoints.join(",")
+        );
+        self.shell.run(&["-euc", &script]).await
+    }
+
+    async fn systemctl(&mut self, what: &str, words: &str) {
+        let words: Vec<_> = words.split_whitespace().collect();
+        let [verb, unit] = words[..] else { panic!("{what}: a verb and a unit") };
+        let name = unit.strip_prefix("mainstay@").unwrap_or_else(|| panic!("{what}: which unit?"));
+        assert!(NODES.contains(&name), "{what}: there is no node {name}");
+        match verb {
+            "start" => self.start(name),
+            "stop" => self.stop(name).await,
+            "restart" => {
+                self.stop(name).await;
+                self.start(name);
+            }
+            other => panic!("{what}: systemctl {other}"),
+        }
+    }
+
+    /// Starts a node.
+    ///
+    /// # Panics
+    /// If it is running.
+    pub fn start(&mut self, name: &str) {
+        let file = self.folder.path().join("etc").join(format!("{name}.toml"));
+        let log = self.log(name);
+        let words = ["serve".as_ref(), "--config".as_ref(), file.as_os_str()];
+        let process = Process::start(&self.program, words, &log, &log);
+        let before = self.processes.insert(name.to_owned(), process);
+        assert!(before.is_none(), "{name} runs already");
+    }
+
+    async fn stop(&mut self, name: &str) {
+        let mut process = self.processes.remove(name).expect("a unit that is stopped runs");
+        process.signal(Signal::Terminate);
+        process.end().await;
+    }
+
+    fn log(&self, name: &str) -> PathBuf {
+        self.folder.path().join(format!("{name}.log"))
+    }
+}
+
+impl Drop for Operator {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for name in NODES {
+                print_end_of(&self.log(name));
+            }
+        }
+    }
+}

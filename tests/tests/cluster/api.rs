@@ -1,0 +1,11 @@
+//! Tests of what clients of the native API and of the etcd API can rely on.
+
+pub(crate) mod curl;
+pub(crate) mod etcd;
+pub(crate) mod exactly_once;
+pub(crate) mod invalid_requests;
+pub(crate) mod large_responses;
+pub(crate) mod leases;
+pub(crate) mod reads;
+pub(crate) mod resource_limits;
+pub(crate) mod watches;

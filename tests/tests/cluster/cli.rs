@@ -1,0 +1,7 @@
+//! Tests of the commands of the program.
+
+pub(crate) mod commands;
+pub(crate) mod dev;
+pub(crate) mod doctor;
+pub(crate) mod lock_and_elect;
+pub(crate) mod refused_starts;

@@ -1,0 +1,9 @@
+//! Tests of the archive, of restores, of the recovery from a lost quorum, and of two sites.
+
+pub(crate) mod archive;
+pub(crate) mod encryption;
+pub(crate) mod point_in_time;
+pub(crate) mod quorum_loss;
+pub(crate) mod site_clients;
+pub(crate) mod sites;
+pub(crate) mod snapshot_restore;

@@ -1,0 +1,156 @@
+//! Tests restores from an archive with real processes: a cluster restored to any point answers as
+//! the original did at that point, and drills restore the archive automatically.
+
+use std::{fs, path::Path};
+
+use mainstay_tests::{Cluster, CommandLine, place, until};
+use serde_json::Value;
+
+use crate::{
+    PROGRAM,
+    cli::refused_starts::assert_refused,
+    disaster_recovery::archive::{archived, wait_until_archived},
+    released::{FORMAT_3, unpack},
+};
+
+const FAILED: i32 = 1;
+
+/// The points that are compared.
+const POINTS: usize = 20;
+
+/// The writes between two of them.
+const STEP: u64 = 17;
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("temporary folders have plain names")
+}
+
+/// A state of the store: its revision, the time after it was written, and all pairs.
+struct Recorded {
+    revision: u64,
+    pairs: Vec<Value>,
+}
+
+/// Writes, overwrites and deletes keys, and records the state now and then.
+async fn record(cluster: &Cluster) -> Vec<Recorded> {
+    let client = cluster[0].client();
+    let mut recorded = Vec::new();
+    for step in 1..=(POINTS as u64 * STEP) {
+        // A prime multiplier scatters the writes over the keys.
+        let key = format!("key/{}", step * 7_919 % 61);
+        let written = if step % 5 == 0 {
+            client.delete(&key).answer().await
+        } else {
+            client.put(&key, format!("{step}").repeat(20)).answer().await
+        };
+        let revision = written.expect_status(200).revision();
+        if step % STEP == 0 {
+            recorded.push(Recorded { revision, pairs: client.pairs("").await });
+        }
+        if step == 100 {
+            let base = client.request("POST", "/v1/backup/base").answer().await;
+            base.expect_status(200);
+        }
+    }
+    recorded
+}
+
+#[tokio::test]
+async fn twenty_points_of_an_archive_answer_byte_for_byte_as_the_cluster_did() {
+    let commands = CommandLine::new(PROGRAM);
+    let mut cluster = archived(1, |folder| text(&folder.join("archive")).to_owned()).await;
+    let archive = cluster.folder().join("archive");
+    cluster.start_all();
+    cluster.serves().await;
+    // Points before the first base cannot be restored.
+    wait_until_archived(&cluster).await;
+    let recorded = record(&cluster).await;
+    wait_until_archived(&cluster).await;
+    let newest = recorded.last().expect("there are some").revision;
+    let verified =
+        commands.run(&["backup", "verify", "--from", text(&archive), "-o", "json"]).await;
+    assert_eq!(verified.expect_exit(0).json()["problems"], serde_json::json!([]));
+    cluster.kill_all().await;
+    cluster[0].plan.bootstrap = String::new();
+    cluster[0].plan.extra.clear();
+    for (at, Recorded { revision, pairs }) in recorded.iter().enumerate() {
+        let into = commands.folder().join(format!("point-{at}"));
+        let revision = revision.to_string();
+        let restore = ["restore", "--from", text(&archive), "--revision", &revision];
+        let into_folder = ["--into", text(&into), "--name", "n1", "--yes", "-o", "json"];
+        let restore = [&restore[..], &into_folder].concat();
+        let done = commands.run(&restore).await.expect_exit(0).json();
+        assert_eq!(done["revision"], revision, "{done}");
+        cluster[0].plan.data_dir = into;
+        cluster.start(0);
+        cluster[0].answers().await;
+        let client = cluster[0].client().clone();
+        let found = until("the restored keys", async || {
+            let listed = client.request("GET", "/v1/kv").answer().await;
+            if listed.status == 200 { Ok(listed) } else { Err(listed.text()) }
+        })
+        .await;
+        assert_eq!(found.json()["pairs"].as_array(), Some(pairs), "revision {revision}");
+        assert!(found.number("Mainstay-Revision") > newest, "the revision does not go back");
+        cluster.kill_all().await;
+    }
+
+    let late = (newest + 1_000).to_string();
+    let into = commands.folder().join("never");
+    let words = ["restore", "--from", text(&archive), "--revision", &late, "--yes", "--into"];
+    let refused = commands.run(&[&words[..], &[text(&into)]].concat()).await;
+    assert_refused(&refused, FAILED, &["lies after everything", "the nearest point", "revision"]);
+    assert!(!into.exists());
+}
+
+#[tokio::test]
+async fn a_drill_restores_the_archive_and_its_result_survives_a_restart() {
+    let mut cluster = archived(1, |folder| text(&folder.join("archive")).to_owned()).await;
+    cluster.start_all();
+    cluster.serves().await;
+    wait_until_archived(&cluster).await;
+    let client = cluster[0].client().clone();
+    let started = client.request("POST", "/v1/backup/drills").answer().await;
+    assert_eq!(started.expect_status(200).json()["started"], true);
+    let drills = async || {
+        let listed = client.request("GET", "/v1/backup/drills").answer().await;
+        listed.expect_status(200).json()["drills"].as_array().cloned().unwrap_or_default()
+    };
+    let drill = until("the first drill", async || {
+        drills().await.pop().ok_or_else(|| "there is none yet".to_owned())
+    })
+    .await;
+    assert_eq!((&drill["point"], &drill["error"]), (&"newest".into(), &Value::Null), "{drill}");
+    assert!(drill["restore_ms"].as_u64().is_some_and(|took| took > 0), "{drill}");
+    until("a clean folder", async || {
+        let left = cluster[0].plan.data_dir.join("drill").exists();
+        if left { Err("the restored state is still there") } else { Ok(()) }
+    })
+    .await;
+    cluster[0].kill().await;
+    cluster.start(0);
+    cluster.serves().await;
+    assert_eq!(drills().await.last(), Some(&drill), "it survives a restart");
+    let metrics = client.request("GET", "/metrics").answer().await.text();
+    assert!(metrics.contains("mainstay_restore_drill_duration_seconds"), "{metrics}");
+}
+
+#[tokio::test]
+async fn list_and_verify_cover_the_chain_from_before_a_failover() {
+    let _place = place().await;
+    let commands = CommandLine::new(PROGRAM);
+    unpack(FORMAT_3, commands.folder());
+    let archive = commands.folder().join("archive");
+    let backup = async |words: &[&str]| {
+        commands.run(&[&["backup"], words, &["--from", text(&archive), "-ojson"]].concat()).await
+    };
+    let verified = backup(&["verify"]).await.expect_exit(0).json();
+    let [first, second] = [0, 1].map(|at| verified["chains"][at].as_str().expect("a chain"));
+    let listed = backup(&["list"]).await.stdout;
+    assert!(listed.contains(first) && listed.contains(second), "{listed}");
+
+    fs::write(archive.join(first).join("segments/00000000/0001"), "damaged").expect("is written");
+    let problems = backup(&["verify"]).await.expect_exit(FAILED).json()["problems"].to_string();
+    assert!(problems.contains(&format!("{first}/segments/00000000/0001")), "{problems}");
+    backup(&["verify", "--cluster", second]).await.expect_exit(0);
+}

@@ -1,0 +1,8 @@
+//! Tests in which nodes are killed, stalled or restarted under load.
+
+pub(crate) mod full_disk;
+pub(crate) mod grpc_restart;
+pub(crate) mod kills;
+pub(crate) mod leader_changes;
+pub(crate) mod rolling_restart;
+pub(crate) mod stalled_disk;

@@ -1,0 +1,168 @@
+//! The two systems under comparison: real processes of etcd and of Mainstay.
+
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use mainstay_tests::{Cluster, Process, find_program, free_port, http_client, until};
+use tempfile::TempDir;
+
+use crate::grpc_client::{Calls, Came};
+
+/// The interval of automatic progress notifications in milliseconds: the minimum that both systems
+/// support.
+const PROGRESS_INTERVAL_MS: u64 = 100;
+
+/// A running system.
+pub(crate) struct Side {
+    /// Its name.
+    pub(crate) name: &'static str,
+    /// The client addresses of its nodes.
+    pub(crate) addresses: Vec<String>,
+    /// The gRPC clients for its nodes.
+    pub(crate) nodes: Vec<Calls>,
+    _keeps: Keeps,
+}
+
+/// Ends the processes when it is dropped.
+#[expect(dead_code, reason = "they are kept for what their end does")]
+enum Keeps {
+    Cluster(Cluster),
+    Etcd(Process, TempDir),
+}
+
+/// An installed etcd.
+#[derive(Debug, Clone)]
+pub(crate) struct Etcd {
+    /// The path of the server.
+    pub(crate) program: PathBuf,
+    /// Its version.
+    pub(crate) version: Version,
+}
+
+/// A version of etcd.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Version(pub(crate) u32, pub(crate) u32, pub(crate) u32);
+
+impl Side {
+    /// Waits until the Auth service accepts changes: a new cluster starts in a format without
+    /// users.
+    pub(crate) async fn takes_users(&self) {
+        until("the format with users", async || {
+            match self.nodes[0].call("Auth/RoleDelete", r#"role: "none""#, 0).await.pop() {
+                Some(Came::Refusal(status)) if status.message().contains("not found") => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await;
+    }
+
+    /// Starts three nodes of Mainstay.
+    pub(crate) async fn mainstay() -> Self {
+        let program = env!("CARGO_BIN_EXE_mainstay-under-test");
+        let mut cluster = Cluster::planned(program, 3).await;
+        for at in 0..cluster.len() {
+            let interval = PROGRESS_INTERVAL_MS.to_string();
+            let words = ["--watch-progress-interval-ms".to_owned(), interval];
+            cluster[at].plan.extra.extend(words);
+        }
+        cluster.start_all();
+        cluster.serves().await;
+        let address = |at: usize| format!("127.0.0.1:{}", cluster[at].plan.client_port);
+        let addresses = (0..cluster.len()).map(address).collect();
+        Self::new("Mainstay", addresses, Keeps::Cluster(cluster))
+    }
+
+    /// Starts one node of etcd.
+    pub(crate) async fn etcd(etcd: &Etcd) -> Self {
+        let folder = tempfile::tempdir().expect("the system has a temporary folder");
+        Self::etcd_in(etcd, folder, free_port()).await
+    }
+
+    /// Starts one node of etcd with the data below `data` in the folder, if there is any. Restored
+    /// data contains the peer port, so it must be given.
+    pub(crate) async fn etcd_in(etcd: &Etcd, folder: TempDir, peer: u16) -> Self {
+        let client = free_port();
+        let client_url = format!("http://127.0.0.1:{client}");
+        let peer_url = format!("http://127.0.0.1:{peer}");
+        let words = [
+            ("--name", "e1".to_owned()),
+            ("--data-dir", folder.path().join("data").display().to_string()),
+            ("--listen-client-urls", client_url.clone()),
+            ("--advertise-client-urls", client_url.clone()),
+            ("--listen-peer-urls", peer_url.clone()),
+            ("--initial-advertise-peer-urls", peer_url.clone()),
+            ("--initial-cluster", format!("e1={peer_url}")),
+            (etcd.version.progress_flag(), format!("{PROGRESS_INTERVAL_MS}ms")),
+        ];
+        let words = words.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]);
+        let log = folder.path().join("log");
+        let process = Process::start(&etcd.program, words, &log, &log);
+        until("etcd to serve", async || {
+            let answer = http_client().get(format!("{client_url}/health")).send().await;
+            let answer = answer.map_err(|error| error.to_string())?;
+            let text = answer.text().await.map_err(|error| error.to_string())?;
+            if text.contains("\"true\"") { Ok(()) } else { Err(text) }
+        })
+        .await;
+        Self::new("etcd", vec![format!("127.0.0.1:{client}")], Keeps::Etcd(process, folder))
+    }
+
+    fn new(name: &'static str, addresses: Vec<String>, keeps: Keeps) -> Self {
+        let nodes = addresses.iter().map(|address| Calls::new(address)).collect();
+        Self { name, addresses, nodes, _keeps: keeps }
+    }
+}
+
+impl Etcd {
+    /// Finds the etcd given by the variable `ETCD`, or else in the path.
+    ///
+    /// # Errors
+    /// Why there is none.
+    pub(crate) fn find() -> Result<Self, String> {
+        let program = find_program("ETCD", "etcd")?;
+        let version = Version::of(&program).expect("an installed etcd works");
+        Ok(Self { program, version })
+    }
+}
+
+impl Version {
+    /// Reads the version of an installed program.
+    fn of(program: &Path) -> Result<Self, String> {
+        let output = Command::new(program)
+            .arg("--version")
+            .output()
+            .map_err(|error| format!("{} does not start: {error}", program.display()))?;
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        let numbers = text.lines().next().and_then(|line| line.split(' ').next_back());
+        numbers
+            .and_then(Self::parse)
+            .ok_or_else(|| format!("{} says no version: {text}", program.display()))
+    }
+
+    /// The option for the interval of progress notifications.
+    fn progress_flag(self) -> &'static str {
+        if self < Self(3, 6, 0) {
+            "--experimental-watch-progress-notify-interval"
+        } else {
+            "--watch-progress-notify-interval"
+        }
+    }
+
+    /// Parses three numbers separated by dots.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let mut numbers = text.trim().split('.').map(str::parse);
+        match (numbers.next()?, numbers.next()?, numbers.next()?) {
+            (Ok(major), Ok(minor), Ok(patch)) => Some(Self(major, minor, patch)),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}.{}.{}", self.0, self.1, self.2)
+    }
+}
