@@ -56,13 +56,13 @@ impl Browser {
             "goog:chromeOptions": {"args": arguments},
             "goog:loggingPrefs": {"browser": "ALL"},
         }}});
-        let answer = until("a browser", async || {
+        let response = until("a browser", async || {
             let request = driver.post("/session", &wanted).within(COMMAND_MAX);
-            let answer = request.send().await.map_err(|error| error.to_string())?;
-            if answer.status == 200 { Ok(answer) } else { Err(answer.text()) }
+            let response = request.send().await.map_err(|error| error.to_string())?;
+            if response.status == 200 { Ok(response) } else { Err(response.text()) }
         })
         .await;
-        let session = answer.json()["value"]["sessionId"].as_str().expect("has an id").to_owned();
+        let session = response.json()["value"]["sessionId"].as_str().expect("has an id").to_owned();
         Ok(Self { driver, session, _process: process, _folder: folder })
     }
 
@@ -72,8 +72,8 @@ impl Browser {
             Value::Null => self.driver.request("GET", &path),
             parameters => self.driver.post(&path, parameters),
         };
-        let answer = request.within(COMMAND_MAX).answer().await;
-        answer.expect_status(200).json()["value"].take()
+        let response = request.within(COMMAND_MAX).answer().await;
+        response.expect_status(200).json()["value"].take()
     }
 
     /// Opens a page and waits until it is loaded.
@@ -130,7 +130,7 @@ impl Browser {
     ///
     /// # Panics
     /// If there is no log.
-    pub async fn complaints(&self) -> Vec<String> {
+    pub async fn logged_errors(&self) -> Vec<String> {
         let log = self.command("se/log", &json!({"type": "browser"})).await;
         let entries = log.as_array().expect("a list").iter();
         entries.map(|entry| entry["message"].as_str().unwrap_or_default().to_owned()).collect()
@@ -140,7 +140,7 @@ impl Browser {
     ///
     /// # Panics
     /// If it cannot be written.
-    pub async fn photograph(&self, file: &Path) {
+    pub async fn save_screenshot(&self, file: &Path) {
         let picture = self.command("screenshot", &Value::Null).await;
         let bytes = STANDARD.decode(picture.as_str().expect("is text")).expect("is base64");
         std::fs::write(file, bytes).expect("can be written");

@@ -1,15 +1,15 @@
 //! A client of the native HTTP API for one node.
 //!
-//! It neither retries nor changes the endpoint. A request is answered by this node or fails with
-//! [`Unanswered`], which tells whether it was sent.
+//! It neither retries nor changes the endpoint. A request is served by this node or fails with
+//! [`NoResponse`], which tells whether it was sent.
 
 use std::{fmt::Write as _, time::Duration};
 
 use reqwest::{Method, header::HeaderMap};
 use serde_json::{Value, json};
 
-/// The timeout for an answer. It is longer than a node's default timeout for a request.
-const ANSWER_MAX: Duration = Duration::from_secs(15);
+/// The timeout for a response. It is longer than a node's default timeout for a request.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Creates an HTTP client for URLs without TLS.
 ///
@@ -40,9 +40,9 @@ pub struct Client {
 #[derive(Debug)]
 pub struct Request(reqwest::RequestBuilder);
 
-/// The answer of a node.
+/// The response of a node.
 #[derive(Debug, Clone)]
-pub struct Answer {
+pub struct Response {
     /// The HTTP status.
     pub status: u16,
     /// The headers.
@@ -51,18 +51,18 @@ pub struct Answer {
     pub body: Vec<u8>,
 }
 
-/// A request failed without an answer.
+/// A request failed without a response.
 #[derive(Debug, thiserror::Error)]
-pub enum Unanswered {
+pub enum NoResponse {
     /// The connection could not be opened, so the request had no effect.
     #[error("not sent: {0:?}")]
     NotSent(reqwest::Error),
-    /// The connection broke or the answer timed out. The outcome is unknown.
+    /// The connection broke or the response timed out. The outcome is unknown.
     #[error("sent, but not answered: {0:?}")]
     Lost(reqwest::Error),
 }
 
-/// The problem document of an error answer.
+/// The problem document of an error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     /// The HTTP status in the document.
@@ -99,7 +99,7 @@ impl Client {
     pub fn request(&self, method: &str, path: &str) -> Request {
         let method = Method::from_bytes(method.as_bytes()).expect("tests name HTTP methods");
         let request = self.http.request(method, format!("{}{path}", self.url));
-        Request(request.timeout(ANSWER_MAX))
+        Request(request.timeout(RESPONSE_TIMEOUT))
     }
 
     /// `PUT /v1/kv/{key}`.
@@ -137,8 +137,8 @@ impl Client {
     /// # Panics
     /// If the node refuses.
     pub async fn grant_lease(&self, ttl_ms: u64) -> String {
-        let answer = self.post("/v1/leases", &json!({ "ttl_ms": ttl_ms })).answer().await;
-        answer.expect_status(200).json()["id"].as_str().expect("an id is a string").to_owned()
+        let reply = self.post("/v1/leases", &json!({ "ttl_ms": ttl_ms })).answer().await;
+        reply.expect_status(200).json()["id"].as_str().expect("an id is a string").to_owned()
     }
 
     /// Changes the cluster's settings, given as JSON.
@@ -153,15 +153,15 @@ impl Client {
     /// `GET /v1/cluster` with a short timeout.
     ///
     /// # Errors
-    /// [`Unanswered`] if there is no answer.
-    pub async fn cluster(&self) -> Result<Answer, Unanswered> {
+    /// [`NoResponse`] if there is no response.
+    pub async fn cluster(&self) -> Result<Response, NoResponse> {
         self.request("GET", "/v1/cluster").within(Duration::from_secs(2)).send().await
     }
 
     /// Reads all pairs below `prefix` at one revision, page by page.
     ///
     /// # Panics
-    /// If an answer is not a page.
+    /// If a response is not a page.
     pub async fn pairs(&self, prefix: &str) -> Vec<Value> {
         let mut pairs = Vec::new();
         let mut cursor = String::new();
@@ -216,54 +216,54 @@ impl Request {
         self.header("Mainstay-Timeout-Ms", &ms.to_string())
     }
 
-    /// Sets the timeout of the client for the answer.
+    /// Sets the timeout of the client for the response.
     #[must_use]
-    pub fn within(self, answer_max: Duration) -> Self {
-        Self(self.0.timeout(answer_max))
+    pub fn within(self, timeout: Duration) -> Self {
+        Self(self.0.timeout(timeout))
     }
 
     /// Sends the request.
     ///
     /// # Errors
-    /// [`Unanswered`] if there is no answer.
-    pub async fn send(self) -> Result<Answer, Unanswered> {
+    /// [`NoResponse`] if there is no response.
+    pub async fn send(self) -> Result<Response, NoResponse> {
         let failed = |error: reqwest::Error| {
-            if error.is_connect() { Unanswered::NotSent(error) } else { Unanswered::Lost(error) }
+            if error.is_connect() { NoResponse::NotSent(error) } else { NoResponse::Lost(error) }
         };
         let response = self.0.send().await.map_err(failed)?;
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
-        let body = response.bytes().await.map_err(Unanswered::Lost)?.to_vec();
-        Ok(Answer { status, headers, body })
+        let body = response.bytes().await.map_err(NoResponse::Lost)?.to_vec();
+        Ok(Response { status, headers, body })
     }
 
-    /// Sends the request and requires an answer.
+    /// Sends the request and requires a response.
     ///
     /// # Panics
     /// If there is none.
-    pub async fn answer(self) -> Answer {
+    pub async fn answer(self) -> Response {
         self.send().await.unwrap_or_else(|error| panic!("the node does not answer: {error}"))
     }
 
-    /// Sends the request and returns the status of the answer, whose body is not read.
+    /// Sends the request and returns the status of the response, whose body is not read.
     ///
     /// # Panics
-    /// If there is no answer.
+    /// If there is no response.
     pub async fn status(self) -> u16 {
-        let answered = self.0.send().await;
-        answered
+        let responded = self.0.send().await;
+        responded
             .unwrap_or_else(|error| panic!("the node does not answer: {error}"))
             .status()
             .as_u16()
     }
 
-    /// Sends the request and returns after the head of the answer, whose body is a stream without a
-    /// timeout.
+    /// Sends the request and returns after the head of the response, whose body is a stream without
+    /// a timeout.
     pub(crate) async fn stream(self) -> Result<reqwest::Response, reqwest::Error> {
         self.0.timeout(Duration::from_secs(3_600)).send().await
     }
 }
 
-impl Answer {
+impl Response {
     /// Requires this status.
     ///
     /// # Panics
@@ -308,7 +308,7 @@ impl Answer {
         text.parse().unwrap_or_else(|_error| panic!("{name} is no number: {text:?}"))
     }
 
-    /// The `revision` in a JSON answer.
+    /// The `revision` in a JSON response.
     ///
     /// # Panics
     /// If it is missing.
@@ -320,7 +320,7 @@ impl Answer {
         revision.unwrap_or_else(|| panic!("no revision: {document}"))
     }
 
-    /// The problem document; `None` if the answer is not one.
+    /// The problem document; `None` if the response is not one.
     #[must_use]
     pub fn problem(&self) -> Option<Problem> {
         if self.header("content-type") != "application/problem+json" {
@@ -339,7 +339,7 @@ impl Answer {
     /// Requires a problem document with this status and code.
     ///
     /// # Panics
-    /// If the answer differs.
+    /// If the response differs.
     #[track_caller]
     pub fn expect_problem(&self, status: u16, code: &str) -> Problem {
         let problem = self.problem();

@@ -24,12 +24,12 @@ use crate::{
 };
 
 /// The maximum number of tests with running clusters.
-const PLACES: usize = 2;
+const PERMITS: usize = 2;
 
 /// The number of log lines printed for each node after a failure.
 const LAST_LINES: usize = 60;
 
-static FREE_PLACES: Semaphore = Semaphore::const_new(PLACES);
+static FREE_PERMITS: Semaphore = Semaphore::const_new(PERMITS);
 
 thread_local! {
     /// The permit of the test on this thread.
@@ -39,7 +39,7 @@ thread_local! {
 /// Permits a test to run clusters. All clusters of a test share one permit: with one for each
 /// cluster, two tests with two clusters each could deadlock.
 #[derive(Debug)]
-pub struct Place {
+pub struct ClusterPermit {
     _permit: Arc<SemaphorePermit<'static>>,
 }
 
@@ -49,7 +49,7 @@ pub struct Cluster {
     nodes: Vec<Node>,
     program: PathBuf,
     folder: TempDir,
-    _place: Place,
+    _permit: ClusterPermit,
 }
 
 impl Cluster {
@@ -90,7 +90,7 @@ impl Cluster {
     /// # Panics
     /// If the ports are not available.
     pub async fn planned_in(program: &str, count: usize, folder: TempDir, data: &Path) -> Self {
-        let place = place().await;
+        let permit = place().await;
         let names: Vec<_> = (1..=count).map(|number| format!("n{number}")).collect();
         let ports: Vec<_> = names.iter().map(|_name| (free_port(), free_port())).collect();
         let peers =
@@ -110,7 +110,7 @@ impl Cluster {
             })
         };
         let nodes = names.into_iter().zip(ports).map(node).collect();
-        Self { nodes, program: PathBuf::from(program), folder, _place: place }
+        Self { nodes, program: PathBuf::from(program), folder, _permit: permit }
     }
 
     /// The number of nodes.
@@ -192,7 +192,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until a write succeeds, every running node answers a linearizable read, and all of
+    /// Waits until a write succeeds, every running node responds a linearizable read, and all of
     /// them report the same leader.
     ///
     /// # Panics
@@ -203,18 +203,18 @@ impl Cluster {
         }
         let client = self.running().next().expect("a node runs").client().clone();
         until("a write", async || match client.put("harness/serves", "yes").send().await {
-            Ok(answer) if answer.status == 200 => Ok(()),
-            Ok(answer) => Err(answer.text()),
+            Ok(response) if response.status == 200 => Ok(()),
+            Ok(response) => Err(response.text()),
             Err(error) => Err(error.to_string()),
         })
         .await;
         for node in self.running() {
-            let look = async || match node.client().get("harness/serves").send().await {
-                Ok(answer) if answer.status == 200 => Ok(()),
-                Ok(answer) => Err(answer.text()),
+            let probe = async || match node.client().get("harness/serves").send().await {
+                Ok(response) if response.status == 200 => Ok(()),
+                Ok(response) => Err(response.text()),
                 Err(error) => Err(error.to_string()),
             };
-            until(&format!("a read at {}", node.plan.name), look).await;
+            until(&format!("a read at {}", node.plan.name), probe).await;
         }
         self.leader().await;
     }
@@ -238,14 +238,14 @@ impl Cluster {
             let mut opinions = BTreeSet::new();
             let mut own_ids = Vec::new();
             for at in among {
-                let answer = match self[*at].client().cluster().await {
-                    Ok(answer) => answer,
+                let response = match self[*at].client().cluster().await {
+                    Ok(response) => response,
                     Err(error) => return Err(error.to_string()),
                 };
-                let document = answer.json();
+                let document = response.json();
                 let leader = document["leader"].as_str().map(str::to_owned);
                 let term = document["term"].as_str().map(str::to_owned);
-                own_ids.push((*at, answer.header("Mainstay-Member-Id").to_owned()));
+                own_ids.push((*at, response.header("Mainstay-Member-Id").to_owned()));
                 opinions.insert((leader, term));
             }
             let leads = |id: &str| own_ids.iter().find(|(_at, own)| own == id);
@@ -304,14 +304,14 @@ impl Drop for Cluster {
 ///
 /// # Panics
 /// Never: the semaphore is not closed.
-pub async fn place() -> Place {
+pub async fn place() -> ClusterPermit {
     if let Some(permit) = HELD.with_borrow(Weak::upgrade) {
-        return Place { _permit: permit };
+        return ClusterPermit { _permit: permit };
     }
-    let permit = FREE_PLACES.acquire().await.expect("the semaphore is never closed");
+    let permit = FREE_PERMITS.acquire().await.expect("the semaphore is never closed");
     let permit = Arc::new(permit);
     HELD.set(Arc::downgrade(&permit));
-    Place { _permit: permit }
+    ClusterPermit { _permit: permit }
 }
 
 /// Prints the last lines of a node's log. Pipes are skipped, because they keep no data and reading

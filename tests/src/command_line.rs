@@ -16,7 +16,7 @@ pub struct CommandLine {
 
 /// The result of a command.
 #[derive(Debug)]
-pub struct Finished {
+pub struct CommandOutput {
     /// Its exit code; for a signal, 128 plus its number.
     pub exit: i32,
     /// Its standard output.
@@ -40,10 +40,10 @@ impl CommandLine {
     ///
     /// # Panics
     /// If it does not end.
-    pub async fn run(&self, words: &[&str]) -> Finished {
-        let mut process = self.start(words);
+    pub async fn run(&self, args: &[&str]) -> CommandOutput {
+        let mut process = self.start(args);
         let exit = process.exit_code().await;
-        Finished { exit, stdout: process.stdout(), stderr: process.stderr() }
+        CommandOutput { exit, stdout: process.stdout(), stderr: process.stderr() }
     }
 
     /// Starts the program with these arguments without waiting for its end.
@@ -51,10 +51,10 @@ impl CommandLine {
     /// # Panics
     /// If it cannot be started.
     #[must_use]
-    pub fn start(&self, words: &[&str]) -> Process {
+    pub fn start(&self, args: &[&str]) -> Process {
         let stdout = self.file();
         let stderr = stdout.with_extension("err");
-        Process::start(&self.program, words, &stdout, &stderr)
+        Process::start(&self.program, args, &stdout, &stderr)
     }
 
     /// A folder for files of the test.
@@ -70,7 +70,7 @@ impl CommandLine {
     }
 }
 
-impl Finished {
+impl CommandOutput {
     /// Requires this exit code.
     ///
     /// # Panics

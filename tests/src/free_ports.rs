@@ -24,7 +24,7 @@ static NEXT: AtomicU32 = AtomicU32::new(0);
 /// If there is none.
 #[must_use]
 pub fn free_port() -> u16 {
-    free_stretch(1, 0)
+    free_port_range(1, 0)
 }
 
 /// The first of `count` free ports with a distance of `step` between them; those in between are
@@ -33,7 +33,7 @@ pub fn free_port() -> u16 {
 /// # Panics
 /// If there are none.
 #[must_use]
-pub fn free_stretch(count: u16, step: u16) -> u16 {
+pub fn free_port_range(count: u16, step: u16) -> u16 {
     let len = count * step.max(1);
     for _try in 0..1_000 {
         let at = NEXT.fetch_add(len.into(), Ordering::Relaxed).wrapping_add(*START);

@@ -2,9 +2,9 @@
 //!
 //! A [`Cluster`] starts nodes on free ports with data in a temporary folder, and ends them when it
 //! is dropped. A [`Client`] uses the native HTTP API. It is a second implementation on purpose: the
-//! tests compare the program with `docs/http-api.md`, not with its own client. A [`Writer`]
-//! generates a load and records the outcomes in a [`Ledger`], which is then compared with the
-//! content of the cluster. Conditions are awaited with [`until`], which fails after [`PATIENCE`].
+//! tests compare the program with `docs/http-api.md`, not with its own client. A [`BackgroundWriter`]
+//! generates a load and records the outcomes in a [`WriteHistory`], which is then compared with the
+//! content of the cluster. Conditions are awaited with [`until`], which fails after [`WAIT_TIMEOUT`].
 //! A test that needs a program or a privilege gets it through [`or_skip`].
 //!
 //! The harness does not depend on the internals of a node. Errors and unmet expectations panic,
@@ -28,25 +28,25 @@ mod watch;
 
 pub use browser::Browser;
 pub use checksum::crc32c;
-pub use client::{Answer, Client, Problem, Request, Unanswered, http_client};
-pub use cluster::{Cluster, Place, place};
-pub use command_line::{CommandLine, Finished};
-pub use faults::cpu_throttle::Throttle;
+pub use client::{Client, NoResponse, Problem, Request, Response, http_client};
+pub use cluster::{Cluster, ClusterPermit, place};
+pub use command_line::{CommandLine, CommandOutput};
+pub use faults::cpu_throttle::CpuThrottle;
 pub use faults::log_pipe::LogPipe;
-pub use faults::peer_proxy::PeerRoute;
+pub use faults::peer_proxy::PeerProxy;
 pub use faults::small_disk::SmallDisk;
-pub use free_ports::{free_port, free_stretch};
+pub use free_ports::{free_port, free_port_range};
 pub use load::outage::outage;
-pub use load::reader::{Observation, Observer, assert_never_back};
-pub use load::write_history::{Ledger, Outcome, Write};
-pub use load::writer::Writer;
+pub use load::reader::{BackgroundReader, ObservedRead, assert_monotonic_reads};
+pub use load::write_history::{Outcome, Write, WriteHistory};
+pub use load::writer::BackgroundWriter;
 pub use node::{Node, NodePlan};
 pub use process::{Process, Signal, send};
-pub use runbook::page::{Page, Step, pages};
-pub use runbook::runner::Operator;
+pub use runbook::page::{CommandBlock, RunbookPage, pages};
+pub use runbook::runner::RunbookRunner;
 pub use s3_server::S3Server;
 pub use skip::{find_program, or_skip};
-pub use wait::{PATIENCE, until};
+pub use wait::{WAIT_TIMEOUT, until};
 pub use watch::{Change, Event, Message, ResumingWatch, Watch};
 
 /// Encodes standard base64, as used for keys and values in JSON.

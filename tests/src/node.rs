@@ -48,9 +48,9 @@ impl NodePlan {
     pub fn words(&self) -> Vec<String> {
         let client_addr = format!("127.0.0.1:{}", self.client_port);
         let (data_dir, peer_addr) = (self.data_dir.display().to_string(), self.peer_address());
-        let mut words = vec!["serve".to_owned()];
+        let mut args = vec!["serve".to_owned()];
         let mut option = |flag: &str, value: &str| {
-            words.extend([flag.to_owned(), value.to_owned()]);
+            args.extend([flag.to_owned(), value.to_owned()]);
         };
         option("--name", &self.name);
         option("--data-dir", &data_dir);
@@ -59,8 +59,8 @@ impl NodePlan {
         if !self.bootstrap.is_empty() {
             option("--bootstrap", &self.bootstrap);
         }
-        words.extend(self.extra.iter().cloned());
-        words
+        args.extend(self.extra.iter().cloned());
+        args
     }
 
     /// Starts `program` with these parameters.
@@ -69,9 +69,9 @@ impl NodePlan {
             return Process::start(program, self.words(), &self.log, &self.log);
         }
         let script = format!("{} && exec \"$0\" \"$@\"", self.prelude);
-        let mut words = vec!["-c".to_owned(), script, program.display().to_string()];
-        words.extend(self.words());
-        Process::start(Path::new("/bin/sh"), words, &self.log, &self.log)
+        let mut args = vec!["-c".to_owned(), script, program.display().to_string()];
+        args.extend(self.words());
+        Process::start(Path::new("/bin/sh"), args, &self.log, &self.log)
     }
 }
 
@@ -155,23 +155,23 @@ impl Node {
         code
     }
 
-    /// Waits until the node has started; before, it answers only probes of its liveness.
+    /// Waits until the node has started; before, it serves only probes of its liveness.
     ///
     /// # Panics
     /// If it does not, or its process ends.
     pub async fn answers(&mut self) {
         let client = self.client.clone();
         let process = self.process();
-        let look = async || {
+        let probe = async || {
             if let Some(status) = process.ended() {
                 panic!("the node ended with {status}: {}", process.stderr());
             }
             match client.request("GET", "/version").send().await {
-                Ok(answer) if answer.status == 503 => Err(answer.text()),
-                answered => answered.map(|_answer| ()).map_err(|error| error.to_string()),
+                Ok(response) if response.status == 503 => Err(response.text()),
+                responded => responded.map(|_response| ()).map_err(|error| error.to_string()),
             }
         };
-        until(&format!("an answer of {}", client.url()), look).await;
+        until(&format!("an answer of {}", client.url()), probe).await;
     }
 
     /// The log of all its processes.

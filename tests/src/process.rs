@@ -40,7 +40,7 @@ pub enum Signal {
 pub struct Process {
     child: Child,
     /// The command line, for messages.
-    words: String,
+    args: String,
     stdout: PathBuf,
     stderr: PathBuf,
 }
@@ -74,7 +74,7 @@ impl Process {
     ) -> Self {
         let mut command = Command::new(program);
         command.args(arguments).stdin(input).stdout(append_to(stdout)).stderr(append_to(stderr));
-        let words = format!("{command:?}");
+        let args = format!("{command:?}");
         // The environment of the tests may contain variables for another cluster.
         for (name, _value) in std::env::vars_os() {
             if name.as_encoded_bytes().starts_with(b"MAINSTAY_") {
@@ -85,7 +85,7 @@ impl Process {
         let child = command
             .spawn()
             .unwrap_or_else(|error| panic!("{} does not start: {error}", program.display()));
-        Self { child, words, stdout: stdout.to_owned(), stderr: stderr.to_owned() }
+        Self { child, args, stdout: stdout.to_owned(), stderr: stderr.to_owned() }
     }
 
     /// The process id.
@@ -112,10 +112,10 @@ impl Process {
     /// # Panics
     /// If it does not end.
     pub async fn end(&mut self) -> ExitStatus {
-        let what = format!("the end of process {}, {}", self.id(), self.words);
+        let what = format!("the end of process {}, {}", self.id(), self.args);
         let (stdout, stderr) = (self.stdout.clone(), self.stderr.clone());
-        let look = async || self.ended().ok_or(Printed { files: [&stdout, &stderr] });
-        until(&what, look).await
+        let probe = async || self.ended().ok_or(LazyOutput { files: [&stdout, &stderr] });
+        until(&what, probe).await
     }
 
     /// Waits for the end and returns the exit code; for a signal, 128 plus its number, as in a
@@ -143,11 +143,11 @@ impl Process {
 }
 
 /// The output of a process. It is read only when it is formatted, and not at each poll.
-struct Printed<'a> {
+struct LazyOutput<'a> {
     files: [&'a Path; 2],
 }
 
-impl fmt::Display for Printed<'_> {
+impl fmt::Display for LazyOutput<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.files.iter().try_for_each(|file| formatter.write_str(&text(file)))
     }

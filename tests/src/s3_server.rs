@@ -37,7 +37,7 @@ impl S3Server {
         let started = Instant::now();
         loop {
             let created = server.client.request("PUT", &format!("/{bucket}")).send().await;
-            if created.is_ok_and(|answer| answer.status == 200) {
+            if created.is_ok_and(|response| response.status == 200) {
                 return Ok(server);
             }
             assert!(started.elapsed() < START_MAX, "the S3 server does not answer");

@@ -11,7 +11,7 @@ use tokio::{task::JoinHandle, time::timeout};
 use crate::{
     client::Client,
     from_base64,
-    wait::{PATIENCE, pause, until},
+    wait::{WAIT_TIMEOUT, pause, until},
 };
 
 /// The maximum size of a message in bytes.
@@ -124,7 +124,7 @@ impl Watch {
     /// If another message arrives, or none.
     pub async fn change(&mut self) -> Change {
         loop {
-            match self.next(PATIENCE).await {
+            match self.next(WAIT_TIMEOUT).await {
                 Ok(Message::Change(change)) => return change,
                 Ok(Message::Progress { .. }) => {}
                 Ok(other) => panic!("a change should come, not {other:?}"),
@@ -205,12 +205,12 @@ fn number(document: &Value, name: &str) -> u64 {
 /// A background watch that continues on another node after an error.
 #[derive(Debug)]
 pub struct ResumingWatch {
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<WatchProgress>>,
     task: JoinHandle<()>,
 }
 
 #[derive(Debug, Clone, Default)]
-struct Seen {
+struct WatchProgress {
     changes: Vec<Change>,
     /// The id of the last message.
     last_id: u64,
@@ -222,7 +222,10 @@ impl ResumingWatch {
     /// Watches all keys below `prefix` from `from_revision` on, starting at the first of `clients`.
     #[must_use]
     pub fn start(clients: &[Client], prefix: &str, from_revision: u64) -> Self {
-        let seen = Arc::new(Mutex::new(Seen { last_id: from_revision - 1, ..Seen::default() }));
+        let seen = Arc::new(Mutex::new(WatchProgress {
+            last_id: from_revision - 1,
+            ..WatchProgress::default()
+        }));
         let query = format!("prefix={prefix}&progress_ms=200");
         let task = tokio::spawn(follow(clients.to_vec(), query, Arc::clone(&seen)));
         Self { seen, task }
@@ -250,7 +253,7 @@ impl ResumingWatch {
     }
 }
 
-async fn follow(clients: Vec<Client>, query: String, seen: Arc<Mutex<Seen>>) {
+async fn follow(clients: Vec<Client>, query: String, seen: Arc<Mutex<WatchProgress>>) {
     for client in clients.iter().cycle() {
         let last_id = lock(&seen).last_id;
         if let Ok(mut watch) = Watch::open(client, &query, Some(last_id)).await {
@@ -272,6 +275,6 @@ async fn follow(clients: Vec<Client>, query: String, seen: Arc<Mutex<Seen>>) {
     }
 }
 
-fn lock(seen: &Mutex<Seen>) -> std::sync::MutexGuard<'_, Seen> {
+fn lock(seen: &Mutex<WatchProgress>) -> std::sync::MutexGuard<'_, WatchProgress> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }

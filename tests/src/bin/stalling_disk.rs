@@ -25,14 +25,14 @@ fn main() -> anyhow::Result<ExitCode> {
 }
 
 /// Converts the arguments into environment variables and parses them as options.
-fn config(mut words: impl Iterator<Item = String>) -> anyhow::Result<Config> {
-    if words.next().as_deref() != Some("serve") {
+fn config(mut args: impl Iterator<Item = String>) -> anyhow::Result<Config> {
+    if args.next().as_deref() != Some("serve") {
         bail!("the first word is serve");
     }
     let mut variables = Vec::new();
-    while let Some(flag) = words.next() {
+    while let Some(flag) = args.next() {
         let name = flag.strip_prefix("--").with_context(|| format!("{flag} is no option"))?;
-        let value = words.next().with_context(|| format!("{flag} needs a value"))?;
+        let value = args.next().with_context(|| format!("{flag} needs a value"))?;
         let variable = format!("MAINSTAY_{}", name.replace('-', "_").to_uppercase());
         variables.push((variable, value));
     }
@@ -42,7 +42,7 @@ fn config(mut words: impl Iterator<Item = String>) -> anyhow::Result<Config> {
 
 async fn serve(config: Config) -> anyhow::Result<u8> {
     let (stall, stalled) = watch::channel(false);
-    obey(stall)?;
+    follow_signals(stall)?;
     let _lock = FolderLock::take(&config.data_dir)?;
     let disk = |name| -> anyhow::Result<Arc<dyn Disk>> {
         let disk = RealDisk::start(&config.data_dir, name).context("start a disk thread")?;
@@ -65,7 +65,7 @@ async fn serve(config: Config) -> anyhow::Result<u8> {
 }
 
 /// Starts and ends stalls according to the signals.
-fn obey(stall: watch::Sender<bool>) -> anyhow::Result<()> {
+fn follow_signals(stall: watch::Sender<bool>) -> anyhow::Result<()> {
     let listen = |kind| -> anyhow::Result<Signal> { signal(kind).context("listen for a signal") };
     let mut begin = listen(SignalKind::user_defined1())?;
     let mut end = listen(SignalKind::user_defined2())?;

@@ -19,12 +19,12 @@ const PERIOD: Duration = Duration::from_millis(100);
 /// Pauses a process for most of the time. Dropping it ends the limit, which must happen before the
 /// process ends.
 #[derive(Debug)]
-pub struct Throttle {
+pub struct CpuThrottle {
     process: u32,
     task: JoinHandle<()>,
 }
 
-impl Throttle {
+impl CpuThrottle {
     /// Lets the process `id`, which the test has started, run for `percent` of the time.
     ///
     /// # Panics
@@ -47,7 +47,7 @@ impl Throttle {
     }
 }
 
-impl Drop for Throttle {
+impl Drop for CpuThrottle {
     fn drop(&mut self) {
         self.task.abort();
         send(self.process, Signal::Continue);

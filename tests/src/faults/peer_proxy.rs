@@ -38,13 +38,13 @@ enum Gate {
 
 /// A port that forwards to a node's peer port until it is dropped.
 #[derive(Debug)]
-pub struct PeerRoute {
+pub struct PeerProxy {
     port: u16,
     gate: Arc<watch::Sender<Gate>>,
     accepting: JoinHandle<()>,
 }
 
-impl PeerRoute {
+impl PeerProxy {
     /// Creates a proxy for the peer port at `target`, which forwards all frames.
     ///
     /// # Panics
@@ -58,7 +58,7 @@ impl PeerRoute {
             while let Ok((dialler, _from)) = listener.accept().await {
                 // If the node is not running, the connection is closed.
                 let Ok(node) = TcpStream::connect(&target).await else { continue };
-                tokio::spawn(carry(dialler, node, Arc::clone(&shared)));
+                tokio::spawn(forward(dialler, node, Arc::clone(&shared)));
             }
         });
         Self { port, gate, accepting }
@@ -88,14 +88,14 @@ impl PeerRoute {
     }
 }
 
-impl Drop for PeerRoute {
+impl Drop for PeerProxy {
     fn drop(&mut self) {
         self.accepting.abort();
     }
 }
 
 /// Forwards one connection until either end closes it or a frame is stopped.
-async fn carry(dialler: TcpStream, node: TcpStream, gate: Arc<watch::Sender<Gate>>) {
+async fn forward(dialler: TcpStream, node: TcpStream, gate: Arc<watch::Sender<Gate>>) {
     for stream in [&dialler, &node] {
         // Without `TCP_NODELAY` frames may be delayed, but they still arrive.
         let _set = stream.set_nodelay(true);
@@ -103,12 +103,12 @@ async fn carry(dialler: TcpStream, node: TcpStream, gate: Arc<watch::Sender<Gate
     let (from_dialler, mut to_dialler) = dialler.into_split();
     let (mut from_node, to_node) = node.into_split();
     tokio::select! {
-        _ended = carry_frames(from_dialler, to_node, &gate) => {}
+        _ended = forward_frames(from_dialler, to_node, &gate) => {}
         _ended = io::copy(&mut from_node, &mut to_dialler) => {}
     }
 }
 
-async fn carry_frames(
+async fn forward_frames(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
     gate: &watch::Sender<Gate>,

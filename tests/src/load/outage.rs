@@ -9,14 +9,14 @@ use tokio::task::JoinSet;
 
 use crate::{
     client::Client,
-    wait::{PATIENCE, pause},
+    wait::{WAIT_TIMEOUT, pause},
 };
 
 /// The number of successive acknowledged writes that counts as recovered.
 const IN_A_ROW: usize = 10;
 
 /// The timeout of a write.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time from `fault` until the last of the nodes accepts writes again.
 ///
@@ -37,17 +37,17 @@ async fn takes_writes(client: Client) -> Instant {
     let started = Instant::now();
     let mut acknowledged = Vec::new();
     while acknowledged.len() < IN_A_ROW {
-        let timeout_ms = u64::try_from(ANSWER_MAX.as_millis()).expect("is short");
-        let put = client.put("outage", "over").timeout_ms(timeout_ms).within(ANSWER_MAX);
+        let timeout_ms = u64::try_from(RESPONSE_TIMEOUT.as_millis()).expect("is short");
+        let put = client.put("outage", "over").timeout_ms(timeout_ms).within(RESPONSE_TIMEOUT);
         let instead = match put.send().await {
-            Ok(answer) if answer.status == 200 => {
+            Ok(response) if response.status == 200 => {
                 acknowledged.push(Instant::now());
                 continue;
             }
-            Ok(answer) => answer.text(),
+            Ok(response) => response.text(),
             Err(error) => error.to_string(),
         };
-        assert!(started.elapsed() < PATIENCE, "{} takes no writes: {instead}", client.url());
+        assert!(started.elapsed() < WAIT_TIMEOUT, "{} takes no writes: {instead}", client.url());
         acknowledged.clear();
         pause().await;
     }

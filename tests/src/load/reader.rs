@@ -1,6 +1,6 @@
 //! Background readers that record what they read, with the time.
 //!
-//! Each reader always uses the same node, in order to detect a node that answers linearizable reads
+//! Each reader always uses the same node, in order to detect a node that serves linearizable reads
 //! with outdated data.
 
 use std::{
@@ -16,20 +16,20 @@ use tokio::task::JoinHandle;
 
 use crate::{
     client::Client,
-    load::write_history::Ledger,
+    load::write_history::WriteHistory,
     wait::{pause, until},
 };
 
 /// The maximum number of reads of one reader.
 const READS_MAX: usize = 200_000;
 
-/// The timeout for an answer.
-const ANSWER_MAX: Duration = Duration::from_secs(6);
+/// The timeout for a response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The result of a linearizable read.
 #[derive(Debug, Clone)]
-pub struct Observation {
-    /// The node that answered.
+pub struct ObservedRead {
+    /// The node that responded.
     pub url: String,
     /// The key.
     pub key: String,
@@ -37,43 +37,43 @@ pub struct Observation {
     pub mod_revision: u64,
     /// The time at which the read was sent.
     pub started: Instant,
-    /// The time of the answer.
+    /// The time of the response.
     pub ended: Instant,
 }
 
 /// Background readers that run until they are stopped.
 #[derive(Debug)]
-pub struct Observer {
-    answered: Vec<Arc<AtomicUsize>>,
+pub struct BackgroundReader {
+    responded: Vec<Arc<AtomicUsize>>,
     stop: Arc<AtomicBool>,
-    tasks: Vec<JoinHandle<Vec<Observation>>>,
+    tasks: Vec<JoinHandle<Vec<ObservedRead>>>,
 }
 
-impl Observer {
+impl BackgroundReader {
     /// Starts a reader for each node, which reads `keys` in turn.
     #[must_use]
     pub fn start(clients: &[Client], keys: &[String]) -> Self {
         let stop = Arc::<AtomicBool>::default();
-        let mut answered = Vec::new();
+        let mut responded = Vec::new();
         let mut tasks = Vec::new();
         for client in clients {
             let counter = Arc::<AtomicUsize>::default();
-            answered.push(Arc::clone(&counter));
+            responded.push(Arc::clone(&counter));
             let (client, keys, stop) = (client.clone(), keys.to_vec(), Arc::clone(&stop));
             tasks.push(tokio::spawn(read(client, keys, counter, stop)));
         }
-        Self { answered, stop, tasks }
+        Self { responded, stop, tasks }
     }
 
-    /// Waits until reader `at` has received `count` more answers.
+    /// Waits until reader `at` has received `count` more responses.
     ///
     /// # Panics
     /// If that does not happen.
     pub async fn reads(&self, at: usize, count: usize) {
-        let answered = &self.answered[at];
-        let before = answered.load(Ordering::Relaxed);
+        let responded = &self.responded[at];
+        let before = responded.load(Ordering::Relaxed);
         until(&format!("{count} more reads of reader {at}"), async || {
-            let more = answered.load(Ordering::Relaxed) - before;
+            let more = responded.load(Ordering::Relaxed) - before;
             if more >= count { Ok(()) } else { Err(format!("{more} of them")) }
         })
         .await;
@@ -82,8 +82,8 @@ impl Observer {
     /// Stops the readers and returns their results.
     ///
     /// # Panics
-    /// If an answer did not conform to the API.
-    pub async fn stop(self) -> Vec<Observation> {
+    /// If a response did not conform to the API.
+    pub async fn stop(self) -> Vec<ObservedRead> {
         self.stop.store(true, Ordering::Relaxed);
         let mut observations = Vec::new();
         for task in self.tasks {
@@ -96,33 +96,33 @@ impl Observer {
 async fn read(
     client: Client,
     keys: Vec<String>,
-    answered: Arc<AtomicUsize>,
+    responded: Arc<AtomicUsize>,
     stop: Arc<AtomicBool>,
-) -> Vec<Observation> {
+) -> Vec<ObservedRead> {
     let mut observations = Vec::new();
     for key in keys.iter().cycle().take(READS_MAX) {
         if stop.load(Ordering::Relaxed) {
             break;
         }
         let started = Instant::now();
-        let answer = client.get(key).within(ANSWER_MAX).send().await;
+        let response = client.get(key).within(RESPONSE_TIMEOUT).send().await;
         let ended = Instant::now();
-        let mod_revision = match answer {
-            Ok(answer) if answer.status == 200 => answer.number("Mainstay-Mod-Revision"),
-            Ok(answer) if answer.status == 404 => 0,
-            Ok(answer) => {
-                assert!(answer.problem().is_some(), "{} {}", answer.status, answer.text());
+        let mod_revision = match response {
+            Ok(response) if response.status == 200 => response.number("Mainstay-Mod-Revision"),
+            Ok(response) if response.status == 404 => 0,
+            Ok(response) => {
+                assert!(response.problem().is_some(), "{} {}", response.status, response.text());
                 pause().await;
                 continue;
             }
-            Err(_unanswered) => {
+            Err(_no_response) => {
                 pause().await;
                 continue;
             }
         };
-        answered.fetch_add(1, Ordering::Relaxed);
+        responded.fetch_add(1, Ordering::Relaxed);
         let (url, key) = (client.url().to_owned(), key.clone());
-        observations.push(Observation { url, key, mod_revision, started, ended });
+        observations.push(ObservedRead { url, key, mod_revision, started, ended });
     }
     observations
 }
@@ -132,10 +132,10 @@ async fn read(
 ///
 /// # Panics
 /// If a read returned an older revision.
-pub fn assert_never_back(observations: &[Observation], ledger: &Ledger) {
+pub fn assert_monotonic_reads(observations: &[ObservedRead], history: &WriteHistory) {
     // For each key, the known revisions as (time, revision).
     let mut known: BTreeMap<&str, Vec<(Instant, u64)>> = BTreeMap::new();
-    for (write, revision) in ledger.revisions() {
+    for (write, revision) in history.revisions() {
         known.entry(&write.key).or_default().push((write.ended, revision));
     }
     for seen in observations {

@@ -2,8 +2,8 @@
 //! acknowledged ones.
 //!
 //! There are two kinds of keys. Most are written only once, so that the effect of a refused or
-//! unanswered write can be determined exactly. Each client also overwrites one key repeatedly;
-//! every acknowledged version of it must be readable at its revision.
+//! write without a response can be determined exactly. Each client also overwrites one key
+//! repeatedly; every acknowledged version of it must be readable at its revision.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,7 +30,7 @@ pub struct Write {
     pub overwrites: bool,
     /// The time at which it was sent.
     pub started: Instant,
-    /// The time at which the client received the answer or stopped waiting.
+    /// The time at which the client received the response or stopped waiting.
     pub ended: Instant,
     /// The outcome.
     pub outcome: Outcome,
@@ -52,7 +52,7 @@ pub enum Outcome {
 
 /// All writes of a load.
 #[derive(Debug)]
-pub struct Ledger {
+pub struct WriteHistory {
     /// The common prefix of all keys.
     pub prefix: String,
     /// The writes; those of a single client are in order.
@@ -60,13 +60,13 @@ pub struct Ledger {
 }
 
 /// A key-value pair from a page.
-struct Found {
+struct StoredPair {
     value: String,
     mod_revision: u64,
     version: u64,
 }
 
-impl Ledger {
+impl WriteHistory {
     /// The number of acknowledged writes.
     #[must_use]
     pub fn acknowledged(&self) -> usize {
@@ -93,7 +93,7 @@ impl Ledger {
         })
     }
 
-    /// Compares the ledger with linearizable reads at the node of `client`: every acknowledged
+    /// Compares the history with linearizable reads at the node of `client`: every acknowledged
     /// write has its value and revision, nothing exists that was refused or never requested, and
     /// revisions are unique and increase over time.
     ///
@@ -102,7 +102,7 @@ impl Ledger {
     pub async fn assert_kept_by(&self, client: &Client) {
         self.assert_revisions_grow_with_time();
         let pairs = client.pairs(&self.prefix).await;
-        let found: BTreeMap<String, Found> = pairs.iter().map(read_pair).collect();
+        let found: BTreeMap<String, StoredPair> = pairs.iter().map(read_pair).collect();
         self.assert_pairs(&found, client.url());
         self.assert_old_versions(client).await;
     }
@@ -152,7 +152,7 @@ impl Ledger {
         }
     }
 
-    fn assert_pairs(&self, found: &BTreeMap<String, Found>, at: &str) {
+    fn assert_pairs(&self, found: &BTreeMap<String, StoredPair>, at: &str) {
         let mut expected = BTreeSet::new();
         let mut lost = Vec::new();
         for write in self.writes.iter().filter(|write| !write.overwrites) {
@@ -186,8 +186,8 @@ impl Ledger {
         for some in versions.chunks(READS) {
             let read = |(write, revision): &(&Write, u64)| json!({"range": {"key": base64(&write.key), "revision": revision.to_string()}});
             let reads: Vec<Value> = some.iter().map(read).collect();
-            let answer = client.post("/v1/txn", &json!({ "success": reads })).answer().await;
-            let document = answer.expect_status(200).json();
+            let response = client.post("/v1/txn", &json!({ "success": reads })).answer().await;
+            let document = response.expect_status(200).json();
             for (at, (write, revision)) in some.iter().enumerate() {
                 let pair = &document["operations"][at]["range"]["pairs"][0];
                 assert!(pair.is_object(), "{write:?} is not there at revision {revision}: {pair}");
@@ -203,17 +203,17 @@ impl Ledger {
     }
 }
 
-impl Found {
+impl StoredPair {
     /// Whether the key has this value and was written once.
     fn is(&self, value: &str) -> bool {
         self.value == value && self.version == 1
     }
 }
 
-fn read_pair(pair: &Value) -> (String, Found) {
+fn read_pair(pair: &Value) -> (String, StoredPair) {
     let text = |name: &str| pair[name].as_str().unwrap_or_else(|| panic!("no {name}: {pair}"));
     let number = |name: &str| text(name).parse().expect("a decimal string");
     let bytes = |name: &str| String::from_utf8_lossy(&from_base64(text(name))).into_owned();
     let (value, mod_revision) = (bytes("value"), number("mod_revision"));
-    (bytes("key"), Found { value, mod_revision, version: number("version") })
+    (bytes("key"), StoredPair { value, mod_revision, version: number("version") })
 }

@@ -1,7 +1,7 @@
-//! A background load of writes, which are recorded in a ledger.
+//! A background load of writes, which are recorded in a history.
 //!
 //! Each logical client has one write in progress at a time, and changes to the next endpoint after
-//! an error. Writes are never retried, so that the ledger shows the real outcome of each.
+//! an error. Writes are never retried, so that the history shows the real outcome of each.
 
 use std::{
     sync::{
@@ -14,8 +14,8 @@ use std::{
 use tokio::task::JoinHandle;
 
 use crate::{
-    client::{Answer, Client, Unanswered},
-    load::write_history::{Ledger, Outcome, Write},
+    client::{Client, NoResponse, Response},
+    load::write_history::{Outcome, Write, WriteHistory},
     wait::{pause, until},
 };
 
@@ -26,18 +26,18 @@ const CLIENTS_MAX: usize = 256;
 const WRITES_MAX: usize = 100_000;
 
 /// The timeout after which the outcome of a write is unknown.
-const ANSWER_MAX: Duration = Duration::from_secs(6);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A load that runs until it is stopped.
 #[derive(Debug)]
-pub struct Writer {
+pub struct BackgroundWriter {
     prefix: String,
     acknowledged: Arc<AtomicUsize>,
     stop: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<Vec<Write>>>,
 }
 
-impl Writer {
+impl BackgroundWriter {
     /// Starts `count` logical clients, distributed over the nodes of `clients`. All keys are below
     /// `prefix` and a slash.
     ///
@@ -49,7 +49,7 @@ impl Writer {
         let acknowledged = Arc::<AtomicUsize>::default();
         let stop = Arc::<AtomicBool>::default();
         let tasks = (0..count).map(|number| {
-            let load = Load {
+            let load = LogicalClient {
                 number,
                 prefix: prefix.to_owned(),
                 clients: clients.to_vec(),
@@ -81,22 +81,22 @@ impl Writer {
         .await;
     }
 
-    /// Stops the load, waits for the writes in progress, and returns the ledger.
+    /// Stops the load, waits for the writes in progress, and returns the history.
     ///
     /// # Panics
-    /// If an answer did not conform to the API.
-    pub async fn stop(self) -> Ledger {
+    /// If a response did not conform to the API.
+    pub async fn stop(self) -> WriteHistory {
         self.stop.store(true, Ordering::Relaxed);
         let mut writes = Vec::new();
         for task in self.tasks {
             writes.extend(task.await.expect("a load ends with its writes"));
         }
-        Ledger { prefix: self.prefix, writes }
+        WriteHistory { prefix: self.prefix, writes }
     }
 }
 
 /// A logical client.
-struct Load {
+struct LogicalClient {
     number: usize,
     prefix: String,
     clients: Vec<Client>,
@@ -104,7 +104,7 @@ struct Load {
     stop: Arc<AtomicBool>,
 }
 
-impl Load {
+impl LogicalClient {
     async fn run(self) -> Vec<Write> {
         let mut writes = Vec::new();
         let mut at = self.number;
@@ -133,8 +133,9 @@ impl Load {
         };
         let value = format!("{}-{number}", self.number);
         let started = Instant::now();
-        let answer = self.clients[at].put(&key, value.as_str()).within(ANSWER_MAX).send().await;
-        let outcome = outcome(&answer);
+        let response =
+            self.clients[at].put(&key, value.as_str()).within(RESPONSE_TIMEOUT).send().await;
+        let outcome = outcome(&response);
         let ended = Instant::now();
         Write { client: self.number, key, value, overwrites, started, ended, outcome }
     }
@@ -144,15 +145,17 @@ fn overwritten_key(prefix: &str, number: usize) -> String {
     format!("{prefix}/{number}/last")
 }
 
-fn outcome(answer: &Result<Answer, Unanswered>) -> Outcome {
-    match answer {
-        Ok(answer) if answer.status == 200 => Outcome::Acknowledged { revision: answer.revision() },
-        Ok(answer) => match answer.problem() {
+fn outcome(response: &Result<Response, NoResponse>) -> Outcome {
+    match response {
+        Ok(response) if response.status == 200 => {
+            Outcome::Acknowledged { revision: response.revision() }
+        }
+        Ok(response) => match response.problem() {
             Some(problem) if problem.took_effect == "no" => Outcome::Refused,
             Some(problem) if problem.took_effect == "unknown" => Outcome::Unknown,
-            _ => panic!("{} is no answer to a write: {}", answer.status, answer.text()),
+            _ => panic!("{} is no answer to a write: {}", response.status, response.text()),
         },
-        Err(Unanswered::NotSent(_)) => Outcome::Refused,
-        Err(Unanswered::Lost(_)) => Outcome::Unknown,
+        Err(NoResponse::NotSent(_)) => Outcome::Refused,
+        Err(NoResponse::Lost(_)) => Outcome::Unknown,
     }
 }

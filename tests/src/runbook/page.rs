@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf};
 
 /// A fenced block of shell commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Step {
+pub struct CommandBlock {
     /// The heading of its section.
     pub section: String,
     /// The line number of its beginning.
@@ -19,16 +19,16 @@ pub struct Step {
 
 /// A page of the runbook.
 #[derive(Debug)]
-pub struct Page {
+pub struct RunbookPage {
     /// Its file name.
     pub name: String,
     /// Its second-level headings, in order.
     pub sections: Vec<String>,
     /// Its blocks of commands, in order.
-    pub steps: Vec<Step>,
+    pub steps: Vec<CommandBlock>,
 }
 
-impl Page {
+impl RunbookPage {
     /// Reads the page `name` of the runbook.
     ///
     /// # Panics
@@ -55,7 +55,7 @@ impl Page {
             if info != "sh" && !info.starts_with("sh ") {
                 continue;
             }
-            let mut step = Step {
+            let mut step = CommandBlock {
                 section: page.sections.last().cloned().unwrap_or_default(),
                 line: at + 1,
                 commands: commands(&block),

@@ -10,11 +10,11 @@ use tempfile::TempDir;
 
 use crate::{
     client::Client,
-    cluster::{Place, place, print_end_of},
-    command_line::{CommandLine, Finished},
+    cluster::{ClusterPermit, place, print_end_of},
+    command_line::{CommandLine, CommandOutput},
     free_ports::free_port,
     process::{Process, Signal},
-    runbook::page::{Page, Step},
+    runbook::page::{CommandBlock, RunbookPage},
     wait::until,
 };
 
@@ -22,41 +22,43 @@ use crate::{
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
 /// Three machines with one node each.
-pub struct Operator {
+pub struct RunbookRunner {
     program: PathBuf,
     folder: TempDir,
     shell: CommandLine,
     processes: BTreeMap<String, Process>,
     /// Replacements for texts in the pages.
-    places: Vec<(String, String)>,
+    replacements: Vec<(String, String)>,
     ports: BTreeMap<String, u16>,
     /// The `export` commands of the present page so far.
     exports: String,
     /// The number of nodes that commands use as endpoints.
     endpoints: usize,
-    _place: Place,
+    _permit: ClusterPermit,
 }
 
-impl Operator {
+impl RunbookRunner {
     /// Starts a cluster of three nodes and waits until they serve requests. `options` is appended
     /// to each configuration file.
     ///
     /// # Panics
     /// If the nodes do not serve requests.
     pub async fn three(program: &str, options: &str) -> Self {
-        let operator = Self::set_up(program, [options; 3], false).await;
+        let runner = Self::set_up(program, [options; 3], false).await;
         for name in NODES {
-            let client = operator.client(name);
+            let client = runner.client(name);
             until(&format!("a write through {name}"), async || {
                 let written = client.put("operator/serves", "yes").send().await;
-                written.map_err(|error| error.to_string()).and_then(|answer| match answer.status {
-                    200 => Ok(()),
-                    _ => Err(answer.text()),
+                written.map_err(|error| error.to_string()).and_then(|response| {
+                    match response.status {
+                        200 => Ok(()),
+                        _ => Err(response.text()),
+                    }
                 })
             })
             .await;
         }
-        operator
+        runner
     }
 
     /// Starts three clusters of one node, each with its own options: two sites, which are the
@@ -66,7 +68,7 @@ impl Operator {
     }
 
     async fn set_up(program: &str, options: [&str; 3], are_sites: bool) -> Self {
-        let place = place().await;
+        let permit = place().await;
         let folder = tempfile::tempdir().expect("the system has a temporary folder");
         let (etc, data) = (folder.path().join("etc"), folder.path().join("data"));
         let bin = folder.path().join("bin");
@@ -74,7 +76,7 @@ impl Operator {
             fs::create_dir(made).expect("the folder is ours");
         }
         std::os::unix::fs::symlink(program, bin.join("mainstay")).expect("the folder is ours");
-        let mut places = vec![
+        let mut replacements = vec![
             ("/etc/mainstay".to_owned(), etc.display().to_string()),
             ("/var/lib/mainstay".to_owned(), data.display().to_string()),
         ];
@@ -83,7 +85,8 @@ impl Operator {
         for (at, name) in NODES.iter().enumerate() {
             let (client, peer) = (free_port(), free_port());
             for (port, here) in [(2379, client), (2380, peer)] {
-                places.push((format!("10.0.0.{}:{port}", at + 1), format!("127.0.0.1:{here}")));
+                replacements
+                    .push((format!("10.0.0.{}:{port}", at + 1), format!("127.0.0.1:{here}")));
             }
             ports.insert((*name).to_owned(), client);
             bootstrap.push(format!("\"{name}=127.0.0.1:{peer}\""));
@@ -95,7 +98,7 @@ impl Operator {
             fs::write(etc.join(format!("{name}.toml")), file).expect("the folder is ours");
         }
         for (at, name) in NODES.iter().enumerate() {
-            let options = places
+            let options = replacements
                 .iter()
                 .fold(options[at].to_owned(), |text, (there, here)| text.replace(there, here));
             let founders = if are_sites { &bootstrap[at..=at] } else { &bootstrap };
@@ -104,21 +107,21 @@ impl Operator {
             let list = format!("bootstrap = [{}]\n{text}{options}", founders.join(", "));
             fs::write(&file, list).expect("the folder is ours");
         }
-        let mut operator = Self {
+        let mut runner = Self {
             program: PathBuf::from(program),
             shell: CommandLine::new("/bin/sh"),
             processes: BTreeMap::new(),
-            places,
+            replacements,
             ports,
             exports: String::new(),
             endpoints: NODES.len() - usize::from(are_sites),
             folder,
-            _place: place,
+            _permit: permit,
         };
         for name in NODES {
-            operator.start(name);
+            runner.start(name);
         }
-        operator
+        runner
     }
 
     /// Creates a client for a node.
@@ -132,7 +135,7 @@ impl Operator {
 
     /// Replaces the placeholder `there` in the commands of the pages with `here`.
     pub fn replace(&mut self, there: &str, here: &str) {
-        self.places.push((there.to_owned(), here.to_owned()));
+        self.replacements.push((there.to_owned(), here.to_owned()));
     }
 
     /// A file below the folder in which the commands run; `etc` there is `/etc/mainstay`.
@@ -161,18 +164,18 @@ impl Operator {
     ///
     /// # Panics
     /// If a command does not end with the expected exit code.
-    pub async fn follow(&mut self, page: &Page) {
+    pub async fn follow(&mut self, page: &RunbookPage) {
         self.exports.clear();
         for step in &page.steps {
             self.take(page, step).await;
         }
     }
 
-    async fn take(&mut self, page: &Page, step: &Step) {
+    async fn take(&mut self, page: &RunbookPage, step: &CommandBlock) {
         for command in &step.commands {
             let what = format!("{}, line {}: {command}", page.name, step.line);
-            if let Some(words) = command.strip_prefix("systemctl ") {
-                self.systemctl(&what, words).await;
+            if let Some(args) = command.strip_prefix("systemctl ") {
+                self.systemctl(&what, args).await;
             } else if command.starts_with("export ") {
                 self.exports += &format!("{command}\n");
             } else if step.until {
@@ -186,7 +189,7 @@ impl Operator {
                 .await;
             } else {
                 let finished = self.run(command).await;
-                let Finished { exit, stdout, stderr } = &finished;
+                let CommandOutput { exit, stdout, stderr } = &finished;
                 let wanted = &step.exits;
                 assert!(
                     wanted.contains(exit),
@@ -197,9 +200,9 @@ impl Operator {
     }
 
     /// Runs a command in a shell after the replacements.
-    pub async fn run(&self, command: &str) -> Finished {
+    pub async fn run(&self, command: &str) -> CommandOutput {
         let mut command = format!("{}{command}", self.exports);
-        for (there, here) in &self.places {
+        for (there, here) in &self.replacements {
             command = command.replace(there, here);
         }
         let endpoints: Vec<_> = self
@@ -217,9 +220,9 @@ impl Operator {
         self.shell.run(&["-euc", &script]).await
     }
 
-    async fn systemctl(&mut self, what: &str, words: &str) {
-        let words: Vec<_> = words.split_whitespace().collect();
-        let [verb, unit] = words[..] else { panic!("{what}: a verb and a unit") };
+    async fn systemctl(&mut self, what: &str, args: &str) {
+        let args: Vec<_> = args.split_whitespace().collect();
+        let [verb, unit] = args[..] else { panic!("{what}: a verb and a unit") };
         let name = unit.strip_prefix("mainstay@").unwrap_or_else(|| panic!("{what}: which unit?"));
         assert!(NODES.contains(&name), "{what}: there is no node {name}");
         match verb {
@@ -240,8 +243,8 @@ impl Operator {
     pub fn start(&mut self, name: &str) {
         let file = self.folder.path().join("etc").join(format!("{name}.toml"));
         let log = self.log(name);
-        let words = ["serve".as_ref(), "--config".as_ref(), file.as_os_str()];
-        let process = Process::start(&self.program, words, &log, &log);
+        let args = ["serve".as_ref(), "--config".as_ref(), file.as_os_str()];
+        let process = Process::start(&self.program, args, &log, &log);
         let before = self.processes.insert(name.to_owned(), process);
         assert!(before.is_none(), "{name} runs already");
     }
@@ -257,7 +260,7 @@ impl Operator {
     }
 }
 
-impl Drop for Operator {
+impl Drop for RunbookRunner {
     fn drop(&mut self) {
         if std::thread::panicking() {
             for name in NODES {

@@ -21,22 +21,22 @@ const PACE: Duration = Duration::from_millis(20);
 pub(crate) type Written = BTreeMap<String, u64>;
 
 /// Running programs.
-pub(crate) struct Programs {
-    shared: Arc<Shared>,
+pub(crate) struct ClientLoad {
+    shared: Arc<LoadState>,
     tasks: Vec<JoinHandle<Written>>,
 }
 
 /// The state that all programs share.
 #[derive(Debug, Default)]
-struct Shared {
+struct LoadState {
     requests: AtomicUsize,
     stop: AtomicBool,
 }
 
-impl Programs {
+impl ClientLoad {
     /// Starts one program for each of `clients`, with keys that begin with `prefix`.
     pub(crate) fn start(prefix: &str, clients: impl IntoIterator<Item = RustClient>) -> Self {
-        let shared = Arc::<Shared>::default();
+        let shared = Arc::<LoadState>::default();
         let tasks = clients
             .into_iter()
             .enumerate()
@@ -79,7 +79,7 @@ pub(crate) async fn assert_holds(reader: &Client, prefix: &str, written: &Writte
 
 /// Writes keys and reads every fifth one back until it is stopped. Panics at the first failed
 /// request.
-async fn program(client: RustClient, keys: String, shared: Arc<Shared>) -> Written {
+async fn program(client: RustClient, keys: String, shared: Arc<LoadState>) -> Written {
     let mut written = Written::new();
     let mut pace = tokio::time::interval(PACE);
     for count in 0.. {

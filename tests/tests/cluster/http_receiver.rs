@@ -12,32 +12,33 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-/// Records requests, and answers each with a status that the test chooses. It ends with the test.
-pub(crate) struct Receiver {
+/// Records requests, and responds to each with a status that the test chooses. It ends with the
+/// test.
+pub(crate) struct HttpReceiver {
     pub(crate) url: String,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<ReceiverState>>,
 }
 
-struct State {
+struct ReceiverState {
     status: u16,
-    requests: Vec<Received>,
+    requests: Vec<ReceivedRequest>,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Received {
+pub(crate) struct ReceivedRequest {
     /// The request line.
     pub(crate) line: String,
     pub(crate) headers: BTreeMap<String, String>,
     pub(crate) body: Value,
-    /// The status of the answer.
+    /// The status of the response.
     pub(crate) status: u16,
 }
 
-impl Receiver {
+impl HttpReceiver {
     pub(crate) async fn start(status: u16) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has a free port");
         let url = format!("http://{}", listener.local_addr().expect("it is bound"));
-        let state = Arc::new(Mutex::new(State { status, requests: Vec::new() }));
+        let state = Arc::new(Mutex::new(ReceiverState { status, requests: Vec::new() }));
         let shared = Arc::clone(&state);
         tokio::spawn(async move {
             while let Ok((stream, _address)) = listener.accept().await {
@@ -47,17 +48,17 @@ impl Receiver {
         Self { url, state }
     }
 
-    pub(crate) fn answer_with(&self, status: u16) {
+    pub(crate) fn respond_with(&self, status: u16) {
         self.state.lock().expect("nothing panicked").status = status;
     }
 
     /// All requests so far, oldest first.
-    pub(crate) fn requests(&self) -> Vec<Received> {
+    pub(crate) fn requests(&self) -> Vec<ReceivedRequest> {
         self.state.lock().expect("nothing panicked").requests.clone()
     }
 }
 
-async fn serve(stream: TcpStream, state: Arc<Mutex<State>>) -> io::Result<()> {
+async fn serve(stream: TcpStream, state: Arc<Mutex<ReceiverState>>) -> io::Result<()> {
     let mut lines = BufReader::new(stream).lines();
     let Some(line) = lines.next_line().await? else { return Ok(()) };
     let mut headers = BTreeMap::new();
@@ -69,10 +70,10 @@ async fn serve(stream: TcpStream, state: Arc<Mutex<State>>) -> io::Result<()> {
     stream.read_exact(&mut body).await?;
     let body = serde_json::from_slice(&body).unwrap_or_default();
     let status = {
-        let State { status, requests } = &mut *state.lock().expect("nothing panicked");
-        requests.push(Received { line, headers, body, status: *status });
+        let ReceiverState { status, requests } = &mut *state.lock().expect("nothing panicked");
+        requests.push(ReceivedRequest { line, headers, body, status: *status });
         *status
     };
-    let answer = format!("HTTP/1.1 {status} \r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
-    stream.write_all(answer.as_bytes()).await
+    let response = format!("HTTP/1.1 {status} \r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+    stream.write_all(response.as_bytes()).await
 }

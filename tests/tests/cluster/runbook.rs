@@ -5,7 +5,9 @@ mod security;
 
 use std::{collections::BTreeSet, fs};
 
-use mainstay_tests::{Client, Ledger, Operator, Page, Writer, pages, until};
+use mainstay_tests::{
+    BackgroundWriter, Client, RunbookPage, RunbookRunner, WriteHistory, pages, until,
+};
 
 use crate::PROGRAM;
 
@@ -40,8 +42,8 @@ const TESTED: [&str; 21] = [
 const SOME: usize = 100;
 
 /// Reads a page and checks that it has all required sections.
-pub(crate) fn page(name: &str) -> Page {
-    let page = Page::read(name);
+pub(crate) fn page(name: &str) -> RunbookPage {
+    let page = RunbookPage::read(name);
     assert_eq!(page.sections, ["Symptom", "Check", "Act", "Verify"], "{name}");
     for section in ["Check", "Act"] {
         assert!(page.steps.iter().any(|step| step.section == section), "{name}: {section}");
@@ -49,27 +51,27 @@ pub(crate) fn page(name: &str) -> Page {
     page
 }
 
-/// Starts a cluster of three nodes and writes data that all nodes have. Returns the ledger of the
+/// Starts a cluster of three nodes and writes data that all nodes have. Returns the history of the
 /// writes.
-async fn written(options: &str) -> (Operator, Ledger) {
-    let operator = Operator::three(PROGRAM, options).await;
-    let clients = ["n1", "n2", "n3"].map(|name| operator.client(name));
+async fn written(options: &str) -> (RunbookRunner, WriteHistory) {
+    let runner = RunbookRunner::three(PROGRAM, options).await;
+    let clients = ["n1", "n2", "n3"].map(|name| runner.client(name));
     // The default of ten seconds before a promotion would make the tests too long.
     clients[0].configure(r#"{"learner_stable_ms":"100"}"#).await;
-    let writer = Writer::start(&clients, "load", 8);
+    let writer = BackgroundWriter::start(&clients, "load", 8);
     writer.acknowledges(SOME).await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for client in &clients {
         // After a linearizable read, the node has all acknowledged writes.
         client.get("operator/serves").answer().await.expect_status(200);
     }
-    (operator, ledger)
+    (runner, history)
 }
 
 #[test]
 fn every_page_with_commands_has_a_test_and_every_page_is_on_the_list() {
     let found: BTreeSet<_> = pages().into_iter().filter(|name| name != "README.md").collect();
-    let with_commands = found.iter().filter(|name| !Page::read(name).steps.is_empty());
+    let with_commands = found.iter().filter(|name| !RunbookPage::read(name).steps.is_empty());
     assert_eq!(with_commands.collect::<Vec<_>>(), TESTED);
     let list =
         fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/runbook/README.md"));
@@ -81,73 +83,73 @@ fn every_page_with_commands_has_a_test_and_every_page_is_on_the_list() {
 
 #[tokio::test]
 async fn a_node_that_is_down_is_brought_back() {
-    let (mut operator, ledger) = written("").await;
-    operator.kill("n3").await;
-    operator.follow(&page("lost-node.md")).await;
-    ledger.assert_kept_by(&operator.client("n3")).await;
+    let (mut runner, history) = written("").await;
+    runner.kill("n3").await;
+    runner.follow(&page("lost-node.md")).await;
+    history.assert_kept_by(&runner.client("n3")).await;
 }
 
 #[tokio::test]
 async fn a_node_whose_data_is_lost_rejoins_the_cluster() {
-    let (mut operator, ledger) = written("").await;
-    operator.kill("n3").await;
-    operator.follow(&page("wiped-node.md")).await;
-    assert!(operator.data_dir("n3.lost").exists());
-    ledger.assert_kept_by(&operator.client("n3")).await;
+    let (mut runner, history) = written("").await;
+    runner.kill("n3").await;
+    runner.follow(&page("wiped-node.md")).await;
+    assert!(runner.data_dir("n3.lost").exists());
+    history.assert_kept_by(&runner.client("n3")).await;
 }
 
 #[tokio::test]
 async fn a_store_at_its_quota_takes_writes_again_when_old_keys_are_gone() {
-    let (mut operator, ledger) = written("quota_bytes = 16777216\n").await;
-    let client = operator.client("n1");
+    let (mut runner, history) = written("quota_bytes = 16777216\n").await;
+    let client = runner.client("n1");
     let mut written = 0;
     loop {
         let value = vec![b'x'; 1024 * 1024];
-        let answer = client.put(&format!("old/{written}"), value).answer().await;
-        if answer.status == 503 {
-            answer.expect_problem(503, "read_only");
+        let response = client.put(&format!("old/{written}"), value).answer().await;
+        if response.status == 503 {
+            response.expect_problem(503, "read_only");
             break;
         }
-        answer.expect_status(200);
+        response.expect_status(200);
         written += 1;
         assert!(written < 20, "the quota of 16 MiB takes {written} values of 1 MiB");
     }
-    operator.follow(&page("full-disk.md")).await;
+    runner.follow(&page("full-disk.md")).await;
     // The page compacts old revisions.
-    ledger.assert_newest_kept_by(&client).await;
+    history.assert_newest_kept_by(&client).await;
 }
 
 #[tokio::test]
 async fn a_lost_majority_is_recovered() {
-    let (mut operator, ledger) = written("").await;
+    let (mut runner, history) = written("").await;
     for name in ["n2", "n3"] {
-        operator.kill(name).await;
-        fs::remove_dir_all(operator.data_dir(name)).expect("is removed");
+        runner.kill(name).await;
+        fs::remove_dir_all(runner.data_dir(name)).expect("is removed");
     }
-    operator.follow(&page("lost-quorum.md")).await;
-    ledger.assert_newest_kept_by(&operator.client("n1")).await;
-    assert!(operator.data_dir("n1.lost").exists(), "what was left is kept");
+    runner.follow(&page("lost-quorum.md")).await;
+    history.assert_newest_kept_by(&runner.client("n1")).await;
+    assert!(runner.data_dir("n1.lost").exists(), "what was left is kept");
 }
 
 #[tokio::test]
 async fn a_cluster_is_measured_and_a_folder_is_moved_to_another_disk() {
-    let (mut operator, ledger) = written("").await;
-    operator.follow(&page("tuning.md")).await;
-    operator.follow(&page("slow-disk.md")).await;
-    ledger.assert_kept_by(&operator.client("n1")).await;
-    assert!(!operator.data_dir("n1").exists());
+    let (mut runner, history) = written("").await;
+    runner.follow(&page("tuning.md")).await;
+    runner.follow(&page("slow-disk.md")).await;
+    history.assert_kept_by(&runner.client("n1")).await;
+    assert!(!runner.data_dir("n1").exists());
 }
 
 #[tokio::test]
 async fn all_nodes_are_restarted_one_after_the_other_while_clients_write() {
-    let (mut operator, before) = written("").await;
-    let clients = ["n1", "n2", "n3"].map(|name| operator.client(name));
-    let writer = Writer::start(&clients, "upgrade", 8);
-    operator.follow(&page("rolling-upgrade.md")).await;
+    let (mut runner, before) = written("").await;
+    let clients = ["n1", "n2", "n3"].map(|name| runner.client(name));
+    let writer = BackgroundWriter::start(&clients, "upgrade", 8);
+    runner.follow(&page("rolling-upgrade.md")).await;
     writer.acknowledges(SOME).await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for client in &clients {
-        ledger.assert_kept_by(client).await;
+        history.assert_kept_by(client).await;
         before.assert_kept_by(client).await;
     }
 }
@@ -165,8 +167,8 @@ async fn archived(client: &Client) {
 
 #[tokio::test]
 async fn keys_that_were_deleted_by_mistake_are_put_back_from_the_archive() {
-    let (mut operator, _ledger) = written(ARCHIVED).await;
-    let client = operator.client("n1");
+    let (mut runner, _history) = written(ARCHIVED).await;
+    let client = runner.client("n1");
     for number in 0..10 {
         client.put(&format!("config/{number}"), "good").answer().await.expect_status(200);
     }
@@ -177,32 +179,32 @@ async fn keys_that_were_deleted_by_mistake_are_put_back_from_the_archive() {
     }
     let compact = serde_json::json!({ "revision": (good + 1).to_string() });
     client.post("/v1/compact", &compact).answer().await.expect_status(200);
-    operator.replace("4711", &good.to_string());
-    operator.follow(&page("deleted-keys.md")).await;
+    runner.replace("4711", &good.to_string());
+    runner.follow(&page("deleted-keys.md")).await;
     assert_eq!(client.pairs("config/").await.len(), 10);
 }
 
 #[tokio::test]
 async fn a_whole_cluster_is_restored_from_its_archive() {
-    let (mut operator, ledger) = written(ARCHIVED).await;
-    archived(&operator.client("n1")).await;
-    operator.follow(&page("restored-cluster.md")).await;
+    let (mut runner, history) = written(ARCHIVED).await;
+    archived(&runner.client("n1")).await;
+    runner.follow(&page("restored-cluster.md")).await;
     for name in ["n1", "n2", "n3"] {
-        ledger.assert_newest_kept_by(&operator.client(name)).await;
+        history.assert_newest_kept_by(&runner.client(name)).await;
     }
 }
 
 #[tokio::test]
 async fn an_archive_that_stays_unavailable_is_replaced_by_another() {
-    let (mut operator, ledger) = written(ARCHIVED).await;
-    let client = operator.client("n1");
+    let (mut runner, history) = written(ARCHIVED).await;
+    let client = runner.client("n1");
     archived(&client).await;
-    let archive = operator.data_dir("archive");
-    fs::rename(&archive, operator.data_dir("archive-away")).expect("is moved");
+    let archive = runner.data_dir("archive");
+    fs::rename(&archive, runner.data_dir("archive-away")).expect("is moved");
     fs::write(&archive, "in the way").expect("is written");
     until("the failure in the state of every node", async || {
         for name in ["n1", "n2", "n3"] {
-            let client = operator.client(name);
+            let client = runner.client(name);
             client.put("more", "1").answer().await.expect_status(200);
             let state = client.request("GET", "/v1/backup").answer().await.json();
             if state["trouble"].is_null() {
@@ -212,6 +214,6 @@ async fn an_archive_that_stays_unavailable_is_replaced_by_another() {
         Ok(())
     })
     .await;
-    operator.follow(&page("archive-unreachable.md")).await;
-    ledger.assert_kept_by(&client).await;
+    runner.follow(&page("archive-unreachable.md")).await;
+    history.assert_kept_by(&client).await;
 }

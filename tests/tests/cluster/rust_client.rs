@@ -56,10 +56,10 @@ async fn a_client_that_knows_one_node_learns_the_others_and_survives_its_death()
     })
     .await;
     assert_eq!(client.endpoints()[0], all[known], "what it was given comes first");
-    // The client now prefers the leader, whose id is in the header of the answer.
+    // The client now prefers the leader, whose id is in the header of the response.
     let leader_id = cluster[leader].client().cluster().await.expect("answers");
-    let answer = client.get("k").await.expect("read");
-    assert_eq!(answer.header.member_id, leader_id.number("Mainstay-Member-Id"));
+    let response = client.get("k").await.expect("read");
+    assert_eq!(response.header.member_id, leader_id.number("Mainstay-Member-Id"));
 
     cluster[known].kill().await;
     client.put(PutRequest::new("k", "without it")).await.expect("the others are known");

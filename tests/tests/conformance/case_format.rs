@@ -1,4 +1,4 @@
-//! Parses the cases, which are text files with requests and expected answers.
+//! Parses the cases, which are text files with requests and expected responses.
 //!
 //! ```text
 //! # A remark.
@@ -6,16 +6,16 @@
 //!                                            `only here`: never compared with etcd)
 //! KV/Put key: "a" value: "1"                 a call: method and message
 //!   prev_kv: true                            (continued)
-//!   = header { ... }                         its expected answer (optional)
+//!   = header { ... }                         its expected response (optional)
 //!   ! NotFound etcdserver: ...               or its expected error
 //! open w Watch/Watch                         starts a streaming call with the name w
 //! w> create_request { key: "a" }             sends a message
-//! w< 2                                       waits for two lines of answers
+//! w< 2                                       waits for two lines of responses
 //! settle w                                   waits for all events of its watches
-//! quiet w                                    shows the answers of a short time, normally none
+//! quiet w                                    shows the responses of a short time, normally none
 //! progress w                                 waits for an automatic progress notification that
 //!                                            covers all earlier revisions
-//! close w                                    ends the call and waits for all remaining answers
+//! close w                                    ends the call and waits for all remaining responses
 //! POST /v3/kv/range {"key":"YQ=="}           JSON; `POST/2` for the first two lines of a stream
 //! GET /version
 //! $ etcdctl txn                              a command; `open c $ ...` runs it in the background
@@ -44,7 +44,7 @@ pub(crate) struct Step {
     pub(crate) text: String,
     /// The parsed action.
     pub(crate) action: Action,
-    /// The expected answer, if the case contains one.
+    /// The expected response, if the case contains one.
     pub(crate) expected: Option<Vec<String>>,
 }
 
@@ -56,23 +56,23 @@ pub(crate) enum Action {
     /// Starts a call.
     Open { name: String, method: String, message: Option<String> },
     /// Starts a command.
-    OpenCommand { name: String, words: Vec<String> },
+    OpenCommand { name: String, args: Vec<String> },
     /// Sends a message.
     Send { name: String, message: String },
-    /// Waits for lines of answers.
+    /// Waits for lines of responses.
     Take { name: String, lines: usize },
     /// Waits until all watches of a call have sent all events so far.
     Settle { name: String },
-    /// Returns the answers that arrive within a short time, normally none.
+    /// Returns the responses that arrive within a short time, normally none.
     Quiet { name: String },
     /// Waits for an automatic progress notification that covers all events so far.
     Progress { name: String },
     /// Ends a call.
     Close { name: String },
-    /// Sends an HTTP request. With `lines`, only that many lines of the answer are read.
+    /// Sends an HTTP request. With `lines`, only that many lines of the response are read.
     Http { verb: String, path: String, body: String, lines: Option<usize> },
     /// Runs a command.
-    Command { words: Vec<String>, input: String },
+    Command { args: Vec<String>, input: String },
 }
 
 /// Parses the cases of a file.
@@ -81,7 +81,7 @@ pub(crate) enum Action {
 /// If a line is invalid.
 pub(crate) fn cases(text: &str) -> Vec<Case> {
     let mut cases: Vec<Case> = Vec::new();
-    let mut raw: Option<Raw> = None;
+    let mut raw: Option<UnparsedStep> = None;
     for (at, line) in text.lines().enumerate() {
         if line.trim().is_empty() || line.starts_with('#') {
             continue;
@@ -97,7 +97,7 @@ pub(crate) fn cases(text: &str) -> Vec<Case> {
             assert!(cases.iter().all(|case| case.name != name), "{name} is there twice");
             cases.push(Case { name: name.to_owned(), since, steps: Vec::new() });
         } else {
-            raw = Some(Raw::new(at + 1, line));
+            raw = Some(UnparsedStep::new(at + 1, line));
         }
     }
     finish(&mut cases, raw);
@@ -113,7 +113,7 @@ fn since(name: &str) -> (&str, Option<Version>) {
     (name, Some(Version::parse(since).expect("a version is three numbers")))
 }
 
-fn finish(cases: &mut [Case], raw: Option<Raw>) {
+fn finish(cases: &mut [Case], raw: Option<UnparsedStep>) {
     let Some(raw) = raw else { return };
     let step = raw.step();
     let line = step.line;
@@ -122,14 +122,14 @@ fn finish(cases: &mut [Case], raw: Option<Raw>) {
 }
 
 /// A step that is being parsed.
-struct Raw {
+struct UnparsedStep {
     line: usize,
     text: String,
     input: Vec<String>,
     expected: Vec<String>,
 }
 
-impl Raw {
+impl UnparsedStep {
     fn new(line: usize, text: &str) -> Self {
         Self { line, text: text.trim().to_owned(), input: Vec::new(), expected: Vec::new() }
     }
@@ -169,7 +169,7 @@ fn action(text: &str, input: &[String]) -> Option<Action> {
         "quiet" => Action::Quiet { name },
         "progress" => Action::Progress { name },
         "close" => Action::Close { name },
-        "$" => Action::Command { words: words(rest), input: with_newlines(input) },
+        "$" => Action::Command { args: words(rest), input: with_newlines(input) },
         _ if first.starts_with("POST") || first == "GET" || first == "PUT" => {
             let (verb, lines) = first.split_once('/').unwrap_or((first, ""));
             let lines = if lines.is_empty() { None } else { Some(lines.parse().ok()?) };
@@ -188,7 +188,7 @@ fn open(rest: &str) -> Option<Action> {
     let (name, rest) = rest.split_once(' ')?;
     let name = name.to_owned();
     if let Some(command) = rest.strip_prefix("$ ") {
-        return Some(Action::OpenCommand { name, words: words(command) });
+        return Some(Action::OpenCommand { name, args: words(command) });
     }
     let (method, message) = match rest.split_once(' ') {
         Some((method, message)) => (method, Some(message.trim().to_owned())),
@@ -199,16 +199,16 @@ fn open(rest: &str) -> Option<Action> {
 
 /// Splits a command line into words. Quotes group words.
 fn words(text: &str) -> Vec<String> {
-    let mut words = vec![String::new()];
+    let mut args = vec![String::new()];
     let mut quoted = false;
     for letter in text.chars() {
         match letter {
             '\'' => quoted = !quoted,
-            ' ' if !quoted => words.push(String::new()),
-            letter => words.last_mut().expect("there is always one").push(letter),
+            ' ' if !quoted => args.push(String::new()),
+            letter => args.last_mut().expect("there is always one").push(letter),
         }
     }
-    words
+    args
 }
 
 fn with_newlines(lines: &[String]) -> String {

@@ -1,6 +1,6 @@
-//! Executes a case on one system and formats the answers as lines.
+//! Executes a case on one system and formats the responses as lines.
 //!
-//! Each case starts with an empty store and with relative revisions. Answers without a defined
+//! Each case starts with an empty store and with relative revisions. Responses without a defined
 //! order are sorted: the events on a stream are grouped by watch.
 
 use std::collections::BTreeMap;
@@ -11,9 +11,9 @@ use crate::{
     case_format::{Action, Case},
     etcdctl,
     etcdctl::RunningCommand,
-    grpc_client::{Call, Came},
+    grpc_client::{Call, CallEvent},
     http_calls, message_text,
-    system_under_test::Side,
+    system_under_test::SystemUnderTest,
 };
 
 /// The id of the watch whose event proves that all others have sent their earlier events.
@@ -26,8 +26,8 @@ const BARRIER_KEY: &str = "~barrier";
 const MARK_KEY: &str = "~mark";
 
 /// The state of a case on one system.
-pub(crate) struct Stage<'a> {
-    side: &'a Side,
+pub(crate) struct CaseRunner<'a> {
+    system: &'a SystemUnderTest,
     node: usize,
     base: i64,
     running: BTreeMap<String, Running>,
@@ -40,26 +40,26 @@ enum Running {
     Command(RunningCommand),
 }
 
-/// A call, with the answers that were received but not requested by a step yet.
+/// A call, with the responses that were received but not requested by a step yet.
 struct Stream {
     call: Call,
     waiting: Vec<(i64, String)>,
     has_barrier: bool,
 }
 
-impl<'a> Stage<'a> {
+impl<'a> CaseRunner<'a> {
     /// Empties the store, and prepares requests through node `node`.
-    pub(crate) async fn set(side: &'a Side, node: usize) -> Self {
-        let base = clean(side).await;
-        let node = node % side.nodes.len();
-        // A watch is answered from the node's own state. After a linearizable read, a follower has
+    pub(crate) async fn new(system: &'a SystemUnderTest, node: usize) -> Self {
+        let base = clean(system).await;
+        let node = node % system.nodes.len();
+        // A watch is served from the node's own state. After a linearizable read, a follower has
         // applied the clean-up.
-        let _read = side.nodes[node].call("KV/Range", r#"key: "a""#, base).await;
-        Self { side, node, base, running: BTreeMap::new(), marks: 0 }
+        let _read = system.nodes[node].call("KV/Range", r#"key: "a""#, base).await;
+        Self { system, node, base, running: BTreeMap::new(), marks: 0 }
     }
 
     /// Executes a case and returns the lines of each step.
-    pub(crate) async fn play(mut self, case: &Case) -> Vec<Vec<String>> {
+    pub(crate) async fn run_case(mut self, case: &Case) -> Vec<Vec<String>> {
         let mut all = Vec::new();
         for step in &case.steps {
             let lines = self.step(&step.action).await;
@@ -68,18 +68,18 @@ impl<'a> Stage<'a> {
         all
     }
 
-    /// Calls a method through the next node and returns the lines of its answer.
+    /// Calls a method through the next node and returns the lines of its response.
     pub(crate) async fn call_next_node(&mut self, method: &str, message: &str) -> Vec<String> {
-        self.node = (self.node + 1) % self.side.nodes.len();
+        self.node = (self.node + 1) % self.system.nodes.len();
         self.call(method, message).await
     }
 
-    /// Executes a step and returns the lines of its answer.
+    /// Executes a step and returns the lines of its response.
     pub(crate) async fn step(&mut self, action: &Action) -> Vec<String> {
         match action {
             Action::Call { method, message } => self.call(method, &lengthened(message)).await,
             Action::Open { name, method, message } => {
-                let mut call = self.side.nodes[self.node].begin(method);
+                let mut call = self.system.nodes[self.node].begin(method);
                 if let Some(message) = message {
                     call.send(&lengthened(message), self.base);
                 }
@@ -87,8 +87,8 @@ impl<'a> Stage<'a> {
                 self.running.insert(name.clone(), Running::Call(stream));
                 Vec::new()
             }
-            Action::OpenCommand { name, words } => {
-                let command = RunningCommand::start(&self.words(words), self.base);
+            Action::OpenCommand { name, args } => {
+                let command = RunningCommand::start(&self.words(args), self.base);
                 self.running.insert(name.clone(), Running::Command(command));
                 Vec::new()
             }
@@ -109,11 +109,11 @@ impl<'a> Stage<'a> {
             Action::Progress { name } => self.progress(name).await,
             Action::Close { name } => self.close(name).await,
             Action::Http { verb, path, body, lines } => {
-                let url = format!("http://{}{path}", self.side.addresses[self.node]);
+                let url = format!("http://{}{path}", self.system.addresses[self.node]);
                 http_calls::call((verb, &url), body, *lines, self.base).await
             }
-            Action::Command { words, input } => {
-                etcdctl::run(&self.words(words), input, self.base).await
+            Action::Command { args, input } => {
+                etcdctl::run(&self.words(args), input, self.base).await
             }
         }
     }
@@ -124,19 +124,22 @@ impl<'a> Stage<'a> {
     }
 
     /// All events on a stream so far. Its watch 0 must cover all keys from some key on.
-    pub(crate) async fn told_until_now(&mut self, name: &str) -> Vec<String> {
+    pub(crate) async fn events_until_now(&mut self, name: &str) -> Vec<String> {
         self.marks += 1;
         let (base, mark) = (self.base, format!("value:\"{}\"", self.marks));
         let put = format!("key: \"{MARK_KEY}\" value: \"{}\"", self.marks);
-        self.side.nodes[self.node].answer("KV/Put", &put).await;
+        self.system.nodes[self.node].call_ok("KV/Put", &put).await;
         let stream = self.stream(name);
         let has_come = |(watch, line): &(i64, String)| {
             *watch == 0 && line.contains(MARK_KEY) && line.contains(&mark)
         };
         while !stream.waiting.iter().any(has_come) {
-            let came = stream.call.next().await;
-            assert!(!matches!(came, Came::Nothing), "{name} does not tell what was just written");
-            if !stream.keep(came, base) {
+            let event = stream.call.next().await;
+            assert!(
+                !matches!(event, CallEvent::Nothing),
+                "{name} does not tell what was just written"
+            );
+            if !stream.keep(event, base) {
                 break;
             }
         }
@@ -145,13 +148,17 @@ impl<'a> Stage<'a> {
 
     /// The current revision as a relative one.
     pub(crate) async fn revision(&self) -> i64 {
-        let now = self.side.nodes[self.node].answer("KV/Range", r#"key: "any""#).await;
+        let now = self.system.nodes[self.node].call_ok("KV/Range", r#"key: "any""#).await;
         message_text::relative(message_text::number(&now, &["header", "revision"]), self.base)
     }
 
     async fn call(&self, method: &str, message: &str) -> Vec<String> {
-        let came = self.side.nodes[self.node].call(method, message, self.base).await;
-        came.into_iter().flat_map(|came| told(came, self.base)).map(|(_watch, line)| line).collect()
+        let event = self.system.nodes[self.node].call(method, message, self.base).await;
+        event
+            .into_iter()
+            .flat_map(|event| to_lines(event, self.base))
+            .map(|(_watch, line)| line)
+            .collect()
     }
 
     async fn take(&mut self, name: &str, lines: usize) -> Vec<String> {
@@ -161,9 +168,9 @@ impl<'a> Stage<'a> {
         }
         let stream = self.stream(name);
         while stream.waiting.len() < lines {
-            let came = stream.call.next().await;
+            let event = stream.call.next().await;
             // The frequency of progress notifications is not defined, so they are ignored.
-            if unasked_progress(&came).is_none() && !stream.keep(came, base) {
+            if unasked_progress(&event).is_none() && !stream.keep(event, base) {
                 break;
             }
         }
@@ -171,19 +178,19 @@ impl<'a> Stage<'a> {
     }
 
     async fn progress(&mut self, name: &str) -> Vec<String> {
-        let (base, node) = (self.base, self.side.nodes[self.node].clone());
-        let now = node.answer("KV/Range", r#"key: "any""#).await;
+        let (base, node) = (self.base, self.system.nodes[self.node].clone());
+        let now = node.call_ok("KV/Range", r#"key: "any""#).await;
         let now = message_text::number(&now, &["header", "revision"]);
         let stream = self.stream(name);
         loop {
-            let came = stream.call.next().await;
-            match unasked_progress(&came) {
+            let event = stream.call.next().await;
+            match unasked_progress(&event) {
                 Some(earlier) if earlier < now => {}
                 Some(_all) => {
-                    stream.keep(came, base);
+                    stream.keep(event, base);
                     break;
                 }
-                None if stream.keep(came, base) => {}
+                None if stream.keep(event, base) => {}
                 None => break,
             }
         }
@@ -191,7 +198,7 @@ impl<'a> Stage<'a> {
     }
 
     async fn settle(&mut self, name: &str) -> Vec<String> {
-        let (base, node) = (self.base, self.side.nodes[self.node].clone());
+        let (base, node) = (self.base, self.system.nodes[self.node].clone());
         let stream = self.stream(name);
         if !stream.has_barrier {
             stream.has_barrier = true;
@@ -199,7 +206,7 @@ impl<'a> Stage<'a> {
             stream.call.send(&format!("create_request {{ {watch} }}"), base);
             stream.keep_until_barrier(base).await;
         }
-        node.answer("KV/Put", &format!("key: \"{BARRIER_KEY}\"")).await;
+        node.call_ok("KV/Put", &format!("key: \"{BARRIER_KEY}\"")).await;
         stream.keep_until_barrier(base).await;
         stream.lines(usize::MAX)
     }
@@ -207,8 +214,8 @@ impl<'a> Stage<'a> {
     async fn close(&mut self, name: &str) -> Vec<String> {
         match self.running.remove(name) {
             Some(Running::Call(mut stream)) => {
-                for came in stream.call.finish().await {
-                    stream.waiting.extend(told(came, self.base));
+                for event in stream.call.finish().await {
+                    stream.waiting.extend(to_lines(event, self.base));
                 }
                 stream.waiting.into_iter().map(|(_watch, line)| line).collect()
             }
@@ -225,9 +232,9 @@ impl<'a> Stage<'a> {
     }
 
     /// The arguments of a command, with the endpoint of the node, which also replaces `ADDRESS`.
-    fn words(&self, words: &[String]) -> Vec<String> {
-        let (program, rest) = words.split_first().expect("a command has words");
-        let address = &self.side.addresses[self.node];
+    fn words(&self, args: &[String]) -> Vec<String> {
+        let (program, rest) = args.split_first().expect("a command has words");
+        let address = &self.system.addresses[self.node];
         let word = |word: &String| {
             http_calls::with_revisions(&word.replace("ADDRESS", address), self.base)
         };
@@ -239,18 +246,18 @@ impl<'a> Stage<'a> {
 
 impl Stream {
     /// Stores an event. Returns whether more can follow.
-    fn keep(&mut self, came: Came, base: i64) -> bool {
-        let goes_on = matches!(came, Came::Answer(_));
-        self.waiting.extend(told(came, base));
+    fn keep(&mut self, event: CallEvent, base: i64) -> bool {
+        let goes_on = matches!(event, CallEvent::Response(_));
+        self.waiting.extend(to_lines(event, base));
         goes_on
     }
 
     /// Stores events until the next message of the barrier watch.
     async fn keep_until_barrier(&mut self, base: i64) {
         loop {
-            let came = self.call.next().await;
-            let passed_over = unasked_progress(&came).is_some();
-            if is_of_barrier(&came) || !(passed_over || self.keep(came, base)) {
+            let event = self.call.next().await;
+            let passed_over = unasked_progress(&event).is_some();
+            if is_of_barrier(&event) || !(passed_over || self.keep(event, base)) {
                 return;
             }
         }
@@ -266,9 +273,9 @@ impl Stream {
 }
 
 /// Deletes all keys and leases and compacts the store. Returns the revision.
-async fn clean(side: &Side) -> i64 {
-    let node = &side.nodes[0];
-    let leases = node.answer("Lease/LeaseLeases", "").await;
+async fn clean(system: &SystemUnderTest) -> i64 {
+    let node = &system.nodes[0];
+    let leases = node.call_ok("Lease/LeaseLeases", "").await;
     if let Some(Value::List(leases)) = leases.get_field_by_name("leases").as_deref() {
         for lease in leases.iter().filter_map(Value::as_message) {
             let id = message_text::number(lease, &["ID"]);
@@ -277,7 +284,7 @@ async fn clean(side: &Side) -> i64 {
         }
     }
     let all = r#"key: "\0" range_end: "\0""#;
-    let deleted = node.answer("KV/DeleteRange", all).await;
+    let deleted = node.call_ok("KV/DeleteRange", all).await;
     let revision = message_text::number(&deleted, &["header", "revision"]);
     // Refused if there was no write since the last compaction.
     let _compacted = node.call("KV/Compact", &format!("revision: {revision}"), 1_000).await;
@@ -285,32 +292,32 @@ async fn clean(side: &Side) -> i64 {
 }
 
 /// Formats an event as lines, each with the id of its watch.
-fn told(came: Came, base: i64) -> Vec<(i64, String)> {
-    match came {
-        Came::Answer(answer) if answer.descriptor().name() == "WatchResponse" => {
-            told_by_watch(&answer, base)
+fn to_lines(event: CallEvent, base: i64) -> Vec<(i64, String)> {
+    match event {
+        CallEvent::Response(response) if response.descriptor().name() == "WatchResponse" => {
+            watch_lines(&response, base)
         }
-        Came::Answer(answer) => {
-            vec![(0, format!("= {}", message_text::write(answer, base)).trim_end().to_owned())]
+        CallEvent::Response(response) => {
+            vec![(0, format!("= {}", message_text::write(response, base)).trim_end().to_owned())]
         }
-        Came::Refusal(status) => {
+        CallEvent::Refusal(status) => {
             let text = format!("! {:?} {}", status.code(), status.message());
             vec![(i64::MAX, text.trim_end().to_owned())]
         }
-        Came::End => vec![(i64::MAX, "end".to_owned())],
-        Came::Nothing => vec![(i64::MAX, "nothing more".to_owned())],
+        CallEvent::End => vec![(i64::MAX, "end".to_owned())],
+        CallEvent::Nothing => vec![(i64::MAX, "nothing more".to_owned())],
     }
 }
 
 /// One line for each event, because the number of events in a message is not defined.
-fn told_by_watch(answer: &DynamicMessage, base: i64) -> Vec<(i64, String)> {
-    let watch = message_text::number(answer, &["watch_id"]);
-    let events = answer.get_field_by_name("events");
+fn watch_lines(response: &DynamicMessage, base: i64) -> Vec<(i64, String)> {
+    let watch = message_text::number(response, &["watch_id"]);
+    let events = response.get_field_by_name("events");
     let events = match events.as_deref() {
         Some(Value::List(events)) if !events.is_empty() => events,
-        _ => return vec![(watch, format!("= {}", message_text::write(answer.clone(), base)))],
+        _ => return vec![(watch, format!("= {}", message_text::write(response.clone(), base)))],
     };
-    let reached = message_text::number(answer, &["header", "revision"]);
+    let reached = message_text::number(response, &["header", "revision"]);
     let line = |event: &DynamicMessage| {
         let late = message_text::number(event, &["kv", "mod_revision"]) > reached;
         let late = if late { " later than its header" } else { "" };
@@ -322,24 +329,26 @@ fn told_by_watch(answer: &DynamicMessage, base: i64) -> Vec<(i64, String)> {
 }
 
 /// The revision of an automatic progress notification.
-fn unasked_progress(came: &Came) -> Option<i64> {
-    let Came::Answer(answer) = came else { return None };
+fn unasked_progress(event: &CallEvent) -> Option<i64> {
+    let CallEvent::Response(response) = event else { return None };
     let is_empty = |field: &str| {
-        let number = answer.get_field_by_name(field);
+        let number = response.get_field_by_name(field);
         number.as_deref().is_none_or(|value| match value {
             Value::List(all) => all.is_empty(),
             value => *value == Value::Bool(false),
         })
     };
-    let is_progress = answer.descriptor().name() == "WatchResponse"
-        && message_text::number(answer, &["watch_id"]) >= 0
+    let is_progress = response.descriptor().name() == "WatchResponse"
+        && message_text::number(response, &["watch_id"]) >= 0
         && ["created", "canceled", "events"].iter().all(|field| is_empty(field));
-    is_progress.then(|| message_text::number(answer, &["header", "revision"]))
+    is_progress.then(|| message_text::number(response, &["header", "revision"]))
 }
 
-fn is_of_barrier(came: &Came) -> bool {
-    match came {
-        Came::Answer(answer) => message_text::number(answer, &["watch_id"]) == BARRIER_WATCH,
+fn is_of_barrier(event: &CallEvent) -> bool {
+    match event {
+        CallEvent::Response(response) => {
+            message_text::number(response, &["watch_id"]) == BARRIER_WATCH
+        }
         _ => false,
     }
 }

@@ -1,4 +1,5 @@
-//! Compares the answers of Mainstay and etcd: they must be equal, or the difference must be listed.
+//! Compares the responses of Mainstay and etcd: they must be equal, or the difference must be
+//! listed.
 
 use std::collections::BTreeSet;
 
@@ -7,24 +8,24 @@ use mainstay_tests::or_skip;
 use crate::{
     case_format,
     case_format::Case,
-    case_runner::Stage,
+    case_runner::CaseRunner,
     differences::{DIFFERENCES, Difference},
-    system_under_test::{Etcd, Side, Version},
+    system_under_test::{Etcd, SystemUnderTest, Version},
 };
 
 /// The systems to compare.
 pub(crate) struct Comparison {
-    mainstay: Side,
-    etcd: Option<(Side, Version)>,
+    mainstay: SystemUnderTest,
+    etcd: Option<(SystemUnderTest, Version)>,
 }
 
 impl Comparison {
     /// Starts Mainstay, and etcd if it is installed.
     pub(crate) async fn start() -> Self {
-        let mainstay = Side::mainstay().await;
+        let mainstay = SystemUnderTest::mainstay().await;
         let consequence = |reason| format!("{reason}; only recorded responses were compared");
         let etcd = match or_skip(Etcd::find().map_err(consequence)) {
-            Some(etcd) => Some((Side::etcd(&etcd).await, etcd.version)),
+            Some(etcd) => Some((SystemUnderTest::etcd(&etcd).await, etcd.version)),
             None => None,
         };
         Self { mainstay, etcd }
@@ -33,14 +34,14 @@ impl Comparison {
     /// Enables authentication on both sides; all further gRPC calls carry a token of `root`.
     pub(crate) async fn with_authentication(mut self) -> Self {
         const ROOT: &str = r#"name: "root" password: "r""#;
-        let etcd = self.etcd.iter_mut().map(|(side, _version)| side);
-        for side in etcd.chain([&mut self.mainstay]) {
-            side.takes_users().await;
-            let node = &side.nodes[0];
-            node.answer("Auth/UserAdd", ROOT).await;
-            node.answer("Auth/UserGrantRole", r#"user: "root" role: "root""#).await;
-            node.answer("Auth/AuthEnable", "").await;
-            for node in &mut side.nodes {
+        let etcd = self.etcd.iter_mut().map(|(system, _version)| system);
+        for system in etcd.chain([&mut self.mainstay]) {
+            system.wait_for_auth_format().await;
+            let node = &system.nodes[0];
+            node.call_ok("Auth/UserAdd", ROOT).await;
+            node.call_ok("Auth/UserGrantRole", r#"user: "root" role: "root""#).await;
+            node.call_ok("Auth/AuthEnable", "").await;
+            for node in &mut system.nodes {
                 node.log_in(ROOT).await;
             }
         }
@@ -48,23 +49,23 @@ impl Comparison {
     }
 
     /// Mainstay, followed by etcd if it is available.
-    pub(crate) fn sides(&self) -> impl Iterator<Item = &Side> {
-        std::iter::once(&self.mainstay).chain(self.etcd.iter().map(|(side, _version)| side))
+    pub(crate) fn systems(&self) -> impl Iterator<Item = &SystemUnderTest> {
+        std::iter::once(&self.mainstay).chain(self.etcd.iter().map(|(system, _version)| system))
     }
 
-    /// Executes all cases of a file and compares the answers.
+    /// Executes all cases of a file and compares the responses.
     ///
     /// # Panics
-    /// If an answer differs from the expected one, or from etcd's without a listed difference; or
+    /// If a response differs from the expected one, or from etcd's without a listed difference; or
     /// if a listed difference does not occur.
-    pub(crate) async fn hold(&self, text: &str) {
+    pub(crate) async fn check(&self, text: &str) {
         let cases = case_format::cases(text);
         assert!(!cases.is_empty(), "the file has no case");
         let mut wrong = Vec::new();
         for (at, case) in cases.iter().enumerate() {
-            let (ours, theirs) = tokio::join!(played(&self.mainstay, at, case), async {
+            let (ours, theirs) = tokio::join!(run_on(&self.mainstay, at, case), async {
                 let (etcd, version) = self.etcd_for(case)?;
-                Some((played(etcd, at, case).await, version))
+                Some((run_on(etcd, at, case).await, version))
             });
             // So the case checks something also if etcd is missing or too old for it.
             let is_recorded = case.steps.iter().any(|step| step.expected.is_some());
@@ -78,17 +79,17 @@ impl Comparison {
     }
 
     /// The etcd for a case, if there is one whose version supports it.
-    fn etcd_for(&self, case: &Case) -> Option<(&Side, Version)> {
+    fn etcd_for(&self, case: &Case) -> Option<(&SystemUnderTest, Version)> {
         let (etcd, version) = self.etcd.as_ref()?;
         (*version >= case.since?).then_some((etcd, *version))
     }
 }
 
-async fn played(side: &Side, node: usize, case: &Case) -> Vec<Vec<String>> {
-    Stage::set(side, node).await.play(case).await
+async fn run_on(system: &SystemUnderTest, node: usize, case: &Case) -> Vec<Vec<String>> {
+    CaseRunner::new(system, node).await.run_case(case).await
 }
 
-/// The answers that differ from those in the case.
+/// The responses that differ from those in the case.
 fn unexpected(case: &Case, ours: &[Vec<String>]) -> Vec<String> {
     let steps = case.steps.iter().zip(ours);
     let wrong = steps.filter_map(|(step, ours)| {
@@ -100,8 +101,8 @@ fn unexpected(case: &Case, ours: &[Vec<String>]) -> Vec<String> {
     wrong.collect()
 }
 
-/// The answers that differ from etcd's without a listed difference, and the listed differences that
-/// do not occur.
+/// The responses that differ from etcd's without a listed difference, and the listed differences
+/// that do not occur.
 fn differing(
     case: &Case,
     ours: &[Vec<String>],

@@ -9,9 +9,9 @@ use crate::system_under_test::Version;
 pub(crate) struct Difference {
     /// The case that shows it.
     pub(crate) case: &'static str,
-    /// The text in etcd's answer.
+    /// The text in etcd's response.
     pub(crate) etcd: &'static str,
-    /// The corresponding text in Mainstay's answer.
+    /// The corresponding text in Mainstay's response.
     pub(crate) ours: &'static str,
     /// The first version of etcd with this behaviour.
     pub(crate) since: Option<Version>,
@@ -282,7 +282,7 @@ const NOT_COMPARED: &[(&str, &str)] = &[
 ///
 /// # Panics
 /// If the documentation lacks a listed difference, or contains one that is not listed.
-pub(crate) fn stand_in_the_document() {
+pub(crate) fn assert_documented() {
     let text = fs::read_to_string(DOCUMENT).expect("the document is there");
     let rows: Vec<_> = text.lines().filter(|line| line.starts_with('|')).collect();
     for known in DIFFERENCES {

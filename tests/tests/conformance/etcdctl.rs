@@ -30,10 +30,10 @@ pub(crate) fn etcdctl() -> Result<PathBuf, String> {
 }
 
 /// Runs a command until its end. Returns its output, and its exit code if that is not 0.
-pub(crate) async fn run(words: &[String], input: &str, base: i64) -> Vec<String> {
-    let (mut process, _folder) = start(words, input);
+pub(crate) async fn run(args: &[String], input: &str, base: i64) -> Vec<String> {
+    let (mut process, _folder) = start(args, input);
     let lines = finished(&mut process, base).await;
-    let shows_columns = words.iter().any(|word| word == "endpoint" || word == "member");
+    let shows_columns = args.iter().any(|word| word == "endpoint" || word == "member");
     if !shows_columns {
         return lines;
     }
@@ -45,8 +45,8 @@ pub(crate) async fn run(words: &[String], input: &str, base: i64) -> Vec<String>
 
 impl RunningCommand {
     /// Starts a command.
-    pub(crate) fn start(words: &[String], base: i64) -> Self {
-        let (process, folder) = start(words, "");
+    pub(crate) fn start(args: &[String], base: i64) -> Self {
+        let (process, folder) = start(args, "");
         Self { process, base, taken: 0, _folder: folder }
     }
 
@@ -74,9 +74,9 @@ impl RunningCommand {
     }
 }
 
-fn start(words: &[String], input: &str) -> (Process, TempDir) {
+fn start(args: &[String], input: &str) -> (Process, TempDir) {
     let folder = tempfile::tempdir().expect("the system has a temporary folder");
-    let (program, words) = words.split_first().expect("a command has words");
+    let (program, args) = args.split_first().expect("a command has words");
     assert_eq!(program, "etcdctl", "cases know no other command");
     let program = etcdctl().expect("whoever plays such a case has looked");
     let mut file = File::options()
@@ -88,14 +88,14 @@ fn start(words: &[String], input: &str) -> (Process, TempDir) {
     file.write_all(input.as_bytes()).expect("the folder is ours");
     file.seek(SeekFrom::Start(0)).expect("a file can be read again");
     let (stdout, stderr) = (folder.path().join("out"), folder.path().join("err"));
-    let process = Process::start_with_input(&program, words, file, &stdout, &stderr);
+    let process = Process::start_with_input(&program, args, file, &stdout, &stderr);
     (process, folder)
 }
 
 async fn finished(process: &mut Process, base: i64) -> Vec<String> {
     let code = process.exit_code().await;
     let mut lines: Vec<_> = process.stdout().lines().map(|text| line(text, base)).collect();
-    lines.extend(process.stderr().lines().filter_map(|text| complaint(text, base)));
+    lines.extend(process.stderr().lines().filter_map(|text| error_output(text, base)));
     if code != 0 {
         lines.push(format!("! exit {code}"));
     }
@@ -122,7 +122,7 @@ fn line(text: &str, base: i64) -> String {
 }
 
 /// A line of standard error; `None` for lines of the client's own log.
-fn complaint(text: &str, base: i64) -> Option<String> {
+fn error_output(text: &str, base: i64) -> Option<String> {
     let is_log = text.starts_with('{') && text.contains("\"level\"");
     (!is_log).then(|| format!("! {}", replaced(text, base)).trim_end().to_owned())
 }

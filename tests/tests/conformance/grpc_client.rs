@@ -1,7 +1,7 @@
 //! A generic gRPC client, which finds methods and messages by name.
 //!
 //! Every call is handled as a bidirectional stream; a unary call sends and receives one message.
-//! Each call has a task that reads its answers into a channel.
+//! Each call has a task that reads its responses into a channel.
 
 use std::time::Duration;
 
@@ -24,19 +24,19 @@ use tonic::{
 
 use crate::message_text;
 
-/// The maximum size of an answer.
-const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The maximum size of a response.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The timeout for an answer. It is shorter than in other tests, so that a case with a missing
-/// answer fails before the following cases reach their own timeouts.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout for a response. It is shorter than in other tests, so that a case with a missing
+/// response fails before the following cases reach their own timeouts.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long to wait when no answer is expected.
+/// How long to wait when no response is expected.
 const BRIEFLY: Duration = Duration::from_millis(300);
 
 /// A client for one node, with a single connection.
 #[derive(Clone)]
-pub(crate) struct Calls {
+pub(crate) struct GrpcClient {
     client: Client<HttpConnector, Body>,
     origin: http::Uri,
     /// Sent with every call.
@@ -47,14 +47,14 @@ pub(crate) struct Calls {
 pub(crate) struct Call {
     method: MethodDescriptor,
     requests: Option<mpsc::UnboundedSender<Bytes>>,
-    answers: mpsc::UnboundedReceiver<Came>,
+    responses: mpsc::UnboundedReceiver<CallEvent>,
 }
 
 /// An event of a call.
 #[derive(Debug)]
-pub(crate) enum Came {
+pub(crate) enum CallEvent {
     /// A message.
-    Answer(DynamicMessage),
+    Response(DynamicMessage),
     /// An error status, which ends the call.
     Refusal(Status),
     /// The end of the call.
@@ -63,7 +63,7 @@ pub(crate) enum Came {
     Nothing,
 }
 
-impl Calls {
+impl GrpcClient {
     /// Creates a client for the node at `address`.
     pub(crate) fn new(address: &str) -> Self {
         let mut connector = HttpConnector::new();
@@ -75,8 +75,8 @@ impl Calls {
 
     /// Makes all further calls as the user of this request to `Authenticate`.
     pub(crate) async fn log_in(&mut self, request: &str) {
-        let answer = self.answer("Auth/Authenticate", request).await;
-        let token = answer.get_field_by_name("token").expect("has a token");
+        let response = self.call_ok("Auth/Authenticate", request).await;
+        let token = response.get_field_by_name("token").expect("has a token");
         self.metadata.insert("token", token.as_str().expect("is text").parse().expect("is ASCII"));
     }
 
@@ -86,36 +86,36 @@ impl Calls {
         let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
         let path = PathAndQuery::try_from(path).expect("a name of a method is a path");
         let (requests, mut waiting) = mpsc::unbounded_channel();
-        let (came, answers) = mpsc::unbounded_channel();
+        let (event, responses) = mpsc::unbounded_channel();
         let mut waiting = Request::new(stream::poll_fn(move |context| waiting.poll_recv(context)));
         *waiting.metadata_mut() = self.metadata.clone();
         let grpc = Grpc::with_origin(self.client.clone(), self.origin.clone())
-            .max_decoding_message_size(ANSWER_BYTES_MAX);
+            .max_decoding_message_size(RESPONSE_BYTES_MAX);
         let output = method.output();
         tokio::spawn(async move {
-            let end = match tell(grpc, waiting, path, output, &came).await {
-                Ok(()) => Came::End,
-                Err(status) => Came::Refusal(status),
+            let end = match forward_events(grpc, waiting, path, output, &event).await {
+                Ok(()) => CallEvent::End,
+                Err(status) => CallEvent::Refusal(status),
             };
-            let _taken = came.send(end);
+            let _taken = event.send(end);
         });
-        Call { method, requests: Some(requests), answers }
+        Call { method, requests: Some(requests), responses }
     }
 
     /// Calls `Service/Method` with one message and returns all events.
-    pub(crate) async fn call(&self, name: &str, text: &str, base: i64) -> Vec<Came> {
+    pub(crate) async fn call(&self, name: &str, text: &str, base: i64) -> Vec<CallEvent> {
         let mut call = self.begin(name);
         call.send(text, base);
         call.finish().await
     }
 
-    /// Calls `Service/Method`, which must succeed, and returns its only answer.
+    /// Calls `Service/Method`, which must succeed, and returns its only response.
     ///
     /// # Panics
     /// If the call fails.
-    pub(crate) async fn answer(&self, name: &str, text: &str) -> DynamicMessage {
+    pub(crate) async fn call_ok(&self, name: &str, text: &str) -> DynamicMessage {
         match self.call(name, text, 1_000).await.into_iter().next() {
-            Some(Came::Answer(answer)) => answer,
+            Some(CallEvent::Response(response)) => response,
             other => panic!("{name} {text}: {other:?}"),
         }
     }
@@ -129,7 +129,7 @@ impl Call {
     pub(crate) fn send(&mut self, text: &str, base: i64) {
         let message = message_text::read(self.method.input(), text, base);
         let requests = self.requests.as_ref().expect("more is sent only before the end");
-        // The call may have ended with an error, which is compared as the answer.
+        // The call may have ended with an error, which is compared as the response.
         let _taken = requests.send(message.encode_to_vec().into());
         if !self.method.is_client_streaming() {
             self.requests = None;
@@ -137,24 +137,24 @@ impl Call {
     }
 
     /// The next event.
-    pub(crate) async fn next(&mut self) -> Came {
-        self.next_within(PATIENCE).await
+    pub(crate) async fn next(&mut self) -> CallEvent {
+        self.next_within(WAIT_TIMEOUT).await
     }
 
     /// The next event, with a short timeout.
-    pub(crate) async fn next_soon(&mut self) -> Came {
+    pub(crate) async fn next_soon(&mut self) -> CallEvent {
         self.next_within(BRIEFLY).await
     }
 
     /// Closes the request stream and returns all events until the end of the call.
-    pub(crate) async fn finish(mut self) -> Vec<Came> {
+    pub(crate) async fn finish(mut self) -> Vec<CallEvent> {
         self.requests = None;
         let mut all = Vec::new();
         loop {
             match self.next().await {
-                Came::Answer(answer) => all.push(Came::Answer(answer)),
-                Came::End => return all,
-                end @ (Came::Refusal(_) | Came::Nothing) => {
+                CallEvent::Response(response) => all.push(CallEvent::Response(response)),
+                CallEvent::End => return all,
+                end @ (CallEvent::Refusal(_) | CallEvent::Nothing) => {
                     all.push(end);
                     return all;
                 }
@@ -162,30 +162,30 @@ impl Call {
         }
     }
 
-    async fn next_within(&mut self, patience: Duration) -> Came {
-        match tokio::time::timeout(patience, self.answers.recv()).await {
-            Ok(came) => came.unwrap_or(Came::End),
-            Err(_elapsed) => Came::Nothing,
+    async fn next_within(&mut self, patience: Duration) -> CallEvent {
+        match tokio::time::timeout(patience, self.responses.recv()).await {
+            Ok(event) => event.unwrap_or(CallEvent::End),
+            Err(_elapsed) => CallEvent::Nothing,
         }
     }
 }
 
 /// Executes a call and forwards its events.
-async fn tell(
+async fn forward_events(
     mut grpc: Grpc<Client<HttpConnector, Body>>,
     requests: Request<impl Stream<Item = Bytes> + Send + 'static>,
     path: PathAndQuery,
     output: MessageDescriptor,
-    came: &mpsc::UnboundedSender<Came>,
+    event: &mpsc::UnboundedSender<CallEvent>,
 ) -> Result<(), Status> {
     grpc.ready().await.map_err(|error| Status::unavailable(format!("{error}")))?;
-    let answers = grpc.streaming(requests, path, AsBytes).await?;
-    let mut answers = answers.into_inner();
-    while let Some(answer) = answers.next().await {
-        let answer = DynamicMessage::decode(output.clone(), answer?)
+    let responses = grpc.streaming(requests, path, AsBytes).await?;
+    let mut responses = responses.into_inner();
+    while let Some(response) = responses.next().await {
+        let response = DynamicMessage::decode(output.clone(), response?)
             .map_err(|error| Status::internal(format!("no answer: {error}")))?;
         // The receiver is gone if the case has ended.
-        let _taken = came.send(Came::Answer(answer));
+        let _taken = event.send(CallEvent::Response(response));
     }
     Ok(())
 }

@@ -4,7 +4,7 @@
 //! Revisions are strings in JSON.
 
 use futures_util::StreamExt as _;
-use mainstay_tests::{PATIENCE, http_client};
+use mainstay_tests::{WAIT_TIMEOUT, http_client};
 use serde_json::Value;
 
 use crate::message_text::{absolute, names_a_revision, relative};
@@ -42,18 +42,18 @@ pub(crate) async fn call(
         .request(verb, url)
         .header("Content-Type", "application/json")
         .body(with_revisions(body, base));
-    let answer = match request.send().await {
-        Ok(answer) => answer,
+    let response = match request.send().await {
+        Ok(response) => response,
         Err(error) => return vec![format!("! no answer: {error}")],
     };
-    let status = answer.status().as_u16();
+    let status = response.status().as_u16();
     let mut body = Vec::new();
-    let mut parts = answer.bytes_stream();
+    let mut parts = response.bytes_stream();
     let complete = |body: &[u8]| {
         lines.is_some_and(|lines| body.iter().filter(|byte| **byte == b'\n').count() >= lines)
     };
     while !complete(&body) {
-        match tokio::time::timeout(PATIENCE, parts.next()).await {
+        match tokio::time::timeout(WAIT_TIMEOUT, parts.next()).await {
             Ok(Some(Ok(part))) => body.extend_from_slice(&part),
             Ok(Some(Err(error))) => return vec![format!("! broken answer: {error}")],
             Ok(None) => break,

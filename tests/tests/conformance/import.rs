@@ -19,12 +19,12 @@ use mainstay_etcd_protocol::{
     },
     mvccpb::KeyValue,
 };
-use mainstay_tests::{Cluster, CommandLine, Finished, base64, free_port, or_skip, until};
+use mainstay_tests::{Cluster, CommandLine, CommandOutput, base64, free_port, or_skip, until};
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, MutexGuard};
 use tonic::body::Body;
 
-use crate::system_under_test::{Etcd, Side};
+use crate::system_under_test::{Etcd, SystemUnderTest};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_mainstay-under-test");
 
@@ -40,7 +40,7 @@ type Channel = Client<HttpConnector, Body>;
 
 /// The etcd API of one node.
 #[derive(Clone)]
-pub(crate) struct Api {
+pub(crate) struct EtcdClient {
     pub(crate) kv: KvClient<Channel>,
     pub(crate) lease: LeaseClient<Channel>,
     maintenance: MaintenanceClient<Channel>,
@@ -48,13 +48,13 @@ pub(crate) struct Api {
 
 /// A source, an empty cluster, and the command line for the import.
 struct Migration {
-    source: Side,
+    source: SystemUnderTest,
     here: Cluster,
     commands: CommandLine,
     _alone: MutexGuard<'static, ()>,
 }
 
-impl Api {
+impl EtcdClient {
     pub(crate) fn of(address: &str) -> Self {
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
@@ -154,10 +154,10 @@ impl Migration {
     /// Creates an empty cluster, with another Mainstay cluster as the source.
     async fn from_mainstay() -> Self {
         let alone = ONE_AT_A_TIME.lock().await;
-        Self::new(Side::mainstay().await, alone).await
+        Self::new(SystemUnderTest::mainstay().await, alone).await
     }
 
-    async fn new(source: Side, alone: MutexGuard<'static, ()>) -> Self {
+    async fn new(source: SystemUnderTest, alone: MutexGuard<'static, ()>) -> Self {
         let mut here = Cluster::planned(PROGRAM, 3).await;
         here.start_all();
         for at in 0..here.len() {
@@ -167,38 +167,38 @@ impl Migration {
         Self { source, here, commands: CommandLine::new(PROGRAM), _alone: alone }
     }
 
-    fn source(&self) -> Api {
-        Api::of(&self.source.addresses[0])
+    fn source(&self) -> EtcdClient {
+        EtcdClient::of(&self.source.addresses[0])
     }
 
-    fn here(&self) -> Api {
-        Api::of(&format!("127.0.0.1:{}", self.here[1].plan.client_port))
+    fn here(&self) -> EtcdClient {
+        EtcdClient::of(&format!("127.0.0.1:{}", self.here[1].plan.client_port))
     }
 
-    async fn run(&self, words: &[&str]) -> Finished {
+    async fn run(&self, args: &[&str]) -> CommandOutput {
         let endpoints = self.here.endpoints();
         let command = ["import-etcd", "--endpoints", &endpoints];
-        self.commands.run(&[&command, words].concat()).await
+        self.commands.run(&[&command, args].concat()).await
     }
 
     /// Runs an import that must succeed, and returns its report.
-    async fn import(&self, words: &[&str]) -> Value {
+    async fn import(&self, args: &[&str]) -> Value {
         let from = self.source.addresses.join(",");
-        let words = [&["--from", &from, "--output", "json"], words].concat();
-        self.run(&words).await.expect_exit(DONE).json()
+        let args = [&["--from", &from, "--output", "json"], args].concat();
+        self.run(&args).await.expect_exit(DONE).json()
     }
 
     /// Runs an import that must fail, and returns its error message.
-    async fn refused(&self, words: &[&str], exit: i32) -> String {
+    async fn refused(&self, args: &[&str], exit: i32) -> String {
         let from = self.source.addresses.join(",");
-        let finished = self.run(&[&["--from", &from], words].concat()).await;
+        let finished = self.run(&[&["--from", &from], args].concat()).await;
         finished.expect_exit(exit).stderr.clone()
     }
 
     /// Executes a single step of an import through the API.
     async fn step(&self, step: Value) -> Value {
-        let answer = self.here[0].client().post("/v1/cluster/import", &step).answer().await;
-        answer.expect_status(200).json()
+        let response = self.here[0].client().post("/v1/cluster/import", &step).answer().await;
+        response.expect_status(200).json()
     }
 
     /// Compares the cluster with the source at the imported revision.
@@ -226,7 +226,7 @@ fn text(value: &Value) -> &str {
 }
 
 /// Imports a source with all kinds of data and compares the result.
-async fn everything_comes_along(migration: &Migration) {
+async fn assert_imports_everything(migration: &Migration) {
     let mut source = migration.source();
     source.fill().await;
     let dry = migration.import(&["--dry-run"]).await;
@@ -257,14 +257,15 @@ async fn everything_comes_along(migration: &Migration) {
 
 #[tokio::test]
 async fn all_data_of_mainstay_is_imported_with_its_revisions() {
-    everything_comes_along(&Migration::from_mainstay().await).await;
+    assert_imports_everything(&Migration::from_mainstay().await).await;
 }
 
 #[tokio::test]
 async fn all_data_of_etcd_is_imported_with_its_revisions() {
     let Some(etcd) = or_skip(Etcd::find()) else { return };
     let alone = ONE_AT_A_TIME.lock().await;
-    everything_comes_along(&Migration::new(Side::etcd(&etcd).await, alone).await).await;
+    assert_imports_everything(&Migration::new(SystemUnderTest::etcd(&etcd).await, alone).await)
+        .await;
 }
 
 #[tokio::test]
@@ -272,11 +273,11 @@ async fn users_are_imported_with_their_passwords_and_permissions() {
     let alone = ONE_AT_A_TIME.lock().await;
     let source = match or_skip(Etcd::find().map_err(|reason| reason + "; the source was Mainstay"))
     {
-        Some(etcd) => Side::etcd(&etcd).await,
-        None => Side::mainstay().await,
+        Some(etcd) => SystemUnderTest::etcd(&etcd).await,
+        None => SystemUnderTest::mainstay().await,
     };
     let migration = Migration::new(source, alone).await;
-    migration.source.takes_users().await;
+    migration.source.wait_for_auth_format().await;
     migration.source().put("app/a", "1", 0).await;
     let gateway = mainstay_tests::Client::new(&format!("http://{}", migration.source.addresses[0]));
     let perm = json!({"permType": "READ", "key": base64("app/"), "range_end": base64("app0")});
@@ -293,12 +294,12 @@ async fn users_are_imported_with_their_passwords_and_permissions() {
     ] {
         gateway.post(&format!("/v3/auth/{call}"), &request).answer().await.expect_status(200);
     }
-    for (words, wanted) in [
+    for (args, wanted) in [
         (&[][..], "--from-user"),
         (&["--from-user", "ann:secret"], "role root"),
         (&["--from-user", "root:wrong"], "authentication failed"),
     ] {
-        let said = migration.refused(words, FAILED).await;
+        let said = migration.refused(args, FAILED).await;
         assert!(said.contains(wanted), "{said}");
     }
     let without =
@@ -357,8 +358,8 @@ async fn an_impossible_import_is_refused_before_anything_is_written() {
     let client = migration.here[0].client();
     let request = client.request("PUT", "/v1/cluster/settings").json(&settings);
     request.answer().await.expect_status(200);
-    for words in [&["--dry-run"][..], &[]] {
-        let refused = migration.refused(words, FAILED).await;
+    for args in [&["--dry-run"][..], &[]] {
+        let refused = migration.refused(args, FAILED).await;
         assert!(refused.contains("large (a value of 5000 bytes)"), "{refused}");
         assert!(refused.contains("nothing was written"), "{refused}");
     }
@@ -397,8 +398,8 @@ async fn an_interrupted_import_is_reported_and_resumes_with_the_sources_current_
     let begin = json!({"begin": {"source": id}});
     until("the import to begin", async || {
         let request = migration.here[0].client().post("/v1/cluster/import", &begin);
-        let answer = request.answer().await;
-        if answer.status == 200 { Ok(()) } else { Err(answer.text()) }
+        let response = request.answer().await;
+        if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
     let leases = [(0x1234, 600_000), (0x5678, 900_000), (9, 60_000)];
@@ -435,8 +436,8 @@ async fn an_import_that_is_given_up_leaves_a_cluster_that_takes_writes() {
     let begin = json!({"begin": {"source": "77"}});
     until("the import to begin", async || {
         let request = migration.here[0].client().post("/v1/cluster/import", &begin);
-        let answer = request.answer().await;
-        if answer.status == 200 { Ok(()) } else { Err(answer.text()) }
+        let response = request.answer().await;
+        if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
     let refused = migration.refused(&[], FAILED).await;
@@ -446,8 +447,8 @@ async fn an_import_that_is_given_up_leaves_a_cluster_that_takes_writes() {
     assert!(nothing.expect_exit(FAILED).stderr.contains("no import is going on"));
     let client = migration.here[0].client();
     until("writes to be taken", async || {
-        let answer = client.put("k", "v").within(Duration::from_secs(5)).answer().await;
-        if answer.status == 200 { Ok(()) } else { Err(answer.text()) }
+        let response = client.put("k", "v").within(Duration::from_secs(5)).answer().await;
+        if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
 }

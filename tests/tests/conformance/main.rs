@@ -1,10 +1,10 @@
 //! The conformance suite: runs the same cases against Mainstay and a real etcd, and compares the
-//! answers.
+//! responses.
 //!
-//! etcd is found through the variable `ETCD` or in the path. Without it, the answers are only
+//! etcd is found through the variable `ETCD` or in the path. Without it, the responses are only
 //! compared with the expected ones in the cases. The requests to Mainstay are distributed over
 //! three nodes, including followers. etcd has only one node, because all its nodes return the same
-//! answers.
+//! responses.
 //!
 //! A difference fails the test unless `differences` lists it, and a listed difference that does not
 //! occur fails it, too. `case_format` describes the format of the cases.
@@ -25,13 +25,13 @@ mod system_under_test;
 
 use comparison::Comparison;
 use mainstay_tests::{find_program, or_skip};
-use system_under_test::{Etcd, Side};
+use system_under_test::{Etcd, SystemUnderTest};
 
 macro_rules! files {
     ($($name:ident = $file:literal;)*) => {$(
         #[tokio::test]
         async fn $name() {
-            Comparison::start().await.hold(include_str!(concat!("cases/", $file, ".txt"))).await;
+            Comparison::start().await.check(include_str!(concat!("cases/", $file, ".txt"))).await;
         }
     )*};
 }
@@ -42,30 +42,30 @@ files! {
     transactions_decide_as_in_etcd = "transactions";
     old_revisions_go_as_in_etcd = "compaction";
     leases_live_as_in_etcd = "leases";
-    watches_tell_what_etcds_tell = "watches";
+    watches_send_what_etcds_send = "watches";
     locks_and_elections_wait_as_in_etcd = "queues";
-    members_and_maintenance_answer_as_in_etcd = "members";
-    the_json_gateway_answers_as_etcds = "gateway";
+    members_and_maintenance_respond_as_in_etcd = "members";
+    the_json_gateway_responds_as_etcds = "gateway";
 }
 
 #[tokio::test]
 async fn etcdctl_prints_the_same_output_as_with_etcd() {
     let Some(_etcdctl) = or_skip(etcdctl::etcdctl()) else { return };
-    Comparison::start().await.hold(include_str!("cases/etcdctl.txt")).await;
+    Comparison::start().await.check(include_str!("cases/etcdctl.txt")).await;
 }
 
 #[tokio::test]
 async fn users_have_the_same_permissions_as_in_etcd() {
     let Some(_etcdctl) = or_skip(etcdctl::etcdctl()) else { return };
     let comparison = Comparison::start().await;
-    for side in comparison.sides() {
-        side.takes_users().await;
+    for system in comparison.systems() {
+        system.wait_for_auth_format().await;
     }
-    comparison.hold(include_str!("cases/users.txt")).await;
+    comparison.check(include_str!("cases/users.txt")).await;
 }
 
 #[tokio::test]
-async fn with_authentication_the_answers_are_still_those_of_etcd() {
+async fn with_authentication_the_responses_are_still_those_of_etcd() {
     let comparison = Comparison::start().await.with_authentication().await;
     // `members` is omitted, because it has the cases that need authentication to be disabled.
     for cases in [
@@ -77,26 +77,26 @@ async fn with_authentication_the_answers_are_still_those_of_etcd() {
         include_str!("cases/watches.txt"),
         include_str!("cases/queues.txt"),
     ] {
-        comparison.hold(cases).await;
+        comparison.check(cases).await;
     }
 }
 
 #[tokio::test]
 async fn patronis_json_requests_work_as_on_etcd() {
     let Some(python) = or_skip(find_program("PYTHON", "python3")) else { return };
-    patroni::hold(&Comparison::start().await, &python).await;
+    patroni::check(&Comparison::start().await, &python).await;
 }
 
 #[tokio::test]
 async fn random_histories_are_the_same_as_in_etcd() {
     let Some(etcd) = or_skip(Etcd::find()) else { return };
-    let (mainstay, etcd) = (Side::mainstay().await, Side::etcd(&etcd).await);
+    let (mainstay, etcd) = (SystemUnderTest::mainstay().await, SystemUnderTest::etcd(&etcd).await);
     for seed in 1..=12 {
-        random_histories::hold(&mainstay, &etcd, seed).await;
+        random_histories::check(&mainstay, &etcd, seed).await;
     }
 }
 
 #[test]
 fn the_listed_differences_are_in_the_document() {
-    differences::stand_in_the_document();
+    differences::assert_documented();
 }

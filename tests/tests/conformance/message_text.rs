@@ -1,6 +1,6 @@
-//! Converts messages to and from text, so that cases are readable and answers can be compared.
+//! Converts messages to and from text, so that cases are readable and responses can be compared.
 //!
-//! Requests are written in protobuf's text format. Answers are printed in the same format, after
+//! Requests are written in protobuf's text format. Responses are printed in the same format, after
 //! values that always differ were replaced: ids and terms by 1, and revisions by relative ones,
 //! where 1000 is the revision before the case. In requests, relative revisions are converted back.
 
@@ -85,10 +85,10 @@ pub(crate) fn read(kind: MessageDescriptor, text: &str, base: i64) -> DynamicMes
     message
 }
 
-/// Normalizes and formats an answer for the comparison.
+/// Normalizes and formats a response for the comparison.
 pub(crate) fn write(mut message: DynamicMessage, base: i64) -> String {
     within_what_was_granted(&mut message);
-    each_field(&mut message, &mut |field, value| say_what_can_be_compared(field, value, base));
+    each_field(&mut message, &mut |field, value| normalize(field, value, base));
     message.to_text_format_with_options(&FormatOptions::new().skip_unknown_fields(false))
 }
 
@@ -122,7 +122,7 @@ fn is_revision(field: &FieldDescriptor) -> bool {
     names_a_revision(field.name())
 }
 
-fn say_what_can_be_compared(field: &FieldDescriptor, value: &mut Value, base: i64) {
+fn normalize(field: &FieldDescriptor, value: &mut Value, base: i64) {
     let place = format!("{}.{}", field.parent_message().name(), field.name());
     let there_or_not = THERE_OR_NOT.contains(&place.as_str());
     match value {

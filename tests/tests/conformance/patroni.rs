@@ -35,14 +35,14 @@ leader=two members/one=running members/two=running status={\"optime\": 1}
 ///
 /// # Panics
 /// If the program fails, or its output differs.
-pub(crate) async fn hold(comparison: &Comparison, python: &Path) {
-    for side in comparison.sides() {
+pub(crate) async fn check(comparison: &Comparison, python: &Path) {
+    for system in comparison.systems() {
         let folder = tempfile::tempdir().expect("the system has a temporary folder");
         let (stdout, stderr) = (folder.path().join("out"), folder.path().join("err"));
-        let words = [PROGRAM.to_owned(), side.addresses.join(",")];
-        let mut process = Process::start(python, words, &stdout, &stderr);
+        let args = [PROGRAM.to_owned(), system.addresses.join(",")];
+        let mut process = Process::start(python, args, &stdout, &stderr);
         let code = process.exit_code().await;
-        assert_eq!(process.stdout(), RIGHT, "{}: {}", side.name, process.stderr());
-        assert_eq!(code, 0, "{}: {}", side.name, process.stderr());
+        assert_eq!(process.stdout(), RIGHT, "{}: {}", system.name, process.stderr());
+        assert_eq!(code, 0, "{}: {}", system.name, process.stderr());
     }
 }

@@ -1,12 +1,12 @@
-//! Random histories: executes the same operations on both systems, and compares each answer and the
-//! resulting watch events.
+//! Random histories: executes the same operations on both systems, and compares each response and
+//! the resulting watch events.
 //!
 //! There are few keys, values and leases, so that operations interact. Successive operations use
-//! different nodes, which must not affect the answers.
+//! different nodes, which must not affect the responses.
 
 use futures_util::future::join_all;
 
-use crate::{case_format::Action, case_runner::Stage, system_under_test::Side};
+use crate::{case_format::Action, case_runner::CaseRunner, system_under_test::SystemUnderTest};
 
 /// The number of operations in a history.
 const OPERATIONS: usize = 300;
@@ -18,9 +18,9 @@ const COMPACTED_MAX: u64 = OPERATIONS as u64 / 8;
 const LEASES: u64 = 3;
 
 /// A small random number generator (SplitMix64).
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -70,68 +70,70 @@ impl Dice {
 ///
 /// # Panics
 /// At the first difference.
-pub(crate) async fn hold(mainstay: &Side, etcd: &Side, seed: u64) {
-    let mut stages = [Stage::set(mainstay, 0).await, Stage::set(etcd, 0).await];
-    let mut dice = Dice(seed);
+pub(crate) async fn check(mainstay: &SystemUnderTest, etcd: &SystemUnderTest, seed: u64) {
+    let mut runners = [CaseRunner::new(mainstay, 0).await, CaseRunner::new(etcd, 0).await];
+    let mut rng = Rng(seed);
     let mut history = Vec::new();
-    for stage in &mut stages {
+    for runner in &mut runners {
         for text in [r#"key: "a" range_end: "\0" prev_kv: true"#, r#"key: "c" filters: NOPUT"#] {
-            watch(stage, "from-the-start", text).await;
+            watch(runner, "from-the-start", text).await;
         }
-        stage.step(&take("from-the-start", 2)).await;
+        runner.step(&take("from-the-start", 2)).await;
         for lease in 1..=LEASES {
             let grant = format!("ID: {lease} TTL: 1000");
-            stage.call_next_node("Lease/LeaseGrant", &grant).await;
+            runner.call_next_node("Lease/LeaseGrant", &grant).await;
         }
     }
     for at in 0..OPERATIONS {
-        let (method, message) = operation(&mut dice, at as u64);
+        let (method, message) = operation(&mut rng, at as u64);
         history.push(format!("{method} {message}"));
         // The systems are independent, so both requests run concurrently.
-        let asked = stages.iter_mut().map(|stage| stage.call_next_node(method, &message));
+        let asked = runners.iter_mut().map(|runner| runner.call_next_node(method, &message));
         compare(seed, &history, &join_all(asked).await);
     }
     // These start revisions cannot be compacted, and have already occurred.
     let late = 1_000 + COMPACTED_MAX.cast_signed();
-    let later = late.midpoint(stages[0].revision().await);
+    let later = late.midpoint(runners[0].revision().await);
     for (name, text) in [
         ("from-the-start", String::new()),
         ("late", format!(r#"key: "\0" range_end: "\0" prev_kv: true start_revision: {late}"#)),
         ("later", format!(r#"key: "b" range_end: "\0" start_revision: {later}"#)),
     ] {
         history.push(format!("watch {name}"));
-        let mut answers = Vec::new();
-        for stage in &mut stages {
-            let mut told = Vec::new();
+        let mut responses = Vec::new();
+        for runner in &mut runners {
+            let mut lines_received = Vec::new();
             if !text.is_empty() {
-                watch(stage, name, &text).await;
+                watch(runner, name, &text).await;
                 // Revisions from here on follow the creation of the watch on both systems.
-                told = stage.step(&take(name, 1)).await;
+                lines_received = runner.step(&take(name, 1)).await;
             }
-            told.extend(stage.told_until_now(name).await);
-            answers.push(told);
+            lines_received.extend(runner.events_until_now(name).await);
+            responses.push(lines_received);
         }
-        compare(seed, &history, &answers);
+        compare(seed, &history, &responses);
     }
 }
 
-async fn watch(stage: &mut Stage<'_>, name: &str, text: &str) {
-    if !stage.has(name) {
+async fn watch(runner: &mut CaseRunner<'_>, name: &str, text: &str) {
+    if !runner.has(name) {
         let (name, method) = (name.to_owned(), "Watch/Watch".to_owned());
-        stage.step(&Action::Open { name, method, message: None }).await;
+        runner.step(&Action::Open { name, method, message: None }).await;
     }
     let message = format!("create_request {{ {text} }}");
-    stage.step(&Action::Send { name: name.to_owned(), message }).await;
+    runner.step(&Action::Send { name: name.to_owned(), message }).await;
 }
 
 fn take(name: &str, lines: usize) -> Action {
     Action::Take { name: name.to_owned(), lines }
 }
 
-fn compare(seed: u64, history: &[String], answers: &[Vec<String>]) {
-    let [ours, theirs] = answers else { panic!("not one response of each system: {answers:?}") };
+fn compare(seed: u64, history: &[String], responses: &[Vec<String>]) {
+    let [ours, theirs] = responses else {
+        panic!("not one response of each system: {responses:?}")
+    };
     assert!(!theirs.is_empty(), "seed {seed}: etcd gave nothing to compare with");
-    if tells_another_error(ours, theirs) {
+    if reports_another_error(ours, theirs) {
         return;
     }
     let first = ours.iter().zip(theirs).position(|(ours, theirs)| ours != theirs);
@@ -146,7 +148,7 @@ fn compare(seed: u64, history: &[String], answers: &[Vec<String>]) {
 }
 
 /// If a request has several errors, either may be reported; this is documented.
-fn tells_another_error(ours: &[String], theirs: &[String]) -> bool {
+fn reports_another_error(ours: &[String], theirs: &[String]) -> bool {
     const OF_OPERATIONS: [&str; 4] = [
         "! InvalidArgument etcdserver: key not found",
         "! NotFound etcdserver: requested lease not found",
@@ -159,80 +161,80 @@ fn tells_another_error(ours: &[String], theirs: &[String]) -> bool {
 }
 
 /// A random operation, after `so_far` earlier ones.
-fn operation(dice: &mut Dice, so_far: u64) -> (&'static str, String) {
-    match dice.below(20) {
-        0..6 => ("KV/Put", put(dice)),
-        6..9 => ("KV/DeleteRange", delete(dice)),
-        9..13 => ("KV/Range", range(dice, so_far)),
-        13..18 => ("KV/Txn", txn(dice, so_far, 2)),
-        18 => match dice.below(4) {
-            0 => ("Lease/LeaseRevoke", format!("ID: {}", 1 + dice.below(LEASES))),
-            1 => ("Lease/LeaseGrant", format!("ID: {} TTL: 1000", 1 + dice.below(LEASES))),
-            _ => ("Lease/LeaseTimeToLive", format!("ID: {} keys: true", 1 + dice.below(LEASES))),
+fn operation(rng: &mut Rng, so_far: u64) -> (&'static str, String) {
+    match rng.below(20) {
+        0..6 => ("KV/Put", put(rng)),
+        6..9 => ("KV/DeleteRange", delete(rng)),
+        9..13 => ("KV/Range", range(rng, so_far)),
+        13..18 => ("KV/Txn", txn(rng, so_far, 2)),
+        18 => match rng.below(4) {
+            0 => ("Lease/LeaseRevoke", format!("ID: {}", 1 + rng.below(LEASES))),
+            1 => ("Lease/LeaseGrant", format!("ID: {} TTL: 1000", 1 + rng.below(LEASES))),
+            _ => ("Lease/LeaseTimeToLive", format!("ID: {} keys: true", 1 + rng.below(LEASES))),
         },
         // The compaction revision advances slowly, so that old revisions stay readable.
-        _ => ("KV/Compact", format!("revision: {}", 1_000 + dice.below(so_far / 8 + 1))),
+        _ => ("KV/Compact", format!("revision: {}", 1_000 + rng.below(so_far / 8 + 1))),
     }
 }
 
-fn put(dice: &mut Dice) -> String {
-    let mut text = format!("key: \"{}\"", dice.key());
-    if dice.one_in(6) {
+fn put(rng: &mut Rng) -> String {
+    let mut text = format!("key: \"{}\"", rng.key());
+    if rng.one_in(6) {
         text += " ignore_value: true";
     } else {
-        text += &format!(" value: \"{}\"", dice.pick(&["", "1", "2", "x"]));
+        text += &format!(" value: \"{}\"", rng.pick(&["", "1", "2", "x"]));
     }
-    match dice.below(6) {
+    match rng.below(6) {
         0 => text += " ignore_lease: true",
-        1 | 2 => text += &format!(" lease: {}", 1 + dice.below(LEASES + 1)),
+        1 | 2 => text += &format!(" lease: {}", 1 + rng.below(LEASES + 1)),
         _ => {}
     }
-    text + &dice.flag("prev_kv")
+    text + &rng.flag("prev_kv")
 }
 
-fn delete(dice: &mut Dice) -> String {
-    dice.range() + &dice.flag("prev_kv")
+fn delete(rng: &mut Rng) -> String {
+    rng.range() + &rng.flag("prev_kv")
 }
 
-fn range(dice: &mut Dice, so_far: u64) -> String {
-    let mut text = dice.range();
-    if dice.one_in(3) {
-        text += &dice.revision("revision", so_far);
+fn range(rng: &mut Rng, so_far: u64) -> String {
+    let mut text = rng.range();
+    if rng.one_in(3) {
+        text += &rng.revision("revision", so_far);
     }
-    if dice.one_in(3) {
-        text += &format!(" limit: {}", dice.below(4));
+    if rng.one_in(3) {
+        text += &format!(" limit: {}", rng.below(4));
     }
-    if dice.one_in(2) {
-        text += &format!(" sort_order: {}", dice.pick(&["NONE", "ASCEND", "DESCEND"]));
+    if rng.one_in(2) {
+        text += &format!(" sort_order: {}", rng.pick(&["NONE", "ASCEND", "DESCEND"]));
         // The order of equal elements is undefined, so only targets without equal values are used.
-        text += &format!(" sort_target: {}", dice.pick(&["KEY", "CREATE", "MOD"]));
+        text += &format!(" sort_target: {}", rng.pick(&["KEY", "CREATE", "MOD"]));
     }
-    if dice.one_in(4) {
-        text += &dice.revision("min_mod_revision", so_far);
-        text += &dice.revision("max_mod_revision", so_far);
-        text += &dice.revision("min_create_revision", so_far);
-        text += &dice.revision("max_create_revision", so_far);
+    if rng.one_in(4) {
+        text += &rng.revision("min_mod_revision", so_far);
+        text += &rng.revision("max_mod_revision", so_far);
+        text += &rng.revision("min_create_revision", so_far);
+        text += &rng.revision("max_create_revision", so_far);
     }
-    text + &dice.flag("keys_only") + &dice.flag("count_only")
+    text + &rng.flag("keys_only") + &rng.flag("count_only")
 }
 
-fn txn(dice: &mut Dice, so_far: u64, depth: u32) -> String {
+fn txn(rng: &mut Rng, so_far: u64, depth: u32) -> String {
     let mut text = String::new();
-    for _compare in 0..dice.below(3) {
-        text += &format!(" compare {{ {} }}", compare_of(dice, so_far));
+    for _compare in 0..rng.below(3) {
+        text += &format!(" compare {{ {} }}", compare_of(rng, so_far));
     }
     for branch in ["success", "failure"] {
-        for _operation in 0..dice.below(4) {
-            let operation = match dice.below(8) {
-                0..3 => format!("request_put {{ {} }}", put(dice)),
+        for _operation in 0..rng.below(4) {
+            let operation = match rng.below(8) {
+                0..3 => format!("request_put {{ {} }}", put(rng)),
                 // A known difference for deletions without a range end is avoided; see
                 // `differences`.
-                3 | 4 => format!("request_delete_range {{ {} }}", delete(dice).replace("\\0", "z")),
-                5 | 6 => format!("request_range {{ {} }}", range(dice, so_far)),
+                3 | 4 => format!("request_delete_range {{ {} }}", delete(rng).replace("\\0", "z")),
+                5 | 6 => format!("request_range {{ {} }}", range(rng, so_far)),
                 // At most one nested transaction in each branch, to avoid a known difference; see
                 // `differences`.
                 _ if depth > 0 && !text.contains("request_txn") => {
-                    format!("request_txn {{ {} }}", txn(dice, so_far, depth - 1))
+                    format!("request_txn {{ {} }}", txn(rng, so_far, depth - 1))
                 }
                 _ => "request_range { key: \"a\" }".to_owned(),
             };
@@ -240,21 +242,21 @@ fn txn(dice: &mut Dice, so_far: u64, depth: u32) -> String {
         }
     }
     if !text.contains("request_") {
-        // Both systems answer an empty transaction without contacting the leader, so a node could
+        // Both systems response an empty transaction without contacting the leader, so a node could
         // return an outdated revision. A read is added to prevent that.
         text += " success { request_range { key: \"a\" } }";
     }
     text
 }
 
-fn compare_of(dice: &mut Dice, so_far: u64) -> String {
-    let operand = match dice.below(5) {
-        0 => format!("target: VERSION version: {}", dice.below(3)),
-        1 => format!("target: CREATE{}", dice.revision("create_revision", so_far)),
-        2 => format!("target: MOD{}", dice.revision("mod_revision", so_far)),
-        3 => format!("target: VALUE value: \"{}\"", dice.pick(&["", "1", "2", "x"])),
-        _ => format!("target: LEASE lease: {}", dice.below(LEASES + 1)),
+fn compare_of(rng: &mut Rng, so_far: u64) -> String {
+    let operand = match rng.below(5) {
+        0 => format!("target: VERSION version: {}", rng.below(3)),
+        1 => format!("target: CREATE{}", rng.revision("create_revision", so_far)),
+        2 => format!("target: MOD{}", rng.revision("mod_revision", so_far)),
+        3 => format!("target: VALUE value: \"{}\"", rng.pick(&["", "1", "2", "x"])),
+        _ => format!("target: LEASE lease: {}", rng.below(LEASES + 1)),
     };
-    let result = dice.pick(&["EQUAL", "GREATER", "LESS", "NOT_EQUAL"]);
-    format!("{} result: {result} {operand}", dice.range())
+    let result = rng.pick(&["EQUAL", "GREATER", "LESS", "NOT_EQUAL"]);
+    format!("{} result: {result} {operand}", rng.range())
 }

@@ -16,28 +16,28 @@ use tonic::Code;
 
 use crate::{
     etcdctl::etcdctl,
-    import::{Api, ONE_AT_A_TIME},
-    system_under_test::{Etcd, Side},
+    import::{EtcdClient, ONE_AT_A_TIME},
+    system_under_test::{Etcd, SystemUnderTest},
 };
 
 /// `etcdctl` and a folder for its files.
-struct Keeper {
+struct SnapshotTool {
     etcdctl: PathBuf,
     folder: TempDir,
 }
 
-impl Keeper {
+impl SnapshotTool {
     fn new(etcdctl: PathBuf) -> Self {
         Self { etcdctl, folder: tempfile::tempdir().expect("the system has a temporary folder") }
     }
 
     /// Runs `etcdctl`, which must succeed, and returns its output.
-    async fn run(&self, words: &[&str]) -> String {
+    async fn run(&self, args: &[&str]) -> String {
         // Each command needs its own files, because output is appended.
         let folder = tempfile::tempdir().expect("the system has a temporary folder");
         let (out, err) = (folder.path().join("out"), folder.path().join("err"));
-        let words = words.iter().map(|word| (*word).to_owned());
-        let mut process = Process::start(&self.etcdctl, words, &out, &err);
+        let args = args.iter().map(|word| (*word).to_owned());
+        let mut process = Process::start(&self.etcdctl, args, &out, &err);
         let code = process.exit_code().await;
         assert_eq!(code, 0, "{}{}", process.stdout(), process.stderr());
         process.stdout()
@@ -54,16 +54,16 @@ impl Keeper {
     }
 
     /// Starts an etcd restored from a file.
-    async fn restore(&self, etcd: &Etcd, file: &Path) -> Side {
+    async fn restore(&self, etcd: &Etcd, file: &Path) -> SystemUnderTest {
         let (folder, peer) = (tempfile::tempdir().expect("a folder"), free_port());
         let url = format!("http://127.0.0.1:{peer}");
         let data = folder.path().join("data");
         let cluster = format!("e1={url}");
-        let words = ["snapshot", "restore", text(file), "--data-dir", text(&data)];
+        let args = ["snapshot", "restore", text(file), "--data-dir", text(&data)];
         let names = ["--name", "e1", "--initial-cluster", &cluster];
-        let words = [&words[..], &names, &["--initial-advertise-peer-urls", &url]].concat();
-        self.run(&words).await;
-        Side::etcd_in(etcd, folder, peer).await
+        let args = [&args[..], &names, &["--initial-advertise-peer-urls", &url]].concat();
+        self.run(&args).await;
+        SystemUnderTest::etcd_in(etcd, folder, peer).await
     }
 }
 
@@ -72,7 +72,7 @@ fn text(path: &Path) -> &str {
 }
 
 /// Writes all kinds of data, with a compaction in between. Returns the compaction revision.
-async fn fill(api: &mut Api) -> i64 {
+async fn fill(api: &mut EtcdClient) -> i64 {
     api.fill().await;
     let compacted = api.put("often", "4", 0).await - 1;
     let request = CompactionRequest { revision: compacted, physical: false };
@@ -87,7 +87,7 @@ async fn fill(api: &mut Api) -> i64 {
 }
 
 /// The keys of a lease, sorted because etcd returns them in any order.
-async fn keys_of(api: &mut Api, lease: i64) -> Vec<Bytes> {
+async fn keys_of(api: &mut EtcdClient, lease: i64) -> Vec<Bytes> {
     let request = LeaseTimeToLiveRequest { id: lease, keys: true };
     let shown = api.lease.lease_time_to_live(request).await.expect("is shown");
     let mut keys = shown.into_inner().keys;
@@ -95,7 +95,7 @@ async fn keys_of(api: &mut Api, lease: i64) -> Vec<Bytes> {
     keys
 }
 
-async fn refused_at(api: &mut Api, revision: i64) -> (Code, String) {
+async fn refused_at(api: &mut EtcdClient, revision: i64) -> (Code, String) {
     let key = Bytes::from_static(b"often");
     let request = RangeRequest { key, revision, ..RangeRequest::default() };
     let status = api.kv.range(request).await.expect_err("is compacted");
@@ -104,7 +104,7 @@ async fn refused_at(api: &mut Api, revision: i64) -> (Code, String) {
 
 /// Compares the data at a selection of the readable revisions, including the lowest and the newest
 /// one, and the effect of further writes.
-async fn compare(source: &mut Api, restored: &mut Api, compacted: i64) {
+async fn compare(source: &mut EtcdClient, restored: &mut EtcdClient, compacted: i64) {
     let (now, revision) = source.all(0).await;
     assert_eq!(restored.all(0).await, (now, revision), "the present, field by field");
     for past in (compacted..=revision).rev().step_by(37).chain([compacted]) {
@@ -134,13 +134,13 @@ async fn a_real_etcd_restored_from_a_snapshot_has_every_key_revision_and_lease()
     let Some(etcd) = or_skip(Etcd::find()) else { return };
     let Some(etcdctl) = or_skip(etcdctl()) else { return };
     let _alone = ONE_AT_A_TIME.lock().await;
-    let source = Side::mainstay().await;
-    let keeper = Keeper::new(etcdctl);
-    let mut api = Api::of(&source.addresses[0]);
+    let source = SystemUnderTest::mainstay().await;
+    let tool = SnapshotTool::new(etcdctl);
+    let mut api = EtcdClient::of(&source.addresses[0]);
 
     // A nearly empty store fits into the root page as an inline bucket.
     let (_, revision) = api.all(0).await;
-    let (_file, status) = keeper.save(&source.addresses[0], "little").await;
+    let (_file, status) = tool.save(&source.addresses[0], "little").await;
     assert_eq!((&status["revision"], &status["totalSize"]), (&json!(revision), &json!(4 * 4_096)));
 
     let compacted = fill(&mut api).await;
@@ -149,14 +149,14 @@ async fn a_real_etcd_restored_from_a_snapshot_has_every_key_revision_and_lease()
     for (at, address) in source.addresses.iter().enumerate() {
         // Each member creates its own snapshot. This linearizable read waits until the member has
         // applied all writes.
-        Api::of(address).all(0).await;
-        let (file, status) = keeper.save(address, &format!("snapshot-{at}")).await;
+        EtcdClient::of(address).all(0).await;
+        let (file, status) = tool.save(address, &format!("snapshot-{at}")).await;
         assert_eq!(status["revision"], revision, "{status}");
         let len = std::fs::metadata(&file).expect("was saved").len();
         assert_eq!(status["totalSize"], len - 32, "{status}");
         assert!(status["totalKey"].as_u64() > Some(5_300), "{status}");
         files.push(file);
     }
-    let restored = keeper.restore(&etcd, &files[1]).await;
-    compare(&mut api, &mut Api::of(&restored.addresses[0]), compacted).await;
+    let restored = tool.restore(&etcd, &files[1]).await;
+    compare(&mut api, &mut EtcdClient::of(&restored.addresses[0]), compacted).await;
 }

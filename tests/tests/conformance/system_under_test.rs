@@ -9,26 +9,26 @@ use std::{
 use mainstay_tests::{Cluster, Process, find_program, free_port, http_client, until};
 use tempfile::TempDir;
 
-use crate::grpc_client::{Calls, Came};
+use crate::grpc_client::{CallEvent, GrpcClient};
 
 /// The interval of automatic progress notifications in milliseconds: the minimum that both systems
 /// support.
 const PROGRESS_INTERVAL_MS: u64 = 100;
 
 /// A running system.
-pub(crate) struct Side {
+pub(crate) struct SystemUnderTest {
     /// Its name.
     pub(crate) name: &'static str,
     /// The client addresses of its nodes.
     pub(crate) addresses: Vec<String>,
     /// The gRPC clients for its nodes.
-    pub(crate) nodes: Vec<Calls>,
-    _keeps: Keeps,
+    pub(crate) nodes: Vec<GrpcClient>,
+    _processes: Processes,
 }
 
 /// Ends the processes when it is dropped.
 #[expect(dead_code, reason = "they are kept for what their end does")]
-enum Keeps {
+enum Processes {
     Cluster(Cluster),
     Etcd(Process, TempDir),
 }
@@ -46,13 +46,15 @@ pub(crate) struct Etcd {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version(pub(crate) u32, pub(crate) u32, pub(crate) u32);
 
-impl Side {
+impl SystemUnderTest {
     /// Waits until the Auth service accepts changes: a new cluster starts in a format without
     /// users.
-    pub(crate) async fn takes_users(&self) {
+    pub(crate) async fn wait_for_auth_format(&self) {
         until("the format with users", async || {
             match self.nodes[0].call("Auth/RoleDelete", r#"role: "none""#, 0).await.pop() {
-                Some(Came::Refusal(status)) if status.message().contains("not found") => Ok(()),
+                Some(CallEvent::Refusal(status)) if status.message().contains("not found") => {
+                    Ok(())
+                }
                 other => Err(format!("{other:?}")),
             }
         })
@@ -65,14 +67,14 @@ impl Side {
         let mut cluster = Cluster::planned(program, 3).await;
         for at in 0..cluster.len() {
             let interval = PROGRESS_INTERVAL_MS.to_string();
-            let words = ["--watch-progress-interval-ms".to_owned(), interval];
-            cluster[at].plan.extra.extend(words);
+            let args = ["--watch-progress-interval-ms".to_owned(), interval];
+            cluster[at].plan.extra.extend(args);
         }
         cluster.start_all();
         cluster.serves().await;
         let address = |at: usize| format!("127.0.0.1:{}", cluster[at].plan.client_port);
         let addresses = (0..cluster.len()).map(address).collect();
-        Self::new("Mainstay", addresses, Keeps::Cluster(cluster))
+        Self::new("Mainstay", addresses, Processes::Cluster(cluster))
     }
 
     /// Starts one node of etcd.
@@ -87,7 +89,7 @@ impl Side {
         let client = free_port();
         let client_url = format!("http://127.0.0.1:{client}");
         let peer_url = format!("http://127.0.0.1:{peer}");
-        let words = [
+        let args = [
             ("--name", "e1".to_owned()),
             ("--data-dir", folder.path().join("data").display().to_string()),
             ("--listen-client-urls", client_url.clone()),
@@ -97,22 +99,22 @@ impl Side {
             ("--initial-cluster", format!("e1={peer_url}")),
             (etcd.version.progress_flag(), format!("{PROGRESS_INTERVAL_MS}ms")),
         ];
-        let words = words.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]);
+        let args = args.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]);
         let log = folder.path().join("log");
-        let process = Process::start(&etcd.program, words, &log, &log);
+        let process = Process::start(&etcd.program, args, &log, &log);
         until("etcd to serve", async || {
-            let answer = http_client().get(format!("{client_url}/health")).send().await;
-            let answer = answer.map_err(|error| error.to_string())?;
-            let text = answer.text().await.map_err(|error| error.to_string())?;
+            let response = http_client().get(format!("{client_url}/health")).send().await;
+            let response = response.map_err(|error| error.to_string())?;
+            let text = response.text().await.map_err(|error| error.to_string())?;
             if text.contains("\"true\"") { Ok(()) } else { Err(text) }
         })
         .await;
-        Self::new("etcd", vec![format!("127.0.0.1:{client}")], Keeps::Etcd(process, folder))
+        Self::new("etcd", vec![format!("127.0.0.1:{client}")], Processes::Etcd(process, folder))
     }
 
-    fn new(name: &'static str, addresses: Vec<String>, keeps: Keeps) -> Self {
-        let nodes = addresses.iter().map(|address| Calls::new(address)).collect();
-        Self { name, addresses, nodes, _keeps: keeps }
+    fn new(name: &'static str, addresses: Vec<String>, processes: Processes) -> Self {
+        let nodes = addresses.iter().map(|address| GrpcClient::new(address)).collect();
+        Self { name, addresses, nodes, _processes: processes }
     }
 }
 

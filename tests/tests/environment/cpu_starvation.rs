@@ -1,6 +1,6 @@
 //! Little CPU time must only slow a cluster down.
 
-use mainstay_tests::{Cluster, Throttle, Writer};
+use mainstay_tests::{BackgroundWriter, Cluster, CpuThrottle};
 
 use crate::PROGRAM;
 
@@ -14,15 +14,15 @@ async fn nodes_with_a_share_of_a_processor_keep_their_leader_and_take_writes() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let term = cluster[leader].client().get("none").answer().await.number("Mainstay-Term");
-    let writer = Writer::start(&cluster.clients(), "load", 6);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", 6);
     let throttles: Vec<_> =
-        (0..3).map(|at| Throttle::to_percent(cluster[at].process().id(), SHARE)).collect();
+        (0..3).map(|at| CpuThrottle::to_percent(cluster[at].process().id(), SHARE)).collect();
     writer.acknowledges(SOME).await;
     let now = cluster[leader].client().get("none").answer().await.number("Mainstay-Term");
     drop(throttles);
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for client in cluster.clients() {
-        ledger.assert_kept_by(&client).await;
+        history.assert_kept_by(&client).await;
     }
     assert_eq!(now, term, "slow nodes elected another leader");
 }

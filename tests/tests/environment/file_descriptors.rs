@@ -30,9 +30,9 @@ async fn surplus_clients_are_refused_and_the_log_keeps_its_descriptors() {
     let refused = loop {
         assert!(clients.len() < FILES, "more clients than files");
         let newcomer = Client::new(client.url());
-        let answer = newcomer.get("harness/serves").answer().await;
-        if answer.status != 200 {
-            break answer;
+        let response = newcomer.get("harness/serves").answer().await;
+        if response.status != 200 {
+            break response;
         }
         // The client keeps its connection open.
         clients.push(newcomer);
@@ -49,8 +49,8 @@ async fn surplus_clients_are_refused_and_the_log_keeps_its_descriptors() {
     drop(clients);
     let newcomer = Client::new(client.url());
     until("a place for a new client", async || match newcomer.get("k0").send().await {
-        Ok(answer) if answer.status == 200 => Ok(()),
-        Ok(answer) => Err(answer.text()),
+        Ok(response) if response.status == 200 => Ok(()),
+        Ok(response) => Err(response.text()),
         Err(error) => Err(error.to_string()),
     })
     .await;

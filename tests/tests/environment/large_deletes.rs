@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mainstay_tests::{Answer, Client, Cluster, Request, base64};
+use mainstay_tests::{Client, Cluster, Request, Response, base64};
 use serde_json::{Value, json};
 use tokio::{task::JoinHandle, task::JoinSet};
 
@@ -46,12 +46,12 @@ async fn fill(client: &Client, prefix: &str, more: &Value) {
 }
 
 /// A client that sends one request at a time and measures the longest duration.
-struct Bystander {
+struct LatencyProbe {
     stop: Arc<AtomicBool>,
     task: JoinHandle<Duration>,
 }
 
-impl Bystander {
+impl LatencyProbe {
     fn start(request: impl Fn() -> Request + Send + 'static) -> Self {
         let stop = Arc::<AtomicBool>::default();
         let stopped = Arc::clone(&stop);
@@ -77,22 +77,22 @@ impl Bystander {
 /// node. Writes may have to wait for the command. Requests that do not need the store, and
 /// heartbeats, are processed in between. How long they take depends on the machine, as does the
 /// duration of the command.
-async fn beside_others(client: &Client, command: Request) -> Answer {
+async fn beside_others(client: &Client, command: Request) -> Response {
     let other = client.clone();
-    let writer = Bystander::start(move || other.put("other", "v"));
+    let writer = LatencyProbe::start(move || other.put("other", "v"));
     let other = client.clone();
-    let prober = Bystander::start(move || other.request("GET", "/health/live"));
+    let prober = LatencyProbe::start(move || other.request("GET", "/health/live"));
     let began = Instant::now();
-    let answer = command.answer().await;
+    let response = command.answer().await;
     let took = began.elapsed();
     let (write, probe) = (writer.waited_at_most().await, prober.waited_at_most().await);
     assert!(probe < took * 4 / 5, "nothing was answered for {probe:?} of {took:?}");
     assert!(write < took + WRITE_MORE_MAX, "a write took {write:?}, the command {took:?}");
-    answer.expect_status(200).clone()
+    response.expect_status(200).clone()
 }
 
 #[tokio::test]
-async fn a_delete_and_a_lease_of_very_many_keys_keep_no_node_from_answering() {
+async fn a_delete_and_a_lease_of_very_many_keys_keep_no_node_from_responding() {
     let cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let client = cluster[leader].client();

@@ -225,8 +225,8 @@ async fn a_large_request_without_a_user_is_refused_for_that_reason() {
         let path = format!("/v3/auth/{path}");
         // A new cluster takes users once it has raised its format.
         until(&path, async || {
-            let answer = client.post(&path, &request).answer().await;
-            if answer.status == 200 { Ok(()) } else { Err(answer.text()) }
+            let response = client.post(&path, &request).answer().await;
+            if response.status == 200 { Ok(()) } else { Err(response.text()) }
         })
         .await;
     }

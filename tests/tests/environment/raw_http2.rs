@@ -1,7 +1,7 @@
 //! Sends a gRPC call as manually encoded HTTP/2 frames, because some clients send requests that no
 //! available library can send.
 
-use mainstay_tests::PATIENCE;
+use mainstay_tests::WAIT_TIMEOUT;
 use tokio::{
     io::{self, AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -32,10 +32,10 @@ pub(crate) struct Call<'a> {
 }
 
 impl Call<'_> {
-    /// Sends the call to `address`. Returns the answer message, or a description of the failure.
+    /// Sends the call to `address`. Returns the response message, or a description of the failure.
     pub(crate) async fn make(&self, address: &str) -> Result<Vec<u8>, String> {
-        let answered = timeout(PATIENCE, self.exchange(address)).await;
-        answered.expect("a call is answered in time").map_err(|error| error.to_string())?
+        let responded = timeout(WAIT_TIMEOUT, self.exchange(address)).await;
+        responded.expect("a call is answered in time").map_err(|error| error.to_string())?
     }
 
     async fn exchange(&self, address: &str) -> io::Result<Result<Vec<u8>, String>> {

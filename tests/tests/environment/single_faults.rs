@@ -9,7 +9,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mainstay_tests::{Client, Cluster, Signal, SmallDisk, Writer, or_skip, outage, until};
+use mainstay_tests::{
+    BackgroundWriter, Client, Cluster, Signal, SmallDisk, or_skip, outage, until,
+};
 use tokio::task::JoinHandle;
 
 use crate::PROGRAM;
@@ -37,12 +39,12 @@ const RENEWALS: usize = 20;
 const DISK_MIB: u64 = 110;
 
 /// A lease that is renewed through one node, even after errors.
-struct Renewed {
+struct RenewedLease {
     renewals: Arc<AtomicUsize>,
     task: JoinHandle<()>,
 }
 
-impl Renewed {
+impl RenewedLease {
     async fn start(client: &Client) -> Self {
         let id = client.grant_lease(LEASE_TTL_MS).await;
         let renewals = Arc::<AtomicUsize>::default();
@@ -54,11 +56,11 @@ impl Renewed {
                 let path = format!("/v1/leases/{id}/keep-alive");
                 let renewal = client.request("POST", &path).timeout_ms(500);
                 match renewal.within(Duration::from_millis(500)).send().await {
-                    Ok(answer) if answer.status == 200 => {
+                    Ok(response) if response.status == 200 => {
                         counter.fetch_add(1, Ordering::Relaxed);
                     }
-                    Ok(answer) => assert_ne!(answer.status, 404, "{}", answer.text()),
-                    Err(_unanswered) => {}
+                    Ok(response) => assert_ne!(response.status, 404, "{}", response.text()),
+                    Err(_no_response) => {}
                 }
             }
         });
@@ -66,7 +68,7 @@ impl Renewed {
     }
 
     /// Waits until the lease has been renewed for longer than its time to live.
-    async fn lives_on(self) {
+    async fn outlives_its_ttl(self) {
         let before = self.renewals.load(Ordering::Relaxed);
         until("a lease that lives on", async || {
             assert!(!self.task.is_finished(), "the lease ended although it was renewed");
@@ -82,21 +84,21 @@ impl Renewed {
 async fn assert_others_serve(cluster: &Cluster, faulty: usize, fault: impl FnOnce()) {
     let healthy = cluster.others(faulty);
     let healthy: Vec<_> = healthy.into_iter().map(|at| cluster[at].client().clone()).collect();
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     let mut leases = Vec::new();
     for client in &healthy {
-        leases.push(Renewed::start(client).await);
+        leases.push(RenewedLease::start(client).await);
     }
     writer.acknowledges(SOME).await;
     fault();
     let lasted = outage(&healthy, Instant::now()).await;
     assert!(lasted < OUTAGE_MAX, "a healthy node took no writes for {lasted:?}");
     for lease in leases {
-        lease.lives_on().await;
+        lease.outlives_its_ttl().await;
     }
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for client in &healthy {
-        ledger.assert_kept_by(client).await;
+        history.assert_kept_by(client).await;
     }
 }
 

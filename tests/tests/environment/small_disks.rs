@@ -15,9 +15,9 @@ const VALUE_BYTES: usize = 1024 * 1024;
 pub(crate) async fn fill(client: &Client, prefix: &str, values_max: usize) -> (usize, Problem) {
     for number in 0..values_max {
         let put = client.put(&format!("{prefix}{number}"), vec![b'v'; VALUE_BYTES]);
-        let answer = put.answer().await;
-        if answer.status != 200 {
-            return (number, answer.expect_problem(503, "read_only"));
+        let response = put.answer().await;
+        if response.status != 200 {
+            return (number, response.expect_problem(503, "read_only"));
         }
     }
     panic!("it takes {values_max} MiB without a word");
@@ -48,8 +48,8 @@ async fn a_disk_full_of_own_data_takes_deletes_and_then_writes_again() {
     let compact = json!({ "revision": now.to_string() });
     client.post("/v1/compact", &compact).answer().await.expect_status(200);
     until("a write into the room that was given back", async || {
-        let answer = client.put("new", vec![b'v'; VALUE_BYTES]).answer().await;
-        if answer.status == 200 { Ok(()) } else { Err(answer.text()) }
+        let response = client.put("new", vec![b'v'; VALUE_BYTES]).answer().await;
+        if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
 }

@@ -32,10 +32,10 @@ async fn a_grpc_request_may_have_any_authority() {
     for authority in [address, &with_scheme, "https://n1:2379", "", "%2Frun%2Fetcd.sock", "n1"] {
         let path = "/etcdserverpb.Maintenance/Status";
         let call = Call { path, authority, message: &[], gzip: false };
-        let answer = call.make(address).await;
+        let response = call.make(address).await;
         assert!(
-            answer.as_ref().is_ok_and(|status| !status.is_empty()),
-            "{authority:?}: {answer:?}"
+            response.as_ref().is_ok_and(|status| !status.is_empty()),
+            "{authority:?}: {response:?}"
         );
     }
 }

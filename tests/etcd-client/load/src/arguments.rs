@@ -33,12 +33,12 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Result<Self, String> {
+    pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<Self, String> {
         let (mut endpoints, mut mode, mut connections) = (Vec::new(), None, None);
         let (mut clients, mut watchers, mut value_size) = (256, 100, 256);
         let (mut keys, mut seconds) = (100_000, 10);
-        while let Some(flag) = words.next() {
-            let value = words.next().ok_or_else(|| format!("{flag} needs a value"))?;
+        while let Some(flag) = args.next() {
+            let value = args.next().ok_or_else(|| format!("{flag} needs a value"))?;
             match &*flag {
                 "--endpoints" => endpoints = value.split(',').map(str::to_owned).collect(),
                 "--mode" => {

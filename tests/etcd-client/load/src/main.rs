@@ -34,8 +34,8 @@ fn main() -> ExitCode {
         })
     });
     match measured {
-        Ok(answer) => {
-            println!("{answer}");
+        Ok(response) => {
+            println!("{response}");
             ExitCode::SUCCESS
         }
         Err(error) => {

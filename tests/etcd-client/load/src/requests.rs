@@ -7,7 +7,7 @@ use etcd_client::{Client, Error};
 use crate::{
     arguments::{Arguments, Mode},
     connect, key,
-    stats::{Clock, Tally},
+    stats::{Clock, Stats},
 };
 
 /// The workload that all clients run.
@@ -27,34 +27,34 @@ impl Work {
     }
 
     /// Runs `count` clients on these connections until their time is over.
-    pub(crate) async fn run(self, connections: &[Client], count: usize) -> Tally {
+    pub(crate) async fn run(self, connections: &[Client], count: usize) -> Stats {
         let running: Vec<_> = (1_u64..)
             .zip(connections.iter().cycle().take(count))
             .map(|(seed, client)| tokio::spawn(self.client(client.clone(), seed)))
             .collect();
-        let mut all = Tally::default();
+        let mut all = Stats::default();
         for client in running {
             all.add(client.await.unwrap_or_default());
         }
         all
     }
 
-    async fn client(self, mut client: Client, seed: u64) -> Tally {
+    async fn client(self, mut client: Client, seed: u64) -> Stats {
         let value = vec![b'v'; self.value_size];
-        let (mut random, mut stats) = (seed, Tally::default());
+        let (mut random, mut stats) = (seed, Stats::default());
         loop {
             let began = Instant::now();
             if began >= self.end {
                 return stats;
             }
             let key = key(pick(&mut random, self.keys));
-            let answered = match self.mode {
-                Mode::Get => client.get(key, None).await.map(|_answer| ()),
+            let responded = match self.mode {
+                Mode::Get => client.get(key, None).await.map(|_response| ()),
                 Mode::Put | Mode::Watch => {
-                    client.put(key, value.clone(), None).await.map(|_answer| ())
+                    client.put(key, value.clone(), None).await.map(|_response| ())
                 }
             };
-            match answered {
+            match responded {
                 Ok(()) => stats.took(began.elapsed()),
                 Err(_refused) => stats.failed += 1,
             }

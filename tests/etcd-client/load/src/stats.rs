@@ -1,4 +1,4 @@
-//! Counts the answers, and measures their latencies and the CPU time of the generator.
+//! Counts the responses, and measures their latencies and the CPU time of the generator.
 
 use std::{
     fs, io,
@@ -7,16 +7,16 @@ use std::{
 
 use etcd_client::Error;
 
-/// The answers of one client, or of all.
+/// The responses of one client, or of all.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct Stats {
     latencies_us: Vec<u32>,
     pub(crate) failed: u64,
     /// The number of expected events that were not received.
     pub(crate) missing: u64,
 }
 
-impl Tally {
+impl Stats {
     pub(crate) fn took(&mut self, latency: Duration) {
         self.latencies_us.push(u32::try_from(latency.as_micros()).unwrap_or(u32::MAX));
     }

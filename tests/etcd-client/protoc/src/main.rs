@@ -27,15 +27,15 @@ fn main() -> ExitCode {
     }
 }
 
-fn call(mut words: impl Iterator<Item = OsString>) -> Result<Call, Box<dyn Error>> {
+fn call(mut args: impl Iterator<Item = OsString>) -> Result<Call, Box<dyn Error>> {
     let mut call = Call::default();
-    while let Some(word) = words.next() {
+    while let Some(word) = args.next() {
         let text = word.to_string_lossy();
         match &*text {
             "--include_imports" => call.imports = true,
             "--include_source_info" => call.source_info = true,
-            "-o" => call.output = Some(words.next().ok_or("-o wants a file")?.into()),
-            "-I" => call.folders.push(words.next().ok_or("-I wants a folder")?.into()),
+            "-o" => call.output = Some(args.next().ok_or("-o wants a file")?.into()),
+            "-I" => call.folders.push(args.next().ok_or("-I wants a folder")?.into()),
             flag if flag.starts_with('-') => return Err(format!("{flag} is not known").into()),
             _file => call.files.push(word.into()),
         }

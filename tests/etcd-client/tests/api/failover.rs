@@ -39,7 +39,7 @@ async fn a_client_of_all_nodes_goes_on_when_leaders_die() {
         let revision = put.header().expect("has a header").revision();
         assert!(revision > last, "{revision} after {last}");
         last = revision;
-        // A linearizable read includes all acknowledged writes, whichever node answers.
+        // A linearizable read includes all acknowledged writes, whichever node responds.
         let read = until("a read", async || {
             let read = client.get(key.as_str(), None).await;
             read.inspect_err(|error| assert!(passes(error), "{error:?}"))

@@ -8,15 +8,15 @@ use tonic::Code;
 
 use crate::{client, cluster, pair, refusal};
 
-/// The revision in an answer.
+/// The revision in a response.
 macro_rules! revision {
-    ($answer:expr) => {
-        $answer.header().expect("has a header").revision()
+    ($response:expr) => {
+        $response.header().expect("has a header").revision()
     };
 }
 
-fn pairs(answer: &GetResponse) -> Vec<(&str, &str)> {
-    answer.kvs().iter().map(pair).collect()
+fn pairs(response: &GetResponse) -> Vec<(&str, &str)> {
+    response.kvs().iter().map(pair).collect()
 }
 
 async fn get(client: &mut Client, key: &str, options: GetOptions) -> GetResponse {

@@ -77,20 +77,20 @@ async fn a_lease_that_is_kept_alive_outlives_those_that_are_not() {
     client.put("kept", "v", Some(PutOptions::new().with_lease(kept))).await.expect("is written");
     // The keep-alive stream uses one node, as in a real program.
     let mut keeping = client_of(&cluster, &[1]).await;
-    let (mut keeper, mut answers) = keeping.lease_keep_alive(kept).await.expect("is kept");
+    let (mut keeper, mut responses) = keeping.lease_keep_alive(kept).await.expect("is kept");
     assert_eq!(keeper.id(), kept);
     // At least six seconds by the clock that determines the expiry of leases.
     for number in 0..6 {
         a_lease_ends(&mut client, &format!("short/{number}")).await;
         keeper.keep_alive().await.expect("is asked");
-        let answer = in_time("an answer", answers.message()).await;
-        let answer = answer.expect("goes on").expect("has not ended");
-        assert_eq!((answer.id(), answer.ttl()), (kept, 5));
+        let response = in_time("an answer", responses.message()).await;
+        let response = response.expect("goes on").expect("has not ended");
+        assert_eq!((response.id(), response.ttl()), (kept, 5));
     }
     assert_eq!(client.get("kept", None).await.expect("is read").kvs().len(), 1);
     client.lease_revoke(kept).await.expect("is revoked");
-    // The stream stays open, and the answer shows that the lease has ended.
+    // The stream stays open, and the response shows that the lease has ended.
     keeper.keep_alive().await.expect("is asked");
-    let answer = in_time("an answer", answers.message()).await;
-    assert_eq!(answer.expect("goes on").expect("has not ended").ttl(), 0);
+    let response = in_time("an answer", responses.message()).await;
+    assert_eq!(response.expect("goes on").expect("has not ended").ttl(), 0);
 }

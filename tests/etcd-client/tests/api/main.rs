@@ -17,7 +17,7 @@ mod watches;
 use std::{env, error::Error as _};
 
 use etcd_client::{Client, Error, KeyValue};
-use mainstay_tests::{Cluster, PATIENCE};
+use mainstay_tests::{Cluster, WAIT_TIMEOUT};
 use tonic::Code;
 
 /// Starts three nodes of the program under test.
@@ -39,18 +39,18 @@ async fn client(cluster: &Cluster) -> Client {
 
 /// Awaits a future, with a timeout.
 async fn in_time<T>(what: &str, comes: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(PATIENCE, comes).await {
+    match tokio::time::timeout(WAIT_TIMEOUT, comes).await {
         Ok(came) => came,
-        Err(_late) => panic!("waited {} s for {what}", PATIENCE.as_secs()),
+        Err(_late) => panic!("waited {} s for {what}", WAIT_TIMEOUT.as_secs()),
     }
 }
 
 /// The status code and message of an error from a node.
-fn refusal<T>(answer: Result<T, Error>) -> (Code, String) {
-    match answer {
+fn refusal<T>(response: Result<T, Error>) -> (Code, String) {
+    match response {
         Err(Error::GRpcStatus(status)) => (status.code(), status.message().to_owned()),
         Err(other) => panic!("no node said this: {other}"),
-        Ok(_answer) => panic!("was not refused"),
+        Ok(_response) => panic!("was not refused"),
     }
 }
 

@@ -127,9 +127,9 @@ impl Watcher {
                 None => self.begin().await,
             };
             match in_time("a message", stream.message()).await {
-                Ok(Some(answer)) => {
-                    assert!(!answer.canceled(), "{answer:?}");
-                    answer.events().iter().for_each(|event| self.take(event));
+                Ok(Some(response)) => {
+                    assert!(!response.canceled(), "{response:?}");
+                    response.events().iter().for_each(|event| self.take(event));
                     self.stream = Some(stream);
                 }
                 Ok(None) => {}

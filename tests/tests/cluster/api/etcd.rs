@@ -15,7 +15,7 @@ use mainstay_etcd_protocol::etcdserverpb::{
     kv_client::KvClient, lease_client::LeaseClient, maintenance_client::MaintenanceClient,
     watch_client::WatchClient, watch_request::RequestUnion,
 };
-use mainstay_tests::{Cluster, PATIENCE, until};
+use mainstay_tests::{Cluster, WAIT_TIMEOUT, until};
 use tonic::{Code, Request, Status, Streaming, body::Body, metadata::MetadataValue};
 
 use crate::{PROGRAM, monitoring::metrics::metric};
@@ -62,7 +62,7 @@ impl Api {
         key: &'static str,
         start_revision: i64,
     ) -> Streaming<WatchResponse> {
-        let request = Request::new(asked(key, start_revision));
+        let request = Request::new(watch_request(key, start_revision));
         self.watch.watch(request).await.expect("is a stream").into_inner()
     }
 
@@ -71,7 +71,7 @@ impl Api {
         &mut self,
         key: &'static str,
     ) -> Result<Streaming<WatchResponse>, Status> {
-        let mut request = Request::new(asked(key, 0));
+        let mut request = Request::new(watch_request(key, 0));
         wants_leader(&mut request);
         Ok(self.watch.watch(request).await?.into_inner())
     }
@@ -88,7 +88,7 @@ fn wants_leader<T>(request: &mut Request<T>) {
 
 /// The requests of a stream with one watch. The request stream stays open, because closing it would
 /// end the watch.
-fn asked(
+fn watch_request(
     key: &'static str,
     start_revision: i64,
 ) -> impl Stream<Item = WatchRequest> + Send + 'static {
@@ -144,7 +144,7 @@ async fn an_etcd_watch_of_a_follower_misses_nothing_while_the_leader_dies() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let [one, other] = cluster.others(leader)[..] else { panic!("three nodes") };
-    let mut answers = Api::of(&cluster, one).watch_from("k", 1).await;
+    let mut responses = Api::of(&cluster, one).watch_from("k", 1).await;
     let mut writer = Api::of(&cluster, other);
     let mut written = Vec::new();
     for number in 0..200 {
@@ -158,18 +158,18 @@ async fn an_etcd_watch_of_a_follower_misses_nothing_while_the_leader_dies() {
         }
     }
     let last = until("a last write", async || writer.put("k", "last".to_owned()).await).await;
-    let (mut told, mut revision) = (Vec::new(), 0);
+    let (mut reported, mut revision) = (Vec::new(), 0);
     while revision < last.revision {
-        let answer = tokio::time::timeout(Duration::from_secs(30), answers.message()).await;
-        let answer = answer.expect("comes in time").expect("goes on").expect("has not ended");
-        for event in answer.events {
+        let response = tokio::time::timeout(Duration::from_secs(30), responses.message()).await;
+        let response = response.expect("comes in time").expect("goes on").expect("has not ended");
+        for event in response.events {
             let pair = event.kv.expect("has a pair");
             assert!(pair.mod_revision > revision, "out of order or twice");
             revision = pair.mod_revision;
-            told.push(String::from_utf8(pair.value.to_vec()).expect("is text"));
+            reported.push(String::from_utf8(pair.value.to_vec()).expect("is text"));
         }
     }
-    let missed: Vec<_> = written.iter().filter(|value| !told.contains(value)).collect();
+    let missed: Vec<_> = written.iter().filter(|value| !reported.contains(value)).collect();
     assert!(missed.is_empty() && written.len() > 100, "{missed:?} of {}", written.len());
 }
 
@@ -197,13 +197,13 @@ async fn calls_that_require_a_leader_fail_when_there_is_none() {
     };
     let no_leader = (Code::Unavailable, "etcdserver: no leader");
     assert_eq!((ended.code(), ended.message()), no_leader);
-    let ended = tokio::time::timeout(PATIENCE, renewals.message()).await;
+    let ended = tokio::time::timeout(WAIT_TIMEOUT, renewals.message()).await;
     let ended = ended.expect("an idle stream ends, too").expect_err("there is no leader");
     assert_eq!((ended.code(), ended.message()), no_leader);
     let created = kept.message().await.expect("goes on").expect("has not ended");
     assert!(created.created, "{created:?}");
-    let told = kept.message().await.expect("goes on").expect("has not ended");
-    assert_eq!(told.events.len(), 1);
+    let reported = kept.message().await.expect("goes on").expect("has not ended");
+    assert_eq!(reported.events.len(), 1);
     let refused = api.watch_with_leader("k").await.expect_err("there is none");
     assert_eq!((refused.code(), refused.message()), no_leader);
     let mut request = Request::new(range("k", true));
@@ -278,13 +278,14 @@ async fn a_watch_counts_as_handled_when_it_ends() {
     let labels = r#"grpc_type="bidi_stream",grpc_service="etcdserverpb.Watch",grpc_method="Watch""#;
     let started = format!("grpc_server_started_total{{{labels}}}");
     let cancelled = format!(r#"grpc_server_handled_total{{{labels},grpc_code="Canceled"}}"#);
-    let mut request = Request::new(asked("k", 0));
+    let mut request = Request::new(watch_request("k", 0));
     let end = request.cancellation_handle();
-    let answers = Api::of(&cluster, 0).watch.watch(request).await.expect("is a stream");
-    answers.into_inner().next().await.expect("the watch is created").expect("is an answer");
+    let responses = Api::of(&cluster, 0).watch.watch(request).await.expect("is a stream");
+    responses.into_inner().next().await.expect("the watch is created").expect("is an answer");
     let counts = async || (metric(client, &started).await, metric(client, &cancelled).await);
     assert_eq!(counts().await, (1.0, 0.0));
-    // The call does not end when the answers are dropped, since its stream of requests stays open.
+    // The call does not end when the responses are dropped, since its stream of requests stays
+    // open.
     end.cancel();
     until("the end of the stream", async || match counts().await {
         (1.0, 1.0) => Ok(()),
@@ -315,8 +316,8 @@ async fn enabling_authentication_makes_watchers_log_in_and_an_option_opens_the_m
         (1, "/v3/cluster/member/list", &nothing, true),
         (0, "/v3/cluster/member/list", &nothing, false),
     ] {
-        let answer = cluster[at].client().post(path, body).answer().await;
-        assert_eq!(answer.status == 200, is_served, "{path}: {}", answer.text());
+        let response = cluster[at].client().post(path, body).answer().await;
+        assert_eq!(response.status == 200, is_served, "{path}: {}", response.text());
     }
     until("the advice", async || {
         let log = cluster[0].log();

@@ -1,8 +1,8 @@
-//! Tests for retried writes whose first answer was lost: each takes effect once.
+//! Tests for retried writes whose first response was lost: each takes effect once.
 
 use std::time::Duration;
 
-use mainstay_tests::{Answer, Client, Cluster, Request, until};
+use mainstay_tests::{Client, Cluster, Request, Response, until};
 use tokio::task::JoinSet;
 
 use crate::PROGRAM;
@@ -11,17 +11,17 @@ use crate::PROGRAM;
 const WRITES: u64 = 48;
 
 /// Retries a write on one node after the other until it succeeds.
-async fn repeated(clients: &[Client], request: impl Fn(&Client) -> Request) -> Answer {
+async fn repeated(clients: &[Client], request: impl Fn(&Client) -> Request) -> Response {
     until("an answer to a repeated write", async || {
         let mut last = String::new();
         for client in clients {
             match request(client).within(Duration::from_secs(6)).send().await {
-                Ok(answer) if answer.status == 200 => return Ok(answer),
-                Ok(answer) => {
-                    let problem = answer.problem();
-                    let status = answer.status;
+                Ok(response) if response.status == 200 => return Ok(response),
+                Ok(response) => {
+                    let problem = response.problem();
+                    let status = response.status;
                     assert!(matches!(status, 429 | 503 | 504), "{status}: {problem:?}");
-                    last = answer.text();
+                    last = response.text();
                 }
                 Err(error) => last = error.to_string(),
             }
@@ -32,7 +32,7 @@ async fn repeated(clients: &[Client], request: impl Fn(&Client) -> Request) -> A
 }
 
 /// Sends `WRITES` requests to all nodes concurrently, kills the leader meanwhile, retries each
-/// request until it is answered, and then repeats it on every node.
+/// request until it is served, and then repeats it on every node.
 async fn writes_survive_a_leader_change(
     cluster: &mut Cluster,
     request: impl Fn(&Client, u64) -> Request,
@@ -43,9 +43,9 @@ async fn writes_survive_a_leader_change(
     for (number, client) in (1..=WRITES).zip(clients.iter().cycle()) {
         on_their_way.spawn(request(client, number).within(Duration::from_secs(6)).send());
     }
-    // After the first answer, the others are in progress.
-    let answered = on_their_way.join_next().await.expect("there are writes");
-    answered.expect("sending does not panic").expect("all nodes are there");
+    // After the first response, the others are in progress.
+    let responded = on_their_way.join_next().await.expect("there are writes");
+    responded.expect("sending does not panic").expect("all nodes are there");
     cluster[leader].kill().await;
     on_their_way.join_all().await;
 
@@ -55,7 +55,7 @@ async fn writes_survive_a_leader_change(
     for number in 1..=WRITES {
         first.push(repeated(&survivors, |client| request(client, number)).await);
     }
-    let is_repeated = |answer: &Answer| answer.header("Mainstay-Repeated") == "true";
+    let is_repeated = |response: &Response| response.header("Mainstay-Repeated") == "true";
     assert!(first.iter().any(is_repeated), "no write was on its way when the leader died");
 
     cluster.start(leader);

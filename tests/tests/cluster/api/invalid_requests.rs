@@ -11,7 +11,7 @@ const KEY_MAX: usize = 8 * 1024;
 /// The maximum length of a value in bytes: 1.5 MiB.
 const VALUE_MAX: usize = 1_536 * 1024;
 
-/// An invalid request and the expected answer. The description must contain all of `words`.
+/// An invalid request and the expected response. The description must contain all of `words`.
 struct Case {
     name: &'static str,
     request: Request,
@@ -25,7 +25,7 @@ fn case(name: &'static str, request: Request, status: u16, code: &'static str) -
 }
 
 impl Case {
-    fn says(mut self, words: &[&'static str]) -> Self {
+    fn mentions(mut self, words: &[&'static str]) -> Self {
         self.words.extend(words);
         self
     }
@@ -47,26 +47,24 @@ fn keys(client: &Client) -> Vec<Case> {
         case("an empty key, written", client.request("PUT", "/v1/kv/").body("v"), 400, "key_empty"),
         case("an empty key, read", client.request("GET", "/v1/kv/"), 400, "key_empty"),
         case("an empty key, deleted", client.request("DELETE", "/v1/kv/"), 400, "key_empty"),
-        case("an oversized key", client.put(&long, "v"), 400, "key_too_large").says(&["8192"]),
+        case("an oversized key", client.put(&long, "v"), 400, "key_too_large").mentions(&["8192"]),
         case("an oversized value", client.put("k", vec![b'v'; VALUE_MAX + 1]), 413, "too_large")
-            .says(&["1572864"]),
+            .mentions(&["1572864"]),
         case("a body far too large", client.put("k", vec![b'v'; 8 * VALUE_MAX]), 413, "too_large"),
         case("a stray percent", client.request("GET", "/v1/kv/a%zz"), 400, "bad_request")
-            .says(&["%"]),
+            .mentions(&["%"]),
         case("an unknown parameter", path("?revison=1"), 400, "bad_parameter")
-            .says(&["revison", "revision"]),
+            .mentions(&["revison", "revision"]),
         case("a parameter twice", path("?revision=1&revision=2"), 400, "bad_parameter")
-            .says(&["revision", "twice"]),
+            .mentions(&["revision", "twice"]),
         case("a revision in words", path("?revision=seven"), 400, "bad_parameter")
-            .says(&["revision"]),
-        case("a negative revision", path("?revision=-1"), 400, "bad_parameter").says(&["revision"]),
-        case("an unknown consistency", path("?consistency=fast"), 400, "bad_parameter").says(&[
-            "consistency",
-            "linearizable",
-            "stale",
-        ]),
+            .mentions(&["revision"]),
+        case("a negative revision", path("?revision=-1"), 400, "bad_parameter")
+            .mentions(&["revision"]),
+        case("an unknown consistency", path("?consistency=fast"), 400, "bad_parameter")
+            .mentions(&["consistency", "linearizable", "stale"]),
         case("a future revision", path("?revision=999999999"), 400, "future_revision")
-            .says(&["999999999"]),
+            .mentions(&["999999999"]),
         case("a compacted revision", path("?revision=1"), 410, "compacted"),
         case("no such key", client.get("nobody"), 404, "not_found"),
         case(
@@ -75,14 +73,14 @@ fn keys(client: &Client) -> Vec<Case> {
             404,
             "lease_not_found",
         )
-        .says(&["12345"]),
+        .mentions(&["12345"]),
         case(
             "a lease in words",
             client.request("PUT", "/v1/kv/k?lease=mine").body("v"),
             400,
             "bad_parameter",
         )
-        .says(&["lease"]),
+        .mentions(&["lease"]),
     ]
 }
 
@@ -94,18 +92,18 @@ fn headers(client: &Client) -> Vec<Case> {
         case("an existing key, created", put("If-None-Match", "*"), 409, "exists"),
         case("another revision", put("If-Match", "\"1\""), 412, "compare_failed"),
         case("a revision without quotes", put("If-Match", "1"), 400, "bad_header")
-            .says(&["If-Match"]),
+            .mentions(&["If-Match"]),
         case("an unknown condition", put("Mainstay-If-Version", "1"), 400, "bad_header")
-            .says(&["mainstay-if-version"]),
+            .mentions(&["mainstay-if-version"]),
         case("a timeout of nothing", put("Mainstay-Timeout-Ms", "0"), 400, "bad_header")
-            .says(&["Mainstay-Timeout-Ms", "60000"]),
+            .mentions(&["Mainstay-Timeout-Ms", "60000"]),
         case("an empty idempotency key", put("Idempotency-Key", ""), 400, "bad_header")
-            .says(&["Idempotency-Key", "64"]),
+            .mentions(&["Idempotency-Key", "64"]),
         case("a long idempotency key", put("Idempotency-Key", &long), 400, "bad_header")
-            .says(&["Idempotency-Key", "64"]),
+            .mentions(&["Idempotency-Key", "64"]),
         case("a used idempotency key", put("Idempotency-Key", "used"), 422, "key_reused"),
         case("a session without a number", put("Mainstay-Session", "1"), 400, "bad_header")
-            .says(&["Mainstay-Session-Number"]),
+            .mentions(&["Mainstay-Session-Number"]),
         case("an unknown session", client.put("k", "new").session("999", 1), 409, "session_ended"),
     ]
 }
@@ -114,31 +112,32 @@ fn headers(client: &Client) -> Vec<Case> {
 fn routes(client: &Client) -> Vec<Case> {
     let get = |path: &str| client.request("GET", path);
     vec![
-        case("an unknown route", get("/v1/kvs"), 404, "unknown_route").says(&["/v1/kvs"]),
+        case("an unknown route", get("/v1/kvs"), 404, "unknown_route").mentions(&["/v1/kvs"]),
         case("an unknown method", client.request("PATCH", "/v1/kv/k"), 405, "method_not_allowed")
-            .says(&["PATCH"]),
-        case("a method of another route", get("/v1/txn"), 405, "method_not_allowed").says(&["GET"]),
+            .mentions(&["PATCH"]),
+        case("a method of another route", get("/v1/txn"), 405, "method_not_allowed")
+            .mentions(&["GET"]),
         case("a page of nothing", get("/v1/kv?prefix=a&limit=0"), 400, "bad_parameter")
-            .says(&["limit", "10000"]),
+            .mentions(&["limit", "10000"]),
         case("a page of everything", get("/v1/kv?prefix=a&limit=10001"), 400, "bad_parameter")
-            .says(&["limit", "10000"]),
+            .mentions(&["limit", "10000"]),
         case("a broken cursor", get("/v1/kv?prefix=a&cursor=abc"), 400, "bad_parameter")
-            .says(&["cursor"]),
+            .mentions(&["cursor"]),
         case("a broken flag", get("/v1/kv?prefix=a&keys_only=maybe"), 400, "bad_parameter")
-            .says(&["keys_only"]),
+            .mentions(&["keys_only"]),
         case("broken base64", get("/v1/kv?prefix_base64=!!!"), 400, "bad_parameter")
-            .says(&["prefix_base64", "base64"]),
+            .mentions(&["prefix_base64", "base64"]),
         case("a page of the future", get("/v1/kv?revision=999999999"), 400, "future_revision"),
         case("a page of the past", get("/v1/kv?revision=1"), 410, "compacted"),
         case("too many elections", get("/v1/failure-detector?limit=1001"), 400, "bad_parameter")
-            .says(&["limit", "1000"]),
+            .mentions(&["limit", "1000"]),
         case("a watch of nothing", get("/v1/watch"), 400, "bad_parameter"),
         case("a watch with a wrong filter", get("/v1/watch?key=k&filter=no"), 400, "bad_parameter")
-            .says(&["filter", "no_put"]),
+            .mentions(&["filter", "no_put"]),
         case("a watch in a hurry", get("/v1/watch?key=k&progress_ms=1"), 400, "bad_parameter")
-            .says(&["progress_ms", "100"]),
+            .mentions(&["progress_ms", "100"]),
         case("a watch from a word", get("/v1/watch?key=k&from_revision=x"), 400, "bad_parameter")
-            .says(&["from_revision"]),
+            .mentions(&["from_revision"]),
     ]
 }
 
@@ -151,18 +150,18 @@ fn documents(client: &Client) -> Vec<Case> {
     let nested = |inside: Value| json!({"txn": {"success": [inside]}});
     vec![
         case("malformed JSON", post("/v1/txn", "{\n  \"success\": [}"), 400, "malformed_json")
-            .says(&["line 2", "column"]),
+            .mentions(&["line 2", "column"]),
         case("half a document", post("/v1/txn", "{\"success\": ["), 400, "malformed_json")
-            .says(&["line 1"]),
+            .mentions(&["line 1"]),
         case("an unknown field", post("/v1/txn", "{\"sucess\": []}"), 400, "malformed_json")
-            .says(&["sucess"]),
+            .mentions(&["sucess"]),
         case(
             "a list for a number",
             post("/v1/compact", "{\"revision\": [7]}"),
             400,
             "malformed_json",
         ),
-        case("129 operations", txn(client, &many), 400, "too_many_operations").says(&["128"]),
+        case("129 operations", txn(client, &many), 400, "too_many_operations").mentions(&["128"]),
         case(
             "the same key twice",
             txn(client, &[put_operation("twice"), put_operation("twice")]),
@@ -234,7 +233,7 @@ fn documents(client: &Client) -> Vec<Case> {
 }
 
 /// Leadership transfers in a cluster of one node.
-fn leaders(client: &Client) -> Vec<Case> {
+fn transfers(client: &Client) -> Vec<Case> {
     vec![
         case(
             "a leader that is none of the members",
@@ -242,35 +241,35 @@ fn leaders(client: &Client) -> Vec<Case> {
             404,
             "unknown_member",
         )
-        .says(&["nobody", "n1", "the leader stays"]),
+        .mentions(&["nobody", "n1", "the leader stays"]),
         case(
             "another leader where there is nobody else",
             client.request("POST", "/v1/cluster/leader"),
             409,
             "no_candidate",
         )
-        .says(&["the leader stays"]),
+        .mentions(&["the leader stays"]),
         case(
             "a leader by two names",
             client.post("/v1/cluster/leader", &json!({"to": ["n1", "n2"]})),
             400,
             "malformed_json",
         )
-        .says(&["name", "id"]),
+        .mentions(&["name", "id"]),
         case(
             "a change of leader with an idempotency key",
             client.request("POST", "/v1/cluster/leader").key("once"),
             400,
             "bad_header",
         )
-        .says(&["Idempotency-Key"]),
+        .mentions(&["Idempotency-Key"]),
     ]
 }
 
 /// All pairs and the revision, as text.
 async fn everything(client: &Client) -> String {
-    let answer = client.request("GET", "/v1/kv?prefix=").answer().await;
-    answer.expect_status(200).text()
+    let response = client.request("GET", "/v1/kv?prefix=").answer().await;
+    response.expect_status(200).text()
 }
 
 #[tokio::test]
@@ -286,30 +285,33 @@ async fn a_bad_request_gets_a_status_a_code_a_sentence_and_changes_nothing() {
     let before = everything(client).await;
 
     let mut wrong = Vec::new();
-    let cases = [keys(client), headers(client), routes(client), documents(client), leaders(client)];
+    let cases =
+        [keys(client), headers(client), routes(client), documents(client), transfers(client)];
     for case in cases.into_iter().flatten() {
-        let answer = match case.request.send().await {
-            Ok(answer) => answer,
+        let response = match case.request.send().await {
+            Ok(response) => response,
             Err(error) => {
                 wrong.push(format!("{}: {error}", case.name));
                 continue;
             }
         };
-        let Some(problem) = answer.problem() else {
-            wrong.push(format!("{}: {} {}", case.name, answer.status, answer.text()));
+        let Some(problem) = response.problem() else {
+            wrong.push(format!("{}: {} {}", case.name, response.status, response.text()));
             continue;
         };
-        let is_right = answer.status == case.status
+        let is_right = response.status == case.status
             && problem.status == u64::from(case.status)
             && problem.code == case.code
             && problem.took_effect == "no"
             && !problem.detail.is_empty()
             && case.words.iter().all(|word| problem.detail.contains(word))
-            && (case.status != 405 || !answer.header("Allow").is_empty());
+            && (case.status != 405 || !response.header("Allow").is_empty());
         if !is_right {
             let wanted = format!("{} {} {:?}", case.status, case.code, case.words);
-            wrong
-                .push(format!("{}: wanted {wanted}, got {} {problem:?}", case.name, answer.status));
+            wrong.push(format!(
+                "{}: wanted {wanted}, got {} {problem:?}",
+                case.name, response.status
+            ));
         }
         let after = everything(client).await;
         assert_eq!(after, before, "{} changed something", case.name);
@@ -330,8 +332,8 @@ async fn requests_just_within_the_limits_are_accepted() {
         assert_eq!(read.expect_status(200).body.len(), VALUE_MAX);
     }
     let many: Vec<_> = (0..128).map(|number| put_operation(&format!("many/{number}"))).collect();
-    let answer = txn(client, &many).answer().await;
-    assert_eq!(answer.expect_status(200).json()["succeeded"], true);
+    let response = txn(client, &many).answer().await;
+    assert_eq!(response.expect_status(200).json()["succeeded"], true);
     assert_eq!(client.pairs("many/").await.len(), 128);
 }
 
@@ -347,9 +349,9 @@ async fn a_connection_that_speaks_no_http_is_closed_and_the_node_goes_on() {
         let mut stream = tokio::net::TcpStream::connect(&address).await.expect("connects");
         stream.write_all(garbage).await.expect("sends");
         stream.shutdown().await.ok();
-        let mut answer = Vec::new();
-        let read = stream.read_to_end(&mut answer);
-        let ended = tokio::time::timeout(mainstay_tests::PATIENCE, read).await;
+        let mut response = Vec::new();
+        let read = stream.read_to_end(&mut response);
+        let ended = tokio::time::timeout(mainstay_tests::WAIT_TIMEOUT, read).await;
         assert!(ended.is_ok(), "the connection stays open");
     }
     cluster[0].client().get("harness/serves").answer().await.expect_status(200);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use mainstay_tests::{Client, Cluster, Message, PATIENCE, ResumingWatch, Watch, until};
+use mainstay_tests::{Client, Cluster, Message, ResumingWatch, WAIT_TIMEOUT, Watch, until};
 use serde_json::Value;
 
 use crate::PROGRAM;
@@ -19,16 +19,16 @@ async fn put_leased(client: &Client, key: &str, lease: &str) -> u64 {
     request.answer().await.expect_status(200).revision()
 }
 
-/// The lease as reported by the first node that answers.
+/// The lease as reported by the first node that responses.
 async fn lease(clients: &[Client], id: &str) -> Value {
     until("a look at the lease", async || {
         let mut last = String::new();
         for client in clients {
             let request = client.request("GET", &format!("/v1/leases/{id}"));
             match request.within(Duration::from_secs(3)).send().await {
-                Ok(answer) if answer.status == 200 => return Ok(answer.json()),
-                Ok(answer) if answer.status == 404 => panic!("it is gone: {}", answer.text()),
-                Ok(answer) => last = answer.text(),
+                Ok(response) if response.status == 200 => return Ok(response.json()),
+                Ok(response) if response.status == 404 => panic!("it is gone: {}", response.text()),
+                Ok(response) => last = response.text(),
                 Err(error) => last = error.to_string(),
             }
         }
@@ -62,8 +62,8 @@ async fn a_lease_is_not_restarted_by_an_election_and_its_keys_go_once_and_in_tim
     cluster[leader].kill().await;
     let killed = Instant::now();
     until("a write after the election", async || match survivors[0].put("x", "y").send().await {
-        Ok(answer) if answer.status == 200 => Ok(()),
-        Ok(answer) => Err(answer.text()),
+        Ok(response) if response.status == 200 => Ok(()),
+        Ok(response) => Err(response.text()),
         Err(error) => Err(error.to_string()),
     })
     .await;
@@ -72,8 +72,8 @@ async fn a_lease_is_not_restarted_by_an_election_and_its_keys_go_once_and_in_tim
     assert!(left_ms < 3_000, "the election gave the lease {left_ms} ms");
 
     let deleted_at = until("the end of the lease", async || {
-        let answer = survivors[1].get("lease/a").answer().await;
-        if answer.status == 404 { Ok(Instant::now()) } else { Err(answer.text()) }
+        let response = survivors[1].get("lease/a").answer().await;
+        if response.status == 404 { Ok(Instant::now()) } else { Err(response.text()) }
     })
     .await;
     let lived = deleted_at - granted;
@@ -113,11 +113,11 @@ async fn keys_stay_while_their_lease_is_kept_alive_across_leader_changes() {
             for client in &clients {
                 let path = format!("/v1/leases/{id}/keep-alive");
                 match client.request("POST", &path).within(Duration::from_secs(2)).send().await {
-                    Ok(answer) if answer.status == 200 => return Ok(()),
-                    Ok(answer) if answer.status == 404 => {
-                        panic!("the lease ended: {}", answer.text())
+                    Ok(response) if response.status == 200 => return Ok(()),
+                    Ok(response) if response.status == 404 => {
+                        panic!("the lease ended: {}", response.text())
                     }
-                    Ok(answer) => last = answer.text(),
+                    Ok(response) => last = response.text(),
                     Err(error) => last = error.to_string(),
                 }
             }
@@ -141,7 +141,7 @@ async fn keys_stay_while_their_lease_is_kept_alive_across_leader_changes() {
     assert_eq!((gone.events.len(), gone.events[0].kind.as_str()), (1, "delete"));
     let after = cluster[2].client().put("other", "1").answer().await.revision();
     loop {
-        match watch.next(PATIENCE).await.expect("the watch goes on") {
+        match watch.next(WAIT_TIMEOUT).await.expect("the watch goes on") {
             Message::Progress { revision } if revision >= after => break,
             Message::Progress { .. } => {}
             other => panic!("the key was gone already: {other:?}"),

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use mainstay_tests::{Cluster, Observer, Writer, assert_never_back, until};
+use mainstay_tests::{BackgroundReader, BackgroundWriter, Cluster, assert_monotonic_reads, until};
 
 use crate::PROGRAM;
 
@@ -11,27 +11,27 @@ const LOAD: usize = 8;
 const SOME: usize = 200;
 
 #[tokio::test]
-async fn linearizable_reads_never_go_back_whichever_node_answers() {
+async fn linearizable_reads_never_go_back_whichever_node_responds() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let clients = cluster.clients();
-    let writer = Writer::start(&clients, "load", LOAD);
+    let writer = BackgroundWriter::start(&clients, "load", LOAD);
     let keys: Vec<_> = (0..LOAD).map(|number| writer.overwritten_key(number)).collect();
-    let observer = Observer::start(&clients, &keys);
+    let reader = BackgroundReader::start(&clients, &keys);
     for _round in 0..2 {
         writer.acknowledges(SOME).await;
         let leader = cluster.leader().await;
         cluster[leader].kill().await;
         for at in cluster.others(leader) {
-            observer.reads(at, SOME).await;
+            reader.reads(at, SOME).await;
         }
         cluster.start(leader);
         cluster.serves().await;
-        // A node that has just replayed its log must catch up before it answers.
-        observer.reads(leader, SOME).await;
+        // A node that has just replayed its log must catch up before it responds.
+        reader.reads(leader, SOME).await;
     }
-    let ledger = writer.stop().await;
-    let observations = observer.stop().await;
-    assert_never_back(&observations, &ledger);
+    let history = writer.stop().await;
+    let observations = reader.stop().await;
+    assert_monotonic_reads(&observations, &history);
 }
 
 #[tokio::test]
@@ -46,8 +46,8 @@ async fn stale_reads_say_how_stale_they_are_and_go_on_without_a_quorum() {
     assert_eq!(fresh.expect_status(200).header("Mainstay-Staleness-Ms"), "", "it is linearizable");
     let bounded = until("a stale read with its age", async || {
         let read = follower.get_stale("k").answer().await;
-        let said = read.header("Mainstay-Staleness-Ms").parse::<u64>();
-        said.map_err(|_error| format!("{:?} {}", read.headers, read.text()))
+        let printed = read.header("Mainstay-Staleness-Ms").parse::<u64>();
+        printed.map_err(|_error| format!("{:?} {}", read.headers, read.text()))
     })
     .await;
     assert!(bounded < 5_000, "a follower of a living leader is {bounded} ms behind");
@@ -71,30 +71,34 @@ async fn stale_reads_say_how_stale_they_are_and_go_on_without_a_quorum() {
 
     let stale = follower.get_stale("k").answer().await;
     assert_eq!(stale.expect_status(200).text(), "v");
-    let said = stale.header("Mainstay-Staleness-Ms");
-    let ms = said.parse::<u64>();
-    assert!(said == "unknown" || ms.as_ref().is_ok_and(|ms| *ms >= 1_000), "it says {said:?}");
+    let printed = stale.header("Mainstay-Staleness-Ms");
+    let ms = printed.parse::<u64>();
+    assert!(
+        printed == "unknown" || ms.as_ref().is_ok_and(|ms| *ms >= 1_000),
+        "it says {printed:?}"
+    );
     let page = follower.request("GET", "/v1/kv?prefix=k&consistency=stale").answer().await;
     assert_ne!(page.expect_status(200).header("Mainstay-Staleness-Ms"), "");
     // The health endpoint reports that stale reads are served and writes are not.
     until("a degraded node", async || {
         let health = follower.request("GET", "/health").answer().await;
         let health = health.expect_status(200).json();
-        let told = (health["status"].as_str(), health["health"].as_str());
-        if told == (Some("degraded"), Some("false")) { Ok(()) } else { Err(health) }
+        let reported = (health["status"].as_str(), health["health"].as_str());
+        if reported == (Some("degraded"), Some("false")) { Ok(()) } else { Err(health) }
     })
     .await;
     follower.request("GET", "/health/live").answer().await.expect_status(200);
     until("the reason", async || {
-        let told = follower.cluster().await.map_err(|error| error.to_string())?.json();
-        let reason = told["node"]["read_only"].clone();
+        let reported = follower.cluster().await.map_err(|error| error.to_string())?.json();
+        let reason = reported["node"]["read_only"].clone();
         if reason == "no_quorum" { Ok(()) } else { Err(reason.to_string()) }
     })
     .await;
     until("the reason in the log", async || {
         let log = cluster[alone].log();
-        let says = |line: &str| line.contains("refuses writes") && line.contains("no quorum");
-        if log.lines().any(says) { Ok(()) } else { Err("not yet") }
+        let expect_output =
+            |line: &str| line.contains("refuses writes") && line.contains("no quorum");
+        if log.lines().any(expect_output) { Ok(()) } else { Err("not yet") }
     })
     .await;
 

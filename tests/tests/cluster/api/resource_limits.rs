@@ -59,8 +59,8 @@ async fn urgent_requests(node: &mainstay_tests::Client) -> u64 {
 /// Repeats a request, since the leader may change on a busy machine.
 async fn succeeds(request: impl Fn() -> mainstay_tests::Request) {
     until("a success", async || {
-        let answer = request().answer().await;
-        if answer.status == 200 { Ok(()) } else { Err(answer.text()) }
+        let response = request().answer().await;
+        if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
 }
@@ -73,9 +73,9 @@ async fn without_a_quorum_a_read_falls_back_only_as_far_as_its_client_allows() {
         |seconds: u32| node.get("k").header("Cache-Control", &format!("stale-if-error={seconds}"));
     succeeds(|| node.put("k", "v")).await;
     until("a linearizable answer", async || {
-        let answer = get(600).answer().await;
-        let is_fresh = answer.status == 200 && answer.header("Mainstay-Degraded").is_empty();
-        if is_fresh { Ok(()) } else { Err(answer.text()) }
+        let response = get(600).answer().await;
+        let is_fresh = response.status == 200 && response.header("Mainstay-Degraded").is_empty();
+        if is_fresh { Ok(()) } else { Err(response.text()) }
     })
     .await;
     cluster[1].kill().await;

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use mainstay_tests::{Change, Cluster, Ledger, Message, PATIENCE, ResumingWatch, Watch, Writer};
+use mainstay_tests::{
+    BackgroundWriter, Change, Cluster, Message, ResumingWatch, WAIT_TIMEOUT, Watch, WriteHistory,
+};
 
 use crate::PROGRAM;
 
@@ -10,17 +12,17 @@ const LOAD: usize = 16;
 const SOME: usize = 300;
 
 /// Requires that `changes` are in order and contain each acknowledged write once, at its revision.
-fn assert_complete(changes: &[Change], ledger: &Ledger) {
+fn assert_complete(changes: &[Change], history: &WriteHistory) {
     for two in changes.windows(2) {
         assert!(two[0].revision < two[1].revision, "out of order or twice: {two:?}");
     }
     let by_revision: BTreeMap<_, _> =
         changes.iter().map(|change| (change.revision, change)).collect();
-    for (write, revision) in ledger.revisions() {
+    for (write, revision) in history.revisions() {
         let change = by_revision.get(&revision).unwrap_or_else(|| panic!("{write:?} was missed"));
         let [event] = &change.events[..] else { panic!("one write, many events: {change:?}") };
-        let told = (event.kind.as_str(), event.key.as_str(), event.value.as_str());
-        assert_eq!(told, ("put", write.key.as_str(), write.value.as_str()));
+        let reported = (event.kind.as_str(), event.key.as_str(), event.value.as_str());
+        assert_eq!(reported, ("put", write.key.as_str(), write.value.as_str()));
     }
 }
 
@@ -36,7 +38,7 @@ async fn a_watch_goes_on_across_a_leader_change_without_gap_or_duplicate() {
     let watches =
         [from_leader, from_follower].map(|order| ResumingWatch::start(&order, "load/", 1));
 
-    let writer = Writer::start(&clients, "load", LOAD);
+    let writer = BackgroundWriter::start(&clients, "load", LOAD);
     writer.acknowledges(SOME).await;
     cluster[leader].kill().await;
     writer.acknowledges(SOME).await;
@@ -45,24 +47,24 @@ async fn a_watch_goes_on_across_a_leader_change_without_gap_or_duplicate() {
     let follower = cluster.others(cluster.leader().await)[0];
     cluster[follower].kill().await;
     writer.acknowledges(SOME).await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
 
     let mut all = Vec::new();
     for watch in watches {
-        watch.reaches(ledger.last_revision()).await;
+        watch.reaches(history.last_revision()).await;
         all.push(watch.stop());
     }
     assert!(all[0].1 > 0, "the watch at the killed leader had to go on elsewhere");
     for (changes, _resumed) in &all {
-        assert_complete(changes, &ledger);
+        assert_complete(changes, &history);
     }
     // A watch without interruptions receives the same changes.
     let survivor = cluster.others(follower)[0];
     let late = ResumingWatch::start(&[clients[survivor].clone()], "load/", 1);
-    late.reaches(ledger.last_revision()).await;
+    late.reaches(history.last_revision()).await;
     let (changes, _resumed) = late.stop();
     let upto = |changes: &[Change]| -> Vec<Change> {
-        let last = ledger.last_revision();
+        let last = history.last_revision();
         changes.iter().filter(|change| change.revision <= last).cloned().collect()
     };
     assert_eq!(upto(&changes), upto(&all[0].0));
@@ -78,7 +80,7 @@ async fn a_watch_on_a_stopping_node_is_cancelled_and_resumes_elsewhere_by_its_la
     let first = watch.change().await;
     cluster[0].signal(mainstay_tests::Signal::Terminate);
     let reason = loop {
-        match watch.next(PATIENCE).await.expect("the node says why it ends the watch") {
+        match watch.next(WAIT_TIMEOUT).await.expect("the node says why it ends the watch") {
             Message::Cancelled { reason } => break reason,
             Message::Progress { .. } => {}
             other => panic!("{other:?}"),
@@ -100,17 +102,17 @@ async fn a_watch_on_a_stopping_node_is_cancelled_and_resumes_elsewhere_by_its_la
 async fn a_watch_survives_the_death_of_every_node_at_once() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let watch = ResumingWatch::start(&cluster.clients(), "load/", 1);
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     writer.acknowledges(SOME).await;
     cluster.kill_all().await;
     cluster.start_all();
     cluster.serves().await;
     writer.acknowledges(SOME).await;
-    let ledger = writer.stop().await;
-    watch.reaches(ledger.last_revision()).await;
+    let history = writer.stop().await;
+    watch.reaches(history.last_revision()).await;
     let (changes, resumed) = watch.stop();
     assert!(resumed > 0, "every stream had to break");
-    assert_complete(&changes, &ledger);
+    assert_complete(&changes, &history);
 }
 
 #[tokio::test]
@@ -130,8 +132,8 @@ async fn a_watch_that_starts_in_the_future_waits_and_one_that_is_compacted_says_
     let query = format!("key=k&from_revision={now}");
     let mut late = Watch::open(client, &query, None).await.expect("opens");
     let wanted = Message::Compacted { compact_revision: now + 1 };
-    assert_eq!(late.next(PATIENCE).await, Ok(wanted));
-    assert!(late.next(PATIENCE).await.is_err(), "the stream ends after it");
+    assert_eq!(late.next(WAIT_TIMEOUT).await, Ok(wanted));
+    assert!(late.next(WAIT_TIMEOUT).await.is_err(), "the stream ends after it");
 }
 
 #[tokio::test]
@@ -139,7 +141,7 @@ async fn a_watch_from_the_present_on_a_follower_starts_after_the_writes_that_it_
     let cluster = Cluster::three(PROGRAM).await;
     let client = cluster[cluster.others(cluster.leader().await)[0]].client();
     // The load makes the follower apply entries later than the leader.
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     for _round in 0..100 {
         client.put("k", "before").answer().await.expect_status(200);
         let mut watch = Watch::open(client, "key=k", None).await.expect("opens");

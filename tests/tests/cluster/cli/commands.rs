@@ -1,6 +1,6 @@
 //! Tests the command line against a real cluster: its output and its exit codes.
 
-use mainstay_tests::{Cluster, CommandLine, Finished, Signal, base64, from_base64, until};
+use mainstay_tests::{Cluster, CommandLine, CommandOutput, Signal, base64, from_base64, until};
 use serde_json::Value;
 
 use crate::PROGRAM;
@@ -28,7 +28,7 @@ impl Shell {
     }
 
     /// Runs a command with the endpoints of all nodes.
-    async fn run(&self, words: &[&str]) -> Finished {
+    async fn run(&self, words: &[&str]) -> CommandOutput {
         self.commands.run(&[words, &["--endpoints", &self.endpoints]].concat()).await
     }
 
@@ -39,7 +39,7 @@ impl Shell {
     }
 
     /// Runs a command that must fail, and parses its error message as JSON.
-    async fn complaint(&self, words: &[&str], exit: i32) -> Value {
+    async fn error_output(&self, words: &[&str], exit: i32) -> Value {
         let finished = self.run(&[words, &["--output", "json"]].concat()).await;
         finished.expect_exit(exit);
         serde_json::from_str(finished.stderr.trim())
@@ -70,8 +70,8 @@ async fn keys_are_put_read_and_deleted_and_exit_codes_report_the_outcome() {
 
     // Conditions that do not hold, and missing keys.
     shell.run(&["get", "nobody"]).await.expect_exit(NOT_HELD);
-    shell.complaint(&["put", "k", "x", "--create"], NOT_HELD).await;
-    let refused = shell.complaint(&["put", "k", "x", "--if-match", "1"], NOT_HELD).await;
+    shell.error_output(&["put", "k", "x", "--create"], NOT_HELD).await;
+    let refused = shell.error_output(&["put", "k", "x", "--if-match", "1"], NOT_HELD).await;
     assert_eq!(
         (&refused["code"], &refused["took_effect"]),
         (&"compare_failed".into(), &"no".into())
@@ -170,31 +170,31 @@ async fn leaders_are_changed_by_name_and_every_change_is_explained() {
     let other = shell.cluster.others(leader)[0];
     let name = |at: usize| shell.cluster[at].plan.name.clone();
     // The target may still be catching up. The request is refused without an effect then.
-    let said = until("a transfer", async || {
+    let printed = until("a transfer", async || {
         let finished = shell.run(&["leader", "transfer", &name(other)]).await;
         if finished.exit == FAILED { Err(finished.stderr) } else { Ok(finished) }
     })
     .await;
-    let sentence = &said.expect_exit(DONE).stdout;
+    let sentence = &printed.expect_exit(DONE).stdout;
     let (begin, end) =
         (format!("{} leads since term ", name(other)), format!("; it was {}\n", name(leader)));
     assert!(sentence.starts_with(&begin) && sentence.ends_with(&end), "{sentence}");
     let again = shell.run(&["leader", "transfer", &name(other)]).await;
     assert!(again.expect_exit(DONE).stdout.contains("leads already"), "{}", again.stdout);
-    let refused = shell.complaint(&["leader", "transfer", "n9"], FAILED).await;
+    let refused = shell.error_output(&["leader", "transfer", "n9"], FAILED).await;
     assert_eq!(
         (&refused["code"], &refused["took_effect"]),
         (&"unknown_member".into(), &"no".into())
     );
     shell.run(&["leader", "transfer", "n1", "n2"]).await.expect_exit(USAGE);
 
-    let told = until("the reason", async || {
-        let told = shell.json(&["detector"]).await;
-        if told["elections"][0]["cause"] == "operator" { Ok(told) } else { Err(told) }
+    let reported = until("the reason", async || {
+        let reported = shell.json(&["detector"]).await;
+        if reported["elections"][0]["cause"] == "operator" { Ok(reported) } else { Err(reported) }
     })
     .await;
-    assert_eq!(told["peers"].as_array().map(Vec::len), Some(2), "{told}");
-    assert_eq!(told["elections"][0]["leader_name"], name(other));
+    assert_eq!(reported["peers"].as_array().map(Vec::len), Some(2), "{reported}");
+    assert_eq!(reported["elections"][0]["leader_name"], name(other));
     let simple = shell.run(&["detector"]).await;
     let lines: Vec<_> = simple.expect_exit(DONE).stdout.lines().collect();
     assert!(lines[0].starts_with("node\t") && lines[1].starts_with("peer\t"), "{lines:?}");
@@ -206,13 +206,13 @@ async fn leaders_are_changed_by_name_and_every_change_is_explained() {
 }
 
 #[tokio::test]
-async fn an_unreachable_endpoint_exits_as_unavailable_and_a_lost_answer_as_unknown() {
+async fn an_unreachable_endpoint_exits_as_unavailable_and_a_lost_response_as_unknown() {
     let mut shell = Shell::new().await;
     let nobody = format!("http://127.0.0.1:{}", mainstay_tests::free_port());
     let words = ["put", "k", "v", "--endpoints", &nobody, "--timeout", "1s"];
     let finished = shell.commands.run(&words).await;
-    let said = &finished.expect_exit(UNAVAILABLE).stderr;
-    assert!(said.contains("error: ") && said.contains("--endpoints"), "{said}");
+    let printed = &finished.expect_exit(UNAVAILABLE).stderr;
+    assert!(printed.contains("error: ") && printed.contains("--endpoints"), "{printed}");
 
     // If its followers are paused, the leader accepts the write but cannot commit it.
     let leader = shell.cluster.leader().await;
@@ -222,9 +222,9 @@ async fn an_unreachable_endpoint_exits_as_unavailable_and_a_lost_answer_as_unkno
     let url = shell.cluster[leader].plan.url();
     let words = ["put", "k", "v", "--endpoints", &url, "--timeout", "2s", "--output", "json"];
     let finished = shell.commands.run(&words).await;
-    let said = &finished.expect_exit(UNKNOWN).stderr;
-    let complaint: Value = serde_json::from_str(said.trim()).expect("the complaint is JSON");
-    assert_eq!(complaint["took_effect"], "unknown", "{complaint}");
+    let printed = &finished.expect_exit(UNKNOWN).stderr;
+    let error_output: Value = serde_json::from_str(printed.trim()).expect("the complaint is JSON");
+    assert_eq!(error_output["took_effect"], "unknown", "{error_output}");
     // After the leader has detected the loss of its quorum, it refuses requests.
     let words = ["get", "k", "--endpoints", &url, "--timeout", "1s"];
     shell.commands.run(&words).await.expect_exit(UNAVAILABLE);
@@ -252,14 +252,18 @@ async fn a_write_whose_result_cannot_be_printed_is_reported_as_having_taken_effe
         let mut process =
             Process::start(Path::new(PROGRAM), words, Path::new("/dev/full"), &stderr);
         let exit = process.exit_code().await;
-        let complaint: Value =
+        let error_output: Value =
             serde_json::from_str(process.stderr().trim()).expect("the complaint is JSON");
-        (exit, complaint)
+        (exit, error_output)
     };
     for words in [&["put", "k", "v"][..], &["txn", "--then", "put k w"], &["lease", "grant", "60s"]]
     {
-        let (exit, complaint) = unseen(words).await;
-        assert_eq!((exit, &complaint["took_effect"]), (UNKNOWN, &"yes".into()), "{complaint}");
+        let (exit, error_output) = unseen(words).await;
+        assert_eq!(
+            (exit, &error_output["took_effect"]),
+            (UNKNOWN, &"yes".into()),
+            "{error_output}"
+        );
     }
     let read = shell.run(&["get", "k"]).await;
     assert_eq!(read.expect_exit(DONE).stdout, "w\n");
@@ -315,8 +319,8 @@ async fn an_operator_makes_the_cluster_read_only_and_ends_it_again() {
         // Each node refuses writes as soon as it has applied the setting.
         let client = shell.cluster[at].client();
         let refused = until("a refused write", async || {
-            let answer = client.put("k", "during").answer().await;
-            if answer.status == 503 { Ok(answer) } else { Err(answer.text()) }
+            let response = client.put("k", "during").answer().await;
+            if response.status == 503 { Ok(response) } else { Err(response.text()) }
         })
         .await;
         refused.expect_problem(503, "read_only");

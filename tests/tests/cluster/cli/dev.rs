@@ -7,8 +7,8 @@ use std::{
 };
 
 use mainstay_tests::{
-    Client, CommandLine, LogPipe, Place, Process, Signal, Unanswered, free_stretch, place, send,
-    until,
+    Client, ClusterPermit, CommandLine, LogPipe, NoResponse, Process, Signal, free_port_range,
+    place, send, until,
 };
 use serde_json::Value;
 
@@ -20,7 +20,7 @@ struct Dev {
     base_port: String,
     process: Process,
     nodes: Vec<DevNode>,
-    _place: Place,
+    _place: ClusterPermit,
 }
 
 /// A node as described in `dev.json`.
@@ -60,9 +60,9 @@ impl DevNode {
         until(&format!("the end of {}", self.name), async || {
             let request = self.client().request("GET", "/health/live");
             match request.within(Duration::from_secs(2)).send().await {
-                Err(Unanswered::NotSent(_)) => Ok(()),
-                Err(Unanswered::Lost(error)) => Err(error.to_string()),
-                Ok(answer) => Err(answer.text()),
+                Err(NoResponse::NotSent(_)) => Ok(()),
+                Err(NoResponse::Lost(error)) => Err(error.to_string()),
+                Ok(response) => Err(response.text()),
             }
         })
         .await;
@@ -80,7 +80,7 @@ impl Dev {
         let place = place().await;
         let commands = CommandLine::new(PROGRAM);
         // Three pairs of ports with a distance of ten.
-        let base_port = free_stretch(3, 10).to_string();
+        let base_port = free_port_range(3, 10).to_string();
         let process = run(&commands, &base_port);
         let mut dev = Self { commands, base_port, process, nodes: Vec::new(), _place: place };
         dev.has_started(&[]).await;
@@ -118,7 +118,7 @@ impl Dev {
     }
 
     /// Waits until a line of the output contains all of `words`.
-    async fn says(&self, words: &[&str]) {
+    async fn expect_output(&self, words: &[&str]) {
         until(&format!("{words:?} on the screen"), async || {
             let text = self.process.stdout();
             let has_all = |line: &str| words.iter().all(|word| line.contains(word));
@@ -141,8 +141,8 @@ fn words(commands: &CommandLine, base_port: &str) -> [String; 5] {
 /// Waits until a write through `client` is acknowledged.
 async fn writes(client: &Client, key: &str, value: &str) {
     until("a write", async || match client.put(key, value).send().await {
-        Ok(answer) if answer.status == 200 => Ok(()),
-        Ok(answer) => Err(answer.text()),
+        Ok(response) if response.status == 200 => Ok(()),
+        Ok(response) => Err(response.text()),
         Err(error) => Err(error.to_string()),
     })
     .await;
@@ -171,29 +171,29 @@ async fn a_second_run_on_the_same_folder_continues_the_same_cluster() {
         assert_eq!(node.client_url, format!("http://127.0.0.1:{port}"));
         assert_eq!(node.peer_address, format!("127.0.0.1:{}", port + 1));
         assert!(node.data_dir.is_dir(), "{}", node.data_dir.display());
-        dev.says(&[&node.client_url]).await;
+        dev.expect_output(&[&node.client_url]).await;
     }
-    dev.says(&["put"]).await;
+    dev.expect_output(&["put"]).await;
     writes(&first[0].client(), "k", "kept").await;
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for node in &first {
-        let answer = node.client().get("k").answer().await;
-        assert_eq!(answer.expect_status(200).header("Mainstay-Member-Id"), node.id);
-        answers.push(answer);
+        let response = node.client().get("k").answer().await;
+        assert_eq!(response.expect_status(200).header("Mainstay-Member-Id"), node.id);
+        responses.push(response);
     }
-    let cluster_id = answers[0].number("Mainstay-Cluster-Id");
+    let cluster_id = responses[0].number("Mainstay-Cluster-Id");
 
     dev.restart().await;
     for (node, before) in dev.nodes.iter().zip(&first) {
         let as_before = DevNode { pid: before.pid, ..node.clone() };
         assert_eq!(as_before, *before, "only the process is another");
-        let answer = until("a read", async || {
-            let answer = node.client().get("k").answer().await;
-            if answer.status == 200 { Ok(answer) } else { Err(answer.text()) }
+        let response = until("a read", async || {
+            let response = node.client().get("k").answer().await;
+            if response.status == 200 { Ok(response) } else { Err(response.text()) }
         })
         .await;
-        assert_eq!(answer.text(), "kept");
-        assert_eq!(answer.number("Mainstay-Cluster-Id"), cluster_id);
+        assert_eq!(response.text(), "kept");
+        assert_eq!(response.number("Mainstay-Cluster-Id"), cluster_id);
     }
     let folder = dev.commands.folder().join("data");
     let entries = std::fs::read_dir(&folder).expect("the folder is there");
@@ -209,8 +209,8 @@ async fn stopping_dev_shuts_its_nodes_down_gracefully_before_it_exits() {
     dev.process.signal(Signal::Terminate);
     assert_eq!(dev.process.exit_code().await, 0, "{}", dev.process.stderr());
     for node in &dev.nodes {
-        let answer = node.client().request("GET", "/health/live").send().await;
-        assert!(matches!(answer, Err(Unanswered::NotSent(_))), "{} outlived dev", node.name);
+        let response = node.client().request("GET", "/health/live").send().await;
+        assert!(matches!(response, Err(NoResponse::NotSent(_))), "{} outlived dev", node.name);
         let log = std::fs::read_dir(dev.commands.folder().join("data"))
             .expect("the folder is there")
             .map(|entry| entry.expect("listed").path())
@@ -243,14 +243,14 @@ async fn a_node_that_dies_is_reported_and_not_started_again_and_the_rest_goes_on
     let at = dev.nodes.iter().position(|node| node.id == leader).expect("it is one of the three");
     let dead = dev.nodes.remove(at);
     send(dead.pid, Signal::Kill);
-    dev.says(&[&dead.name, "died"]).await;
+    dev.expect_output(&[&dead.name, "died"]).await;
     dead.is_gone().await;
     for node in &dev.nodes {
         writes(&node.client(), "k", &node.name).await;
     }
     let leader = leader_of(&dev.nodes[0].client(), &dead.id).await;
     let leader = dev.nodes.iter().find(|node| node.id == leader).expect("a survivor leads");
-    dev.says(&[&leader.name, "lead"]).await;
+    dev.expect_output(&[&leader.name, "lead"]).await;
     // `dev` must not have restarted the node.
     dead.is_gone().await;
     assert!(dev.process.ended().is_none(), "dev goes on");
@@ -278,15 +278,15 @@ async fn dev_keeps_running_after_its_output_pipe_is_closed() {
 
 #[tokio::test]
 async fn a_port_in_use_is_reported_with_a_remedy() {
-    let base_port = free_stretch(3, 10);
+    let base_port = free_port_range(3, 10);
     let taken = base_port + 11;
     let _holder = std::net::TcpListener::bind(("127.0.0.1", taken)).expect("it was free");
     let commands = CommandLine::new(PROGRAM);
     let mut process = run(&commands, &base_port.to_string());
     assert_eq!(process.exit_code().await, 1, "{}", process.stdout());
-    let said = process.stderr();
+    let printed = process.stderr();
     for word in [&taken.to_string(), "in use", "--base-port"] {
-        assert!(said.contains(word), "{word} is not in: {said}");
+        assert!(printed.contains(word), "{word} is not in: {printed}");
     }
     // The refused start must not have written a file that would prevent a start with other ports.
     let left = std::fs::read_dir(commands.folder().join("data")).map(Iterator::count);

@@ -1,9 +1,10 @@
-//! Tests `mainstay lock` and `mainstay elect`: commands that run while a lock or an office is held.
+//! Tests `mainstay lock` and `mainstay elect`: commands that run while a lock or a leadership is
+//! held.
 
 #[cfg(target_os = "linux")]
 mod process_trees;
 
-use mainstay_tests::{Cluster, CommandLine, Operator, Signal, until};
+use mainstay_tests::{Cluster, CommandLine, RunbookRunner, Signal, until};
 
 use crate::PROGRAM;
 
@@ -72,9 +73,9 @@ async fn elect_with_listen_prints_each_change_of_the_leader() {
     let listener = commands.start(&["elect", "--endpoints", &endpoints, "chair", "--listen"]);
     let hears = async |wanted: &str| {
         until(wanted, async || {
-            let told = listener.stdout();
-            let last = told.lines().last().unwrap_or_default();
-            if last.ends_with(wanted) { Ok(()) } else { Err(told) }
+            let reported = listener.stdout();
+            let last = reported.lines().last().unwrap_or_default();
+            if last.ends_with(wanted) { Ok(()) } else { Err(reported) }
         })
         .await;
     };
@@ -93,39 +94,40 @@ async fn elect_with_listen_prints_each_change_of_the_leader() {
 async fn waiters_outlive_a_failover_of_sites_and_a_holder_does_if_its_lease_is_long_enough() {
     let site =
         |role| format!("{role} = \"/var/lib/mainstay/archive\"\nwitness = [\"10.0.0.3:2379\"]\n");
-    let mut operator = Operator::sites(PROGRAM, [&site("archive"), &site("standby_of"), ""]).await;
-    let prints = async |operator: &Operator, command: &str, wanted: &str| {
+    let mut runner =
+        RunbookRunner::sites(PROGRAM, [&site("archive"), &site("standby_of"), ""]).await;
+    let prints = async |runner: &RunbookRunner, command: &str, wanted: &str| {
         until(command, async || {
-            let done = operator.run(command).await;
+            let done = runner.run(command).await;
             (done.exit == 0 && done.stdout.starts_with(wanted)).then_some(()).ok_or(done.stderr)
         })
         .await;
     };
-    prints(&operator, "mainstay dr switchover --dry-run", "").await;
-    let endpoints = operator.run("echo $MAINSTAY_ENDPOINTS").await.stdout;
+    prints(&runner, "mainstay dr switchover --dry-run", "").await;
+    let endpoints = runner.run("echo $MAINSTAY_ENDPOINTS").await.stdout;
     let commands = CommandLine::new(PROGRAM);
     let start =
         |words: &[&str]| commands.start(&[&["--endpoints", endpoints.trim()], words].concat());
     let count = "mainstay get jobs --prefix --count-only";
     let mut holder = start(&["lock", "--ttl", "40s", "jobs"]);
-    prints(&operator, count, "1").await;
+    prints(&runner, count, "1").await;
     let mut waiter = start(&["lock", "--ttl", "2s", "jobs", "true"]);
     let mut short_holder = start(&["elect", "--ttl", "3s", "--value", "ann", "jobs-chair"]);
     let listener = start(&["elect", "jobs-chair", "--listen"]);
     let hears = async |wanted: &str| {
         until(wanted, async || {
-            let told = listener.stdout();
-            told.trim_end().ends_with(wanted).then_some(()).ok_or(told)
+            let reported = listener.stdout();
+            reported.trim_end().ends_with(wanted).then_some(()).ok_or(reported)
         })
         .await;
     };
     hears("ann").await;
-    prints(&operator, count, "3").await;
-    prints(&operator, &format!("{count} --consistency stale --endpoints 10.0.0.2:2379"), "3").await;
+    prints(&runner, count, "3").await;
+    prints(&runner, &format!("{count} --consistency stale --endpoints 10.0.0.2:2379"), "3").await;
 
-    operator.kill("n1").await;
+    runner.kill("n1").await;
     assert_eq!(short_holder.exit_code().await, 4, "it cannot prove that its lease lives");
-    prints(&operator, "mainstay dr failover --force --yes", "").await;
+    prints(&runner, "mainstay dr failover --force --yes", "").await;
     hears("nobody is elected").await;
     assert_eq!((holder.ended(), waiter.ended()), (None, None), "{}", waiter.stderr());
     holder.signal(Signal::Terminate);

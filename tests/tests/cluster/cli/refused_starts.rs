@@ -8,7 +8,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mainstay_tests::{Cluster, CommandLine, Finished, Signal, Writer, crc32c, free_port};
+use mainstay_tests::{
+    BackgroundWriter, Cluster, CommandLine, CommandOutput, Signal, crc32c, free_port,
+};
 
 use crate::PROGRAM;
 
@@ -17,7 +19,7 @@ const FAILED: i32 = 1;
 const USAGE: i32 = 2;
 
 /// Requires this exit code, and a single error message that contains all of `words`.
-pub(crate) fn assert_refused(finished: &Finished, exit: i32, words: &[&str]) {
+pub(crate) fn assert_refused(finished: &CommandOutput, exit: i32, words: &[&str]) {
     finished.expect_exit(exit);
     let errors: Vec<_> =
         finished.stderr.lines().filter(|line| line.starts_with("error: ")).collect();
@@ -29,7 +31,12 @@ pub(crate) fn assert_refused(finished: &Finished, exit: i32, words: &[&str]) {
 }
 
 /// Runs `serve` for node `name` on free ports.
-async fn serve(commands: &CommandLine, name: &str, data_dir: &Path, more: &[&str]) -> Finished {
+async fn serve(
+    commands: &CommandLine,
+    name: &str,
+    data_dir: &Path,
+    more: &[&str],
+) -> CommandOutput {
     let (client, peer) = (free_port(), free_port());
     let client_addr = format!("127.0.0.1:{client}");
     let peer_addr = format!("127.0.0.1:{peer}");
@@ -256,7 +263,7 @@ async fn a_newer_format_is_refused_by_its_number_and_left_as_it_is() {
 #[tokio::test]
 async fn a_corrupt_log_is_refused_with_the_location_and_the_other_nodes_continue() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", 8);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", 8);
     writer.acknowledges(500).await;
     cluster[0].kill().await;
     let data_dir = cluster[0].plan.data_dir.clone();
@@ -271,15 +278,15 @@ async fn a_corrupt_log_is_refused_with_the_location_and_the_other_nodes_continue
     cluster.start(0);
     let exit = cluster[0].ended().await;
     let log = cluster[0].log();
-    let finished = Finished { exit, stdout: String::new(), stderr: log };
+    let finished = CommandOutput { exit, stdout: String::new(), stderr: log };
     let name = segment.file_name().and_then(|name| name.to_str()).expect("a plain name");
     let advice = "keep the folder aside";
     assert_refused(&finished, FAILED, &[name, "damaged", "byte", "nothing was changed", advice]);
     assert_eq!(content(&data_dir), before, "the refused start changed the folder");
 
     writer.acknowledges(200).await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for at in [1, 2] {
-        ledger.assert_kept_by(cluster[at].client()).await;
+        history.assert_kept_by(cluster[at].client()).await;
     }
 }

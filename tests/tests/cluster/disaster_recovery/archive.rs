@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path};
 
-use mainstay_tests::{Cluster, CommandLine, S3Server, Writer, free_port, or_skip, until};
+use mainstay_tests::{BackgroundWriter, Cluster, CommandLine, S3Server, free_port, or_skip, until};
 use serde_json::Value;
 
 use crate::{PROGRAM, cli::refused_starts::assert_refused};
@@ -20,8 +20,8 @@ pub(crate) async fn archived(count: usize, url: impl Fn(&Path) -> String) -> Clu
 
 /// The state of the archive as node `at` sees it.
 async fn backup(cluster: &Cluster, at: usize) -> Value {
-    let answer = cluster[at].client().request("GET", "/v1/backup").answer().await;
-    answer.expect_status(200).json()
+    let response = cluster[at].client().request("GET", "/v1/backup").answer().await;
+    response.expect_status(200).json()
 }
 
 fn number(value: &Value) -> u64 {
@@ -75,7 +75,7 @@ async fn every_write_is_archived_while_leaders_are_killed() {
     let mut cluster = archived(3, |folder| format!("file://{}/archive", folder.display())).await;
     cluster.start_all();
     cluster.serves().await;
-    let writer = Writer::start(&cluster.clients(), "archived", 8);
+    let writer = BackgroundWriter::start(&cluster.clients(), "archived", 8);
     for _round in 0..2 {
         wait_until_archived(&cluster).await;
         let leader = cluster.leader().await;
@@ -100,12 +100,12 @@ async fn an_unavailable_archive_is_reported_and_catches_up_afterwards() {
     fs::write(&archive, "in the way").expect("written");
     cluster.start_all();
     cluster.serves().await;
-    let told = until("the failure in the state", async || {
+    let reported = until("the failure in the state", async || {
         let state = backup(&cluster, 0).await;
         state["trouble"].as_str().map(str::to_owned).ok_or_else(|| state.to_string())
     })
     .await;
-    assert!(told.contains(archive.to_str().expect("a plain name")), "{told}");
+    assert!(reported.contains(archive.to_str().expect("a plain name")), "{reported}");
     until("the finding of the doctor", async || {
         let doctor = ["doctor", "--endpoints", &cluster.endpoints()];
         let found = CommandLine::new(PROGRAM).run(&doctor).await.stdout;
@@ -164,8 +164,8 @@ async fn an_archive_that_cannot_be_used_is_refused_with_the_remedy() {
         ("gs://bucket/path", 1, ["gs://bucket/path", "GOOGLE_APPLICATION_CREDENTIALS"]),
     ] {
         let addresses = ["--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0"];
-        let words_of = [&["serve", "--data-dir", data_dir, "--archive", url][..], &addresses];
-        let finished = commands.run(&words_of.concat()).await;
+        let args_of = [&["serve", "--data-dir", data_dir, "--archive", url][..], &addresses];
+        let finished = commands.run(&args_of.concat()).await;
         assert_refused(&finished, exit, &words);
         assert!(!finished.stderr.contains("hunter2"), "{}", finished.stderr);
     }

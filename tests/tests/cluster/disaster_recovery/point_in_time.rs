@@ -1,4 +1,4 @@
-//! Tests restores from an archive with real processes: a cluster restored to any point answers as
+//! Tests restores from an archive with real processes: a cluster restored to any point responds as
 //! the original did at that point, and drills restore the archive automatically.
 
 use std::{fs, path::Path};
@@ -26,13 +26,13 @@ fn text(path: &Path) -> &str {
 }
 
 /// A state of the store: its revision, the time after it was written, and all pairs.
-struct Recorded {
+struct RecordedState {
     revision: u64,
     pairs: Vec<Value>,
 }
 
 /// Writes, overwrites and deletes keys, and records the state now and then.
-async fn record(cluster: &Cluster) -> Vec<Recorded> {
+async fn record(cluster: &Cluster) -> Vec<RecordedState> {
     let client = cluster[0].client();
     let mut recorded = Vec::new();
     for step in 1..=(POINTS as u64 * STEP) {
@@ -45,7 +45,7 @@ async fn record(cluster: &Cluster) -> Vec<Recorded> {
         };
         let revision = written.expect_status(200).revision();
         if step % STEP == 0 {
-            recorded.push(Recorded { revision, pairs: client.pairs("").await });
+            recorded.push(RecordedState { revision, pairs: client.pairs("").await });
         }
         if step == 100 {
             let base = client.request("POST", "/v1/backup/base").answer().await;
@@ -56,7 +56,7 @@ async fn record(cluster: &Cluster) -> Vec<Recorded> {
 }
 
 #[tokio::test]
-async fn twenty_points_of_an_archive_answer_byte_for_byte_as_the_cluster_did() {
+async fn twenty_points_of_an_archive_respond_byte_for_byte_as_the_cluster_did() {
     let commands = CommandLine::new(PROGRAM);
     let mut cluster = archived(1, |folder| text(&folder.join("archive")).to_owned()).await;
     let archive = cluster.folder().join("archive");
@@ -73,7 +73,7 @@ async fn twenty_points_of_an_archive_answer_byte_for_byte_as_the_cluster_did() {
     cluster.kill_all().await;
     cluster[0].plan.bootstrap = String::new();
     cluster[0].plan.extra.clear();
-    for (at, Recorded { revision, pairs }) in recorded.iter().enumerate() {
+    for (at, RecordedState { revision, pairs }) in recorded.iter().enumerate() {
         let into = commands.folder().join(format!("point-{at}"));
         let revision = revision.to_string();
         let restore = ["restore", "--from", text(&archive), "--revision", &revision];

@@ -7,7 +7,8 @@ use std::{
 };
 
 use mainstay_tests::{
-    Cluster, CommandLine, Ledger, Message, PATIENCE, Signal, Watch, Writer, until,
+    BackgroundWriter, Cluster, CommandLine, Message, Signal, WAIT_TIMEOUT, Watch, WriteHistory,
+    until,
 };
 use serde_json::Value;
 
@@ -34,9 +35,9 @@ async fn all_caught_up(cluster: &Cluster, among: &[usize]) {
     until("nodes that have applied the same", async || {
         let mut positions = Vec::new();
         for at in among {
-            let answer =
+            let response =
                 cluster[*at].client().cluster().await.map_err(|error| error.to_string())?;
-            let node = &answer.json()["node"];
+            let node = &response.json()["node"];
             positions.push((node["applied_index"].clone(), node["committed_index"].clone()));
         }
         let (first, _) = &positions[0];
@@ -49,17 +50,17 @@ async fn all_caught_up(cluster: &Cluster, among: &[usize]) {
     .await;
 }
 
-/// Starts a cluster and writes data that all nodes have. Returns the ledger of the writes.
-async fn written(count: usize) -> (Cluster, Ledger) {
+/// Starts a cluster and writes data that all nodes have. Returns the history of the writes.
+async fn written(count: usize) -> (Cluster, WriteHistory) {
     let mut cluster = Cluster::planned(PROGRAM, count).await;
     cluster.start_all();
     cluster.serves().await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     writer.acknowledges(SOME).await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     let all: Vec<_> = (0..count).collect();
     all_caught_up(&cluster, &all).await;
-    (cluster, ledger)
+    (cluster, history)
 }
 
 /// Kills all nodes and deletes the folders of the nodes in `lost`.
@@ -79,7 +80,7 @@ fn move_to(cluster: &mut Cluster, at: usize, folder: PathBuf) {
 #[tokio::test]
 async fn a_lost_majority_comes_back_as_a_new_cluster() {
     let commands = CommandLine::new(PROGRAM);
-    let (mut cluster, ledger) = written(3).await;
+    let (mut cluster, history) = written(3).await;
     let client = cluster[0].client().clone();
     let lease = client.grant_lease(600_000).await;
     client.put("leased", "v").send().await.expect("is written");
@@ -123,13 +124,13 @@ async fn a_lost_majority_comes_back_as_a_new_cluster() {
     assert!(after.number("Mainstay-Revision") >= revision + JUMP, "{:?}", after.headers);
     assert!(after.number("Mainstay-Term") > before.number("Mainstay-Term") + JUMP);
     assert_eq!(after.header("ETag"), before.header("ETag"), "a key keeps its own revisions");
-    ledger.assert_newest_kept_by(&client).await;
+    history.assert_newest_kept_by(&client).await;
 
     // Watchers of the old cluster are told that their revision is compacted, so that they read
     // everything again.
     let query = format!("key=keyed&from_revision={revision}");
     let mut watch = Watch::open(&client, &query, None).await.expect("is opened");
-    let message = watch.next(PATIENCE).await.expect("a message");
+    let message = watch.next(WAIT_TIMEOUT).await.expect("a message");
     assert!(matches!(message, Message::Compacted { .. }), "{message:?}");
     // A retried write is recognised, and leases start again with their full time to live.
     let again = client.put("keyed", "once").key("the-key").answer().await;
@@ -145,9 +146,9 @@ async fn the_most_up_to_date_folder_is_used_regardless_of_argument_order() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
     cluster[2].kill().await;
-    let writer = Writer::start(&[cluster[0].client().clone()], "later", LOAD);
+    let writer = BackgroundWriter::start(&[cluster[0].client().clone()], "later", LOAD);
     writer.acknowledges(SOME).await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     lose(&mut cluster, &[0]).await;
 
     let [ahead, behind] = [1, 2].map(|at| cluster[at].plan.data_dir.clone());
@@ -167,18 +168,18 @@ async fn the_most_up_to_date_folder_is_used_regardless_of_argument_order() {
     cluster[1].plan.name = "first".to_owned();
     cluster.start(1);
     cluster.serves().await;
-    ledger.assert_newest_kept_by(cluster[1].client()).await;
+    history.assert_newest_kept_by(cluster[1].client()).await;
     // The new folder is an ordinary data folder: the node can be restarted, and keeps new writes.
     cluster[1].client().put("after", "v").answer().await.expect_status(200);
     cluster[1].kill().await;
     cluster.start(1);
     cluster.serves().await;
     cluster[1].client().get("after").answer().await.expect_status(200);
-    ledger.assert_newest_kept_by(cluster[1].client()).await;
+    history.assert_newest_kept_by(cluster[1].client()).await;
 }
 
 #[tokio::test]
-async fn a_cluster_of_which_a_node_answers_is_not_recovered() {
+async fn a_cluster_of_which_a_node_responds_is_not_recovered() {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, _) = written(3).await;
     let folder = cluster[0].plan.data_dir.clone();
@@ -207,9 +208,9 @@ async fn a_cluster_of_which_a_node_answers_is_not_recovered() {
     cluster.start(0);
     until("the new cluster to serve", async || {
         let read = cluster[0].client().put("new", "v").send().await;
-        read.map_err(|error| error.to_string()).and_then(|answer| match answer.status {
+        read.map_err(|error| error.to_string()).and_then(|response| match response.status {
             200 => Ok(()),
-            _ => Err(answer.text()),
+            _ => Err(response.text()),
         })
     })
     .await;
@@ -287,7 +288,7 @@ async fn folders_that_cannot_be_recovered_from_are_refused_with_the_reason() {
 #[tokio::test]
 async fn an_interrupted_recovery_starts_over() {
     let commands = CommandLine::new(PROGRAM);
-    let (mut cluster, ledger) = written(3).await;
+    let (mut cluster, history) = written(3).await;
     lose(&mut cluster, &[1, 2]).await;
     let folder = cluster[0].plan.data_dir.clone();
     let (into, unfinished) =
@@ -311,7 +312,7 @@ async fn an_interrupted_recovery_starts_over() {
     move_to(&mut cluster, 0, into);
     cluster.start(0);
     cluster.serves().await;
-    ledger.assert_newest_kept_by(cluster[0].client()).await;
+    history.assert_newest_kept_by(cluster[0].client()).await;
 }
 
 /// Copies a data folder without its history.

@@ -15,7 +15,7 @@ use mainstay_etcd_protocol::etcdserverpb::{
     PutRequest, RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse, kv_client::KvClient,
     watch_client::WatchClient, watch_request::RequestUnion,
 };
-use mainstay_tests::{Operator, PATIENCE, until};
+use mainstay_tests::{RunbookRunner, WAIT_TIMEOUT, until};
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, TcpStream},
@@ -28,7 +28,7 @@ use crate::PROGRAM;
 const KEY: Bytes = Bytes::from_static(b"k");
 
 /// A gRPC client behind a load balancer of its own. It keeps its connection as long as it may.
-struct Balanced {
+struct BalancedClient {
     channel: Client<HttpConnector, Body>,
     origin: http::Uri,
     /// Where new connections go.
@@ -36,8 +36,8 @@ struct Balanced {
     connections: Arc<AtomicU64>,
 }
 
-impl Balanced {
-    async fn to(operator: &Operator, node: &str) -> Self {
+impl BalancedClient {
+    async fn to(runner: &RunbookRunner, node: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
         let origin = format!("http://{}", listener.local_addr().expect("has an address"));
         let this = Self {
@@ -46,7 +46,7 @@ impl Balanced {
             target: Arc::default(),
             connections: Arc::default(),
         };
-        this.direct_to(operator, node);
+        this.direct_to(runner, node);
         let (target, connections) = (Arc::clone(&this.target), Arc::clone(&this.connections));
         tokio::spawn(async move {
             while let Ok((mut near, _client)) = listener.accept().await {
@@ -59,8 +59,8 @@ impl Balanced {
         this
     }
 
-    fn direct_to(&self, operator: &Operator, node: &str) {
-        let address = operator.client(node).url().replace("http://", "");
+    fn direct_to(&self, runner: &RunbookRunner, node: &str) {
+        let address = runner.client(node).url().replace("http://", "");
         *self.target.lock().expect("is not poisoned") = address;
     }
 
@@ -85,30 +85,30 @@ impl Balanced {
         let create = WatchCreateRequest { key: KEY, ..WatchCreateRequest::default() };
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         let mut client = WatchClient::with_origin(self.channel.clone(), self.origin.clone());
-        let answer = client.watch(stream::iter([request]).chain(stream::pending())).await;
-        let mut watch = answer.expect("is a stream").into_inner();
+        let response = client.watch(stream::iter([request]).chain(stream::pending())).await;
+        let mut watch = response.expect("is a stream").into_inner();
         assert!(next(&mut watch).await.expect("is answered").created);
         watch
     }
 }
 
 async fn next(watch: &mut Streaming<WatchResponse>) -> Option<WatchResponse> {
-    timeout(PATIENCE, watch.message()).await.expect("the watch goes on or ends").ok().flatten()
+    timeout(WAIT_TIMEOUT, watch.message()).await.expect("the watch goes on or ends").ok().flatten()
 }
 
-async fn succeeds(operator: &Operator, command: &str) {
+async fn succeeds(runner: &RunbookRunner, command: &str) {
     until(command, async || {
-        let done = operator.run(command).await;
+        let done = runner.run(command).await;
         if done.exit == 0 { Ok(()) } else { Err(done.stderr) }
     })
     .await;
 }
 
-async fn shows_epoch(operator: &Operator, node: &str, epoch: u64) {
+async fn shows_epoch(runner: &RunbookRunner, node: &str, epoch: u64) {
     let wanted = epoch.to_string();
     until(&format!("epoch {epoch} at {node}"), async || {
-        let answer = operator.client(node).request("GET", "/v1/cluster").answer().await;
-        let (header, field) = (answer.header("mainstay-epoch"), &answer.json()["epoch"]);
+        let response = runner.client(node).request("GET", "/v1/cluster").answer().await;
+        let (header, field) = (response.header("mainstay-epoch"), &response.json()["epoch"]);
         (header == wanted && *field == wanted).then_some(()).ok_or(format!("{header} and {field}"))
     })
     .await;
@@ -118,20 +118,20 @@ async fn shows_epoch(operator: &Operator, node: &str, epoch: u64) {
 async fn clients_leave_the_old_primary_and_those_of_the_standby_stay() {
     let of_site =
         |role| format!("{role} = \"/var/lib/mainstay/archive\"\nwitness = [\"10.0.0.3:2379\"]\n");
-    let operator =
-        Operator::sites(PROGRAM, [&of_site("archive"), &of_site("standby_of"), ""]).await;
-    succeeds(&operator, "mainstay dr switchover --dry-run").await;
+    let runner =
+        RunbookRunner::sites(PROGRAM, [&of_site("archive"), &of_site("standby_of"), ""]).await;
+    succeeds(&runner, "mainstay dr switchover --dry-run").await;
     let (writer, watcher) =
-        (Balanced::to(&operator, "n1").await, Balanced::to(&operator, "n1").await);
+        (BalancedClient::to(&runner, "n1").await, BalancedClient::to(&runner, "n1").await);
     until("a write", async || writer.put().await).await;
     let mut at_old_primary = watcher.watch().await;
-    shows_epoch(&operator, "n1", 1).await;
-    shows_epoch(&operator, "n2", 1).await;
+    shows_epoch(&runner, "n1", 1).await;
+    shows_epoch(&runner, "n2", 1).await;
 
-    succeeds(&operator, "mainstay dr switchover").await;
-    shows_epoch(&operator, "n1", 2).await;
-    shows_epoch(&operator, "n2", 2).await;
-    let reader = Balanced::to(&operator, "n1").await;
+    succeeds(&runner, "mainstay dr switchover").await;
+    shows_epoch(&runner, "n1", 2).await;
+    shows_epoch(&runner, "n2", 2).await;
+    let reader = BalancedClient::to(&runner, "n1").await;
     until("a stale read at the standby", async || reader.read_stale().await).await;
     let mut at_standby = reader.watch().await;
     let connections_of_reader = reader.connections();
@@ -144,7 +144,7 @@ async fn clients_leave_the_old_primary_and_those_of_the_standby_stay() {
     })
     .await;
     assert!(began.elapsed().as_millis() >= 1_000, "{:?}", began.elapsed());
-    writer.direct_to(&operator, "n2");
+    writer.direct_to(&runner, "n2");
     until("a write at the new primary", async || writer.put().await).await;
 
     // A watch alone does not keep its client at the old primary.
@@ -156,7 +156,7 @@ async fn clients_leave_the_old_primary_and_those_of_the_standby_stay() {
     reader.read_stale().await.expect("is read");
     assert_eq!(reader.connections(), connections_of_reader);
 
-    let (standby, primary) = (operator.client("n1"), operator.client("n2"));
+    let (standby, primary) = (runner.client("n1"), runner.client("n2"));
     for (request, status, connection) in [
         (standby.put("k", "v"), 503, "close"),
         (standby.request("POST", "/v3/kv/put").body(r#"{"key":"aw=="}"#), 503, "close"),
@@ -164,7 +164,7 @@ async fn clients_leave_the_old_primary_and_those_of_the_standby_stay() {
         (standby.request("GET", "/readyz/primary"), 503, ""),
         (primary.put("k", "v"), 200, ""),
     ] {
-        let answer = request.answer().await;
-        assert_eq!(answer.expect_status(status).header("connection"), connection);
+        let response = request.answer().await;
+        assert_eq!(response.expect_status(status).header("connection"), connection);
     }
 }

@@ -2,7 +2,9 @@
 
 use std::fs;
 
-use mainstay_tests::{CommandLine, Operator, Signal, Writer, free_stretch, place, send, until};
+use mainstay_tests::{
+    BackgroundWriter, CommandLine, RunbookRunner, Signal, free_port_range, place, send, until,
+};
 use serde_json::Value;
 
 use crate::{PROGRAM, runbook::page};
@@ -13,96 +15,93 @@ const WITNESS: &str = "witness = [\"10.0.0.3:2379\"]\n";
 const SHORT_PERMIT: &str = "permit_ttl_ms = 3000\n";
 
 /// A primary (n1), its standby (n2) and their witness (n3), ready for a switchover.
-async fn sites(options: &str) -> Operator {
+async fn sites(options: &str) -> RunbookRunner {
     let of_site = |role| format!("{role}{WITNESS}{options}");
-    let operator = Operator::sites(PROGRAM, [&of_site(PRIMARY), &of_site(STANDBY), ""]).await;
-    succeeds(&operator, "mainstay dr switchover --dry-run").await;
-    operator
+    let runner = RunbookRunner::sites(PROGRAM, [&of_site(PRIMARY), &of_site(STANDBY), ""]).await;
+    succeeds(&runner, "mainstay dr switchover --dry-run").await;
+    runner
 }
 
 /// Repeats a command until it succeeds, and returns its output.
-async fn succeeds(operator: &Operator, command: &str) -> String {
+async fn succeeds(runner: &RunbookRunner, command: &str) -> String {
     until(command, async || {
-        let done = operator.run(command).await;
+        let done = runner.run(command).await;
         if done.exit == 0 { Ok(done.stdout) } else { Err(done.stdout + &done.stderr) }
     })
     .await
 }
 
-async fn is_refused(operator: &Operator, command: &str, words: &str) {
-    let done = operator.run(command).await;
+async fn is_refused(runner: &RunbookRunner, command: &str, words: &str) {
+    let done = runner.run(command).await;
     assert!(done.exit != 0 && done.stderr.contains(words), "{command}: {done:?}");
 }
 
 #[tokio::test]
 async fn a_lost_site_is_replaced_and_comes_back_and_archived_writes_are_all_there() {
-    let mut operator = sites("archive_ack = \"after\"\n").await;
-    is_refused(&operator, "mainstay dr failover", "mainstay dr switchover").await;
-    is_refused(&operator, "mainstay dr failback", "is the primary already").await;
-    is_refused(&operator, "echo no | mainstay dr failover --force", "they are lost").await;
+    let mut runner = sites("archive_ack = \"after\"\n").await;
+    is_refused(&runner, "mainstay dr failover", "mainstay dr switchover").await;
+    is_refused(&runner, "mainstay dr failback", "is the primary already").await;
+    is_refused(&runner, "echo no | mainstay dr failover --force", "they are lost").await;
     for command in ["put a b", "get a", "compact 1"] {
         let at_standby = format!("mainstay {command} --endpoints 10.0.0.2:2379");
-        is_refused(&operator, &at_standby, "disaster_recovery").await;
+        is_refused(&runner, &at_standby, "disaster_recovery").await;
     }
-    let writer = Writer::start(&[operator.client("n1")], "load", 8);
+    let writer = BackgroundWriter::start(&[runner.client("n1")], "load", 8);
     writer.acknowledges(100).await;
-    operator.kill("n1").await;
-    let ledger = writer.stop().await;
-    succeeds(&operator, "mainstay dr history | grep would_fail_over").await;
-    operator.follow(&page("lost-site.md")).await;
-    ledger.assert_newest_kept_by(&operator.client("n2")).await;
-    is_refused(&operator, "mainstay watch load --prefix --from-revision 2", "compacted").await;
-    operator.follow(&page("failback.md")).await;
-    ledger.assert_newest_kept_by(&operator.client("n1")).await;
-    succeeds(
-        &operator,
-        "mainstay restore --from /var/lib/mainstay/archive --revision 50 --dry-run",
-    )
-    .await;
-    succeeds(&operator, "mainstay backup verify").await;
+    runner.kill("n1").await;
+    let history = writer.stop().await;
+    succeeds(&runner, "mainstay dr history | grep would_fail_over").await;
+    runner.follow(&page("lost-site.md")).await;
+    history.assert_newest_kept_by(&runner.client("n2")).await;
+    is_refused(&runner, "mainstay watch load --prefix --from-revision 2", "compacted").await;
+    runner.follow(&page("failback.md")).await;
+    history.assert_newest_kept_by(&runner.client("n1")).await;
+    succeeds(&runner, "mainstay restore --from /var/lib/mainstay/archive --revision 50 --dry-run")
+        .await;
+    succeeds(&runner, "mainstay backup verify").await;
 }
 
 #[tokio::test]
 async fn the_primary_takes_writes_without_its_witness_or_its_archive() {
-    let mut operator = sites("").await;
-    operator.kill("n3").await;
-    operator.follow(&page("lost-witness.md")).await;
-    take_the_archive_away(&operator).await;
-    operator.follow(&page("sites-without-archive.md")).await;
-    succeeds(&operator, "mainstay get late --consistency stale --endpoints 10.0.0.2:2379").await;
+    let mut runner = sites("").await;
+    runner.kill("n3").await;
+    runner.follow(&page("lost-witness.md")).await;
+    take_the_archive_away(&runner).await;
+    runner.follow(&page("sites-without-archive.md")).await;
+    succeeds(&runner, "mainstay get late --consistency stale --endpoints 10.0.0.2:2379").await;
 }
 
 /// Returns when the primary has acknowledged the key `late`, which it cannot archive.
-async fn take_the_archive_away(operator: &Operator) {
-    succeeds(operator, "mainstay put early write").await;
-    succeeds(operator, "mainstay get early --consistency stale --endpoints 10.0.0.2:2379").await;
-    let archive = operator.data_dir("archive");
+async fn take_the_archive_away(runner: &RunbookRunner) {
+    succeeds(runner, "mainstay put early write").await;
+    succeeds(runner, "mainstay get early --consistency stale --endpoints 10.0.0.2:2379").await;
+    let archive = runner.data_dir("archive");
     fs::rename(&archive, archive.with_extension("moved")).expect("the folder is ours");
     fs::write(&archive, "").expect("nothing was left to archive");
-    succeeds(operator, "mainstay put late write").await;
+    succeeds(runner, "mainstay put late write").await;
 }
 
 #[tokio::test]
 async fn writes_that_a_forced_failover_gives_up_are_listed_when_the_primary_is_back() {
-    let mut operator = sites("").await;
-    take_the_archive_away(&operator).await;
-    operator.kill("n1").await;
-    succeeds(&operator, "cd /var/lib/mainstay && rm archive && mv archive.moved archive").await;
-    succeeds(&operator, "mainstay dr failover --force --yes").await;
-    operator.start("n1");
-    succeeds(&operator, "mainstay dr history | grep 'lost writes: '").await;
-    let report = succeeds(&operator, "cat /var/lib/mainstay/archive/*/lost-writes/*").await;
+    let mut runner = sites("").await;
+    take_the_archive_away(&runner).await;
+    runner.kill("n1").await;
+    succeeds(&runner, "cd /var/lib/mainstay && rm archive && mv archive.moved archive").await;
+    succeeds(&runner, "mainstay dr failover --force --yes").await;
+    runner.start("n1");
+    succeeds(&runner, "mainstay dr history | grep 'lost writes: '").await;
+    let report = succeeds(&runner, "cat /var/lib/mainstay/archive/*/lost-writes/*").await;
     assert!(report.contains(r#"put "late" "write""#), "{report}");
-    succeeds(&operator, "mainstay dr failback").await;
-    assert_eq!(succeeds(&operator, "mainstay get late --prefix --count-only").await.trim(), "0");
+    succeeds(&runner, "mainstay dr failback").await;
+    assert_eq!(succeeds(&runner, "mainstay get late --prefix --count-only").await.trim(), "0");
 }
 
 /// Follows a page that makes a new cluster at n1, as far as it concerns that node, and then the page
 /// for a fenced site. The standby has taken over meanwhile, or is still the standby.
 async fn replace_the_primary(name: &str, options: &str) {
-    let mut operator = sites(&format!("{SHORT_PERMIT}{options}")).await;
-    succeeds(&operator, "mainstay put kept 1").await;
-    succeeds(&operator, "mainstay get kept --consistency stale --endpoints 10.0.0.2:2379").await;
+    let mut runner = sites(&format!("{SHORT_PERMIT}{options}")).await;
+    succeeds(&runner, "mainstay put kept 1").await;
+    succeeds(&runner, "mainstay get kept --consistency stale --endpoints 10.0.0.2:2379").await;
     let mut making = page(name);
     for step in &mut making.steps {
         step.commands.retain(|command| command.contains("n1") && !command.contains("status"));
@@ -111,18 +110,18 @@ async fn replace_the_primary(name: &str, options: &str) {
             *command = command.replace("recover --data-dir", "recover --force --data-dir");
         });
     }
-    operator.follow(&making).await;
-    succeeds(&operator, "mainstay dr status | grep 'is fenced'").await;
-    is_refused(&operator, "mainstay put a b --endpoints 10.0.0.1:2379", "disaster_recovery").await;
-    is_refused(&operator, "mainstay dr failover --force --yes", "Name only the endpoints").await;
+    runner.follow(&making).await;
+    succeeds(&runner, "mainstay dr status | grep 'is fenced'").await;
+    is_refused(&runner, "mainstay put a b --endpoints 10.0.0.1:2379", "disaster_recovery").await;
+    is_refused(&runner, "mainstay dr failover --force --yes", "Name only the endpoints").await;
     if !options.is_empty() {
-        succeeds(&operator, "mainstay put lost 1 --endpoints 10.0.0.2:2379").await;
+        succeeds(&runner, "mainstay put lost 1 --endpoints 10.0.0.2:2379").await;
     }
-    operator.follow(&page("fenced-site.md")).await;
-    succeeds(&operator, "mainstay dr switchover").await;
-    let keys = succeeds(&operator, "mainstay get '' --prefix --endpoints 10.0.0.2:2379").await;
+    runner.follow(&page("fenced-site.md")).await;
+    succeeds(&runner, "mainstay dr switchover").await;
+    let keys = succeeds(&runner, "mainstay get '' --prefix --endpoints 10.0.0.2:2379").await;
     assert!(keys.contains("kept") && !keys.contains("lost"), "{keys}");
-    succeeds(&operator, "mainstay backup status --endpoints 10.0.0.2:2379 | grep also_restorable")
+    succeeds(&runner, "mainstay backup status --endpoints 10.0.0.2:2379 | grep also_restorable")
         .await;
 }
 
@@ -138,46 +137,45 @@ async fn a_cluster_that_is_recovered_beside_a_standby_is_fenced_until_it_replace
 
 #[tokio::test]
 async fn a_primary_whose_disk_is_put_back_closes_and_the_standby_has_every_write() {
-    let mut operator = sites(&format!("{SHORT_PERMIT}archive_ack = \"after\"\n")).await;
-    operator.kill("n1").await;
-    succeeds(&operator, "cd /var/lib/mainstay && cp -a n1 snapshot").await;
-    operator.start("n1");
-    let writer = Writer::start(&[operator.client("n1")], "load", 2);
+    let mut runner = sites(&format!("{SHORT_PERMIT}archive_ack = \"after\"\n")).await;
+    runner.kill("n1").await;
+    succeeds(&runner, "cd /var/lib/mainstay && cp -a n1 snapshot").await;
+    runner.start("n1");
+    let writer = BackgroundWriter::start(&[runner.client("n1")], "load", 2);
     writer.acknowledges(20).await;
-    let ledger = writer.stop().await;
-    succeeds(&operator, "mainstay dr switchover --dry-run").await;
-    operator.kill("n1").await;
-    succeeds(&operator, "cd /var/lib/mainstay && rm -r n1 && mv snapshot n1").await;
-    operator.start("n1");
-    operator.follow(&page("forked-cluster.md")).await;
-    ledger.assert_newest_kept_by(&operator.client("n2")).await;
+    let history = writer.stop().await;
+    succeeds(&runner, "mainstay dr switchover --dry-run").await;
+    runner.kill("n1").await;
+    succeeds(&runner, "cd /var/lib/mainstay && rm -r n1 && mv snapshot n1").await;
+    runner.start("n1");
+    runner.follow(&page("forked-cluster.md")).await;
+    history.assert_newest_kept_by(&runner.client("n2")).await;
 }
 
 #[tokio::test]
 async fn a_standby_that_reads_another_archive_does_not_take_over() {
-    let mut operator = sites(&format!("{SHORT_PERMIT}archive_ack = \"after\"\n")).await;
-    operator.kill("n1").await;
-    succeeds(&operator, "sed -i '/^archive =/s|archive\"|archive-2\"|' /etc/mainstay/n1.toml")
-        .await;
-    operator.start("n1");
-    succeeds(&operator, "mainstay put moved 1").await;
-    operator.kill("n1").await;
-    succeeds(&operator, "mainstay dr failover 2>&1 | grep 'use the same archive'").await;
-    succeeds(&operator, "mainstay dr status | grep 'may lose all later ones'").await;
-    operator.start("n1");
-    operator.follow(&page("separate-archives.md")).await;
-    succeeds(&operator, "mainstay get moved --consistency stale --endpoints 10.0.0.2:2379").await;
+    let mut runner = sites(&format!("{SHORT_PERMIT}archive_ack = \"after\"\n")).await;
+    runner.kill("n1").await;
+    succeeds(&runner, "sed -i '/^archive =/s|archive\"|archive-2\"|' /etc/mainstay/n1.toml").await;
+    runner.start("n1");
+    succeeds(&runner, "mainstay put moved 1").await;
+    runner.kill("n1").await;
+    succeeds(&runner, "mainstay dr failover 2>&1 | grep 'use the same archive'").await;
+    succeeds(&runner, "mainstay dr status | grep 'may lose all later ones'").await;
+    runner.start("n1");
+    runner.follow(&page("separate-archives.md")).await;
+    succeeds(&runner, "mainstay get moved --consistency stale --endpoints 10.0.0.2:2379").await;
 }
 
 #[tokio::test]
 async fn drills_lose_nothing_and_watches_go_on_through_them() {
-    let operator = sites("").await;
+    let runner = sites("").await;
     let commands = CommandLine::new(PROGRAM);
-    let endpoints = succeeds(&operator, "echo $MAINSTAY_ENDPOINTS").await;
+    let endpoints = succeeds(&runner, "echo $MAINSTAY_ENDPOINTS").await;
     let watch =
         commands.start(&["watch", "k", "--from-revision", "1", "--endpoints", endpoints.trim()]);
     for command in ["put k first", "dr drill", "put k second", "dr switchover", "put k third"] {
-        succeeds(&operator, &format!("mainstay {command}")).await;
+        succeeds(&runner, &format!("mainstay {command}")).await;
     }
     until("all three events", async || {
         let seen = watch.stdout();
@@ -189,7 +187,7 @@ async fn drills_lose_nothing_and_watches_go_on_through_them() {
     })
     .await;
     let authors = async |site: &str| {
-        let client = operator.client(site);
+        let client = runner.client(site);
         client.request("GET", "/v1/key-use?key=k").answer().await.json()["authors"].take()
     };
     until("the same three authors at both sites", async || {
@@ -197,36 +195,36 @@ async fn drills_lose_nothing_and_watches_go_on_through_them() {
         (first == second && first[2].is_object()).then_some(()).ok_or(format!("{first} {second}"))
     })
     .await;
-    succeeds(&operator, "mainstay dr history | grep 'switchover_drill.*RTO.*RPO 0 ms'").await;
-    succeeds(&operator, "mainstay backup drills --start --endpoints 10.0.0.1:2379; mainstay dr history | grep promotion_drill").await;
+    succeeds(&runner, "mainstay dr history | grep 'switchover_drill.*RTO.*RPO 0 ms'").await;
+    succeeds(&runner, "mainstay backup drills --start --endpoints 10.0.0.1:2379; mainstay dr history | grep promotion_drill").await;
 }
 
 #[tokio::test]
 async fn a_witness_inside_a_site_and_a_standby_with_data_are_refused() {
     let primary = format!("{PRIMARY}{WITNESS}site = \"a\"\n");
-    let mut operator = Operator::sites(PROGRAM, [&primary, "", "site = \"a\"\n"]).await;
-    succeeds(&operator, "mainstay dr status | grep 'voters are in the site a'").await;
-    succeeds(&operator, "mainstay put own data --endpoints 10.0.0.2:2379").await;
-    operator.kill("n2").await;
-    succeeds(&operator, &format!("echo '{STANDBY}' >> /etc/mainstay/n2.toml")).await;
-    operator.start("n2");
-    succeeds(&operator, "mainstay dr status | grep 'has data of its own'").await;
+    let mut runner = RunbookRunner::sites(PROGRAM, [&primary, "", "site = \"a\"\n"]).await;
+    succeeds(&runner, "mainstay dr status | grep 'voters are in the site a'").await;
+    succeeds(&runner, "mainstay put own data --endpoints 10.0.0.2:2379").await;
+    runner.kill("n2").await;
+    succeeds(&runner, &format!("echo '{STANDBY}' >> /etc/mainstay/n2.toml")).await;
+    runner.start("n2");
+    succeeds(&runner, "mainstay dr status | grep 'has data of its own'").await;
 }
 
 #[tokio::test]
 async fn the_second_site_of_dev_takes_over_by_itself() {
     let _place = place().await;
     let commands = CommandLine::new(PROGRAM);
-    let (folder, port) = (commands.folder().join("data"), free_stretch(9, 10).to_string());
+    let (folder, port) = (commands.folder().join("data"), free_port_range(9, 10).to_string());
     let data = folder.to_str().expect("is text");
     let dev = commands.start(&["dev", "--sites", "2", "--base-port", &port, "--data-dir", data]);
-    let says = async |words: &str| {
+    let expect_output = async |words: &str| {
         until(words, async || {
             dev.stdout().contains(words).then_some(()).ok_or(dev.stdout() + &dev.stderr())
         })
         .await;
     };
-    says("Site a is the primary").await;
+    expect_output("Site a is the primary").await;
     let json: Value = serde_json::from_slice(&fs::read(folder.join("dev.json")).expect("is there"))
         .expect("is JSON");
     let nodes = json["nodes"].as_array().expect("a list");
@@ -241,7 +239,7 @@ async fn the_second_site_of_dev_takes_over_by_itself() {
             Signal::Kill,
         );
     }
-    says("site b: took over").await;
+    expect_output("site b: took over").await;
     commands
         .run(&["put", "a", "b", "--endpoints", &endpoints, "--timeout", "30s"])
         .await

@@ -15,7 +15,8 @@ use mainstay_etcd_protocol::etcdserverpb::{
     watch_client::WatchClient, watch_request::RequestUnion,
 };
 use mainstay_tests::{
-    Client, Cluster, CommandLine, Ledger, Message, PATIENCE, Watch, Writer, until,
+    BackgroundWriter, Client, Cluster, CommandLine, Message, WAIT_TIMEOUT, Watch, WriteHistory,
+    until,
 };
 use tonic::body::Body;
 
@@ -29,10 +30,10 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("temporary folders have plain names")
 }
 
-/// A cluster of one node with some data, and the ledger of the writes.
-async fn written() -> (Cluster, Ledger) {
+/// A cluster of one node with some data, and the history of the writes.
+async fn written() -> (Cluster, WriteHistory) {
     let cluster = Cluster::one(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", 8);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", 8);
     writer.acknowledges(200).await;
     (cluster, writer.stop().await)
 }
@@ -60,13 +61,13 @@ async fn refused_etcd_watch(client: &Client, start_revision: u64) -> i64 {
     let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     let requests = futures_util::stream::iter([request]).chain(futures_util::stream::pending());
     let mut watch = WatchClient::with_origin(channel, origin);
-    let mut answers = watch.watch(requests).await.expect("is a stream").into_inner();
-    while let Some(answer) = answers.next().await {
-        let answer = answer.expect("an answer");
-        if answer.canceled {
-            return answer.compact_revision;
+    let mut responses = watch.watch(requests).await.expect("is a stream").into_inner();
+    while let Some(response) = responses.next().await {
+        let response = response.expect("an answer");
+        if response.canceled {
+            return response.compact_revision;
         }
-        assert!(answer.events.is_empty(), "a watch from before the restore got events");
+        assert!(response.events.is_empty(), "a watch from before the restore got events");
     }
     panic!("the watch ended without a reason");
 }
@@ -74,7 +75,7 @@ async fn refused_etcd_watch(client: &Client, start_revision: u64) -> i64 {
 #[tokio::test]
 async fn a_saved_snapshot_becomes_a_cluster_whose_revisions_do_not_go_back() {
     let commands = CommandLine::new(PROGRAM);
-    let (mut cluster, ledger) = written().await;
+    let (mut cluster, history) = written().await;
     let client = cluster[0].client().clone();
     let lease = client.grant_lease(600_000).await;
     let keyed = client.put("keyed", "once").key("the-key").answer().await;
@@ -99,7 +100,7 @@ async fn a_saved_snapshot_becomes_a_cluster_whose_revisions_do_not_go_back() {
     assert_eq!(done["new_cluster"]["epoch"], "2", "{done}");
     assert_eq!(done["new_cluster"]["name"], "n1", "{done}");
     start_restored(&mut cluster, into).await;
-    ledger.assert_newest_kept_by(&client).await;
+    history.assert_newest_kept_by(&client).await;
     assert_eq!(client.get("late").answer().await.status, 404, "it was written afterwards");
     let read = client.get("keyed").answer().await;
     assert!(read.number("Mainstay-Revision") > late + (1 << 20), "{:?}", read.headers);
@@ -112,7 +113,7 @@ async fn a_saved_snapshot_becomes_a_cluster_whose_revisions_do_not_go_back() {
         let mut watch = Watch::open(&client, &format!("prefix=load/&from_revision={from}"), None)
             .await
             .expect("is opened");
-        let message = watch.next(PATIENCE).await.expect("a message");
+        let message = watch.next(WAIT_TIMEOUT).await.expect("a message");
         assert!(matches!(message, Message::Compacted { .. }), "{from}: {message:?}");
         assert!(refused_etcd_watch(&client, from).await > late.cast_signed(), "{from}");
     }
@@ -121,7 +122,7 @@ async fn a_saved_snapshot_becomes_a_cluster_whose_revisions_do_not_go_back() {
 #[tokio::test]
 async fn a_database_file_of_etcd_becomes_a_cluster() {
     let commands = CommandLine::new(PROGRAM);
-    let (mut cluster, ledger) = written().await;
+    let (mut cluster, history) = written().await;
     let client = cluster[0].client().clone();
     let before = client.get("load/0").answer().await;
     let channel: HttpClient<_, Body> =
@@ -139,7 +140,7 @@ async fn a_database_file_of_etcd_becomes_a_cluster() {
     let restore = ["restore", "--from", text(&file), "--into", text(&into), "--yes"];
     commands.run(&restore).await.expect_exit(0);
     start_restored(&mut cluster, into).await;
-    ledger.assert_newest_kept_by(&client).await;
+    history.assert_newest_kept_by(&client).await;
     let after = client.get("load/0").answer().await;
     assert_eq!(after.headers.get("ETag"), before.headers.get("ETag"), "keys keep their revisions");
 
@@ -155,7 +156,7 @@ async fn a_database_file_of_etcd_becomes_a_cluster() {
 #[tokio::test]
 async fn an_impossible_restore_is_refused_with_one_sentence_and_leaves_nothing_behind() {
     let commands = CommandLine::new(PROGRAM);
-    let (cluster, _ledger) = written().await;
+    let (cluster, _history) = written().await;
     let folder = commands.folder().to_owned();
     let (file, into) = (folder.join("good"), folder.join("new"));
     let endpoints = cluster.endpoints();
@@ -167,16 +168,16 @@ async fn an_impossible_restore_is_refused_with_one_sentence_and_leaves_nothing_b
         let words = ["restore", "--from", from, "--into", text(&into), "--yes"];
         commands.run(&[&words[..], more].concat()).await
     };
-    let spoilt = |name: &str, spoil: &dyn Fn(&mut Vec<u8>)| {
+    let corrupted = |name: &str, spoil: &dyn Fn(&mut Vec<u8>)| {
         let (mut bytes, path) = (good.clone(), folder.join(name));
         spoil(&mut bytes);
         fs::write(&path, bytes).expect("is written");
         path
     };
-    let flipped = spoilt("flipped", &|bytes| bytes[middle] ^= 1);
-    let short = spoilt("short", &|bytes| bytes.truncate(middle));
-    let newer = spoilt("newer", &|bytes| bytes[12] = 9);
-    let other = spoilt("other", &|bytes| *bytes = b"MZ, no snapshot at all".repeat(1_000));
+    let flipped = corrupted("flipped", &|bytes| bytes[middle] ^= 1);
+    let short = corrupted("short", &|bytes| bytes.truncate(middle));
+    let newer = corrupted("newer", &|bytes| bytes[12] = 9);
+    let other = corrupted("other", &|bytes| *bytes = b"MZ, no snapshot at all".repeat(1_000));
     let taken = folder.join("taken");
     fs::create_dir(&taken).expect("is made");
     fs::write(taken.join("thesis.txt"), b"years of work").expect("is written");

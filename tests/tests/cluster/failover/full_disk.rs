@@ -1,7 +1,7 @@
 //! A full disk: writes are refused, reads continue, and the cluster recovers by itself when there
 //! is free space.
 
-use mainstay_tests::{Cluster, SmallDisk, Writer, or_skip, until};
+use mainstay_tests::{BackgroundWriter, Cluster, SmallDisk, or_skip, until};
 use serde_json::Value;
 
 use crate::PROGRAM;
@@ -18,15 +18,15 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
     cluster.serves().await;
     let clients = cluster.clients();
     clients[0].put("k", "before").answer().await.expect_status(200);
-    let writer = Writer::start(&clients, "load", 8);
+    let writer = BackgroundWriter::start(&clients, "load", 8);
     writer.acknowledges(100).await;
 
     disk.fill();
     for client in &clients {
         let refused = until("a refused write", async || {
-            let answer = client.put("k", "full").answer().await;
-            let problem = answer.problem().filter(|problem| problem.code == "read_only");
-            problem.map(|_problem| answer.clone()).ok_or_else(|| answer.text())
+            let response = client.put("k", "full").answer().await;
+            let problem = response.problem().filter(|problem| problem.code == "read_only");
+            problem.map(|_problem| response.clone()).ok_or_else(|| response.text())
         })
         .await;
         let problem = refused.expect_problem(503, "read_only");
@@ -41,8 +41,8 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
         until("a health that says that writes cannot succeed", async || {
             let health = client.request("GET", "/health").answer().await;
             let health = health.expect_status(200).json();
-            let told = (health["status"].as_str(), health["health"].as_str());
-            if told == (Some("degraded"), Some("false")) { Ok(()) } else { Err(health) }
+            let reported = (health["status"].as_str(), health["health"].as_str());
+            if reported == (Some("degraded"), Some("false")) { Ok(()) } else { Err(health) }
         })
         .await;
     }
@@ -50,15 +50,15 @@ async fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
     disk.empty();
     for client in &clients {
         until("a write after there is room again", async || {
-            let answer = client.put("k", "after").answer().await;
-            if answer.status == 200 { Ok(()) } else { Err(answer.text()) }
+            let response = client.put("k", "after").answer().await;
+            if response.status == 200 { Ok(()) } else { Err(response.text()) }
         })
         .await;
     }
     writer.acknowledges(100).await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for at in 0..cluster.len() {
         assert!(cluster[at].process().ended().is_none(), "a full disk ended a node");
-        ledger.assert_kept_by(&clients[at]).await;
+        history.assert_kept_by(&clients[at]).await;
     }
 }

@@ -1,6 +1,6 @@
 //! Nodes are restarted one after the other while a gRPC client writes as etcd's Go client does: to
 //! every node that has completed the HTTP/2 handshake, and without repeating a write that a node
-//! has answered.
+//! has responded.
 
 use std::{
     future::poll_fn,
@@ -49,17 +49,17 @@ async fn connect(address: &str) -> Option<SendRequest<Bytes>> {
 async fn put(client: &mut SendRequest<Bytes>) -> bool {
     let request = http::Request::post("http://node/etcdserverpb.KV/Put");
     let request = request.header("content-type", "application/grpc").body(()).expect("is valid");
-    let Ok((answer, mut body)) = client.send_request(request, false) else { return false };
-    // The answer has the same error.
+    let Ok((response, mut body)) = client.send_request(request, false) else { return false };
+    // The response has the same error.
     let _sent = body.send_data(PUT, true);
-    let (head, mut body) = match answer.await {
-        Ok(answer) => answer.into_parts(),
+    let (head, mut body) = match response.await {
+        Ok(response) => response.into_parts(),
         Err(error) if error.is_go_away() => return false,
         Err(error) => panic!("the outcome of a write is unknown: {error}"),
     };
     assert_eq!(head.headers.get("grpc-message"), None, "a write was refused");
-    let answer = body.data().await.expect("has a message").expect("is whole");
-    body.flow_control().release_capacity(answer.len()).expect("was received");
+    let response = body.data().await.expect("has a message").expect("is whole");
+    body.flow_control().release_capacity(response.len()).expect("was received");
     true
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mainstay_tests::{Cluster, Ledger, Signal, Writer, until};
+use mainstay_tests::{BackgroundWriter, Cluster, Signal, WriteHistory, until};
 
 use crate::PROGRAM;
 
@@ -12,18 +12,18 @@ const LOAD: usize = 24;
 /// The number of acknowledged writes before and after each event.
 const SOME: usize = 300;
 
-/// Requires that every node has all acknowledged writes of `ledger`.
-async fn assert_kept(cluster: &Cluster, ledger: &Ledger) {
-    assert!(ledger.acknowledged() >= SOME, "the load wrote next to nothing");
+/// Requires that every node has all acknowledged writes of `history`.
+async fn assert_kept(cluster: &Cluster, history: &WriteHistory) {
+    assert!(history.acknowledged() >= SOME, "the load wrote next to nothing");
     for client in cluster.clients() {
-        ledger.assert_kept_by(&client).await;
+        history.assert_kept_by(&client).await;
     }
 }
 
 #[tokio::test]
 async fn a_killed_leader_loses_no_acknowledged_write() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     writer.acknowledges(SOME).await;
 
     let leader = cluster.leader().await;
@@ -41,7 +41,7 @@ async fn a_killed_leader_loses_no_acknowledged_write() {
 #[tokio::test]
 async fn a_killed_follower_disturbs_nobody_and_comes_back_whole() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     writer.acknowledges(SOME).await;
 
     let leader = cluster.leader().await;
@@ -49,8 +49,8 @@ async fn a_killed_follower_disturbs_nobody_and_comes_back_whole() {
     let follower = cluster.others(leader)[0];
     cluster[follower].kill().await;
     writer.acknowledges(SOME).await;
-    let answer = cluster[leader].client().get("none").answer().await;
-    assert_eq!(answer.number("Mainstay-Term"), term, "a follower's death made an election");
+    let response = cluster[leader].client().get("none").answer().await;
+    assert_eq!(response.number("Mainstay-Term"), term, "a follower's death made an election");
 
     cluster.start(follower);
     cluster.serves().await;
@@ -61,7 +61,7 @@ async fn a_killed_follower_disturbs_nobody_and_comes_back_whole() {
 #[tokio::test]
 async fn all_three_killed_at_once_come_back_with_every_acknowledged_write() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     for _round in 0..2 {
         writer.acknowledges(SOME).await;
         cluster.kill_all().await;
@@ -75,7 +75,7 @@ async fn all_three_killed_at_once_come_back_with_every_acknowledged_write() {
 #[tokio::test]
 async fn nodes_killed_and_started_in_turn_lose_nothing() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     for at in 0..cluster.len() {
         writer.acknowledges(SOME).await;
         cluster[at].kill().await;
@@ -89,7 +89,7 @@ async fn nodes_killed_and_started_in_turn_lose_nothing() {
 #[tokio::test]
 async fn a_node_stopped_under_load_shuts_down_gracefully() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     writer.acknowledges(SOME).await;
     // The leader is stopped first, and the others must continue without it.
     let leader = cluster.leader().await;
@@ -103,10 +103,10 @@ async fn a_node_stopped_under_load_shuts_down_gracefully() {
     for at in cluster.others(leader) {
         assert_eq!(cluster[at].ended().await, 0, "SIGTERM is not an error without a quorum either");
     }
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     cluster.start_all();
     cluster.serves().await;
-    assert_kept(&cluster, &ledger).await;
+    assert_kept(&cluster, &history).await;
 }
 
 #[tokio::test]

@@ -2,7 +2,8 @@
 //! change is recorded.
 
 use mainstay_tests::{
-    Answer, Client, Cluster, Observer, Problem, Signal, Writer, assert_never_back, until,
+    BackgroundReader, BackgroundWriter, Client, Cluster, Problem, Response, Signal,
+    assert_monotonic_reads, until,
 };
 use serde_json::{Value, json};
 
@@ -19,22 +20,22 @@ const SOME: usize = 300;
 const BACKLOG: usize = 320;
 const BACKLOG_VALUE_BYTES: usize = 128 * 1024;
 
-/// The answer to `GET /v1/failure-detector`.
+/// The response to `GET /v1/failure-detector`.
 async fn detector(client: &Client) -> Value {
     client.request("GET", "/v1/failure-detector").answer().await.expect_status(200).json()
 }
 
 /// Requests a leadership transfer.
-async fn transfer(client: &Client, to: &str) -> Answer {
+async fn transfer(client: &Client, to: &str) -> Response {
     client.post("/v1/cluster/leader", &json!({ "to": to })).answer().await
 }
 
 /// Retries the transfer until the target has caught up.
 async fn transferred(client: &Client, to: &str) -> Value {
     until("a transfer", async || {
-        let answer = transfer(client, to).await;
-        match answer.problem() {
-            None => Ok(answer.expect_status(200).json()),
+        let response = transfer(client, to).await;
+        match response.problem() {
+            None => Ok(response.expect_status(200).json()),
             Some(problem) if problem.took_effect == "no" => Err(format!("{problem:?}")),
             Some(problem) => panic!("{problem:?}"),
         }
@@ -46,14 +47,14 @@ async fn transferred(client: &Client, to: &str) -> Value {
 pub(crate) async fn election_of(client: &Client, term: u64, causes: &[&str]) -> Value {
     let term = term.to_string();
     until(&format!("an election in term {term} because of {causes:?}"), async || {
-        let told = detector(client).await;
-        let elections = told["elections"].as_array().expect("a list").clone();
+        let reported = detector(client).await;
+        let elections = reported["elections"].as_array().expect("a list").clone();
         let found = elections.iter().find(|election| election["term"] == term);
         match found {
             Some(election) if causes.iter().any(|cause| election["cause"] == *cause) => {
                 Ok(election.clone())
             }
-            _ => Err(told["elections"].clone()),
+            _ => Err(reported["elections"].clone()),
         }
     })
     .await
@@ -67,12 +68,12 @@ pub(crate) async fn term_at(client: &Client) -> u64 {
 /// Waits until the node reports one of these levels for the peer.
 async fn peer_is(client: &Client, peer: &str, levels: &[&str]) {
     until(&format!("{peer} to be one of {levels:?}"), async || {
-        let told = detector(client).await;
-        let peers = told["peers"].as_array().expect("a list").clone();
+        let reported = detector(client).await;
+        let peers = reported["peers"].as_array().expect("a list").clone();
         let found = peers.iter().find(|known| known["name"] == peer);
         match found {
             Some(known) if levels.iter().any(|level| known["level"] == *level) => Ok(()),
-            _ => Err(told["peers"].clone()),
+            _ => Err(reported["peers"].clone()),
         }
     })
     .await;
@@ -81,7 +82,7 @@ async fn peer_is(client: &Client, peer: &str, levels: &[&str]) {
 #[tokio::test]
 async fn a_planned_transfer_under_writes_loses_nothing_and_says_that_an_operator_asked() {
     let cluster = Cluster::three(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     writer.acknowledges(SOME).await;
     let leader = cluster.leader().await;
     let [wanted, other] = cluster.others(leader)[..] else { panic!("three nodes") };
@@ -109,16 +110,16 @@ async fn a_planned_transfer_under_writes_loses_nothing_and_says_that_an_operator
 
     // Without a target, the new leader is any node other than the current one.
     let anybody = until("a transfer to anybody", async || {
-        let answer = cluster[other].client().request("POST", "/v1/cluster/leader").answer().await;
-        if answer.status == 200 { Ok(answer.json()) } else { Err(answer.text()) }
+        let response = cluster[other].client().request("POST", "/v1/cluster/leader").answer().await;
+        if response.status == 200 { Ok(response.json()) } else { Err(response.text()) }
     })
     .await;
     assert_eq!((&anybody["changed"], &anybody["from_name"]), (&true.into(), &names(wanted).into()));
     assert_ne!(anybody["leader"], anybody["from"], "{anybody}");
     writer.acknowledges(SOME).await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for client in cluster.clients() {
-        ledger.assert_kept_by(&client).await;
+        history.assert_kept_by(&client).await;
     }
 }
 
@@ -138,7 +139,7 @@ async fn a_transfer_to_a_node_that_cannot_lead_is_refused_and_the_leader_carries
     let same = transfer(&asked, &name).await;
     assert_eq!(same.expect_status(200).json()["changed"], false, "{}", same.text());
 
-    // A paused node is still considered alive for a moment, but it does not answer the leader's
+    // A paused node is still considered alive for a moment, but it does not respond to the leader's
     // check.
     cluster[victim].signal(Signal::Stop);
     let frozen = transfer(&client, &victim_name).await.expect_problem(409, "not_healthy");
@@ -161,7 +162,7 @@ async fn a_transfer_to_a_node_that_cannot_lead_is_refused_and_the_leader_carries
 
 /// Kills a follower, writes a large amount of data, restarts the follower and requests it as the
 /// leader immediately. `None` if it had caught up before it was considered alive.
-async fn asked_while_it_lags(cluster: &mut Cluster) -> Option<Problem> {
+async fn transfer_while_it_lags(cluster: &mut Cluster) -> Option<Problem> {
     let leader = cluster.leader().await;
     let client = cluster[leader].client().clone();
     let victim = cluster.others(leader)[0];
@@ -173,8 +174,8 @@ async fn asked_while_it_lags(cluster: &mut Cluster) -> Option<Problem> {
     }
     cluster.start(victim);
     until("an answer about the node that lags", async || {
-        let answer = transfer(&client, &name).await;
-        match answer.problem() {
+        let response = transfer(&client, &name).await;
+        match response.problem() {
             None => Ok(None),
             Some(problem) if problem.code == "lagging" => Ok(Some(problem)),
             Some(problem) => Err(format!("{problem:?}")),
@@ -190,7 +191,7 @@ async fn a_transfer_to_a_node_that_lags_is_refused_and_the_leader_carries_on() {
     for _round in 0..5 {
         let leader = cluster.leader().await;
         let term = term_at(cluster[leader].client()).await;
-        refused = asked_while_it_lags(&mut cluster).await;
+        refused = transfer_while_it_lags(&mut cluster).await;
         if let Some(problem) = &refused {
             assert_eq!((problem.status, problem.took_effect.as_str()), (409, "no"), "{problem:?}");
             assert!(problem.detail.contains("entries behind; the leader stays"), "{problem:?}");
@@ -210,7 +211,7 @@ async fn a_transfer_to_a_node_that_lags_is_refused_and_the_leader_carries_on() {
 #[tokio::test]
 async fn a_leader_that_is_told_to_stop_hands_over_first() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", 4);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", 4);
     writer.acknowledges(SOME).await;
     let leader = cluster.leader().await;
     let name = cluster[leader].plan.name.clone();
@@ -228,9 +229,9 @@ async fn a_leader_that_is_told_to_stop_hands_over_first() {
     writer.acknowledges(SOME).await;
     cluster.start(leader);
     cluster.serves().await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for client in cluster.clients() {
-        ledger.assert_kept_by(&client).await;
+        history.assert_kept_by(&client).await;
     }
 }
 
@@ -263,21 +264,21 @@ async fn a_killed_leader_leaves_an_election_that_says_why_and_survives_a_restart
     cluster.start(leader);
     cluster.serves().await;
     peer_is(&winner, &name, &["alive"]).await;
-    let told = election_of(&winner, term, &causes).await;
+    let reported = election_of(&winner, term, &causes).await;
     cluster[next].signal(Signal::Terminate);
     assert_eq!(cluster[next].ended().await, 0);
     cluster.start(next);
     cluster.serves().await;
-    assert_eq!(election_of(&winner, term, &causes).await, told, "the restart changed the past");
+    assert_eq!(election_of(&winner, term, &causes).await, reported, "the restart changed the past");
 }
 
 #[tokio::test]
 async fn a_frozen_leader_is_replaced_and_serves_nothing_stale_when_it_wakes() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let clients = cluster.clients();
-    let writer = Writer::start(&clients, "load", LOAD);
+    let writer = BackgroundWriter::start(&clients, "load", LOAD);
     let keys: Vec<_> = (0..LOAD).map(|number| writer.overwritten_key(number)).collect();
-    let observer = Observer::start(&clients, &keys);
+    let reader = BackgroundReader::start(&clients, &keys);
     writer.acknowledges(SOME).await;
     let leader = cluster.leader().await;
     let name = cluster[leader].plan.name.clone();
@@ -294,13 +295,14 @@ async fn a_frozen_leader_is_replaced_and_serves_nothing_stale_when_it_wakes() {
     assert_eq!(election["previous_name"], name, "{election}");
 
     cluster[leader].signal(Signal::Continue);
-    // The reader of the old leader runs during the whole time. None of its answers may be outdated.
-    observer.reads(leader, SOME).await;
+    // The reader of the old leader runs during the whole time. None of its responses may be
+    // outdated.
+    reader.reads(leader, SOME).await;
     cluster.serves().await;
     writer.acknowledges(SOME).await;
-    let ledger = writer.stop().await;
-    assert_never_back(&observer.stop().await, &ledger);
+    let history = writer.stop().await;
+    assert_monotonic_reads(&reader.stop().await, &history);
     for client in &clients {
-        ledger.assert_kept_by(client).await;
+        history.assert_kept_by(client).await;
     }
 }

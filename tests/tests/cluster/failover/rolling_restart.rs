@@ -13,7 +13,7 @@ use tokio::{
 
 use crate::{
     PROGRAM,
-    client_load::{Programs, Written, assert_holds},
+    client_load::{ClientLoad, Written, assert_holds},
 };
 
 /// Together they send 500 requests per second.
@@ -57,7 +57,7 @@ async fn a_rolling_restart_loses_nothing_and_fails_no_request_of_the_client() {
     let watch = client.watch(WatchRequest::prefix("rolling/")).await.expect("a watch");
     let last = Arc::default();
     let watcher = tokio::spawn(watch_until(watch, Arc::clone(&last)));
-    let programs = Programs::start("rolling/", vec![client; PROGRAMS]);
+    let programs = ClientLoad::start("rolling/", vec![client; PROGRAMS]);
     programs.write_more(SOME).await;
 
     // Two rounds, so that each node is restarted while it leads or shortly afterwards.
@@ -96,11 +96,11 @@ async fn a_stopping_leader_hands_over_before_its_running_requests_finish() {
     let mut kept = TcpStream::connect(&address).await.expect("connects");
     let get = b"GET /v1/kv/none HTTP/1.1\r\nhost: n\r\n\r\n";
     kept.write_all(get).await.expect("writes");
-    let answer = read_some(&mut kept).await;
-    assert!(answer.starts_with("HTTP/1.1 404") && !answer.contains("connection: close"));
-    let observer = cluster[leader].client().clone();
+    let response = read_some(&mut kept).await;
+    assert!(response.starts_with("HTTP/1.1 404") && !response.contains("connection: close"));
+    let reader = cluster[leader].client().clone();
     until("both requests to have arrived", async || {
-        let page = observer.request("GET", "/metrics").answer().await.text();
+        let page = reader.request("GET", "/metrics").answer().await.text();
         // The second running request is the one for the metrics.
         if page.contains("mainstay_http_requests_running 2\n") { Ok(()) } else { Err("not yet") }
     })
@@ -109,7 +109,7 @@ async fn a_stopping_leader_hands_over_before_its_running_requests_finish() {
     cluster[leader].signal(Signal::Terminate);
     // Requests on idle connections get an error before the connections are closed.
     until("a refusal", async || {
-        let refused = observer.put("new", "1").send().await.map_err(|error| error.to_string())?;
+        let refused = reader.put("new", "1").send().await.map_err(|error| error.to_string())?;
         let problem = refused.problem().ok_or_else(|| refused.text())?;
         assert_eq!((problem.code.as_str(), problem.took_effect.as_str()), ("shutting_down", "no"));
         assert_eq!((refused.status, refused.header("retry-after")), (503, "1"));
@@ -118,12 +118,15 @@ async fn a_stopping_leader_hands_over_before_its_running_requests_finish() {
     })
     .await;
     kept.write_all(get).await.expect("it is not closed under a request that may be on its way");
-    let answer = read_some(&mut kept).await;
-    assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("connection: close"), "{answer}");
+    let response = read_some(&mut kept).await;
+    assert!(
+        response.starts_with("HTTP/1.1 503") && response.contains("connection: close"),
+        "{response}"
+    );
     assert_eq!(read_some(&mut kept).await, "", "closed after the word");
-    let ready = observer.request("GET", "/health/ready").answer().await;
+    let ready = reader.request("GET", "/health/ready").answer().await;
     assert_eq!(ready.status, 503, "{}", ready.text());
-    let live = observer.request("GET", "/health/live").answer().await;
+    let live = reader.request("GET", "/health/live").answer().await;
     assert_eq!(live.status, 200, "a node that finishes its work is not to be killed");
 
     // The others have a new leader while the old one still has a request in progress.
@@ -136,14 +139,17 @@ async fn a_stopping_leader_hands_over_before_its_running_requests_finish() {
 
     // The request completes through the new leader, and then the node ends.
     slow.write_all(b"2").await.expect("writes");
-    let answer = read_some(&mut slow).await;
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("connection: close"), "{answer}");
+    let response = read_some(&mut slow).await;
+    assert!(
+        response.starts_with("HTTP/1.1 200") && response.contains("connection: close"),
+        "{response}"
+    );
     assert_eq!(cluster[leader].ended().await, 0);
     cluster[next].client().get("slow").answer().await.expect_status(200);
 }
 
 async fn read_some(stream: &mut TcpStream) -> String {
-    let mut answer = vec![0; 4096];
-    let read = stream.read(&mut answer).await.expect("reads");
-    String::from_utf8_lossy(&answer[..read]).into_owned()
+    let mut response = vec![0; 4096];
+    let read = stream.read(&mut response).await.expect("reads");
+    String::from_utf8_lossy(&response[..read]).into_owned()
 }

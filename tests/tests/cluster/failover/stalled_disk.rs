@@ -1,7 +1,7 @@
 //! The disk of the leader stalls: the leader transfers its leadership, writes continue, and nothing
 //! is lost, whether the disk recovers or the node fails.
 
-use mainstay_tests::{Cluster, Signal, Writer};
+use mainstay_tests::{BackgroundWriter, Cluster, Signal};
 
 use crate::failover::leader_changes::{election_of, term_at};
 
@@ -16,7 +16,7 @@ const SOME: usize = 300;
 
 /// Stalls the disk of the leader under load until another node leads. Returns the old and the new
 /// leader.
-async fn stalled(cluster: &Cluster, writer: &Writer) -> (usize, usize) {
+async fn stalled(cluster: &Cluster, writer: &BackgroundWriter) -> (usize, usize) {
     writer.acknowledges(SOME).await;
     let leader = cluster.leader().await;
     let name = cluster[leader].plan.name.clone();
@@ -38,7 +38,7 @@ async fn stalled(cluster: &Cluster, writer: &Writer) -> (usize, usize) {
 #[tokio::test]
 async fn a_leader_whose_disk_hangs_hands_over_and_comes_back_as_a_follower() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     let (leader, next) = stalled(&cluster, &writer).await;
     let term = term_at(cluster[next].client()).await;
 
@@ -47,24 +47,24 @@ async fn a_leader_whose_disk_hangs_hands_over_and_comes_back_as_a_follower() {
     writer.acknowledges(SOME).await;
     assert_eq!(cluster.leader().await, next, "the old leader took the title back");
     assert_eq!(term_at(cluster[leader].client()).await, term, "it cost another election");
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for client in cluster.clients() {
-        ledger.assert_kept_by(&client).await;
+        history.assert_kept_by(&client).await;
     }
 }
 
 #[tokio::test]
 async fn a_leader_that_dies_while_its_disk_hangs_has_acknowledged_nothing_that_is_lost() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     let (leader, _next) = stalled(&cluster, &writer).await;
 
     cluster[leader].kill().await;
     writer.acknowledges(SOME).await;
     cluster.start(leader);
     cluster.serves().await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for client in cluster.clients() {
-        ledger.assert_kept_by(&client).await;
+        history.assert_kept_by(&client).await;
     }
 }

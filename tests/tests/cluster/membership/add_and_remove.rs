@@ -1,7 +1,7 @@
 //! Nodes join, are replaced and are removed while clients write: no acknowledged write is lost, and
 //! impossible requests are refused with the reason.
 
-use mainstay_tests::{Cluster, CommandLine, Finished, Writer, until};
+use mainstay_tests::{BackgroundWriter, Cluster, CommandLine, CommandOutput, until};
 use serde_json::Value;
 
 use crate::PROGRAM;
@@ -11,8 +11,8 @@ const SOME: usize = 300;
 
 /// The status of the cluster according to node `at`.
 async fn view(cluster: &Cluster, at: usize) -> Result<Value, String> {
-    let answer = cluster[at].client().cluster().await.map_err(|error| error.to_string())?;
-    Ok(answer.json())
+    let response = cluster[at].client().cluster().await.map_err(|error| error.to_string())?;
+    Ok(response.json())
 }
 
 /// The members according to node `at` in the format `name:role`, and the number of failures
@@ -31,7 +31,7 @@ async fn roles(cluster: &Cluster, at: usize) -> Result<(Vec<String>, i64), Strin
 }
 
 /// Waits until node `at` reports these members and this number of failures tolerated.
-async fn sees(cluster: &Cluster, at: usize, members: &[&str], tolerated: i64) {
+async fn wait_for_view(cluster: &Cluster, at: usize, members: &[&str], tolerated: i64) {
     until(&format!("{members:?} as node {at} sees it"), async || {
         let seen = roles(cluster, at).await?;
         let wanted = (members.iter().map(|member| (*member).to_owned()).collect(), tolerated);
@@ -41,11 +41,11 @@ async fn sees(cluster: &Cluster, at: usize, members: &[&str], tolerated: i64) {
 }
 
 /// Runs `mainstay member` with the endpoint of node `at`.
-async fn member(cluster: &Cluster, at: usize, words: &[&str]) -> Finished {
+async fn member(cluster: &Cluster, at: usize, words: &[&str]) -> CommandOutput {
     member_within("15s", cluster, at, words).await
 }
 
-async fn member_within(time: &str, cluster: &Cluster, at: usize, words: &[&str]) -> Finished {
+async fn member_within(time: &str, cluster: &Cluster, at: usize, words: &[&str]) -> CommandOutput {
     let commands = CommandLine::new(PROGRAM);
     let url = cluster[at].plan.url();
     commands.run(&[&["member"], words, &["--endpoints", &url, "--timeout", time]].concat()).await
@@ -61,14 +61,14 @@ fn id(view: &Value, name: &str) -> String {
 #[tokio::test]
 async fn a_fourth_node_joins_holds_every_key_gets_a_vote_by_itself_and_is_removed_again() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     writer.acknowledges(SOME).await;
     let leader = cluster.leader().await;
     let through = cluster.others(leader)[0];
     let fourth = cluster.plan_joining("n4", through);
     cluster.start(fourth);
     cluster[fourth].answers().await;
-    sees(&cluster, leader, &["n1:voter", "n2:voter", "n3:voter", "n4:learner"], 1).await;
+    wait_for_view(&cluster, leader, &["n1:voter", "n2:voter", "n3:voter", "n4:learner"], 1).await;
     until("the leader to say what it waits for", async || {
         let request = cluster[through].client().request("GET", "/v1/cluster/autopilot");
         let state = request.answer().await.expect_status(200).json();
@@ -80,7 +80,7 @@ async fn a_fourth_node_joins_holds_every_key_gets_a_vote_by_itself_and_is_remove
     let status = CommandLine::new(PROGRAM);
     let status = status.run(&["status", "--endpoints", &cluster[through].plan.url()]).await;
     assert!(status.expect_exit(0).stdout.contains("autopilot: wait n4"), "{}", status.stdout);
-    sees(&cluster, fourth, &["n1:voter", "n2:voter", "n3:voter", "n4:voter"], 1).await;
+    wait_for_view(&cluster, fourth, &["n1:voter", "n2:voter", "n3:voter", "n4:voter"], 1).await;
     writer.acknowledges(SOME).await;
 
     // The reason for the promotion is recorded.
@@ -102,11 +102,11 @@ async fn a_fourth_node_joins_holds_every_key_gets_a_vote_by_itself_and_is_remove
     // A dry run changes nothing. A voter that is not needed can be removed, and its process ends.
     let dry = member(&cluster, through, &["remove", "n4", "--dry-run"]).await;
     assert!(dry.expect_exit(0).stdout.starts_with("dry run: n4"), "{}", dry.stdout);
-    sees(&cluster, leader, &["n1:voter", "n2:voter", "n3:voter", "n4:voter"], 1).await;
+    wait_for_view(&cluster, leader, &["n1:voter", "n2:voter", "n3:voter", "n4:voter"], 1).await;
     let fourth_id = id(&seen, "n4");
     let removed = member(&cluster, through, &["remove", "n4"]).await;
     assert!(removed.expect_exit(0).stdout.contains("1 before, 1 after"), "{}", removed.stdout);
-    sees(&cluster, leader, &["n1:voter", "n2:voter", "n3:voter"], 1).await;
+    wait_for_view(&cluster, leader, &["n1:voter", "n2:voter", "n3:voter"], 1).await;
     assert_eq!(cluster[fourth].ended().await, 0, "a removed node ends in good order");
     assert!(cluster[fourth].log().contains("removed"), "and says why");
 
@@ -117,9 +117,9 @@ async fn a_fourth_node_joins_holds_every_key_gets_a_vote_by_itself_and_is_remove
     assert_eq!(cluster[fourth].ended().await, 1);
     assert!(cluster[fourth].log().contains("was removed from its cluster"), "it says so again");
 
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for at in 0..3 {
-        ledger.assert_kept_by(cluster[at].client()).await;
+        history.assert_kept_by(cluster[at].client()).await;
     }
 }
 
@@ -127,14 +127,14 @@ async fn a_fourth_node_joins_holds_every_key_gets_a_vote_by_itself_and_is_remove
 async fn a_wiped_node_replaces_its_old_member_with_one_command_and_no_write_is_lost() {
     let mut cluster = Cluster::three(PROGRAM).await;
     cluster[0].client().configure(r#"{"learner_stable_ms":"100"}"#).await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     writer.acknowledges(SOME).await;
     let leader = cluster.leader().await;
     let lost = cluster.others(leader)[0];
     let name = cluster[lost].plan.name.clone();
     let before = id(&view(&cluster, leader).await.expect("the leader answers"), &name);
 
-    // While a member answers, no other node can take its name.
+    // While a member responds, no other node can take its name.
     let namesake = cluster.plan_joining(&name, leader);
     cluster.start(namesake);
     assert_eq!(cluster[namesake].ended().await, 1);
@@ -147,7 +147,7 @@ async fn a_wiped_node_replaces_its_old_member_with_one_command_and_no_write_is_l
     cluster[lost].joins_through(&url);
     cluster.start(lost);
     cluster[lost].answers().await;
-    sees(&cluster, lost, &["n1:voter", "n2:voter", "n3:voter"], 1).await;
+    wait_for_view(&cluster, lost, &["n1:voter", "n2:voter", "n3:voter"], 1).await;
     let after = id(&view(&cluster, leader).await.expect("the leader answers"), &name);
     assert_ne!(before, after, "a folder is a node");
     writer.acknowledges(SOME).await;
@@ -158,9 +158,9 @@ async fn a_wiped_node_replaces_its_old_member_with_one_command_and_no_write_is_l
     cluster[gone.expect("a third one")].kill().await;
     cluster.leader_of(&[leader, lost]).await;
     writer.acknowledges(SOME).await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for at in [leader, lost] {
-        ledger.assert_kept_by(cluster[at].client()).await;
+        history.assert_kept_by(cluster[at].client()).await;
     }
 }
 
@@ -221,7 +221,7 @@ async fn a_leader_that_is_removed_hands_over_first() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let leader = cluster.leader().await;
     let name = cluster[leader].plan.name.clone();
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     writer.acknowledges(SOME).await;
     let removed = member(&cluster, leader, &["remove", &name, "--force"]).await;
     assert!(removed.expect_exit(0).stdout.contains("1 before, 0 after"), "{}", removed.stdout);
@@ -229,8 +229,8 @@ async fn a_leader_that_is_removed_hands_over_first() {
     let left = cluster.others(leader);
     cluster.leader_of(&left).await;
     writer.acknowledges(SOME).await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for at in left {
-        ledger.assert_kept_by(cluster[at].client()).await;
+        history.assert_kept_by(cluster[at].client()).await;
     }
 }

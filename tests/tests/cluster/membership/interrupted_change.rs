@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use mainstay_tests::{Cluster, CommandLine, PeerRoute, Writer, until};
+use mainstay_tests::{BackgroundWriter, Cluster, CommandLine, PeerProxy, until};
 use serde_json::Value;
 
 use crate::PROGRAM;
@@ -21,12 +21,12 @@ const MARK: &str = "marked-zone";
 const UNKNOWN: i32 = 5;
 
 /// Starts three nodes whose peers reach them through proxies of the test.
-async fn three_with_routes() -> (Cluster, Vec<PeerRoute>) {
+async fn three_with_routes() -> (Cluster, Vec<PeerProxy>) {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
     let mut routes = Vec::new();
     let mut list = Vec::new();
     for at in 0..3 {
-        let route = PeerRoute::to(cluster[at].plan.peer_address()).await;
+        let route = PeerProxy::to(cluster[at].plan.peer_address()).await;
         list.push(format!("{}={}", cluster[at].plan.name, route.address()));
         routes.push(route);
     }
@@ -39,14 +39,14 @@ async fn three_with_routes() -> (Cluster, Vec<PeerRoute>) {
     (cluster, routes)
 }
 
-fn advertise(cluster: &mut Cluster, at: usize, route: &PeerRoute) {
+fn advertise(cluster: &mut Cluster, at: usize, route: &PeerProxy) {
     cluster[at].plan.extra.extend(["--advertise-peer-addr".to_owned(), route.address()]);
 }
 
 /// The status of the cluster according to node `at`.
 async fn view(cluster: &Cluster, at: usize) -> Result<Value, String> {
-    let answer = cluster[at].client().cluster().await.map_err(|error| error.to_string())?;
-    Ok(answer.json())
+    let response = cluster[at].client().cluster().await.map_err(|error| error.to_string())?;
+    Ok(response.json())
 }
 
 /// The names of all members, the names of the voters, and the number of failures tolerated.
@@ -62,7 +62,7 @@ fn members(view: &Value) -> (Vec<String>, Vec<String>, i64) {
 
 /// Waits until node `at` reports these members, all as voters, and this number of failures
 /// tolerated.
-async fn sees(cluster: &Cluster, at: usize, names: &[&str], tolerated: i64) {
+async fn wait_for_view(cluster: &Cluster, at: usize, names: &[&str], tolerated: i64) {
     until(&format!("{names:?} as node {at} sees it"), async || {
         let seen = members(&view(cluster, at).await?);
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
@@ -91,30 +91,30 @@ fn index(view: &Value, name: &str) -> u64 {
 /// The newest autopilot decision, as reported by node `at`.
 async fn newest_decision(cluster: &Cluster, at: usize) -> Result<Value, String> {
     let request = cluster[at].client().request("GET", "/v1/cluster/autopilot?limit=1");
-    let answer = request.within(Duration::from_secs(2)).send().await;
-    let answer = answer.map_err(|error| error.to_string())?;
-    Ok(answer.json()["decisions"][0].clone())
+    let response = request.within(Duration::from_secs(2)).send().await;
+    let response = response.map_err(|error| error.to_string())?;
+    Ok(response.json()["decisions"][0].clone())
 }
 
 #[tokio::test]
 async fn a_successor_completes_a_change_that_its_leader_left_half_done() {
     let (mut cluster, mut routes) = three_with_routes().await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     cluster[0].client().configure(r#"{"learner_stable_ms":"1"}"#).await;
     let fourth = cluster.plan_joining("n4", 0);
-    routes.push(PeerRoute::to(cluster[fourth].plan.peer_address()).await);
+    routes.push(PeerProxy::to(cluster[fourth].plan.peer_address()).await);
     advertise(&mut cluster, fourth, &routes[fourth]);
     cluster[fourth].plan.extra.extend(["--zone".to_owned(), MARK.to_owned()]);
     cluster.start(fourth);
     cluster[fourth].answers().await;
     let four = ["n1", "n2", "n3", "n4"];
     for at in 0..4 {
-        sees(&cluster, at, &four, 1).await;
+        wait_for_view(&cluster, at, &four, 1).await;
     }
     // The next leader must complete the change even if autopilot is disabled.
     cluster[0].client().configure(r#"{"autopilot":false}"#).await;
     writer.acknowledges(SOME).await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
 
     // Removes the fourth node. All nodes receive the first entry of the change, but nothing after
     // it.
@@ -139,15 +139,15 @@ async fn a_successor_completes_a_change_that_its_leader_left_half_done() {
     cluster[leader].kill().await;
     // The command reports that the outcome is unknown.
     assert_eq!(removing.exit_code().await, UNKNOWN, "{}", removing.stderr());
-    let told = removing.stderr();
-    assert!(told.contains("mainstay member list"), "{told}");
+    let reported = removing.stderr();
+    assert!(reported.contains("mainstay member list"), "{reported}");
 
     // The new leader was elected by majorities of both sets of voters. It cannot commit entries
     // yet. All nodes report the fourth one as a voter, and the correct number of failures
     // tolerated.
     let successor = cluster.leader_of(&others).await;
     for at in &others {
-        sees(&cluster, *at, &four, 0).await;
+        wait_for_view(&cluster, *at, &four, 0).await;
         let roles = listed(&cluster, *at).await;
         assert_eq!(roles.len(), 4, "{roles:?}");
         let fourth = roles.iter().find(|(name, _role)| name == "n4");
@@ -159,7 +159,7 @@ async fn a_successor_completes_a_change_that_its_leader_left_half_done() {
     }
     let left: Vec<usize> = others.iter().copied().filter(|at| *at != fourth).collect();
     for at in &left {
-        sees(&cluster, *at, &["n1", "n2", "n3"], 0).await;
+        wait_for_view(&cluster, *at, &["n1", "n2", "n3"], 0).await;
     }
     assert_eq!(cluster[fourth].ended().await, 0, "the one that is out ends in good order");
     let told_by = cluster.leader_of(&left).await;
@@ -175,13 +175,13 @@ async fn a_successor_completes_a_change_that_its_leader_left_half_done() {
 
     // The old leader returns and removes the entry that only it had. Another change succeeds.
     cluster.start(leader);
-    sees(&cluster, leader, &["n1", "n2", "n3"], 1).await;
+    wait_for_view(&cluster, leader, &["n1", "n2", "n3"], 1).await;
     cluster.leader_of(&[leader, left[0], left[1]]).await;
     let twice = CommandLine::new(PROGRAM);
     let url = cluster[leader].plan.url();
     let twice = twice.run(&["member", "remove", "n4", "--endpoints", &url]).await;
     assert!(twice.expect_exit(1).stderr.contains("no member n4"), "{}", twice.stderr);
     for at in [leader, left[0], left[1]] {
-        ledger.assert_kept_by(cluster[at].client()).await;
+        history.assert_kept_by(cluster[at].client()).await;
     }
 }

@@ -1,9 +1,9 @@
-//! Tests for joining through a URL at which no member answers: temporary obstacles are reported and
-//! retried, permanent ones are refused immediately, both with the reason and a remedy.
+//! Tests for joining through a URL at which no member responds: temporary obstacles are reported
+//! and retried, permanent ones are refused immediately, both with the reason and a remedy.
 
 use std::path::Path;
 
-use mainstay_tests::{Cluster, CommandLine, Finished, free_port, until};
+use mainstay_tests::{Cluster, CommandLine, CommandOutput, free_port, until};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -18,7 +18,7 @@ const USAGE: i32 = 2;
 const UNAVAILABLE: i32 = 4;
 
 /// Runs a node that joins through `url`, until its end. `more` are additional arguments.
-async fn join(commands: &CommandLine, url: &str, more: &[&str]) -> Finished {
+async fn join(commands: &CommandLine, url: &str, more: &[&str]) -> CommandOutput {
     let client_addr = format!("127.0.0.1:{}", free_port());
     join_from(commands, &client_addr, url, more).await
 }
@@ -28,7 +28,7 @@ async fn join_from(
     client_addr: &str,
     url: &str,
     more: &[&str],
-) -> Finished {
+) -> CommandOutput {
     let peer_addr = format!("127.0.0.1:{}", free_port());
     let data_dir = commands.folder().join(format!("data-{}", free_port()));
     let data_dir = data_dir.to_str().expect("temporary folders have plain names");
@@ -43,28 +43,28 @@ fn notices(text: &str) -> Vec<&str> {
     text.lines().filter(|line| line.contains("could not join yet")).collect()
 }
 
-/// A server that accepts connections and answers each request with the result of `answer`.
-struct Stranger {
+/// A server that accepts connections and responds to each request with the result of `response`.
+struct FakeServer {
     url: String,
     serving: JoinHandle<()>,
 }
 
-impl Stranger {
-    async fn who_says(answer: impl Fn(&str) -> Vec<u8> + Send + 'static) -> Self {
+impl FakeServer {
+    async fn responding_with(response: impl Fn(&str) -> Vec<u8> + Send + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("the system has a port");
         let url = format!("http://{}", listener.local_addr().expect("it is bound"));
         let serving = tokio::spawn(async move {
             while let Ok((mut stream, _from)) = listener.accept().await {
                 let request = request(&mut stream).await;
                 // The client may have closed the connection.
-                let _said = stream.write_all(&answer(&request)).await;
+                let _printed = stream.write_all(&response(&request)).await;
             }
         });
         Self { url, serving }
     }
 }
 
-impl Drop for Stranger {
+impl Drop for FakeServer {
     fn drop(&mut self) {
         self.serving.abort();
     }
@@ -88,11 +88,11 @@ async fn a_dead_url_is_reported_at_once_and_retried_until_the_join_timeout() {
     let commands = CommandLine::new(PROGRAM);
     let url = format!("http://127.0.0.1:{}", free_port());
     let finished = join(&commands, &url, &["--join-timeout-ms", "2500"]).await;
-    let told = notices(&finished.stderr);
+    let reported = notices(&finished.stderr);
     let refused = format!("nobody listens at {url} (connection refused)");
-    assert_eq!(told.len(), 1, "one reason is told once: {}", finished.stderr);
-    assert!(told[0].contains(&refused), "{}", told[0]);
-    assert!(told[0].contains("it goes on trying for 3 s"), "{}", told[0]);
+    assert_eq!(reported.len(), 1, "one reason is told once: {}", finished.stderr);
+    assert!(reported[0].contains(&refused), "{}", reported[0]);
+    assert!(reported[0].contains("it goes on trying for 3 s"), "{}", reported[0]);
     let remedy = "with --join and the client URL of a member that runs (mainstay member list";
     assert_refused(&finished, UNAVAILABLE, &["cannot join", "within 2.5 s", &refused, remedy]);
 
@@ -112,11 +112,12 @@ async fn a_silent_server_or_a_proxy_without_backends_is_retried() {
     let finished = join(&commands, &url, soon).await;
     assert!(!notices(&finished.stderr).is_empty(), "{}", finished.stderr);
     assert_refused(&finished, UNAVAILABLE, &["takes connections and does not answer", &url]);
-    let proxy = Stranger::who_says(|_request| http("502 Bad Gateway", "<html>no backend")).await;
+    let proxy =
+        FakeServer::responding_with(|_request| http("502 Bad Gateway", "<html>no backend")).await;
     let finished = join(&commands, &proxy.url, soon).await;
     assert!(!notices(&finished.stderr).is_empty(), "{}", finished.stderr);
     assert_refused(&finished, UNAVAILABLE, &[&proxy.url, "status 502"]);
-    let mute = Stranger::who_says(|_request| Vec::new()).await;
+    let mute = FakeServer::responding_with(|_request| Vec::new()).await;
     let finished = join(&commands, &mute.url, soon).await;
     assert_refused(&finished, UNAVAILABLE, &[&mute.url, "closes them without an answer"]);
 }
@@ -128,7 +129,7 @@ async fn a_server_that_can_never_add_a_node_is_refused_at_once_and_identified() 
     let etcd = r#"{"etcdserver":"3.6.0","etcdcluster":"3.6.0"}"#;
     let alert = b"\x15\x03\x01\x00\x02\x02\x46".to_vec();
     let plain = "Client sent an HTTP request to an HTTPS server.\n";
-    for (said, words) in [
+    for (printed, words) in [
         (http("404 Not Found", "404 page not found\n"), "is no Mainstay node (status 404"),
         (http("200 OK", "<html>welcome"), "is no Mainstay node"),
         (http("200 OK", etcd), "is no Mainstay node (missing field `mainstay`"),
@@ -136,7 +137,7 @@ async fn a_server_that_can_never_add_a_node_is_refused_at_once_and_identified() 
         (alert, "wants TLS"),
         (http("400 Bad Request", plain), "wants TLS"),
     ] {
-        let stranger = Stranger::who_says(move |_request| said.clone()).await;
+        let stranger = FakeServer::responding_with(move |_request| printed.clone()).await;
         let finished = join(&commands, &stranger.url, &[]).await;
         assert_refused(&finished, FAILED, &["cannot join", &stranger.url, words, remedy]);
         assert!(notices(&finished.stderr).is_empty(), "{}", finished.stderr);
@@ -144,7 +145,7 @@ async fn a_server_that_can_never_add_a_node_is_refused_at_once_and_identified() 
 
     // If the versions differ, the message contains the version of the other node in addition to the
     // error.
-    let newer = Stranger::who_says(|request| {
+    let newer = FakeServer::responding_with(|request| {
         http(
             "200 OK",
             if request.starts_with("GET /version ") {

@@ -10,7 +10,7 @@ use mainstay_world::RealNet;
 
 use crate::{
     PROGRAM,
-    client_load::{Programs, assert_holds},
+    client_load::{ClientLoad, assert_holds},
 };
 
 /// The number of programs for each client.
@@ -28,7 +28,7 @@ fn client(endpoints: Vec<Endpoint>) -> Client {
 }
 
 /// Waits until node `at` reports `name` as a voter, or no longer as a member.
-async fn sees(cluster: &Cluster, at: usize, name: &str, is_voter: bool) {
+async fn wait_for_view(cluster: &Cluster, at: usize, name: &str, is_voter: bool) {
     until(&format!("{name} with a vote: {is_voter}"), async || {
         let seen = cluster[at].client().cluster().await.map_err(|error| error.to_string())?.json();
         let members = seen["members"].as_array().into_iter().flatten();
@@ -49,7 +49,7 @@ async fn clients_follow_a_cluster_whose_nodes_are_all_replaced_and_no_request_fa
     let knows_all = client((0..3).map(|at| endpoint(&cluster, at)).collect());
     let programs =
         [&knows_one, &knows_all].into_iter().flat_map(|client| vec![client.clone(); PROGRAMS]);
-    let programs = Programs::start("replaced/", programs);
+    let programs = ClientLoad::start("replaced/", programs);
     programs.write_more(SOME).await;
 
     // In each step the current leader is replaced. This includes the node that one of the clients
@@ -66,7 +66,7 @@ async fn clients_follow_a_cluster_whose_nodes_are_all_replaced_and_no_request_fa
         let joining = cluster.plan_joining(&name, through);
         cluster.start(joining);
         cluster[joining].answers().await;
-        sees(&cluster, through, &name, true).await;
+        wait_for_view(&cluster, through, &name, true).await;
         programs.write_more(SOME).await;
 
         let leaving_name = cluster[leaving].plan.name.clone();
@@ -75,7 +75,7 @@ async fn clients_follow_a_cluster_whose_nodes_are_all_replaced_and_no_request_fa
         let removed = commands.run(&words).await;
         assert!(removed.expect_exit(0).stdout.contains("1 before, 1 after"), "{}", removed.stdout);
         assert_eq!(cluster[leaving].ended().await, 0, "{leaving_name} ends in good order");
-        sees(&cluster, through, &leaving_name, false).await;
+        wait_for_view(&cluster, through, &leaving_name, false).await;
         programs.write_more(SOME).await;
         old.retain(|at| *at != leaving);
         new.push(joining);

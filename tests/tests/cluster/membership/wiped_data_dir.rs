@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use mainstay_tests::{Cluster, Signal, Writer, until};
+use mainstay_tests::{BackgroundWriter, Cluster, Signal, until};
 use serde_json::Value;
 
 use crate::PROGRAM;
@@ -16,10 +16,10 @@ async fn says_that_its_folder_is_new(cluster: &Cluster, at: usize) {
     let node = &cluster[at];
     until("a node that says its folder is new", async || {
         let request = node.client().request("GET", "/health").within(Duration::from_secs(2));
-        let answer = request.send().await.map_err(|error| error.to_string())?;
-        let (text, log) = (answer.text(), node.log());
+        let response = request.send().await.map_err(|error| error.to_string())?;
+        let (text, log) = (response.text(), node.log());
         if text.contains("folder") && text.contains("new") && log.contains("is new") {
-            let health: Value = answer.json();
+            let health: Value = response.json();
             assert_eq!(health["health"], "false", "a node that takes part in nothing: {health}");
             return Ok(());
         }
@@ -31,7 +31,7 @@ async fn says_that_its_folder_is_new(cluster: &Cluster, at: usize) {
 #[tokio::test]
 async fn a_wiped_node_says_so_and_changes_nothing_while_the_others_go_on() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     writer.acknowledges(SOME).await;
     let wiped = 2;
     let survivors = [0, 1];
@@ -54,24 +54,24 @@ async fn a_wiped_node_says_so_and_changes_nothing_while_the_others_go_on() {
     let leader = cluster.leader_of(&survivors).await;
     let members = cluster[leader].client().cluster().await.expect("the leader answers").json();
     let own_id =
-        stranger.cluster().await.map(|answer| answer.header("Mainstay-Member-Id").to_owned());
+        stranger.cluster().await.map(|response| response.header("Mainstay-Member-Id").to_owned());
     let own_id = own_id.expect("the wiped node answers");
     let ids: Vec<_> = members["members"].as_array().into_iter().flatten().collect();
     assert_eq!(ids.len(), 3, "{members}");
     assert!(ids.iter().all(|member| member["id"] != own_id.as_str()), "{own_id} in {members}");
 
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
     for at in survivors {
-        ledger.assert_kept_by(cluster[at].client()).await;
+        history.assert_kept_by(cluster[at].client()).await;
     }
 }
 
 #[tokio::test]
 async fn a_wiped_node_and_one_survivor_are_no_quorum() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let writer = Writer::start(&cluster.clients(), "load", LOAD);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", LOAD);
     writer.acknowledges(SOME).await;
-    let ledger = writer.stop().await;
+    let history = writer.stop().await;
 
     // The leader is killed, and the survivor may lack its last entries. The wiped node returns
     // without any data. If its vote counted, the survivor could become the leader without those
@@ -106,7 +106,7 @@ async fn a_wiped_node_and_one_survivor_are_no_quorum() {
     cluster[leader].answers().await;
     cluster.leader_of(&[leader, survivor]).await;
     for at in [leader, survivor] {
-        ledger.assert_kept_by(cluster[at].client()).await;
+        history.assert_kept_by(cluster[at].client()).await;
     }
     // The refused writes have had no effect.
     cluster[survivor].client().get("k").answer().await.expect_problem(404, "not_found");

@@ -37,15 +37,15 @@ async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
         let leads = browser.text("#leader h2").await;
         let verdict = browser.text("#verdict h1").await;
         let is_next = leads.ends_with(" leads") && leads != before;
-        let is_told = verdict == "The next failure stops writes";
-        if is_next && is_told { Ok(()) } else { Err(format!("{leads}; {verdict}")) }
+        let is_reported = verdict == "The next failure stops writes";
+        if is_next && is_reported { Ok(()) } else { Err(format!("{leads}; {verdict}")) }
     })
     .await;
     shows(&browser, "#leader p", "in term").await;
     shows(&browser, "#leader p", "leader").await;
     shows(&browser, "#members tr.fail", "does not answer").await;
     shows(&browser, "#reliability", "of the error budget is left").await;
-    photograph(&browser, "overview.png").await;
+    save_screenshot(&browser, "overview.png").await;
 
     browser.go(&format!("{url}/console/keys")).await;
     until("the key", async || {
@@ -59,17 +59,17 @@ async fn the_console_says_who_leads_and_why_and_keys_stay_text() {
         if value == "<script>alert(1)</script>" { Ok(()) } else { Err(value) }
     })
     .await;
-    photograph(&browser, "keys.png").await;
+    save_screenshot(&browser, "keys.png").await;
     assert_eq!(browser.value("document.images.length").await, 0);
     assert_eq!(browser.value("document.title").await, "Keys – Mainstay");
 
     browser.go(&format!("{url}/console/admin")).await;
     browser.activate_by_keyboard("#read_only + button").await;
     shows(&browser, "#verdict", "Writes would be refused").await;
-    photograph(&browser, "admin.png").await;
+    save_screenshot(&browser, "admin.png").await;
     browser.activate_by_keyboard("#confirm").await;
     shows(&browser, "#verdict", "Read-only mode is on").await;
-    assert_eq!(browser.complaints().await, Vec::<String>::new());
+    assert_eq!(browser.logged_errors().await, Vec::<String>::new());
 
     browser.go(&format!("{url}/")).await;
     cluster[other].signal(Signal::Stop);
@@ -83,7 +83,7 @@ async fn a_command_has_a_dry_run_and_is_carried_out_only_where_the_option_allows
     cluster.start_all();
     cluster.serves().await;
     let (allowing, reading) = (cluster[0].client(), cluster[1].client());
-    let says = async |method: &str, command: &str, wanted: &str| {
+    let expect_output = async |method: &str, command: &str, wanted: &str| {
         until(wanted, async || {
             let page =
                 allowing.request(method, &format!("/console/admin?{command}")).answer().await;
@@ -93,22 +93,22 @@ async fn a_command_has_a_dry_run_and_is_carried_out_only_where_the_option_allows
         .await;
     };
     let path = "/console/admin?read_only=true";
-    says("GET", "read_only=true", "mainstay read-only on").await;
+    expect_output("GET", "read_only=true", "mainstay read-only on").await;
     reading.request("POST", path).answer().await.expect_problem(403, "not_permitted");
     let foreign = allowing.request("POST", path).header("origin", "http://other.example");
     foreign.answer().await.expect_problem(403, "foreign_origin");
     let written = reading.put("a", "nothing has happened").answer().await;
     let revision = written.expect_status(200).revision();
 
-    says("GET", "compact=999", "This would be refused").await;
-    says("GET", &format!("compact={revision}"), "could no longer be read").await;
-    says("POST", &format!("compact={revision}"), "The history begins").await;
+    expect_output("GET", "compact=999", "This would be refused").await;
+    expect_output("GET", &format!("compact={revision}"), "could no longer be read").await;
+    expect_output("POST", &format!("compact={revision}"), "The history begins").await;
     let next = cluster.others(cluster.leader().await)[0];
     let id = cluster[next].client().get("a").answer().await.number("Mainstay-Member-Id");
-    says("GET", &format!("remove={id}"), "This would be refused").await;
-    says("GET", &format!("leader={id}"), "would lead").await;
-    says("POST", &format!("leader={id}"), " leads").await;
-    says("POST", "read_only=true", "Read-only mode is on").await;
+    expect_output("GET", &format!("remove={id}"), "This would be refused").await;
+    expect_output("GET", &format!("leader={id}"), "would lead").await;
+    expect_output("POST", &format!("leader={id}"), " leads").await;
+    expect_output("POST", "read_only=true", "Read-only mode is on").await;
     allowing.put("a", "2").answer().await.expect_problem(503, "read_only");
 }
 
@@ -122,8 +122,8 @@ async fn shows(browser: &Browser, selector: &str, wanted: &str) {
 }
 
 /// Saves a screenshot if `MAINSTAY_TEST_PICTURES` names a folder.
-async fn photograph(browser: &Browser, name: &str) {
+async fn save_screenshot(browser: &Browser, name: &str) {
     if let Some(folder) = std::env::var_os("MAINSTAY_TEST_PICTURES") {
-        browser.photograph(&PathBuf::from(folder).join(name)).await;
+        browser.save_screenshot(&PathBuf::from(folder).join(name)).await;
     }
 }

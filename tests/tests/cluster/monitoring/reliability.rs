@@ -3,12 +3,12 @@
 use std::fs;
 
 use mainstay_api::Reliability;
-use mainstay_tests::{Client, Cluster, CommandLine, Finished, Signal, base64, until};
+use mainstay_tests::{Client, Cluster, CommandLine, CommandOutput, Signal, base64, until};
 use serde_json::json;
 
 use crate::{
     PROGRAM,
-    http_receiver::{Received, Receiver},
+    http_receiver::{HttpReceiver, ReceivedRequest},
     monitoring::metrics::metric,
 };
 
@@ -35,18 +35,19 @@ pub(crate) async fn reported(
     holds: impl Fn(&Reliability) -> bool,
 ) -> Reliability {
     until(what, async || {
-        let answer = client.request("GET", "/reliability").answer().await;
-        let report = serde_json::from_value(answer.expect_status(200).json()).expect("is a report");
-        if holds(&report) { Ok(report) } else { Err(answer.text()) }
+        let response = client.request("GET", "/reliability").answer().await;
+        let report =
+            serde_json::from_value(response.expect_status(200).json()).expect("is a report");
+        if holds(&report) { Ok(report) } else { Err(response.text()) }
     })
     .await
 }
 
 /// Waits until the webhook has accepted this notification.
-pub(crate) async fn notified(webhook: &Receiver, kind: &str, alert: &str) -> Received {
+pub(crate) async fn notified(webhook: &HttpReceiver, kind: &str, alert: &str) -> ReceivedRequest {
     until(&format!("{kind} of {alert}"), async || {
         let requests = webhook.requests();
-        let found = requests.iter().find(|Received { status, body, .. }| {
+        let found = requests.iter().find(|ReceivedRequest { status, body, .. }| {
             *status == 200 && body["type"] == kind && body["data"]["alert"]["name"] == alert
         });
         found.cloned().ok_or_else(|| format!("{requests:?}"))
@@ -54,14 +55,14 @@ pub(crate) async fn notified(webhook: &Receiver, kind: &str, alert: &str) -> Rec
     .await
 }
 
-async fn run(cluster: &Cluster, line: &str) -> Finished {
+async fn run(cluster: &Cluster, line: &str) -> CommandOutput {
     let line = format!("{line} --endpoints {}", cluster[0].client().url());
     CommandLine::new(PROGRAM).run(&line.split(' ').collect::<Vec<_>>()).await
 }
 
 #[tokio::test]
 async fn an_outage_is_announced_without_a_quorum_and_remembered_after_a_restart() {
-    let webhook = Receiver::start(200).await;
+    let webhook = HttpReceiver::start(200).await;
     let flags = format!("--health-check-interval-ms 500 --webhook-urls {}", webhook.url);
     let mut cluster = started(2, &flags).await;
     let client = cluster[0].client().clone();
@@ -91,7 +92,7 @@ async fn an_outage_is_announced_without_a_quorum_and_remembered_after_a_restart(
 
 #[tokio::test]
 async fn a_failing_webhook_is_notified_later_and_does_not_delay_the_others() {
-    let (failing, working) = (Receiver::start(503).await, Receiver::start(200).await);
+    let (failing, working) = (HttpReceiver::start(503).await, HttpReceiver::start(200).await);
     let urls = format!("{}/hunter2,{}", failing.url, working.url);
     let flags = format!("--breaker-failures 2 --breaker-open-ms 240000 --webhook-urls {urls}");
     let cluster = started(1, &flags).await;
@@ -104,7 +105,7 @@ async fn a_failing_webhook_is_notified_later_and_does_not_delay_the_others() {
     assert!(run(&cluster, "reliability reset other").await.stderr.contains("webhook-1, webhook-2"));
     assert_eq!(failing.requests().len(), 2, "an open breaker lets nothing through");
 
-    failing.answer_with(200);
+    failing.respond_with(200);
     run(&cluster, "reliability reset webhook-1").await.expect_exit(0);
     let accepted = notified(&failing, "alert.firing", "read_only").await;
     assert_eq!(accepted.line, "POST /hunter2 HTTP/1.1");
@@ -117,7 +118,7 @@ async fn a_failing_webhook_is_notified_later_and_does_not_delay_the_others() {
 
 #[tokio::test]
 async fn a_failing_object_store_opens_its_breaker_and_is_probed_while_writes_go_on() {
-    let store = Receiver::start(503).await;
+    let store = HttpReceiver::start(503).await;
     let flags = format!("--breaker-failures 1 --archive s3://backups/a?endpoint={}", store.url);
     let cluster = started(1, &flags).await;
     let client = cluster[0].client();

@@ -6,14 +6,14 @@ use mainstay_tests::until;
 use serde_json::Value;
 
 use crate::{
-    http_receiver::Receiver,
+    http_receiver::HttpReceiver,
     monitoring::reliability::{reported, started},
 };
 
 const TRACE: &str = "000000000000000000000000000000a1";
 const PARENT: &str = "00000000000000b2";
 
-fn spans(collector: &Receiver) -> Vec<Value> {
+fn spans(collector: &HttpReceiver) -> Vec<Value> {
     let requests = collector.requests();
     let batches = requests.iter().map(|it| &it.body["resourceSpans"][0]["scopeSpans"][0]["spans"]);
     batches.flat_map(|spans| spans.as_array().expect("a request has spans").clone()).collect()
@@ -21,7 +21,7 @@ fn spans(collector: &Receiver) -> Vec<Value> {
 
 #[tokio::test]
 async fn a_forwarded_write_continues_the_trace_of_its_client_without_key_or_value() {
-    let collector = Receiver::start(200).await;
+    let collector = HttpReceiver::start(200).await;
     let cluster = started(3, &format!("--trace-percent 0 --trace-url {}", collector.url)).await;
     // Writes through every node, so that some writes are forwarded whichever node leads.
     for client in cluster.clients() {
@@ -54,7 +54,7 @@ async fn a_forwarded_write_continues_the_trace_of_its_client_without_key_or_valu
 
 #[tokio::test]
 async fn spans_that_the_collector_refuses_are_counted() {
-    let collector = Receiver::start(400).await;
+    let collector = HttpReceiver::start(400).await;
     let cluster = started(1, &format!("--trace-percent 100 --trace-url {}", collector.url)).await;
     let client = cluster[0].client();
     client.put("key", "value").answer().await.expect_status(200);

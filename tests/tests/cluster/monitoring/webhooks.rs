@@ -6,17 +6,17 @@ use mainstay_tests::{Cluster, Signal, until};
 
 use crate::{
     PROGRAM,
-    http_receiver::{Received, Receiver},
+    http_receiver::{HttpReceiver, ReceivedRequest},
     monitoring::reliability::{notified, reported, started},
 };
 
-async fn first_request(receiver: &Receiver) -> Received {
+async fn first_request(receiver: &HttpReceiver) -> ReceivedRequest {
     until("a request", async || receiver.requests().first().cloned().ok_or("none")).await
 }
 
 #[tokio::test]
 async fn an_undelivered_notification_is_sent_after_a_restart() {
-    let webhook = Receiver::start(503).await;
+    let webhook = HttpReceiver::start(503).await;
     let mut cluster = started(1, &format!("--webhook-urls {}", webhook.url)).await;
     let client = cluster[0].client().clone();
     client.configure(r#"{"read_only":true}"#).await;
@@ -27,7 +27,7 @@ async fn an_undelivered_notification_is_sent_after_a_restart() {
     cluster[0].signal(Signal::Terminate);
     assert_eq!(cluster[0].ended().await, 0);
 
-    webhook.answer_with(200);
+    webhook.respond_with(200);
     cluster.start(0);
     let delivered = notified(&webhook, "alert.firing", "read_only").await;
     assert_eq!(delivered.headers["webhook-id"], failed.headers["webhook-id"]);
@@ -50,7 +50,7 @@ const NO_AUTHORITIES: &str = "SSL_CERT_FILE=/dev/null SSL_CERT_DIR=/dev/null";
 
 #[tokio::test]
 async fn a_proxy_is_used_except_for_excluded_hosts_and_http_needs_no_authority() {
-    let (proxy, direct) = (Receiver::start(200).await, Receiver::start(200).await);
+    let (proxy, direct) = (HttpReceiver::start(200).await, HttpReceiver::start(200).await);
     let proxied = direct.url.replace("127.0.0.1", "localhost");
     let variables = format!("HTTP_PROXY={} NO_PROXY=127.0.0.1 {NO_AUTHORITIES}", proxy.url);
     let urls = format!("--webhook-urls={proxied}/a,{}/b", direct.url);
@@ -64,7 +64,7 @@ async fn a_proxy_is_used_except_for_excluded_hosts_and_http_needs_no_authority()
 
 #[tokio::test]
 async fn https_on_a_machine_without_authorities_is_refused_with_the_remedy() {
-    let url = Receiver::start(200).await.url.replace("http", "https");
+    let url = HttpReceiver::start(200).await.url.replace("http", "https");
     let mut cluster = planned(NO_AUTHORITIES, &format!("--webhook-urls={url}/hunter2")).await;
     cluster.start(0);
     assert_ne!(cluster[0].ended().await, 0);
@@ -75,7 +75,8 @@ async fn https_on_a_machine_without_authorities_is_refused_with_the_remedy() {
 
 #[tokio::test]
 async fn alertmanager_and_the_collector_each_get_their_own_authorization() {
-    let (alertmanager, collector) = (Receiver::start(200).await, Receiver::start(200).await);
+    let (alertmanager, collector) =
+        (HttpReceiver::start(200).await, HttpReceiver::start(200).await);
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     for name in ["webhook", "trace"] {
         let file = cluster.folder().join(name);
@@ -91,7 +92,7 @@ async fn alertmanager_and_the_collector_each_get_their_own_authorization() {
     cluster.start(0);
     cluster.serves().await;
     cluster[0].client().configure(r#"{"read_only":true}"#).await;
-    let Received { line, headers, body, .. } = first_request(&alertmanager).await;
+    let ReceivedRequest { line, headers, body, .. } = first_request(&alertmanager).await;
     assert_eq!(line, "POST /api/v2/alerts HTTP/1.1");
     assert_eq!(headers["authorization"], "Bearer hunter2-webhook");
     assert_eq!(body[0]["labels"]["alertname"], "read_only");

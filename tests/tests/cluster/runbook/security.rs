@@ -3,14 +3,14 @@
 use std::{fs, sync::Arc};
 
 use mainstay_client::{Client as RustClient, ClientOptions};
-use mainstay_tests::{Client, Operator, until};
+use mainstay_tests::{Client, RunbookRunner, until};
 use mainstay_tls::{Files, Protocol, TlsNet};
 use mainstay_world::RealNet;
 
 use super::{SOME, page, written};
 use crate::{
     PROGRAM,
-    client_load::Programs,
+    client_load::ClientLoad,
     security::users::{enable_for_root_and_ann, log_in},
 };
 
@@ -19,20 +19,20 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// The status of a read of ann's key with this `Authorization`, once the node serves.
 async fn status_of_read(client: &Client, authorization: &str) -> u16 {
     until("a read", async || {
-        let answer = client.get("app/a").header("authorization", authorization).answer().await;
-        if answer.status < 500 { Ok(answer.status) } else { Err(answer.text()) }
+        let response = client.get("app/a").header("authorization", authorization).answer().await;
+        if response.status < 500 { Ok(response.status) } else { Err(response.text()) }
     })
     .await
 }
 
 #[tokio::test]
 async fn a_cluster_is_secured_and_its_authority_is_rotated_while_clients_write() {
-    let mut operator = Operator::three(PROGRAM, "").await;
-    fs::write(operator.file("root.password"), "top\n").expect("is written");
-    operator.follow(&page("securing.md")).await;
-    operator.client("n1").get("secured").answer().await.expect_problem(400, "tls_required");
+    let mut runner = RunbookRunner::three(PROGRAM, "").await;
+    fs::write(runner.file("root.password"), "top\n").expect("is written");
+    runner.follow(&page("securing.md")).await;
+    runner.client("n1").get("secured").answer().await.expect_problem(400, "tls_required");
 
-    let file = |name| Some(operator.file("etc/tls").join(name));
+    let file = |name| Some(runner.file("etc/tls").join(name));
     let files = Files {
         certificate: file("client.crt"),
         key: file("client.key"),
@@ -40,32 +40,32 @@ async fn a_cluster_is_secured_and_its_authority_is_rotated_while_clients_write()
         revoked: None,
     };
     let net = TlsNet::new(Arc::new(RealNet), files, Protocol::Http1).expect("usable files");
-    let urls = NODES.map(|name| operator.client(name).url().replace("http:", "https:"));
+    let urls = NODES.map(|name| runner.client(name).url().replace("http:", "https:"));
     let endpoints = urls.iter().map(|url| url.parse().expect("an endpoint")).collect();
     let programs =
-        Programs::start("load/", [RustClient::new(Arc::new(net), ClientOptions::new(endpoints))]);
+        ClientLoad::start("load/", [RustClient::new(Arc::new(net), ClientOptions::new(endpoints))]);
     programs.write_more(1).await;
-    operator.follow(&page("rotating-authority.md")).await;
+    runner.follow(&page("rotating-authority.md")).await;
     programs.write_more(SOME).await;
     programs.stop().await;
 }
 
 #[tokio::test]
 async fn root_gets_a_new_password_and_a_leaked_token_ends() {
-    let (mut operator, _ledger) = written("").await;
-    let client = operator.client("n2");
+    let (mut runner, _history) = written("").await;
+    let client = runner.client("n2");
     enable_for_root_and_ann(&client).await;
     let (old_root, leaked) =
         (log_in(&client, "root", "top").await, log_in(&client, "ann", "secret").await);
-    fs::write(operator.file("root.password"), "new\n").expect("is written");
-    operator.follow(&page("lost-root-password.md")).await;
+    fs::write(runner.file("root.password"), "new\n").expect("is written");
+    runner.follow(&page("lost-root-password.md")).await;
     assert_eq!(status_of_read(&client, &old_root).await, 401);
     assert_eq!(status_of_read(&client, &leaked).await, 200);
 
     let root = log_in(&client, "root", "new").await;
-    fs::write(operator.file("ann.password"), "secret\n").expect("is written");
-    operator.follow(&page("leaked-token.md")).await;
-    for client in NODES.map(|name| operator.client(name)) {
+    fs::write(runner.file("ann.password"), "secret\n").expect("is written");
+    runner.follow(&page("leaked-token.md")).await;
+    for client in NODES.map(|name| runner.client(name)) {
         assert_eq!(status_of_read(&client, &leaked).await, 401);
         assert_eq!(status_of_read(&client, &root).await, 200);
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_tests::{Cluster, Ledger, PATIENCE, Writer, crc32c, until};
+use mainstay_tests::{BackgroundWriter, Cluster, WAIT_TIMEOUT, WriteHistory, crc32c, until};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -11,9 +11,9 @@ use tokio::{
 
 use crate::PROGRAM;
 
-/// The frame kinds of a greeting and of its answer.
+/// The frame kinds of a greeting and of its response.
 const HELLO: u8 = 1;
-const HELLO_ANSWER: u8 = 2;
+const HELLO_RESPONSE: u8 = 2;
 
 /// The offset of the protocol range in a greeting: after length, checksum, kind and magic number.
 const PROTOCOL_AT: usize = 9 + 8;
@@ -26,21 +26,21 @@ fn frame(kind: u8, body: &[u8]) -> Vec<u8> {
 }
 
 /// Sends `bytes` to the peer port at `address`, and reads until the node closes the connection.
-async fn answer_to(address: &str, bytes: &[u8]) -> Vec<u8> {
+async fn response_to(address: &str, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).await.expect("the node listens");
     // The node may close the connection before it has read everything.
     let _sent = stream.write_all(bytes).await;
-    let mut answer = Vec::new();
-    let closed = timeout(PATIENCE, stream.read_to_end(&mut answer)).await;
+    let mut response = Vec::new();
+    let closed = timeout(WAIT_TIMEOUT, stream.read_to_end(&mut response)).await;
     assert!(closed.is_ok(), "the node keeps a stranger's connection open");
-    answer
+    response
 }
 
 /// Requires that the cluster still serves requests in this term, with all acknowledged writes.
-async fn assert_undisturbed(cluster: &mut Cluster, term: u64, ledger: &Ledger) {
+async fn assert_undisturbed(cluster: &mut Cluster, term: u64, history: &WriteHistory) {
     cluster.serves().await;
     for client in cluster.clients() {
-        ledger.assert_kept_by(&client).await;
+        history.assert_kept_by(&client).await;
         let now = client.get("none").answer().await.number("Mainstay-Term");
         assert_eq!(now, term, "strangers made an election");
     }
@@ -50,7 +50,7 @@ async fn assert_undisturbed(cluster: &mut Cluster, term: u64, ledger: &Ledger) {
 async fn garbage_on_the_peer_port_closes_that_connection_only() {
     let mut cluster = Cluster::three(PROGRAM).await;
     let term = cluster[0].client().get("none").answer().await.number("Mainstay-Term");
-    let writer = Writer::start(&cluster.clients(), "load", 8);
+    let writer = BackgroundWriter::start(&cluster.clients(), "load", 8);
     let mut damaged = frame(HELLO, b"MSTYPEER");
     damaged[4] ^= 1;
     let strangers = [
@@ -68,12 +68,12 @@ async fn garbage_on_the_peer_port_closes_that_connection_only() {
     ];
     for (at, (name, bytes)) in strangers.iter().enumerate() {
         let address = cluster[at % 3].plan.peer_address();
-        let answer = answer_to(&address, bytes).await;
-        assert!(answer.is_empty(), "{name} was answered: {answer:?}");
+        let response = response_to(&address, bytes).await;
+        assert!(response.is_empty(), "{name} was answered: {response:?}");
     }
-    let ledger = writer.stop().await;
-    assert!(ledger.acknowledged() > 0, "writes stood still");
-    assert_undisturbed(&mut cluster, term, &ledger).await;
+    let history = writer.stop().await;
+    assert!(history.acknowledged() > 0, "writes stood still");
+    assert_undisturbed(&mut cluster, term, &history).await;
 }
 
 /// Captures the greeting that other nodes send to node `at`, by listening on its address.
@@ -81,7 +81,7 @@ async fn greeting_to(cluster: &mut Cluster, at: usize) -> Vec<u8> {
     cluster[at].kill().await;
     let address = cluster[at].plan.peer_address();
     let listener = until("the dead node's port", async || TcpListener::bind(&address).await).await;
-    let accepted = timeout(PATIENCE, listener.accept()).await.expect("a node dials");
+    let accepted = timeout(WAIT_TIMEOUT, listener.accept()).await.expect("a node dials");
     let (mut stream, _from) = accepted.expect("accepts");
     let mut head = [0; 8];
     stream.read_exact(&mut head).await.expect("a greeting begins");
@@ -101,12 +101,12 @@ fn forged(greeting: &[u8], change: impl FnOnce(&mut [u8])) -> Vec<u8> {
 #[tokio::test]
 async fn peers_of_another_cluster_or_protocol_are_turned_away_by_name() {
     let mut cluster = Cluster::three(PROGRAM).await;
-    let answer = cluster[0].client().put("k", "v").answer().await;
-    let cluster_id = answer.expect_status(200).number("Mainstay-Cluster-Id").to_le_bytes();
+    let response = cluster[0].client().put("k", "v").answer().await;
+    let cluster_id = response.expect_status(200).number("Mainstay-Cluster-Id").to_le_bytes();
     let leader = cluster.leader().await;
     let [gone, other] = cluster.others(leader)[..] else { panic!("three nodes") };
-    let answer = cluster[leader].client().get("k").answer().await;
-    let leader_id = answer.expect_status(200).number("Mainstay-Member-Id").to_le_bytes();
+    let response = cluster[leader].client().get("k").answer().await;
+    let leader_id = response.expect_status(200).number("Mainstay-Member-Id").to_le_bytes();
     let greeting = greeting_to(&mut cluster, gone).await;
     // Both remaining nodes connect to the stopped one. The greeting is sent to the node from which
     // it did not come.
@@ -121,8 +121,8 @@ async fn peers_of_another_cluster_or_protocol_are_turned_away_by_name() {
     let mut stream = TcpStream::connect(&address).await.expect("connects");
     stream.write_all(&greeting).await.expect("sends");
     let mut head = [0; 9];
-    timeout(PATIENCE, stream.read_exact(&mut head)).await.expect("in time").expect("an answer");
-    assert_eq!(head[8], HELLO_ANSWER);
+    timeout(WAIT_TIMEOUT, stream.read_exact(&mut head)).await.expect("in time").expect("an answer");
+    assert_eq!(head[8], HELLO_RESPONSE);
     assert!(!cluster[asked].log().contains("turned away"), "a member was turned away");
     drop(stream);
 
@@ -130,14 +130,15 @@ async fn peers_of_another_cluster_or_protocol_are_turned_away_by_name() {
     let newer = forged(&greeting, |bytes| {
         bytes[PROTOCOL_AT..PROTOCOL_AT + 4].copy_from_slice(&[9, 0, 9, 0]);
     });
-    for (stranger, said) in [(other_cluster, "belongs to cluster"), (newer, "peer protocol 9 only")]
+    for (stranger, printed) in
+        [(other_cluster, "belongs to cluster"), (newer, "peer protocol 9 only")]
     {
-        let answer = answer_to(&address, &stranger).await;
-        assert_eq!(answer.get(8), Some(&HELLO_ANSWER), "a sentence is owed: {answer:?}");
+        let response = response_to(&address, &stranger).await;
+        assert_eq!(response.get(8), Some(&HELLO_RESPONSE), "a sentence is owed: {response:?}");
         let node = &cluster[asked];
         until("a line in the log", async || {
             let log = node.log();
-            if log.contains("turned away") && log.contains(said) { Ok(()) } else { Err(log) }
+            if log.contains("turned away") && log.contains(printed) { Ok(()) } else { Err(log) }
         })
         .await;
     }
@@ -160,18 +161,19 @@ async fn a_stranger_that_poses_as_a_member_gets_no_further_than_the_greeting() {
     }
     let leader = cluster.leader().await;
     let [gone, other] = cluster.others(leader)[..] else { panic!("three nodes") };
-    let answer = cluster[leader].client().get("k").answer().await;
-    let leader_id = answer.number("Mainstay-Member-Id").to_le_bytes();
+    let response = cluster[leader].client().get("k").answer().await;
+    let leader_id = response.number("Mainstay-Member-Id").to_le_bytes();
     let greeting = greeting_to(&mut cluster, gone).await;
     let from_leader = greeting.windows(8).any(|eight| eight == leader_id);
     let asked = if from_leader { other } else { leader };
     // Replays the member's greeting, followed by an invalid proof and a call for another leader.
     let [proof, call] = [frame(12, &[0; 32]), frame(3, &[0, 0, 0, 0, 0, 0, 0, 0, 6, 0])];
     let stranger = [greeting, proof, call].concat();
-    let answer = answer_to(&cluster[asked].plan.peer_address(), &stranger).await;
-    let greeted = 8 + u32::from_le_bytes([answer[0], answer[1], answer[2], answer[3]]) as usize;
+    let response = response_to(&cluster[asked].plan.peer_address(), &stranger).await;
+    let greeted =
+        8 + u32::from_le_bytes([response[0], response[1], response[2], response[3]]) as usize;
     let challenge = frame(11, &[0; 32]).len();
-    assert_eq!(answer.len(), greeted + challenge, "a call was answered");
+    assert_eq!(response.len(), greeted + challenge, "a call was answered");
     let node = &cluster[asked];
     until("a line in the log", async || {
         let log = node.log();

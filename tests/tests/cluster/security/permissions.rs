@@ -24,13 +24,13 @@ const PAGE: &str = "../docs/security.md";
 /// Lease ids whose keys belong to the limited user, and to somebody else.
 const LEASES: [(&str, u64); 2] = [("own", 11), ("foreign", 12)];
 
-/// Answers that mean that a client may not do something.
+/// Responses that mean that a client may not do something.
 const REFUSALS: [&str; 4] =
     ["user name is empty", "invalid auth token", "permission denied", "authentication failed"];
 
 /// A client of the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Who {
+enum Principal {
     /// Without credentials.
     Nobody,
     /// With a token that is not valid.
@@ -40,7 +40,8 @@ enum Who {
     Root,
 }
 
-const EVERYBODY: [Who; 4] = [Who::Nobody, Who::Wrong, Who::Limited, Who::Root];
+const EVERYBODY: [Principal; 4] =
+    [Principal::Nobody, Principal::Wrong, Principal::Limited, Principal::Root];
 
 /// The tokens of the two users.
 struct Tokens {
@@ -49,12 +50,12 @@ struct Tokens {
 }
 
 impl Tokens {
-    fn of(&self, who: Who) -> Option<&str> {
+    fn of(&self, who: Principal) -> Option<&str> {
         match who {
-            Who::Nobody => None,
-            Who::Wrong => Some("mainstay.AAAA"),
-            Who::Limited => Some(&self.limited),
-            Who::Root => Some(&self.root),
+            Principal::Nobody => None,
+            Principal::Wrong => Some("mainstay.AAAA"),
+            Principal::Limited => Some(&self.limited),
+            Principal::Root => Some(&self.root),
         }
     }
 }
@@ -85,7 +86,7 @@ fn message(method: &MethodDescriptor) -> &'static str {
 }
 
 /// Replaces the placeholders in `text` with own or foreign values. Each client gets a distinct key.
-fn fill(text: &str, whose: &str, who: Who) -> String {
+fn fill(text: &str, whose: &str, who: Principal) -> String {
     let lease = LEASES.iter().find(|(known, _id)| *known == whose).expect("is one of both").1;
     let (user, role) = if whose == "own" { ("ann", "limited") } else { ("bob", "other") };
     text.replace("KEY", &format!("{whose}-{who:?}"))
@@ -110,22 +111,24 @@ async fn is_refused(url: &str, method: &MethodDescriptor, text: &str, token: Opt
     let client: HttpClient<HttpConnector, Full<Bytes>> =
         HttpClient::builder(TokioExecutor::new()).http2_only(true).build_http();
     let request = request.body(Full::new(frame.freeze())).expect("is a request");
-    let answered = async {
+    let responded = async {
         let response = client.request(request).await.expect("is answered");
-        let mut told = format!("{:?}", response.headers());
+        let mut reported = format!("{:?}", response.headers());
         let mut body = response.into_body();
         // The first message of a stream is enough.
         if let Some(Ok(next)) = body.frame().await {
-            told.push_str(&format!("{next:?}"));
-            told.push_str(&String::from_utf8_lossy(next.data_ref().map_or(&[][..], |data| data)));
+            reported.push_str(&format!("{next:?}"));
+            reported
+                .push_str(&String::from_utf8_lossy(next.data_ref().map_or(&[][..], |data| data)));
         }
-        told
+        reported
     };
-    let told = tokio::time::timeout(Duration::from_secs(10), answered).await;
-    let told = told.unwrap_or_else(|_late| panic!("{} does not answer", method.full_name()));
+    let reported = tokio::time::timeout(Duration::from_secs(10), responded).await;
+    let reported =
+        reported.unwrap_or_else(|_late| panic!("{} does not answer", method.full_name()));
     // The status is percent-encoded.
-    let told = told.replace("%20", " ");
-    REFUSALS.iter().any(|refusal| told.contains(refusal))
+    let reported = reported.replace("%20", " ");
+    REFUSALS.iter().any(|refusal| reported.contains(refusal))
 }
 
 /// The body of an operation of the native API by its id.
@@ -206,8 +209,8 @@ async fn guard(client: &Client) -> Tokens {
     let keys = json!({"prefix": base64("own")});
     until("users and roles", async || {
         let add = client.post("/v1/auth", &json!({"add_role": {"name": "limited"}}));
-        let answer = add.answer().await;
-        if answer.status == 200 { Ok(()) } else { Err(answer.text()) }
+        let response = add.answer().await;
+        if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
     for change in [
@@ -228,8 +231,8 @@ async fn guard(client: &Client) -> Tokens {
 }
 
 /// The cells of a row: what each client may do.
-fn cells(refused: &[(Who, bool, bool)]) -> String {
-    let cell = |(_who, own, foreign): &(Who, bool, bool)| match (own, foreign) {
+fn cells(refused: &[(Principal, bool, bool)]) -> String {
+    let cell = |(_who, own, foreign): &(Principal, bool, bool)| match (own, foreign) {
         (false, false) => "yes",
         (false, true) => "own",
         (true, _) => "no",

@@ -4,7 +4,7 @@
 use std::{path::Path, sync::Arc};
 
 use mainstay_client::{Client, ClientOptions};
-use mainstay_tests::{Cluster, CommandLine, Signal, free_port, free_stretch, place, until};
+use mainstay_tests::{Cluster, CommandLine, Signal, free_port, free_port_range, place, until};
 use mainstay_tls::{
     Files, Protocol, TlsNet,
     authority::{Authority, Days, Issued},
@@ -13,7 +13,7 @@ use mainstay_world::RealNet;
 
 use crate::{
     PROGRAM,
-    client_load::{Programs, assert_holds},
+    client_load::{ClientLoad, assert_holds},
 };
 
 /// Together they send 500 requests per second.
@@ -79,7 +79,7 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
     let endpoints = cluster.clients().into_iter().map(|client| client.url().parse());
     let endpoints = endpoints.collect::<Result<_, _>>().expect("endpoints");
     let plain = Client::new(Arc::new(RealNet), ClientOptions::new(endpoints));
-    let programs = Programs::start("plain/", vec![plain; PROGRAMS]);
+    let programs = ClientLoad::start("plain/", vec![plain; PROGRAMS]);
     for peer_mode in ["allow", "require"] {
         for at in 0..3 {
             let name = cluster[at].plan.name.clone();
@@ -95,7 +95,7 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
     assert_holds(cluster[0].client(), "plain/", &written).await;
 
     let secured = secured(&cluster, &folder, &client);
-    let programs = Programs::start("secured/", vec![secured; PROGRAMS]);
+    let programs = ClientLoad::start("secured/", vec![secured; PROGRAMS]);
     programs.write_more(SOME).await;
     // A new authority is created in the same folder, whose files are replaced while the nodes run.
     let both = [std::fs::read(&trusted), {
@@ -153,7 +153,7 @@ async fn probes_need_no_certificate_and_peers_need_an_allowed_name() {
     let probes = ports.map(|port| mainstay_tests::Client::new(&format!("http://127.0.0.1:{port}")));
     for probe in &probes {
         until("a ready node", async || match probe.request("GET", "/readyz").send().await {
-            Ok(answer) if answer.status == 200 => Ok(()),
+            Ok(response) if response.status == 200 => Ok(()),
             other => Err(format!("{other:?}")),
         })
         .await;
@@ -188,7 +188,7 @@ async fn probes_need_no_certificate_and_peers_need_an_allowed_name() {
 async fn a_development_cluster_with_tls_needs_only_its_authority() {
     let _place = place().await;
     let commands = CommandLine::new(PROGRAM);
-    let base_port = free_stretch(3, 10).to_string();
+    let base_port = free_port_range(3, 10).to_string();
     let data = commands.folder().join("data");
     let data_dir = data.display().to_string();
     let words = ["dev", "--tls", "--data-dir", &data_dir, "--base-port", &base_port];

@@ -5,7 +5,7 @@ mod credentials;
 mod refusals;
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
-use mainstay_tests::{Client, Cluster, CommandLine, Finished, base64, until};
+use mainstay_tests::{Client, Cluster, CommandLine, CommandOutput, base64, until};
 use mainstay_tls::authority::Authority;
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ struct Shell {
 }
 
 impl Shell {
-    async fn run_as(&self, user: &str, words: &[&str]) -> Finished {
+    async fn run_as(&self, user: &str, words: &[&str]) -> CommandOutput {
         let common = ["--user", user, "--endpoints", &self.endpoints];
         self.commands.run(&[words, &common].concat()).await
     }
@@ -66,8 +66,8 @@ pub(crate) async fn enable_for_root_and_ann(client: &Client) {
 pub(crate) async fn log_in(client: &Client, name: &str, password: &str) -> String {
     until("a login", async || {
         let login = json!({"name": name, "password": password});
-        let answer = client.post("/v1/auth/login", &login).answer().await.json();
-        answer["token"].as_str().map(|token| format!("Bearer {token}")).ok_or(answer)
+        let response = client.post("/v1/auth/login", &login).answer().await.json();
+        response["token"].as_str().map(|token| format!("Bearer {token}")).ok_or(response)
     })
     .await
 }
@@ -93,9 +93,9 @@ async fn a_jwt_is_valid_on_every_node_until_it_expires_and_a_password_without_a_
     assert_eq!(claims["username"], "ann");
     let gets = async |path: &str, authorization: &str, status: u16| {
         until(&format!("{status} for {path}"), async || {
-            let answer =
+            let response =
                 second.request("GET", path).header("authorization", authorization).answer().await;
-            if answer.status == status { Ok(()) } else { Err(answer.text()) }
+            if response.status == status { Ok(()) } else { Err(response.text()) }
         })
         .await;
     };
@@ -152,18 +152,23 @@ async fn a_user_may_do_what_its_roles_permit_until_they_are_revoked() {
     let watch = [&["watch", "app/", "--prefix", "--from-revision", "2"], &common[..]].concat();
     let mut watch = shell.commands.start(&watch);
     until("the watch to tell", async || {
-        let told = watch.stdout();
-        if told.contains("app/a") { Ok(()) } else { Err(told + &watch.stderr()) }
+        let reported = watch.stdout();
+        if reported.contains("app/a") { Ok(()) } else { Err(reported + &watch.stderr()) }
     })
     .await;
     until("the authors and the watcher", async || {
-        let told = shell.run_as("root:top", &["explain", "app/a"]).await.stdout;
-        let has_watcher = told.contains("watchers 1\n") && told.contains("ann at 127.0.0.1:");
-        if has_watcher && told.matches(" by ann)").count() == 2 { Ok(()) } else { Err(told) }
+        let reported = shell.run_as("root:top", &["explain", "app/a"]).await.stdout;
+        let has_watcher =
+            reported.contains("watchers 1\n") && reported.contains("ann at 127.0.0.1:");
+        if has_watcher && reported.matches(" by ann)").count() == 2 {
+            Ok(())
+        } else {
+            Err(reported)
+        }
     })
     .await;
-    let told = shell.run_as("ann:secret", &["explain", "app/a"]).await;
-    assert!(!told.expect_exit(DONE).stdout.contains(" by ann"), "only for root: {told:?}");
+    let reported = shell.run_as("ann:secret", &["explain", "app/a"]).await;
+    assert!(!reported.expect_exit(DONE).stdout.contains(" by ann"), "only for root: {reported:?}");
     shell.administer(&["role revoke-permission app app/ --prefix"]).await;
     assert_eq!(watch.exit_code().await, FAILED, "the watch ends: {}", watch.stderr());
     shell.run_as("ann:secret", &["put", "app/a", "3"]).await.expect_exit(FAILED);

@@ -45,9 +45,9 @@ async fn the_whole_process_tree_has_ended_when_the_next_holder_begins() {
         let finish = cluster.folder().join(format!("{end:?}")).display().to_string();
         let mut holder = commands.start(&[&lock[..], &[SCRIPT, finish.as_str(), worker]].concat());
         let [supervisor, script, worker] = until("the worker", async || {
-            let told = holder.stdout();
-            let ids: Vec<u32> = told.split_whitespace().flat_map(str::parse).collect();
-            <[u32; 3]>::try_from(ids).map_err(|_fewer| told + &holder.stderr())
+            let reported = holder.stdout();
+            let ids: Vec<u32> = reported.split_whitespace().flat_map(str::parse).collect();
+            <[u32; 3]>::try_from(ids).map_err(|_fewer| reported + &holder.stderr())
         })
         .await;
         // Terminals send Ctrl-C and Ctrl-Z to a process group, and let only that group read.

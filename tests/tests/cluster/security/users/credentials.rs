@@ -78,10 +78,10 @@ async fn every_command_logs_in_and_reads_the_password_once() {
         let output = folder.join(format!("output-{at}"));
         let mut process =
             Process::start_with_input(Path::new(PROGRAM), words, input, &output, &output);
-        let (code, told) = (process.exit_code().await, process.stdout());
+        let (code, reported) = (process.exit_code().await, process.stdout());
         let refusals = ["needs a user", "no_user", "status 401", "that password"];
-        if code != *exit || refusals.iter().any(|refusal| told.contains(refusal)) {
-            wrong.push(format!("{line}: code {code}: {told}"));
+        if code != *exit || refusals.iter().any(|refusal| reported.contains(refusal)) {
+            wrong.push(format!("{line}: code {code}: {reported}"));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
