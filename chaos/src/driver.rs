@@ -222,7 +222,7 @@ impl Driver {
     /// # Errors
     /// [`WaitTimeout`] after the time limit.
     pub fn wait_for_admin_op(&mut self, op: AdminOpId) -> Result<AdminOutcome, WaitTimeout> {
-        let timeout = WaitTimeout { what: "end of the errand", ms: WAIT_MS_MAX };
+        let timeout = WaitTimeout { what: "end of the administrative request", ms: WAIT_MS_MAX };
         self.wait(timeout.what, timeout.ms, |driver| driver.control.outcome(op).is_some())?;
         self.control.outcome(op).ok_or(timeout)
     }

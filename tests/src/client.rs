@@ -241,7 +241,7 @@ impl Request {
     /// # Panics
     /// If there is none.
     pub async fn answer(self) -> Response {
-        self.send().await.unwrap_or_else(|error| panic!("the node does not answer: {error}"))
+        self.send().await.unwrap_or_else(|error| panic!("the node does not respond: {error}"))
     }
 
     /// Sends the request and returns the status of the response, whose body is not read.
@@ -251,7 +251,7 @@ impl Request {
     pub async fn status(self) -> u16 {
         let responded = self.0.send().await;
         responded
-            .unwrap_or_else(|error| panic!("the node does not answer: {error}"))
+            .unwrap_or_else(|error| panic!("the node does not respond: {error}"))
             .status()
             .as_u16()
     }

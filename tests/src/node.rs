@@ -171,7 +171,7 @@ impl Node {
                 responded => responded.map(|_response| ()).map_err(|error| error.to_string()),
             }
         };
-        until(&format!("an answer of {}", client.url()), probe).await;
+        until(&format!("a response of {}", client.url()), probe).await;
     }
 
     /// The log of all its processes.

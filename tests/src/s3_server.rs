@@ -40,7 +40,7 @@ impl S3Server {
             if created.is_ok_and(|response| response.status == 200) {
                 return Ok(server);
             }
-            assert!(started.elapsed() < START_MAX, "the S3 server does not answer");
+            assert!(started.elapsed() < START_MAX, "the S3 server does not respond");
             pause().await;
         }
     }

@@ -1,7 +1,7 @@
 //! Checks that no change of members reduces the number of tolerated failures.
 //!
 //! This number is the working voters minus the quorum. The node computes it from the voters that
-//! response the leader at that moment, the checker from the timeline. The timeline does not show
+//! respond to the leader at that moment, the checker from the timeline. The timeline does not show
 //! what the leader could know. So a voter with a fault shortly before the change counts in favour
 //! of the change: as not working before it, and as working after it. A voter that was down the
 //! whole time counts as down. A reduction by a fault is no violation, nor is the forced removal of

@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn without_a_quorum_the_time_runs_from_the_end_of_the_fault() {
-        let fault = || (100, 0, began(0, FaultKind::RestartStorm, &[0, 1, 2], false));
+        let fault = || (100, 0, began(0, FaultKind::PowerLoss, &[0, 1, 2], false));
         let ended = timeline(vec![
             fault(),
             (900, 0, EventKind::FaultEnded { id: 0 }),

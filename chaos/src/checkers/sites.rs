@@ -10,7 +10,7 @@ use crate::{
     timeline::{EventKind, Role, Seconds, Timeline},
 };
 
-/// The maximum delay until the scenario detects an opening, in microseconds.
+/// The maximum delay until the scenario detects a promotion, in microseconds.
 pub(crate) const NOTICE_US: u64 = 5_000;
 
 /// The record of a run with two sites.
@@ -97,7 +97,7 @@ impl SitesRecord {
         self.responses[earlier..].iter().find(is_wanted)
     }
 
-    /// The number of openings before `response` was given; `None` if its site was not the most
+    /// The number of promotions before `response` was given; `None` if its site was not the most
     /// recently opened one at any time during the call.
     fn tenure(&self, response: &CompletedCall) -> Option<usize> {
         let opened = |by_us| self.promotions.partition_point(|promotion| promotion.at_us <= by_us);

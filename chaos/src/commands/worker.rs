@@ -7,6 +7,7 @@ use mainstay_chaos::{panics, run::worker_pool};
 
 pub(crate) fn work() -> anyhow::Result<ExitCode> {
     panics::keep();
-    worker_pool::serve(std::io::stdin().lock(), std::io::stdout().lock()).context("answer")?;
+    worker_pool::serve(std::io::stdin().lock(), std::io::stdout().lock())
+        .context("serve the parent process")?;
     Ok(ExitCode::SUCCESS)
 }

@@ -203,7 +203,7 @@ fn run(driver: &mut Driver, load: OpenLoopClient) -> Result<OpenLoopStats, WaitT
 }
 
 fn await_end(driver: &mut Driver, load: &OpenLoopStats) -> Result<(), WaitTimeout> {
-    driver.wait("end of a crowd's calls", 60_000, |_driver| load.lock().is_done)
+    driver.wait("end of the open-loop load", 60_000, |_driver| load.lock().is_done)
 }
 
 fn require_lease(driver: &Driver, load: &OpenLoopStats) {

@@ -101,8 +101,6 @@ fault_kinds! {
     PowerLoss => "power-loss",
     /// A process is paused and resumed.
     Pause => "pause",
-    /// Several or all nodes are restarted, possibly repeatedly.
-    RestartStorm => "restart-storm",
     /// A wall clock is changed.
     ClockJump => "clock-jump",
     /// A clock runs too fast or too slow.
@@ -123,8 +121,6 @@ fault_kinds! {
     BitRot => "bit-rot",
     /// A disk is lost with its content.
     LostDisk => "lost-disk",
-    /// An operator transfers the leadership.
-    LeadershipTransfer => "leadership-transfer",
     /// The primary site loses all its nodes, or its quorum.
     LostSite => "lost-site",
     /// The primary site reaches only its clients.
@@ -135,22 +131,13 @@ fault_kinds! {
     LostStore => "lost-store",
     /// An operator makes the standby the primary.
     Switchover => "switchover",
-    /// Members are added or removed.
-    MembershipChange => "membership-change",
 }
 
 impl FaultKind {
     /// Whether the fault justifies an election, whichever node it affects. A cluster must tolerate
     /// all others without one.
     const fn excuses_election(self) -> bool {
-        !matches!(
-            self,
-            Self::ClockJump
-                | Self::SlowDisk
-                | Self::DiskFull
-                | Self::BitRot
-                | Self::MembershipChange
-        )
+        !matches!(self, Self::ClockJump | Self::SlowDisk | Self::DiskFull | Self::BitRot)
     }
 }
 

@@ -159,7 +159,9 @@ fn what_happened(kind: &EventKind) -> String {
         }
         EventKind::FaultEnded { id } => format!("#{id} is over"),
         EventKind::Acknowledged { revision, .. } => format!("acknowledges revision {revision}"),
-        EventKind::OutcomeUnknown { client } => format!("leaves client {client} without an answer"),
+        EventKind::OutcomeUnknown { client } => {
+            format!("leaves client {client} without a response")
+        }
         EventKind::Forwarded => "forwards a write".to_owned(),
         EventKind::SnapshotTaken { index } => format!("took a snapshot at entry {index}"),
         EventKind::SnapshotInstalled { index } => format!("installed a snapshot at entry {index}"),

@@ -1,4 +1,4 @@
-//! Open-loop load generators, which call at a fixed rate through the Rust client without
+//! Open-loop clients, which call at a fixed rate through the Rust client without
 //! waiting for responses.
 //!
 //! An open-loop client has its own host, so nodes treat it as one client, separate from those of

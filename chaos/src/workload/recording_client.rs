@@ -94,7 +94,7 @@ impl RecordingClient {
         self
     }
 
-    /// Makes the client pinned to this node.
+    /// Pins the client to this node.
     pub(super) fn of(mut self, node: u32, net: Arc<dyn Net>) -> Self {
         let credentials = self.record.lock().credentials.clone();
         self.of_node[node as usize] = client(net, &[node], PINNED_TIMEOUT, false, credentials);

@@ -153,7 +153,7 @@ fn outcome(response: &Result<Response, NoResponse>) -> Outcome {
         Ok(response) => match response.problem() {
             Some(problem) if problem.took_effect == "no" => Outcome::Refused,
             Some(problem) if problem.took_effect == "unknown" => Outcome::Unknown,
-            _ => panic!("{} is no answer to a write: {}", response.status, response.text()),
+            _ => panic!("{} is no response to a write: {}", response.status, response.text()),
         },
         Err(NoResponse::NotSent(_)) => Outcome::Refused,
         Err(NoResponse::Lost(_)) => Outcome::Unknown,

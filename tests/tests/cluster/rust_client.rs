@@ -57,7 +57,7 @@ async fn a_client_that_knows_one_node_learns_the_others_and_survives_its_death()
     .await;
     assert_eq!(client.endpoints()[0], all[known], "what it was given comes first");
     // The client now prefers the leader, whose id is in the header of the response.
-    let leader_id = cluster[leader].client().cluster().await.expect("answers");
+    let leader_id = cluster[leader].client().cluster().await.expect("it responds");
     let response = client.get("k").await.expect("read");
     assert_eq!(response.header.member_id, leader_id.number("Mainstay-Member-Id"));
 

@@ -183,7 +183,7 @@ async fn forward_events(
     let mut responses = responses.into_inner();
     while let Some(response) = responses.next().await {
         let response = DynamicMessage::decode(output.clone(), response?)
-            .map_err(|error| Status::internal(format!("no answer: {error}")))?;
+            .map_err(|error| Status::internal(format!("no response: {error}")))?;
         // The receiver is gone if the case has ended.
         let _taken = event.send(CallEvent::Response(response));
     }

@@ -44,7 +44,7 @@ pub(crate) async fn call(
         .body(with_revisions(body, base));
     let response = match request.send().await {
         Ok(response) => response,
-        Err(error) => return vec![format!("! no answer: {error}")],
+        Err(error) => return vec![format!("! no response: {error}")],
     };
     let status = response.status().as_u16();
     let mut body = Vec::new();
@@ -55,7 +55,7 @@ pub(crate) async fn call(
     while !complete(&body) {
         match tokio::time::timeout(WAIT_TIMEOUT, parts.next()).await {
             Ok(Some(Ok(part))) => body.extend_from_slice(&part),
-            Ok(Some(Err(error))) => return vec![format!("! broken answer: {error}")],
+            Ok(Some(Err(error))) => return vec![format!("! broken response: {error}")],
             Ok(None) => break,
             Err(_elapsed) => return vec![format!("! nothing more after {body:?}")],
         }

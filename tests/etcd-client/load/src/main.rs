@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use arguments::{Arguments, Mode};
 use etcd_client::{Client, Error};
 
-#[expect(clippy::print_stdout, clippy::print_stderr, reason = "the answer is what it is for")]
+#[expect(clippy::print_stdout, clippy::print_stderr, reason = "it prints its result")]
 fn main() -> ExitCode {
     let arguments = match Arguments::parse(std::env::args().skip(1)) {
         Ok(arguments) => arguments,

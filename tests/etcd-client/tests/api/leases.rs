@@ -83,7 +83,7 @@ async fn a_lease_that_is_kept_alive_outlives_those_that_are_not() {
     for number in 0..6 {
         a_lease_ends(&mut client, &format!("short/{number}")).await;
         keeper.keep_alive().await.expect("is asked");
-        let response = in_time("an answer", responses.message()).await;
+        let response = in_time("a response", responses.message()).await;
         let response = response.expect("goes on").expect("has not ended");
         assert_eq!((response.id(), response.ttl()), (kept, 5));
     }
@@ -91,6 +91,6 @@ async fn a_lease_that_is_kept_alive_outlives_those_that_are_not() {
     client.lease_revoke(kept).await.expect("is revoked");
     // The stream stays open, and the response shows that the lease has ended.
     keeper.keep_alive().await.expect("is asked");
-    let response = in_time("an answer", responses.message()).await;
+    let response = in_time("a response", responses.message()).await;
     assert_eq!(response.expect("goes on").expect("has not ended").ttl(), 0);
 }

@@ -281,7 +281,7 @@ async fn a_watch_counts_as_handled_when_it_ends() {
     let mut request = Request::new(watch_request("k", 0));
     let end = request.cancellation_handle();
     let responses = Api::of(&cluster, 0).watch.watch(request).await.expect("is a stream");
-    responses.into_inner().next().await.expect("the watch is created").expect("is an answer");
+    responses.into_inner().next().await.expect("the watch is created").expect("is a response");
     let counts = async || (metric(client, &started).await, metric(client, &cancelled).await);
     assert_eq!(counts().await, (1.0, 0.0));
     // The call does not end when the responses are dropped, since its stream of requests stays

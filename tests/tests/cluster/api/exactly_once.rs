@@ -12,7 +12,7 @@ const WRITES: u64 = 48;
 
 /// Retries a write on one node after the other until it succeeds.
 async fn repeated(clients: &[Client], request: impl Fn(&Client) -> Request) -> Response {
-    until("an answer to a repeated write", async || {
+    until("a response to a repeated write", async || {
         let mut last = String::new();
         for client in clients {
             match request(client).within(Duration::from_secs(6)).send().await {
@@ -64,7 +64,7 @@ async fn writes_survive_a_leader_change(
         for client in &clients {
             let again = request(client, number).answer().await;
             assert!(is_repeated(again.expect_status(200)), "it does not say so: {}", again.text());
-            assert_eq!(again.text(), first.text(), "the same write, another answer");
+            assert_eq!(again.text(), first.text(), "the same write, another response");
         }
         let read = clients[leader].get(&format!("once/{number}")).answer().await;
         assert_eq!(read.expect_status(200).number("Mainstay-Version"), 1, "applied twice");

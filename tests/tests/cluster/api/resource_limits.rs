@@ -72,7 +72,7 @@ async fn without_a_quorum_a_read_falls_back_only_as_far_as_its_client_allows() {
     let get =
         |seconds: u32| node.get("k").header("Cache-Control", &format!("stale-if-error={seconds}"));
     succeeds(|| node.put("k", "v")).await;
-    until("a linearizable answer", async || {
+    until("a linearizable response", async || {
         let response = get(600).answer().await;
         let is_fresh = response.status == 200 && response.header("Mainstay-Degraded").is_empty();
         if is_fresh { Ok(()) } else { Err(response.text()) }

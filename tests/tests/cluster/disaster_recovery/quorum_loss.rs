@@ -138,7 +138,7 @@ async fn a_lost_majority_comes_back_as_a_new_cluster() {
     let lease = client.request("GET", &format!("/v1/leases/{lease}")).answer().await.json();
     let remaining_ms = lease["remaining_ms"].as_u64().expect("a time");
     assert!(remaining_ms > 500_000, "{lease}");
-    assert_eq!(client.cluster().await.expect("answers").json()["failures_tolerated"], 0);
+    assert_eq!(client.cluster().await.expect("it responds").json()["failures_tolerated"], 0);
 }
 
 #[tokio::test]

@@ -63,7 +63,7 @@ async fn refused_etcd_watch(client: &Client, start_revision: u64) -> i64 {
     let mut watch = WatchClient::with_origin(channel, origin);
     let mut responses = watch.watch(requests).await.expect("is a stream").into_inner();
     while let Some(response) = responses.next().await {
-        let response = response.expect("an answer");
+        let response = response.expect("a response");
         if response.canceled {
             return response.compact_revision;
         }

@@ -127,7 +127,7 @@ async fn a_paused_leader_that_resumes_serves_no_stale_reads() {
     if read.status == 200 {
         assert_eq!(read.text(), "after", "a read of the old leader is from the past");
     } else {
-        let problem = read.problem().expect("an answer is a value or a problem");
+        let problem = read.problem().expect("a response is a value or a problem");
         assert_eq!(problem.took_effect, "no");
     }
     cluster.serves().await;
@@ -147,7 +147,7 @@ async fn a_new_cluster_takes_its_first_write_and_every_node_shows_it() {
         ids.insert(read.number("Mainstay-Member-Id"));
         clusters.insert(read.number("Mainstay-Cluster-Id"));
         assert!(read.number("Mainstay-Revision") > 0 && read.number("Mainstay-Term") > 0);
-        let members = client.cluster().await.expect("the node answers").json();
+        let members = client.cluster().await.expect("the node responds").json();
         assert_eq!(members["members"].as_array().map(Vec::len), Some(3));
         until("three healthy nodes", async || {
             let view = client.cluster().await.map_err(|error| error.to_string())?.json();

@@ -173,7 +173,7 @@ async fn transfer_while_it_lags(cluster: &mut Cluster) -> Option<Problem> {
         client.put(&format!("backlog/{}", number % 16), value).answer().await.expect_status(200);
     }
     cluster.start(victim);
-    until("an answer about the node that lags", async || {
+    until("a response about the node that lags", async || {
         let response = transfer(&client, &name).await;
         match response.problem() {
             None => Ok(None),

@@ -91,7 +91,7 @@ async fn a_fourth_node_joins_holds_every_key_gets_a_vote_by_itself_and_is_remove
     assert!(decision["why"].as_str().is_some_and(|why| why.contains("keeps up")), "{decision}");
 
     // All nodes report its advertised client URL.
-    let seen = view(&cluster, leader).await.expect("the leader answers");
+    let seen = view(&cluster, leader).await.expect("the leader responds");
     let urls = |view: &Value| {
         let members = view["members"].as_array().into_iter().flatten();
         let fourth = members.clone().find(|member| member["name"] == "n4").cloned();
@@ -132,7 +132,7 @@ async fn a_wiped_node_replaces_its_old_member_with_one_command_and_no_write_is_l
     let leader = cluster.leader().await;
     let lost = cluster.others(leader)[0];
     let name = cluster[lost].plan.name.clone();
-    let before = id(&view(&cluster, leader).await.expect("the leader answers"), &name);
+    let before = id(&view(&cluster, leader).await.expect("the leader responds"), &name);
 
     // While a member responds, no other node can take its name.
     let namesake = cluster.plan_joining(&name, leader);
@@ -148,7 +148,7 @@ async fn a_wiped_node_replaces_its_old_member_with_one_command_and_no_write_is_l
     cluster.start(lost);
     cluster[lost].answers().await;
     wait_for_view(&cluster, lost, &["n1:voter", "n2:voter", "n3:voter"], 1).await;
-    let after = id(&view(&cluster, leader).await.expect("the leader answers"), &name);
+    let after = id(&view(&cluster, leader).await.expect("the leader responds"), &name);
     assert_ne!(before, after, "a folder is a node");
     writer.acknowledges(SOME).await;
 

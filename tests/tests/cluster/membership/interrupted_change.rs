@@ -120,7 +120,7 @@ async fn a_successor_completes_a_change_that_its_leader_left_half_done() {
     // it.
     let leader = cluster.leader().await;
     let others = cluster.others(leader);
-    let before = view(&cluster, leader).await.expect("it answers");
+    let before = view(&cluster, leader).await.expect("it responds");
     for at in &others {
         routes[*at].close_after(MARK.as_bytes());
     }

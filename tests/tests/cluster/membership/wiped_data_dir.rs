@@ -52,10 +52,10 @@ async fn a_wiped_node_says_so_and_changes_nothing_while_the_others_go_on() {
     assert_eq!(read.status, 503, "a node that knows nothing answers no reads: {}", read.text());
 
     let leader = cluster.leader_of(&survivors).await;
-    let members = cluster[leader].client().cluster().await.expect("the leader answers").json();
+    let members = cluster[leader].client().cluster().await.expect("the leader responds").json();
     let own_id =
         stranger.cluster().await.map(|response| response.header("Mainstay-Member-Id").to_owned());
-    let own_id = own_id.expect("the wiped node answers");
+    let own_id = own_id.expect("the wiped node responds");
     let ids: Vec<_> = members["members"].as_array().into_iter().flatten().collect();
     assert_eq!(ids.len(), 3, "{members}");
     assert!(ids.iter().all(|member| member["id"] != own_id.as_str()), "{own_id} in {members}");

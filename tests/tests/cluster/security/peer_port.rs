@@ -121,7 +121,10 @@ async fn peers_of_another_cluster_or_protocol_are_turned_away_by_name() {
     let mut stream = TcpStream::connect(&address).await.expect("connects");
     stream.write_all(&greeting).await.expect("sends");
     let mut head = [0; 9];
-    timeout(WAIT_TIMEOUT, stream.read_exact(&mut head)).await.expect("in time").expect("an answer");
+    timeout(WAIT_TIMEOUT, stream.read_exact(&mut head))
+        .await
+        .expect("in time")
+        .expect("a response");
     assert_eq!(head[8], HELLO_RESPONSE);
     assert!(!cluster[asked].log().contains("turned away"), "a member was turned away");
     drop(stream);

@@ -125,7 +125,7 @@ async fn is_refused(url: &str, method: &MethodDescriptor, text: &str, token: Opt
     };
     let reported = tokio::time::timeout(Duration::from_secs(10), responded).await;
     let reported =
-        reported.unwrap_or_else(|_late| panic!("{} does not answer", method.full_name()));
+        reported.unwrap_or_else(|_late| panic!("{} does not respond", method.full_name()));
     // The status is percent-encoded.
     let reported = reported.replace("%20", " ");
     REFUSALS.iter().any(|refusal| reported.contains(refusal))
