@@ -45,7 +45,7 @@ pub use process::{Process, Signal, send};
 pub use runbook::page::{CommandBlock, RunbookPage, pages};
 pub use runbook::runner::RunbookRunner;
 pub use s3_server::S3Server;
-pub use skip::{find_program, or_skip};
+pub use skip::{find_program, or_skip, report_skip};
 pub use wait::{WAIT_TIMEOUT, until};
 pub use watch::{Change, Event, Message, ResumingWatch, Watch};
 

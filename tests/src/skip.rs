@@ -25,6 +25,16 @@ pub fn or_skip<T>(prerequisite: Result<T, String>) -> Option<T> {
     };
     let is_forbidden = env::var_os("MAINSTAY_TEST_NO_SKIP").is_some_and(|value| value == "1");
     assert!(!is_forbidden, "MAINSTAY_TEST_NO_SKIP forbids skipping this test: {reason}");
+    report_skip(&reason);
+    None
+}
+
+/// Reports that the calling test leaves something out, even if skips are forbidden. It is only for
+/// what CI cannot provide; everything else goes through [`or_skip`].
+///
+/// # Panics
+/// If the report cannot be written.
+pub fn report_skip(reason: &str) {
     let line = format!("{}: {reason}\n", thread::current().name().unwrap_or("a test"));
     io::stderr().write_all(format!("skipped {line}").as_bytes()).expect("the skip is printed");
     // The parent is cargo, so each run has a list of its own.
@@ -32,7 +42,6 @@ pub fn or_skip<T>(prerequisite: Result<T, String>) -> Option<T> {
     let list = test_program.with_file_name(format!("skipped-tests.{}", parent_id()));
     let file = OpenOptions::new().create(true).append(true).open(list);
     file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the skip is listed");
-    None
 }
 
 /// The program that the environment variable names, or else `name` in the `PATH`.
