@@ -26,6 +26,7 @@ use mainstay_kv::{
     command::KeyRange,
     query::{KeyValue, RangeQuery},
 };
+use mainstay_world::Rng;
 use turmoil::Sim;
 
 use self::{
@@ -38,7 +39,6 @@ use crate::{
     history::FoundValue,
     planted_bugs,
     record::SharedRecord,
-    rng::Rng,
     simulated::{
         addresses::{EPOCH_MS, host_name},
         bucket::SimulatedBucket,

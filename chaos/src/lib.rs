@@ -29,7 +29,6 @@ pub mod panics;
 pub mod planted_bugs;
 pub mod record;
 pub mod report;
-pub mod rng;
 pub mod run;
 pub mod scenarios;
 pub mod simulated;

@@ -12,6 +12,7 @@ use std::{
 };
 
 use mainstay_node::Profile;
+use mainstay_world::Rng;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -23,7 +24,6 @@ use crate::{
     driver::{Driver, WaitTimeout},
     history::History,
     record::SharedRecord,
-    rng::Rng,
     scenarios::Scenario,
     simulated::trace::Trace,
     sites::{clients, pair_driver::PairDriver},

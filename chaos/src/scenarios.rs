@@ -46,10 +46,11 @@ mod steady;
 mod swarm;
 mod upgrade;
 
+use mainstay_world::Rng;
+
 use crate::{
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     workload::Workload,
 };
 

@@ -26,7 +26,7 @@ use std::{
 };
 
 use mainstay_client::Credentials;
-use mainstay_world::{self as world, Net, NodeClock, Scope};
+use mainstay_world::{self as world, Net, NodeClock, Rng, Scope};
 
 use self::{
     admin_client::{AdminClient, AdminQueue},
@@ -35,7 +35,6 @@ use self::{
 };
 use crate::{
     record::SharedRecord,
-    rng::Rng,
     simulated::{addresses::EPOCH_MS, network::SimulatedNet, trace::Trace},
 };
 

@@ -10,7 +10,7 @@ use std::sync::{
 
 use mainstay_consensus::{Birth, Consensus, Versions};
 use mainstay_node::{Config, Listeners, RunError, StorageOptions, run_observed};
-use mainstay_world::{MemoryHistory, NodeClock, Scope, World, whole_ms};
+use mainstay_world::{MemoryHistory, NodeClock, Rng, Scope, World, whole_ms};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
@@ -19,7 +19,6 @@ use crate::{
         spec::{config, storage_options},
     },
     planted_bugs,
-    rng::Rng,
     simulated::{
         addresses::EPOCH_MS, bucket::SimulatedBucket, buggify_hook::BuggifyHook, cpu::SimulatedCpu,
         disk::SimulatedDisk, network::SimulatedNet, trace::Trace,

@@ -13,13 +13,12 @@ use mainstay_disaster_recovery::{
 };
 use mainstay_kv::{Envelope, KeyRange, KeyValue, RangeQuery, Reached, Store, StoreRestore};
 use mainstay_storage::FolderReading;
-use mainstay_world::{MemoryObjects, NodeClock, ObjectStore, Scope, with_causes};
+use mainstay_world::{MemoryObjects, NodeClock, ObjectStore, Rng, Scope, with_causes};
 
 use crate::{
     checkers::Rule,
     cluster::{ClusterSpec, storage_options, task_ids},
     driver::Driver,
-    rng::Rng,
     simulated::{
         addresses::{EPOCH_MS, host_name},
         buggify_hook::buggify_with_bug,

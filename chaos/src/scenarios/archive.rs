@@ -3,6 +3,8 @@
 //! Faults of the object store must not affect clients, and in the end the archive must have every
 //! acknowledged write.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload};
 use crate::{
     checkers::Rule,
@@ -11,7 +13,6 @@ use crate::{
         Driver, WaitTimeout,
         archive_check::{restore_all, restore_cluster},
     },
-    rng::Rng,
     simulated::bucket::BucketFaults,
 };
 

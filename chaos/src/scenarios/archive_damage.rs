@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use mainstay_disaster_recovery::{Archive, Target};
+use mainstay_world::Rng;
 
 use super::{Scenario, default_workload};
 use crate::{
@@ -14,7 +15,6 @@ use crate::{
         Driver, WaitTimeout,
         archive_check::{require_true_status, restored_revision},
     },
-    rng::Rng,
     simulated::{
         addresses::EPOCH_MS,
         bucket::{BucketFaults, BucketQuirks, RequestCounts},

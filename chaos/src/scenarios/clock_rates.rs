@@ -1,11 +1,12 @@
 //! Clock rates with an error of up to 10 %: a follower with a fast clock must not replace a leader
 //! with a slow one.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload};
 use crate::{
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {

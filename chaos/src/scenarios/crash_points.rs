@@ -1,11 +1,12 @@
 //! Power losses at the most critical points: between an append and its sync, a vote and its reply,
 //! a rename and the sync of the directory, and during a snapshot.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload};
 use crate::{
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     workload::Workload,
 };
 

@@ -1,11 +1,12 @@
 //! Faults while all clients use the etcd API: watches resume and request progress, the time to live
 //! of ended leases is requested, and revisions are compacted.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, three_nodes};
 use crate::{
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     timeline::FaultKind,
     workload::{AdminOp, Protocol, Workload},
 };

@@ -1,9 +1,10 @@
 //! A sync fails, the process restarts and can read the unsynced data, and then the power is lost.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     timeline::FaultKind,
     workload::Workload,
 };

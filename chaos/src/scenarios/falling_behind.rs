@@ -1,12 +1,13 @@
 //! A follower responds but falls further and further behind. The others must not keep the log for
 //! it without limit.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload};
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     timeline::FaultKind,
     workload::{AdminOp, Workload},
 };

@@ -2,12 +2,12 @@
 //! effect on clients.
 
 use mainstay_consensus::ElectionCause;
+use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     timeline::FaultKind,
     workload::Workload,
 };

@@ -1,11 +1,12 @@
 //! All messages have a random latency of up to 30 % of the heartbeat interval, as in a busy
 //! network. This is no fault, so any election is needless.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload};
 use crate::{
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     workload::Workload,
 };
 

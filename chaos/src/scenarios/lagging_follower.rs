@@ -1,11 +1,12 @@
 //! A follower is cut off until the entries that it needs are purged, so that it receives a
 //! snapshot.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload};
 use crate::{
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     workload::Workload,
 };
 

@@ -5,11 +5,12 @@
 //! and all tasks of the node are paused for as long as the store works without yielding. How long
 //! other writes wait depends on real processors and is not checked.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload};
 use crate::{
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     workload::{AdminOp, AdminOutcome, Workload},
 };
 

@@ -1,11 +1,12 @@
 //! Leadership transfers during faults: a refused transfer changes nothing, and a transfer that has
 //! started ends with some leader.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
     driver::{Driver, Leadership, WaitTimeout},
-    rng::Rng,
     timeline::FaultKind,
     workload::{AdminOp, AdminOutcome, Workload},
 };

@@ -4,12 +4,13 @@
 //! The long variant also adds and removes members. In the short ones every voter must keep its
 //! vote.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload, membership};
 use crate::{
     checkers::Rule,
     cluster::{ClusterSpec, FaultId},
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     timeline::FaultKind,
     workload::{AdminOp, AdminOutcome, Workload},
 };

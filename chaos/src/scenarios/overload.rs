@@ -3,12 +3,13 @@
 //! The usual clients run beside the open-loop clients, so all rules for them hold under these
 //! conditions, too.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload, five_nodes, three_nodes};
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     simulated::bucket::BucketFaults,
     workload::{
         AdminOp,

@@ -1,11 +1,12 @@
 //! Disk calls fail with temporary errors, such as too few descriptors or too little memory: the
 //! node must retry and continue.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     timeline::FaultKind,
     workload::Workload,
 };

@@ -1,9 +1,10 @@
 //! All nodes lose power at the same time: acknowledged writes must be on the disks.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     workload::Workload,
 };
 

@@ -1,10 +1,11 @@
 //! Disks become full: writes are refused, nothing is lost, and the cluster recovers when there is
 //! free space again.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     timeline::FaultKind,
     workload::Workload,
 };

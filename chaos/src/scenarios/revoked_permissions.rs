@@ -1,9 +1,10 @@
 //! A permission is granted and revoked again and again, while leaders change and nodes fall behind.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     workload::Workload,
 };
 

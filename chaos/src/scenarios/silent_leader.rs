@@ -1,10 +1,11 @@
 //! The leader becomes unreachable without closing a connection. Nodes that wait for its responses
 //! must give up soon.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     workload::Workload,
 };
 

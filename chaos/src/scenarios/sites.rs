@@ -4,7 +4,7 @@
 use mainstay_consensus::ArchiveAck;
 use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
 use mainstay_node::Profile;
-use mainstay_world::whole_ms;
+use mainstay_world::{Rng, whole_ms};
 
 use super::{Scenario, archive_damage::require_price, default_workload};
 use crate::{
@@ -12,10 +12,11 @@ use crate::{
     cluster::{ClusterSpec, SitesSpec, WITNESS},
     driver::{Driver, WaitTimeout},
     history::Call,
-    rng::Rng,
     simulated::bucket::{BucketFaults, BucketQuirks},
     sites::{
-        failure_episodes, failure_episodes::Episode, operator_mistakes, pair_driver::PairDriver,
+        failure_episodes::{self, Episode},
+        operator_mistakes,
+        pair_driver::PairDriver,
     },
 };
 

@@ -1,11 +1,12 @@
 //! Wall clocks are wrong, run at different rates and jump, while leases depend on the replicated
 //! clock.
 
+use mainstay_world::Rng;
+
 use super::Scenario;
 use crate::{
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     workload::Workload,
 };
 

@@ -4,12 +4,12 @@
 //! leadership to a node with fast links.
 
 use mainstay_consensus::ElectionCause;
+use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     checkers::Rule,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     workload::Workload,
 };
 

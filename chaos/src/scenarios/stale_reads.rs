@@ -1,9 +1,10 @@
 //! Stale reads while new leaders do not know yet which entries are committed.
 
+use mainstay_world::Rng;
+
 use super::{Scenario, default_workload, three_nodes};
 use crate::{
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     workload::Workload,
 };
 

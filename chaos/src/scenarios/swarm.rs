@@ -5,12 +5,12 @@
 //! kinds. Faults may overlap. A majority of disks always survives.
 
 use mainstay_node::Profile;
+use mainstay_world::Rng;
 
 use super::Scenario;
 use crate::{
     cluster::{ClusterSpec, FaultId},
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     timeline::FaultKind,
     workload::{Protocol, Workload},
 };

@@ -9,6 +9,7 @@
 //! the versions of the released commit 79d0e00.
 
 use mainstay_consensus::Versions;
+use mainstay_world::Rng;
 
 use super::{
     Scenario, default_workload,
@@ -18,7 +19,6 @@ use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {

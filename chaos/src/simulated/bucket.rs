@@ -20,7 +20,7 @@ use mainstay_world::{
 
 use self::stores::Stores;
 pub(crate) use self::stores::{InitialContent, StoreId};
-use crate::rng::Rng;
+use mainstay_world::Rng;
 
 /// How long a put that takes effect late may take, in milliseconds.
 const LATE_MS_MAX: u64 = 15_000;

@@ -10,9 +10,9 @@ use std::{
     time::Duration,
 };
 
-use mainstay_world::{Buggify, Saboteur};
+use mainstay_world::{Buggify, Rng, Saboteur};
 
-use crate::{rng::Rng, simulated::cpu::SimulatedCpu};
+use crate::simulated::cpu::SimulatedCpu;
 
 /// How long a task blocks at a crash point: longer than any scenario lasts.
 const BLOCKED: Duration = Duration::from_secs(3600);

@@ -18,10 +18,10 @@ mod tests;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mainstay_world::Disk;
+use mainstay_world::{Disk, Rng};
 use tokio::sync::Notify;
 
-use crate::{rng::Rng, simulated::trace::Trace};
+use crate::simulated::trace::Trace;
 
 pub use self::faults::{DiskFaults, FlippedBit};
 pub use self::state::{DiskCounters, DiskImage};

@@ -6,13 +6,12 @@ use std::{sync::Arc, time::Duration};
 use mainstay_client::{
     Client, ClientOptions, Condition, PutRequest, SiteOrder, SiteRequest, TookEffect,
 };
-use mainstay_world::{self as world, Net, NodeClock, Scope};
+use mainstay_world::{self as world, Net, NodeClock, Rng, Scope};
 
 use crate::{
     checkers::sites::HeldLock,
     cluster::SitesSpec,
     record::SharedRecord,
-    rng::Rng,
     simulated::{
         addresses::{EPOCH_MS, client_url},
         network::SimulatedNet,

@@ -9,7 +9,7 @@ use mainstay_client::{
     TookEffect, TxnRequest,
     command::{Compare, KeyRange, Operand, Operation, Put, Relation, Txn},
 };
-use mainstay_world::Net;
+use mainstay_world::{Net, Rng};
 
 use crate::{
     history::{
@@ -17,7 +17,6 @@ use crate::{
         Staleness,
     },
     record::SharedRecord,
-    rng::Rng,
     simulated::addresses::client_url,
     workload::etcd::EtcdCalls,
 };

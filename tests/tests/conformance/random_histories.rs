@@ -5,6 +5,7 @@
 //! different nodes, which must not affect the responses.
 
 use futures_util::future::join_all;
+use mainstay_world::Rng;
 
 use crate::{case_format::Action, case_runner::CaseRunner, system_under_test::SystemUnderTest};
 
@@ -17,25 +18,20 @@ const COMPACTED_MAX: u64 = OPERATIONS as u64 / 8;
 /// The number of leases that are granted first.
 const LEASES: u64 = 3;
 
-/// A small random number generator (SplitMix64).
-struct Rng(u64);
+/// Generates the parts of random requests.
+struct Generator(Rng);
 
-impl Rng {
+impl Generator {
     fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % bound
+        self.0.below(bound)
     }
 
     fn one_in(&mut self, chances: u64) -> bool {
-        self.below(chances) == 0
+        self.0.one_in(chances)
     }
 
     fn pick<'a>(&mut self, from: &[&'a str]) -> &'a str {
-        let at = self.below(from.len() as u64);
-        from[usize::try_from(at).expect("a place in a list")]
+        from[self.0.index(from.len())]
     }
 
     fn flag(&mut self, name: &str) -> String {
@@ -72,7 +68,7 @@ impl Rng {
 /// At the first difference.
 pub(crate) async fn check(mainstay: &SystemUnderTest, etcd: &SystemUnderTest, seed: u64) {
     let mut runners = [CaseRunner::new(mainstay, 0).await, CaseRunner::new(etcd, 0).await];
-    let mut rng = Rng(seed);
+    let mut rng = Generator(Rng::new(seed));
     let mut history = Vec::new();
     for runner in &mut runners {
         for text in [r#"key: "a" range_end: "\0" prev_kv: true"#, r#"key: "c" filters: NOPUT"#] {
@@ -161,7 +157,7 @@ fn reports_another_error(ours: &[String], theirs: &[String]) -> bool {
 }
 
 /// A random operation, after `so_far` earlier ones.
-fn operation(rng: &mut Rng, so_far: u64) -> (&'static str, String) {
+fn operation(rng: &mut Generator, so_far: u64) -> (&'static str, String) {
     match rng.below(20) {
         0..6 => ("KV/Put", put(rng)),
         6..9 => ("KV/DeleteRange", delete(rng)),
@@ -177,7 +173,7 @@ fn operation(rng: &mut Rng, so_far: u64) -> (&'static str, String) {
     }
 }
 
-fn put(rng: &mut Rng) -> String {
+fn put(rng: &mut Generator) -> String {
     let mut text = format!("key: \"{}\"", rng.key());
     if rng.one_in(6) {
         text += " ignore_value: true";
@@ -192,11 +188,11 @@ fn put(rng: &mut Rng) -> String {
     text + &rng.flag("prev_kv")
 }
 
-fn delete(rng: &mut Rng) -> String {
+fn delete(rng: &mut Generator) -> String {
     rng.range() + &rng.flag("prev_kv")
 }
 
-fn range(rng: &mut Rng, so_far: u64) -> String {
+fn range(rng: &mut Generator, so_far: u64) -> String {
     let mut text = rng.range();
     if rng.one_in(3) {
         text += &rng.revision("revision", so_far);
@@ -218,7 +214,7 @@ fn range(rng: &mut Rng, so_far: u64) -> String {
     text + &rng.flag("keys_only") + &rng.flag("count_only")
 }
 
-fn txn(rng: &mut Rng, so_far: u64, depth: u32) -> String {
+fn txn(rng: &mut Generator, so_far: u64, depth: u32) -> String {
     let mut text = String::new();
     for _compare in 0..rng.below(3) {
         text += &format!(" compare {{ {} }}", compare_of(rng, so_far));
@@ -249,7 +245,7 @@ fn txn(rng: &mut Rng, so_far: u64, depth: u32) -> String {
     text
 }
 
-fn compare_of(rng: &mut Rng, so_far: u64) -> String {
+fn compare_of(rng: &mut Generator, so_far: u64) -> String {
     let operand = match rng.below(5) {
         0 => format!("target: VERSION version: {}", rng.below(3)),
         1 => format!("target: CREATE{}", rng.revision("create_revision", so_far)),

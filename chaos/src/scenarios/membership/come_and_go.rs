@@ -1,11 +1,12 @@
 //! Adds, removes and replaces random nodes while one of them has a fault.
 
+use mainstay_world::Rng;
+
 use super::{has_vote, other_running_node, restart_ended_nodes, send_and_check, settle, voters};
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     scenarios::{Scenario, default_workload, maintenance::inject_random_fault},
     workload::{AdminOp, AdminOutcome},
 };

@@ -1,12 +1,13 @@
 //! A voter fails for good: it stays a member until there is a replacement, and is then removed by
 //! the leader.
 
+use mainstay_world::Rng;
+
 use super::{come_and_go::require_stays_removed, other_running_node, voters, wait_for_vote};
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     scenarios::Scenario,
     workload::Workload,
 };

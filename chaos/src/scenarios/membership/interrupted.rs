@@ -1,6 +1,8 @@
 //! The leader is lost during a joint configuration. The next leader completes the change, or it
 //! never took effect.
 
+use mainstay_world::Rng;
+
 use super::{
     has_vote, is_joint, other_running_node, require_change_to_end, send_and_check, settle,
     wait_for_vote,
@@ -8,7 +10,6 @@ use super::{
 use crate::{
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     scenarios::{Scenario, default_workload},
     timeline::FaultKind,
     workload::AdminOp,

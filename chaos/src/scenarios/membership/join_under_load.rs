@@ -1,11 +1,12 @@
 //! Nodes join a busy cluster whose early log entries are purged, so that they receive a snapshot.
 //! The sender or the receiver may have a fault meanwhile.
 
+use mainstay_world::Rng;
+
 use super::{other_running_node, settle, wait_for_vote};
 use crate::{
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     scenarios::{Scenario, default_workload, maintenance::inject_random_fault},
     workload::{AdminOp, Workload},
 };

@@ -4,6 +4,8 @@
 //! that stays away is removed after the same time as with a single leader. There are four voters,
 //! so one can be removed without a replacement.
 
+use mainstay_world::Rng;
+
 use super::{
     come_and_go::require_stays_removed,
     dead_voter::{DEAD_AFTER_MS, few_calls},
@@ -13,7 +15,6 @@ use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
     driver::{Driver, WaitTimeout},
-    rng::Rng,
     scenarios::{
         Scenario,
         maintenance::{stop, transfer},

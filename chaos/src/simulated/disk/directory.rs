@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::rng::Rng;
+use mainstay_world::Rng;
 
 /// Identifies a file independently of its name.
 pub(super) type Inode = u64;

@@ -2,7 +2,7 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use crate::rng::Rng;
+use mainstay_world::Rng;
 
 /// The current behaviour of a disk.
 #[derive(Debug, Clone)]

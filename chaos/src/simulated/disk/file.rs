@@ -1,8 +1,7 @@
 //! A simulated file: its durable content, its content in the page cache, and the unsynced writes.
 
 use bytes::Bytes;
-
-use crate::rng::Rng;
+use mainstay_world::Rng;
 
 /// The size of an atomic disk write. Torn writes end at this granularity.
 const SECTOR_LEN: u64 = 512;

@@ -3,14 +3,12 @@
 use std::{collections::BTreeMap, io};
 
 use bytes::Bytes;
+use mainstay_world::Rng;
 
-use crate::{
-    rng::Rng,
-    simulated::disk::{
-        directory::{Directory, Inode},
-        faults::{DiskFaults, FlippedBit, take_failure},
-        file::File,
-    },
+use crate::simulated::disk::{
+    directory::{Directory, Inode},
+    faults::{DiskFaults, FlippedBit, take_failure},
+    file::File,
 };
 
 /// Linux error numbers.

@@ -10,14 +10,13 @@ use mainstay_etcd_protocol::etcdserverpb::{
     ResponseHeader, TxnRequest, compare::TargetUnion, kv_client::KvClient,
     lease_client::LeaseClient, request_op,
 };
-use mainstay_world::{self as world, Net};
+use mainstay_world::{self as world, Net, Rng};
 use tonic::{Code, Request, Status};
 
 use super::channel::{Channel, NoResponse};
 use crate::{
     history::{self, Call, Consistency, ExpectedState, FoundValue, Outcome, Response, Staleness},
     record::SharedRecord,
-    rng::Rng,
     workload::recording_client::now_us,
 };
 
