@@ -17,7 +17,6 @@ trap 'exit 130' INT TERM
 
 # ---- options ------------------------------------------------------------------------------------
 
-header="$(sed -n '2,/^$/s/^# \{0,1\}//p' "$0")"
 usage() { echo "$header" >&2; exit 2; }
 fail() { echo "$*" >&2; exit 1; }
 
@@ -26,6 +25,7 @@ fail() { echo "$*" >&2; exit 1; }
 # `operands` names. Paths are made absolute, because the script goes on in the repository's root.
 read_options() {
   local name names synopsis
+  header="$(sed -n '2,/^$/s/^# \{0,1\}//p' "$0")"
   read -ra names <<<"${operands:-}"
   while (($#)); do
     synopsis="(\[|\| )$1( ([A-Za-z]+)|\]| \|)"
