@@ -12,15 +12,18 @@ use tonic::{Status, body::Body};
 use tower::BoxError;
 
 use crate::{
-    alarm,
-    arriving::{Arriving, CountedBody},
-    auth,
-    client_requests::{ClientRequestCount, ClientRequests},
-    error,
+    alarms, error,
     gateway::{Gateway, refusal},
-    hot_calls::{self, AnswerBody, GRPC_ENCODING, is_hot, put_back, read_message},
-    services::{CallCounts, Services},
-    shared::Shared,
+    grpc::{
+        body_budget::{Arriving, CountedBody},
+        fast_path::{self, AnswerBody, GRPC_ENCODING, is_hot, put_back, read_message},
+    },
+    router::{
+        CallCounts, Services,
+        client_versions::{ClientRequestCount, ClientRequests},
+    },
+    services::auth,
+    state::Shared,
 };
 
 /// The content types of gRPC, without parameters.
@@ -51,7 +54,7 @@ impl EtcdApi {
     pub fn new(door: Door, progress_interval: Duration, peer_scheme: &'static str) -> Self {
         let shared = Arc::new(Shared::new(door, progress_interval, peer_scheme));
         let weak = Arc::downgrade(&shared);
-        mainstay_world::spawn_restarted("etcd-alarms", move || alarm::look_after(weak.clone()));
+        mainstay_world::spawn_restarted("etcd-alarms", move || alarms::look_after(weak.clone()));
         let services = Services::new(Arc::clone(&shared));
         let arriving = Arriving::default();
         let gateway = Gateway::new(services.clone(), arriving.clone());
@@ -91,7 +94,7 @@ impl EtcdApi {
                     let answering = self.services.call_directly(client, &head, message);
                     // The next request reuses their memory while it is still cached.
                     drop((head, body));
-                    hot_calls::response(answering.await)
+                    fast_path::response(answering.await)
                 }
                 Err(read) => {
                     self.answer_generally(client, put_back(head, read, body).map(Body::new)).await

@@ -4,7 +4,7 @@ use mainstay_etcd_protocol::{etcdserverpb::TxnRequest, schema::METHODS};
 use mainstay_kv::{Settings, Txn};
 use prost::Message as _;
 
-use crate::{gateway::json, limits::Limits, txn};
+use crate::{convert::txn, gateway::json, grpc::limits::Limits};
 
 fn limits(settings: &Settings) -> Limits {
     let method = METHODS.iter().find(|method| method.name() == "Txn");

@@ -8,10 +8,10 @@
 //! names of the protocol files, zero and empty values are omitted, 64-bit numbers are strings,
 //! bytes are base64, and enums are names.
 
-mod calls;
+mod error_response;
 pub(crate) mod json;
 mod large_json;
-mod refusal;
+mod paths;
 mod requests;
 #[cfg(test)]
 mod tests;
@@ -30,17 +30,19 @@ use mainstay_service::CertificateUser;
 use prost_reflect::MessageDescriptor;
 use tonic::{Status, body::Body};
 
-use self::{refusal::last_line, requests::Requests};
+use self::{error_response::last_line, requests::Requests};
 use crate::{
-    arriving::{Arriving, MESSAGE_MAX},
-    context::TRACEPARENT,
-    deadline::GRPC_TIMEOUT,
-    frames::{Frames, streamed},
-    large_response::InChunks,
-    services::Services,
+    grpc::{
+        body_budget::{Arriving, MESSAGE_MAX},
+        context::TRACEPARENT,
+        deadline::GRPC_TIMEOUT,
+        frames::{Frames, streamed},
+        large_response::InChunks,
+    },
+    router::Services,
 };
 
-pub(crate) use self::refusal::refusal;
+pub(crate) use self::error_response::refusal;
 
 /// The path prefix of the API's beta version.
 const OLD_PREFIX: &str = "/v3beta/";
@@ -74,7 +76,7 @@ impl Gateway {
         let path = request.uri().path();
         let path = path.strip_prefix(OLD_PREFIX).map(|rest| format!("/v3/{rest}"));
         let path = path.as_deref().unwrap_or_else(|| request.uri().path());
-        let Some(call) = calls::method(path) else {
+        let Some(call) = paths::method(path) else {
             return refusal(&Status::not_found("Not Found"));
         };
         if request.method() != Method::POST {

@@ -3,6 +3,17 @@
 //! Handlers take and return encoded messages. So tonic's generic code is compiled once, not once
 //! for each method as in generated servers, and `hot_calls` uses the same handlers without tonic.
 
+pub(crate) mod body_budget;
+pub(crate) mod context;
+pub(crate) mod deadline;
+pub(crate) mod fast_path;
+pub(crate) mod frames;
+pub(crate) mod large_response;
+pub(crate) mod leader_loss;
+pub(crate) mod limits;
+pub(crate) mod message;
+pub(crate) mod shutdown;
+
 use std::{
     future::ready,
     sync::{Arc, OnceLock},
@@ -26,16 +37,15 @@ use tonic::{
 };
 use tower::service_fn;
 
-use crate::{
+use self::{
     context::requires_leader,
-    error,
     large_response::{InChunks, UnaryResponse},
     leader_loss::until_leaderless,
     limits::Limits,
-    reply::Reply,
-    shared::Shared,
-    stop::Answers,
+    message::Reply,
+    shutdown::Answers,
 };
+use crate::{error, state::Shared};
 
 /// The implementation of a method.
 #[derive(Clone, Copy)]

@@ -18,57 +18,28 @@
 //!
 //! Start reading at [`EtcdApi`], then at `methods` and `kv`.
 
-mod alarm;
+mod alarms;
 mod api;
-mod arriving;
-mod auth;
-mod client_requests;
-mod cluster;
-mod context;
-mod database;
-mod deadline;
-mod election;
+mod convert;
+mod db_file;
 mod error;
-mod frames;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod gateway;
 mod grpc;
-mod health;
-mod hot_calls;
-mod key_hash;
-mod key_range;
-mod kv;
-mod large_response;
-mod leader_loss;
-mod lease;
-mod limits;
-mod lock;
-mod maintenance;
-mod methods;
-mod operations;
-mod pair;
-mod queue;
-mod range_stream;
-mod reply;
+mod router;
 mod sabotage;
-mod saved_database;
 mod services;
-mod shared;
-mod snapshot_stream;
-mod stop;
-mod txn;
+mod state;
 mod version;
-mod watch_stream;
-mod watchers;
 
 pub use api::EtcdApi;
-pub use client_requests::ClientRequestCount;
-pub use hot_calls::AnswerBody;
-pub use mainstay_bbolt::Source as DatabaseSource;
-pub use saved_database::{
+pub use db_file::reader::{
     SavedDatabase, SavedDatabaseError,
     users::{SavedRole, SavedUser, SavedUsers},
 };
-pub use services::CallCounts;
+pub use grpc::fast_path::AnswerBody;
+pub use mainstay_bbolt::Source as DatabaseSource;
+pub use router::CallCounts;
+pub use router::client_versions::ClientRequestCount;
 pub use version::{ETCD_VERSION, STORAGE_VERSION};

@@ -1,379 +1,421 @@
-//! The built-in limits on the work that a node holds at the same time, running or waiting.
+//! Decides whether a request runs now, waits, or is refused.
 //!
-//! Reads, writes, watches and their memory are limited separately, so that one kind of work cannot
-//! starve another. A request over a limit is refused at once with a time to retry. The limits that
-//! an operator sets, and all waiting, are in `entrance`.
+//! ```text
+//! built-in limits ──> memory ──> rates ──> fair queue ──> runs
+//!        └──────────────── urgent ──────────────────────────^
+//! ```
+//!
+//! Delaying a request is preferred to refusing it. A refusal costs a node nearly as much as an
+//! answer and makes the client retry at once, while a request that waits costs nothing and slows
+//! its client down. No request waits for more than half of the time to its deadline, so one that
+//! starts can finish.
+//!
+//! By default no place stays free while a request waits: one client may take all of them, and
+//! places that become free go to the waiting clients in turn.
+//!
+//! Reads and writes have separate queues, so writes that wait for a disk do not hold up reads. All
+//! decisions are made under one lock, which is never held across a wait.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
+pub(crate) mod cost;
+pub(crate) mod limits;
+pub(crate) mod load;
+mod memory;
+pub(crate) mod protection;
+mod rates;
+mod request;
+pub(crate) mod stats;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    num::NonZeroU32,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
-use tokio::sync::Semaphore;
+use mainstay_resilience::{
+    AdaptiveLimit, FairQueue, Priority as Room, TokenBucket, fair_queue::Ticket, rollout::Action,
+};
+use mainstay_world::{self as world, Instant};
+use tokio::sync::oneshot;
 
-use crate::{cost::Cost, error::DoorError, limit::Limit, tally::Tally};
+use self::{
+    cost::Cost,
+    limits::{Admission, Permits},
+    load::{Compartment, Load},
+    protection::{Pattern, Protection},
+};
+use self::{
+    memory::MemoryGauge,
+    rates::{Rates, Throttled},
+};
+use crate::{
+    auth::authorizer::Caller,
+    error::{DoorError, limit::Limit},
+    sabotage::Sabotage,
+};
 
-/// Urgent requests may exceed a limit by the limit divided by this.
-const URGENT_RESERVE: usize = 8;
+pub(crate) use self::{memory::Sizes, request::Request};
 
-/// Responses that are built, those that are sent, and the queues of watches may each take
-/// the node's memory divided by this.
-const BUFFER_SHARE: u64 = 4;
+/// The longest wait for a token. etcd's clients do not retry a refusal, so a burst is delayed.
+const THROTTLE_MAX: Duration = Duration::from_millis(100);
 
-/// A response may always hold this many bytes while it is sent, so that clients that do not read
-/// large responses cannot get small ones refused.
-const SMALL_RESPONSE_BYTES: usize = 256 * 1024;
+/// Rate-limit refusals beyond this many per second are delayed; otherwise a client that retries at
+/// once would saturate the CPU with them.
+const REFUSALS_PER_SECOND: NonZeroU32 = NonZeroU32::new(200).expect("is not zero");
 
-/// The most slices of long reads that run before all other tasks get a turn, however many such
-/// reads there are.
-const SLICES_MAX: usize = 4;
+/// The retry delay for a request that was shed or timed out in the queue.
+const RETRY_LATER: Duration = Duration::from_secs(1);
 
-/// The limits of one node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Limits {
-    /// Concurrent reads.
-    pub reads_max: usize,
-    /// Concurrent writes.
-    pub writes_max: usize,
-    /// Bytes of all concurrent writes.
-    pub write_bytes_max: usize,
-    /// Open watches.
-    pub watches_max: usize,
-    /// Concurrent readers of the whole history; each keeps versions in memory that were compacted.
-    pub histories_max: usize,
-    /// Bytes of keys and values in one response that is built in memory.
-    pub answer_bytes_max: usize,
-    /// Bytes of keys and values in all responses that are being built, and as many in those that
-    /// are being sent.
-    pub answers_bytes_max: usize,
-    /// Revisions queued for one watcher before it counts as too slow.
-    pub watch_queue_revisions_max: usize,
-    /// Bytes queued for one watcher before it counts as too slow.
-    pub watch_queue_bytes_max: usize,
-    /// Bytes queued for all watchers; a change in several queues counts once. Over this limit,
-    /// every watcher with a non-empty queue counts as too slow.
-    pub watch_changes_bytes_max: usize,
-}
+/// Fewer writes are admitted while the queue delay of every proposal exceeds this.
+const QUEUE_DELAY_TARGET: Duration = Duration::from_millis(50);
 
-impl Default for Limits {
-    /// Enough for ten thousand watchers and as many clients on one node.
-    fn default() -> Self {
-        Self {
-            reads_max: 16_384,
-            writes_max: 16_384,
-            write_bytes_max: 256 * 1024 * 1024,
-            watches_max: 16_384,
-            histories_max: 2,
-            answer_bytes_max: 2 * 1024 * 1024 * 1024,
-            answers_bytes_max: 2 * 1024 * 1024 * 1024,
-            watch_queue_revisions_max: 1_024,
-            watch_queue_bytes_max: 4 * 1024 * 1024,
-            watch_changes_bytes_max: 256 * 1024 * 1024,
-        }
-    }
-}
+type Queue = FairQueue<oneshot::Sender<()>>;
 
-/// The work that is running.
+/// See the module comment.
 #[derive(Debug)]
-pub(crate) struct Admission {
-    limits: Limits,
-    reads: AtomicUsize,
-    writes: AtomicUsize,
-    write_bytes: AtomicUsize,
-    watches: AtomicUsize,
-    histories: AtomicUsize,
-    answers_bytes: AtomicUsize,
-    sending_bytes: AtomicUsize,
-    buffer_bytes_max: AtomicUsize,
-    pub(crate) slices: Semaphore,
-    pub(crate) tally: Tally,
-}
-
-impl Admission {
-    pub(crate) fn new(limits: Limits) -> Self {
-        Self {
-            limits,
-            reads: AtomicUsize::new(0),
-            writes: AtomicUsize::new(0),
-            write_bytes: AtomicUsize::new(0),
-            watches: AtomicUsize::new(0),
-            histories: AtomicUsize::new(0),
-            answers_bytes: AtomicUsize::new(0),
-            sending_bytes: AtomicUsize::new(0),
-            buffer_bytes_max: AtomicUsize::new(usize::MAX),
-            slices: Semaphore::new(SLICES_MAX),
-            tally: Tally::default(),
-        }
-    }
-
-    pub(crate) const fn limits(&self) -> &Limits {
-        &self.limits
-    }
-
-    /// Admits a read or a write.
-    pub(crate) fn take(&self, cost: Cost, is_urgent: bool) -> Result<Permits<'_>, DoorError> {
-        let permit = |counter, amount, max: usize, limit| {
-            let reserve = if is_urgent { max.div_ceil(URGENT_RESERVE) } else { 0 };
-            let reserved = self.reserve(counter, amount, max.saturating_add(reserve), limit);
-            reserved.map(|()| Permit { counter, amount })
-        };
-        let Limits { reads_max, writes_max, write_bytes_max, .. } = self.limits;
-        Ok(match cost {
-            Cost::Local | Cost::Read => (permit(&self.reads, 1, reads_max, Limit::Reads)?, None),
-            Cost::Write { bytes, .. } => (
-                permit(&self.writes, 1, writes_max, Limit::Writes)?,
-                Some(permit(&self.write_bytes, bytes, write_bytes_max, Limit::WriteBytes)?),
-            ),
-        })
-    }
-
-    /// Whether more than three quarters of the capacity for such requests is in use.
-    pub(crate) fn is_crowded(&self, cost: Cost) -> bool {
-        let above =
-            |counter: &AtomicUsize, max: usize| counter.load(Ordering::Relaxed) > max - max / 4;
-        match cost {
-            Cost::Local | Cost::Read => above(&self.reads, self.limits.reads_max),
-            Cost::Write { .. } => {
-                above(&self.writes, self.limits.writes_max)
-                    || above(&self.write_bytes, self.within_memory(self.limits.write_bytes_max))
-            }
-        }
-    }
-
-    /// The bytes of all writes and answers under way.
-    pub(crate) fn bytes_in_use(&self) -> usize {
-        let counters = [&self.write_bytes, &self.answers_bytes, &self.sending_bytes];
-        counters.iter().map(|bytes| bytes.load(Ordering::Relaxed)).sum()
-    }
-
-    /// Makes [`Self::within_memory`] follow the memory limit of the node.
-    pub(crate) fn fit_buffers(&self, memory_bytes_max: Option<u64>) {
-        let share = memory_bytes_max.and_then(|max| usize::try_from(max / BUFFER_SHARE).ok());
-        self.buffer_bytes_max.store(share.unwrap_or(usize::MAX), Ordering::Relaxed);
-    }
-
-    /// A limit on buffered bytes, lowered for a node with little memory.
-    pub(crate) fn within_memory(&self, bytes_max: usize) -> usize {
-        bytes_max.min(self.buffer_bytes_max.load(Ordering::Relaxed))
-    }
-
-    fn reserve(
-        &self,
-        counter: &AtomicUsize,
-        amount: usize,
-        max: usize,
-        limit: Limit,
-    ) -> Result<(), DoorError> {
-        if counter.fetch_add(amount, Ordering::Relaxed).saturating_add(amount) > max {
-            counter.fetch_sub(amount, Ordering::Relaxed);
-            return Err(self.tally.refuse(limit));
-        }
-        Ok(())
-    }
-
-    /// Admits a watch; [`Admission::watch_ended`] releases it.
-    pub(crate) fn watch_started(&self) -> Result<(), DoorError> {
-        self.reserve(&self.watches, 1, self.limits.watches_max, Limit::Watches)
-    }
-
-    pub(crate) fn watch_ended(&self) {
-        self.watches.fetch_sub(1, Ordering::Relaxed);
-    }
-
-    /// Admits a reader of the history; [`Admission::history_ended`] releases it.
-    pub(crate) fn history_started(&self) -> Result<(), DoorError> {
-        self.reserve(&self.histories, 1, self.limits.histories_max, Limit::Histories)
-    }
-
-    pub(crate) fn history_ended(&self) {
-        self.histories.fetch_sub(1, Ordering::Relaxed);
-    }
-
-    /// Starts to account for an answer that grows while it is built.
-    pub(crate) const fn answer(&self) -> AnswerRoom<'_> {
-        AnswerRoom { admission: self, bytes: 0 }
-    }
-
-    pub(crate) fn watches(&self) -> usize {
-        self.watches.load(Ordering::Relaxed)
-    }
-}
-
-/// A share of a limit, released when dropped.
-#[derive(Debug)]
-pub(crate) struct Permit<'a> {
-    counter: &'a AtomicUsize,
-    amount: usize,
-}
-
-/// The permits of one request: for itself, and for its bytes.
-pub(crate) type Permits<'a> = (Permit<'a>, Option<Permit<'a>>);
-
-impl Drop for Permit<'_> {
-    fn drop(&mut self) {
-        self.counter.fetch_sub(self.amount, Ordering::Relaxed);
-    }
-}
-
-/// The bytes of one answer, released when dropped.
-#[derive(Debug)]
-pub(crate) struct AnswerRoom<'a> {
-    admission: &'a Admission,
-    bytes: usize,
-}
-
-impl AnswerRoom<'_> {
-    /// The bytes accounted for so far.
-    pub(crate) const fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// Adds `bytes`.
-    pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), DoorError> {
-        let admission = self.admission;
-        let limit = admission.within_memory(admission.limits.answer_bytes_max);
-        if self.bytes + bytes > limit {
-            return Err(DoorError::AnswerTooLarge { limit });
-        }
-        let together = admission.within_memory(admission.limits.answers_bytes_max);
-        admission.reserve(&admission.answers_bytes, bytes, together, Limit::AnswerBytes)?;
-        self.bytes += bytes;
-        Ok(())
-    }
-
-    /// Changes the total to `bytes`.
-    pub(crate) fn hold(&mut self, bytes: usize) -> Result<(), DoorError> {
-        match self.bytes.checked_sub(bytes) {
-            None => self.grow(bytes - self.bytes),
-            Some(surplus) => {
-                self.admission.answers_bytes.fetch_sub(surplus, Ordering::Relaxed);
-                self.bytes = bytes;
-                Ok(())
-            }
-        }
-    }
-}
-
-impl Drop for AnswerRoom<'_> {
-    fn drop(&mut self) {
-        self.admission.answers_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
-/// The bytes of pairs that a response holds until its client has received them. They have their
-/// own limit, because a client decides how long that takes. Released when dropped.
-#[derive(Debug)]
-pub(crate) struct SendingPermit {
+pub(crate) struct Entrance {
     admission: Arc<Admission>,
-    bytes: usize,
+    sabotage: Sabotage,
+    /// The origin of the timestamps that are passed to the resilience patterns.
+    opened: Instant,
+    refusals: TokenBucket,
+    state: Mutex<State>,
 }
 
-impl SendingPermit {
-    pub(crate) fn new(admission: &Arc<Admission>) -> Self {
-        Self { admission: Arc::clone(admission), bytes: 0 }
+#[derive(Debug)]
+struct State {
+    protection: Protection,
+    rates: Option<Rates>,
+    reads: Queue,
+    writes: Queue,
+    write_places: AdaptiveLimit,
+    memory_bytes_max: Option<u64>,
+    memory: MemoryGauge,
+    admitted: u64,
+    urgent: u64,
+}
+
+/// The admission of one request. Its places are free again when it is dropped.
+#[derive(Debug)]
+#[must_use = "the request counts as finished when this value is dropped"]
+pub struct Pass<'a> {
+    entrance: &'a Entrance,
+    cost: Cost,
+    ticket: Option<Ticket>,
+    permits: Option<Permits<'a>>,
+    /// The authorized caller; `None` for a read that is denied unless newer permissions allow it.
+    pub(crate) caller: Option<Caller>,
+    /// Whether it takes the urgent lane.
+    pub(crate) is_urgent: bool,
+    /// Whether the rollout lets it fall back to a stale read.
+    pub(crate) may_fall_back: bool,
+    /// Whether a rate made it wait.
+    pub(crate) was_throttled: bool,
+}
+
+/// What a request waits for.
+enum Wait {
+    Token(Throttled),
+    Turn(Limit, oneshot::Receiver<()>),
+}
+
+impl Entrance {
+    pub(crate) fn new(admission: Arc<Admission>, sabotage: Sabotage) -> Self {
+        let protection = Protection::default();
+        let places = protection.concurrency;
+        let state = State {
+            protection,
+            rates: None,
+            reads: Queue::new(places, places),
+            writes: Queue::new(places, places),
+            write_places: AdaptiveLimit::new(places, QUEUE_DELAY_TARGET),
+            memory_bytes_max: None,
+            memory: MemoryGauge::default(),
+            admitted: 0,
+            urgent: 0,
+        };
+        let entrance = Self {
+            admission,
+            sabotage,
+            opened: Instant::now(),
+            refusals: TokenBucket::new(REFUSALS_PER_SECOND, REFUSALS_PER_SECOND),
+            state: Mutex::new(state),
+        };
+        entrance.protect(Protection::default());
+        entrance
     }
 
-    pub(crate) const fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// Adds `bytes` if there is room for them.
-    pub(crate) fn try_grow(&mut self, bytes: usize) -> bool {
-        let admission = &self.admission;
-        let max = admission.within_memory(admission.limits.answers_bytes_max);
-        let together = admission.sending_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        self.bytes += bytes;
-        let fits = together <= max || self.bytes <= SMALL_RESPONSE_BYTES;
-        if !fits {
-            self.release(bytes);
+    /// A pass for `request` that holds nothing yet. It is filled in place, which is faster than
+    /// moving it from step to step.
+    pub(crate) const fn pass(&self, request: &Request<'_>) -> Pass<'_> {
+        Pass {
+            entrance: self,
+            cost: request.cost,
+            ticket: None,
+            permits: None,
+            caller: None,
+            is_urgent: false,
+            was_throttled: false,
+            may_fall_back: false,
         }
-        fits
     }
 
-    pub(crate) fn release(&mut self, bytes: usize) {
-        self.bytes -= bytes;
-        self.admission.sending_bytes.fetch_sub(bytes, Ordering::Relaxed);
+    /// Admits a request, after a wait if necessary.
+    pub(crate) async fn admit<'a>(
+        &'a self,
+        request: &Request<'_>,
+        pass: &mut Pass<'a>,
+    ) -> Result<(), DoorError> {
+        match self.decide(request, pass)? {
+            // Boxed: rare, and it keeps the futures of requests small.
+            Some(wait) => Box::pin(self.wait(request, pass, wait)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Admits a request of [`Cost::Local`] that cannot wait. It uses a reserved token early, or a
+    /// client that is being slowed down to its rate could never start a watch.
+    pub(crate) fn admit_now(&self, request: &Request<'_>) -> Result<(), DoorError> {
+        match self.decide(request, &mut self.pass(request))? {
+            Some(Wait::Token(throttled)) if !throttled.is_reserved => Err(self.refuse(throttled)),
+            _admitted => Ok(()),
+        }
+    }
+
+    /// Takes the request as far as it gets without waiting.
+    fn decide<'a>(
+        &'a self,
+        request: &Request<'_>,
+        pass: &mut Pass<'a>,
+    ) -> Result<Option<Wait>, DoorError> {
+        let mut state = self.state();
+        let is_on = |pattern| state.action(pattern, request) == Action::Enforce;
+        pass.is_urgent = self.sabotage.is_urgent(request.is_urgent() && is_on(Pattern::Lanes));
+        pass.may_fall_back = request.context.stale_if_error.is_some() && is_on(Pattern::Fallback);
+        pass.permits = Some(self.admission.take(request.cost, pass.is_urgent)?);
+        if !request.is_urgent() {
+            self.check_memory(&state, request)?;
+            if let Some(throttled) = self.charge(&mut state, request) {
+                return Ok(Some(Wait::Token(throttled)));
+            }
+        }
+        self.join_queue(&mut state, request, pass)
+    }
+
+    fn check_memory(&self, state: &State, request: &Request<'_>) -> Result<(), DoorError> {
+        let room = state.memory_bytes_max.zip(request.shed_from());
+        if room.is_none_or(|(max, percent)| self.memory_bytes(state) < max / 100 * percent) {
+            return Ok(());
+        }
+        let tally = &self.admission.tally;
+        match state.action(Pattern::Memory, request) {
+            Action::Enforce => return Err(tally.refuse_for(Limit::Memory, None, RETRY_LATER)),
+            Action::Observe => tally.observe(Limit::Memory),
+            Action::Skip => {}
+        }
+        Ok(())
+    }
+
+    /// The memory in use. The bytes of running requests are added to the last measurement, because
+    /// a burst can arrive before the next one.
+    fn memory_bytes(&self, state: &State) -> u64 {
+        state
+            .memory
+            .used(state.memory_bytes_max)
+            .saturating_add(self.admission.bytes_in_use() as u64)
+    }
+
+    fn charge(&self, state: &mut State, request: &Request<'_>) -> Option<Throttled> {
+        let action = state.action(Pattern::Rates, request);
+        let rates = state.rates.as_mut().filter(|_rates| action != Action::Skip)?;
+        let now = Instant::now();
+        // Local requests ignore the deadline: for a watch on an old stream it has long passed.
+        let patience = match request.cost {
+            Cost::Local => THROTTLE_MAX,
+            Cost::Read | Cost::Write { .. } => THROTTLE_MAX.min(request.context.patience(now)),
+        };
+        let throttled = rates.charge(request, now.since(self.opened), patience)?;
+        if action == Action::Observe {
+            self.admission.tally.observe(throttled.limit);
+            return None;
+        }
+        Some(throttled)
+    }
+
+    fn join_queue(
+        &self,
+        state: &mut State,
+        request: &Request<'_>,
+        pass: &mut Pass<'_>,
+    ) -> Result<Option<Wait>, DoorError> {
+        let Request { client, cost, .. } = *request;
+        let action = state.action(Pattern::Fairness, request);
+        if !pass.is_urgent && cost != Cost::Local && action != Action::Skip {
+            let queue = state.queue(cost);
+            pass.ticket = queue.enter(client, cost.places());
+            let limit = if queue.is_full() { Limit::Concurrency } else { Limit::ClientConcurrency };
+            match pass.ticket {
+                Some(_) => {}
+                None if action == Action::Observe => self.admission.tally.observe(limit),
+                // The remaining queue capacity is reserved for clients that have no request
+                // waiting.
+                None if queue.has_backlog(client) && self.admission.is_crowded(cost) => {
+                    return Err(self.admission.tally.refuse_for(limit, None, RETRY_LATER));
+                }
+                None => {
+                    let (waker, turn) = oneshot::channel();
+                    pass.ticket = Some(queue.wait(client, cost.places(), waker));
+                    return Ok(Some(Wait::Turn(limit, turn)));
+                }
+            }
+        }
+        state.admitted += 1;
+        state.urgent += u64::from(pass.is_urgent);
+        Ok(None)
+    }
+
+    async fn wait(
+        &self,
+        request: &Request<'_>,
+        pass: &mut Pass<'_>,
+        wait: Wait,
+    ) -> Result<(), DoorError> {
+        let now = Instant::now();
+        let patience = request.context.patience(now);
+        let wait = match wait {
+            Wait::Token(throttled) => {
+                self.await_token(throttled, request.cost, patience).await?;
+                pass.was_throttled = true;
+                self.join_queue(&mut self.state(), request, pass)?
+            }
+            Wait::Turn(..) => Some(wait),
+        };
+        let Some(Wait::Turn(limit, turn)) = wait else { return Ok(()) };
+        self.admission.tally.delay(limit);
+        if world::timeout(patience.saturating_sub(now.elapsed()), turn).await.is_err() {
+            return Err(self.admission.tally.refuse_for(limit, None, RETRY_LATER));
+        }
+        Ok(())
+    }
+
+    async fn await_token(
+        &self,
+        throttled: Throttled,
+        cost: Cost,
+        patience: Duration,
+    ) -> Result<(), DoorError> {
+        if self.admission.is_crowded(cost) {
+            return Err(self.refuse(throttled));
+        }
+        if throttled.is_reserved {
+            self.admission.tally.delay(throttled.limit);
+            world::sleep(throttled.wait).await;
+            return Ok(());
+        }
+        let paced = self.refusals.reserve(Room::Critical, 1, self.opened.elapsed(), patience);
+        world::sleep(paced.unwrap_or(patience)).await;
+        Err(self.refuse(throttled))
+    }
+
+    fn refuse(&self, Throttled { limit, of, wait, .. }: Throttled) -> DoorError {
+        // Rounded up, since clients receive the delay in whole milliseconds.
+        self.admission.tally.refuse_for(limit, of, wait + Duration::from_micros(999))
+    }
+
+    /// Puts checked settings in force. Requests that run or wait keep their places.
+    pub(crate) fn protect(&self, protection: Protection) {
+        let memory_bytes_max = protection.memory_bytes.or_else(world::memory_bytes_max);
+        let mut state = self.state();
+        self.admission.fit_buffers(memory_bytes_max.filter(|_| protection.is_on(Pattern::Memory)));
+        if protection.rates != state.protection.rates {
+            state.rates = Rates::new(&protection.rates);
+        }
+        if protection.concurrency != state.protection.concurrency {
+            state.write_places = AdaptiveLimit::new(protection.concurrency, QUEUE_DELAY_TARGET);
+        }
+        (state.protection, state.memory_bytes_max) = (protection, memory_bytes_max);
+        state.resize();
+    }
+
+    pub(crate) fn protection(&self) -> Protection {
+        self.state().protection.clone()
+    }
+
+    /// Records the periodic measurements: the memory of the process, and the delay of proposals.
+    pub(crate) fn upkeep(&self, sizes: Sizes, queue_delay: Option<Duration>) {
+        let (mut state, now) = (self.state(), self.opened.elapsed());
+        let limit = state.memory_bytes_max;
+        state.memory.measure(sizes, limit, now);
+        let idle = (state.writes.used() == 0).then_some(Duration::ZERO);
+        if let Some(delay) = queue_delay.or(idle) {
+            state.write_places.record(delay, now);
+        }
+        if let Some(rates) = &mut state.rates {
+            rates.sweep(now);
+        }
+        state.resize();
+    }
+
+    /// The part of the load that the entrance knows.
+    pub(crate) fn load(&self) -> Load {
+        let state = self.state();
+        let compartment = |queue: &Queue| Compartment {
+            running: queue.used(),
+            waiting: queue.waiting() as u64,
+            places: queue.places().into(),
+            clients: queue.clients() as u64,
+        };
+        Load {
+            limits: self.admission.tally.counts(),
+            reads: compartment(&state.reads),
+            writes: compartment(&state.writes),
+            admitted: state.admitted,
+            urgent: state.urgent,
+            memory_bytes: self.memory_bytes(&state),
+            memory_bytes_max: state.memory_bytes_max,
+            ..Load::default()
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for SendingPermit {
+impl State {
+    fn action(&self, pattern: Pattern, request: &Request<'_>) -> Action {
+        self.protection.action(pattern, request.context.listener, request.client)
+    }
+
+    const fn queue(&mut self, cost: Cost) -> &mut Queue {
+        match cost {
+            Cost::Local | Cost::Read => &mut self.reads,
+            Cost::Write { .. } => &mut self.writes,
+        }
+    }
+
+    fn resize(&mut self) {
+        let share = self.protection.share();
+        self.reads.resize(self.protection.concurrency, share);
+        self.writes.resize(self.write_places.limit(), share);
+        self.start_waiting();
+    }
+
+    fn start_waiting(&mut self) {
+        while let Some(waker) = self.writes.start_next().or_else(|| self.reads.start_next()) {
+            // If the request has just been cancelled, dropping its pass releases its places.
+            self.admitted += u64::from(waker.send(()).is_ok());
+        }
+    }
+}
+
+impl Drop for Pass<'_> {
     fn drop(&mut self) {
-        self.release(self.bytes);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn admission() -> Admission {
-        Admission::new(Limits {
-            reads_max: 1,
-            writes_max: 2,
-            write_bytes_max: 10,
-            watches_max: 1,
-            answer_bytes_max: 8,
-            answers_bytes_max: 10,
-            ..Limits::default()
-        })
-    }
-
-    impl Admission {
-        fn read(&self) -> Result<Permits<'_>, DoorError> {
-            self.take(Cost::Read, false)
+        if let Some(ticket) = self.ticket.take() {
+            let mut state = self.entrance.state();
+            state.queue(self.cost).leave(ticket);
+            state.start_waiting();
         }
-
-        fn write(&self, bytes: usize) -> Result<Permits<'_>, DoorError> {
-            self.take(Cost::Write { bytes, grows: true }, false)
-        }
-    }
-
-    fn overloaded(result: Result<impl Sized, DoorError>) -> Option<Limit> {
-        match result {
-            Err(DoorError::Overloaded { limit, .. }) => Some(limit),
-            Err(_) | Ok(_) => None,
-        }
-    }
-
-    #[test]
-    fn each_kind_of_work_has_its_own_limit_and_releases_its_permits() {
-        let admission = admission();
-        let read = admission.read().expect("fits");
-        assert_eq!(overloaded(admission.read()), Some(Limit::Reads));
-        admission.write(1).expect("reads do not count");
-        drop(read);
-        admission.read().expect("the place was given back");
-    }
-
-    #[test]
-    fn writes_are_bounded_by_number_and_by_bytes() {
-        let admission = admission();
-        let first = admission.write(6).expect("fits");
-        assert_eq!(overloaded(admission.write(5)), Some(Limit::WriteBytes));
-        let second = admission.write(4).expect("what was refused took nothing");
-        assert_eq!(overloaded(admission.write(0)), Some(Limit::Writes));
-        drop((first, second));
-        admission.write(10).expect("all places were given back");
-    }
-
-    #[test]
-    fn a_watch_holds_its_place_until_it_ends() {
-        let admission = admission();
-        admission.watch_started().expect("fits");
-        assert_eq!(overloaded(admission.watch_started()), Some(Limit::Watches));
-        admission.watch_ended();
-        admission.watch_started().expect("the place was given back");
-    }
-
-    #[test]
-    fn an_answer_is_bounded_alone_and_together_with_others() {
-        let admission = admission();
-        let mut first = admission.answer();
-        first.grow(8).expect("fits");
-        assert_eq!(first.grow(1), Err(DoorError::AnswerTooLarge { limit: 8 }));
-        let mut second = admission.answer();
-        assert_eq!(overloaded(second.grow(3)), Some(Limit::AnswerBytes));
-        drop(first);
-        second.grow(3).expect("the first gave its bytes back");
     }
 }

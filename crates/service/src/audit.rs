@@ -1,214 +1,196 @@
-//! A record of refused requests, to find out later why a request failed.
+//! The audit log: who did what, and with which outcome.
 //!
-//! Refusals are written to the node's history, which keeps the newest, and to the log, without
-//! values or secrets. The rate is limited, because a client that retries in a tight loop must not
-//! cause a disk write each time; the next record says how many were skipped.
+//! The message of a line is the outcome: `allowed` only for a request that was carried out, else
+//! `refused`, `dry run` or `outcome unknown`.
+//!
+//! The lines are `tracing` events with the target [`AUDIT_TARGET`], which the program writes to a
+//! separate destination. Administration, logins and refusals have the level `info`, and writes the
+//! level `debug`. While the target is disabled, a line costs one atomic load. Lines contain keys,
+//! but no values and no secrets.
 
-use std::{
-    fmt,
-    net::SocketAddr,
-    ops::RangeInclusive,
-    sync::{Mutex, PoisonError},
-};
+pub(crate) mod refusals;
 
-use bytes::Bytes;
-use mainstay_kv::auth::NAME_LEN_MAX;
-use mainstay_world::{History, Instant};
-use serde::{Deserialize, Serialize};
-use tracing::info;
+use std::{fmt, net::SocketAddr};
 
-use crate::audit_log::{self, TEXT_BYTES_MAX, bounded};
+use mainstay_kv::{Command, Import, KeyRange, Operation, RangeEnd, Txn};
+use tracing::{debug, info};
 
-/// The kind of these records in the history.
-pub const REFUSED_KIND: &str = "refused";
+use crate::context::RequestContext;
 
-/// The number of records that are kept.
-const REFUSED_KEEP: usize = 10_000;
+/// The target of the events of the audit log.
+pub const AUDIT_TARGET: &str = "mainstay_audit";
 
-/// More than any record has bytes.
-const RECORD_BYTES_MAX: usize = 16 * 1024;
+/// The longest text about one request, in bytes.
+pub(crate) const TEXT_BYTES_MAX: usize = 1_024;
 
-/// The most records written per second.
-const REFUSED_PER_SECOND: u32 = 10;
-
-/// A refused request as stored in the history (`mainstay_codec`).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RefusedRequest {
-    /// The node's wall clock in milliseconds since 1970.
-    pub wall_ms: u64,
-    /// The name of the operation.
-    pub operation: String,
-    /// The user name; empty if the client did not authenticate.
-    pub principal: String,
-    /// The trace id of the request; zero for none.
-    pub trace_id: [u8; 16],
-    /// The reason, as a sentence.
-    pub why: String,
-    /// The number of refusals before this one that the rate limit skipped.
-    pub skipped: u64,
-}
-
-/// Selects stored refusals.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RefusalQuery {
-    /// Their times, in milliseconds since 1970.
-    pub wall_ms: RangeInclusive<u64>,
-    /// Their user, or `None` for all; empty for clients that did not authenticate.
-    pub principal: Option<String>,
-    /// The most that are returned.
-    pub limit: usize,
-}
-
-impl RefusalQuery {
-    /// The newest refusals that match, newest first. It may decode all that are kept.
-    pub(crate) fn run(&self, history: &dyn History) -> Vec<RefusedRequest> {
-        let records = history.newest(REFUSED_KIND, REFUSED_KEEP).into_iter();
-        let refusals = records.filter_map(|record| {
-            mainstay_codec::decode::<RefusedRequest>(&record.bytes, RECORD_BYTES_MAX).ok()
-        });
-        let matches = |refusal: &RefusedRequest| {
-            self.wall_ms.contains(&refusal.wall_ms)
-                && self.principal.as_ref().is_none_or(|wanted| *wanted == refusal.principal)
-        };
-        refusals.filter(matches).take(self.limit).collect()
+/// Records that a request was carried out; `user` is only called if the event is enabled.
+pub(crate) fn allowed(
+    operation: &'static str,
+    user: impl Fn() -> String,
+    context: &RequestContext,
+    command: Option<&Command>,
+) {
+    let RequestContext { client, trace_id, .. } = context;
+    let subject = || command.map(subject).unwrap_or_default();
+    let trace_id = TraceId(trace_id);
+    let outcome = if context.dry_run && command.is_some() { "dry run" } else { "allowed" };
+    if command.is_some_and(is_write) {
+        debug!(
+            target: AUDIT_TARGET,
+            operation, user = user(), %client, %trace_id, subject = subject(), "{outcome}"
+        );
+    } else {
+        info!(
+            target: AUDIT_TARGET,
+            operation, user = user(), %client, %trace_id, subject = subject(), "{outcome}"
+        );
     }
 }
 
-/// Records refused requests at a limited rate.
-pub(crate) struct Audit {
-    pace: Mutex<Pace>,
+/// Records an administrative request that was not refused.
+pub(crate) fn administered(
+    operation: &'static str,
+    user: impl Fn() -> String,
+    context: &RequestContext,
+    subject: &str,
+    outcome: &'static str,
+) {
+    let (client, trace_id) = (context.client, TraceId(&context.trace_id));
+    info!(
+        target: AUDIT_TARGET,
+        operation, user = user(), %client, %trace_id, subject = bounded(subject, TEXT_BYTES_MAX),
+        "{outcome}"
+    );
 }
 
-struct Pace {
-    second_began: Instant,
-    written: u32,
+/// Text from a client for a record: on one line, and cut with `...` after `bytes_max`.
+pub(crate) fn bounded(text: &str, bytes_max: usize) -> String {
+    let mut line = String::new();
+    for character in text.chars() {
+        if line.len() + character.len_utf8() > bytes_max {
+            return line + "...";
+        }
+        if character.is_control() {
+            line.extend(character.escape_default());
+        } else {
+            line.push(character);
+        }
+    }
+    line
+}
+
+/// Records that a request was refused. `skipped` refusals before it were not recorded.
+pub(crate) fn refused(
+    operation: &'static str,
+    user: &str,
+    client: SocketAddr,
+    trace_id: &[u8; 16],
     skipped: u64,
+    why: &dyn fmt::Display,
+) {
+    let trace_id = TraceId(trace_id);
+    info!(target: AUDIT_TARGET, operation, user, %client, %trace_id, skipped, %why, "refused");
 }
 
-impl Audit {
-    pub(crate) fn new() -> Self {
-        let pace = Pace { second_began: Instant::now(), written: 0, skipped: 0 };
-        Self { pace: Mutex::new(pace) }
-    }
+/// Whether a command belongs to the ordinary work of clients.
+const fn is_write(command: &Command) -> bool {
+    !matches!(command, Command::Auth(_) | Command::Configure(_) | Command::Import(_))
+}
 
-    /// Records that `operation` was refused.
-    pub(crate) fn refused(
-        &self,
-        history: &dyn History,
-        operation: &'static str,
-        principal: impl FnOnce() -> String,
-        client: SocketAddr,
-        trace_id: [u8; 16],
-        error: &dyn fmt::Display,
-    ) {
-        let Some(skipped) = self.admit() else { return };
-        // Both may repeat whatever a client without a user has sent.
-        let principal = bounded(&principal(), NAME_LEN_MAX);
-        let error = bounded(&error.to_string(), TEXT_BYTES_MAX);
-        info!(operation, principal, %client, skipped, %error, "a request was refused");
-        audit_log::refused(operation, &principal, client, &trace_id, skipped, &error);
-        let record = RefusedRequest {
-            wall_ms: mainstay_world::wall_clock_ms(),
-            operation: operation.to_owned(),
-            principal,
-            trace_id,
-            why: error,
-            skipped,
-        };
-        if let Ok(bytes) = mainstay_codec::encode(&record) {
-            history.append(REFUSED_KIND, Bytes::from(bytes), REFUSED_KEEP);
+/// Describes the subject of a command, such as its keys.
+pub(crate) fn subject(command: &Command) -> String {
+    let text = match command {
+        Command::Put(put) => put.key.escape_ascii().to_string(),
+        Command::Delete(delete) => range_text(&delete.range),
+        Command::Txn(txn) => {
+            let mut keys = Vec::new();
+            add_written(txn, &mut keys);
+            keys.join(" ")
+        }
+        Command::Compact { revision } => format!("revision {revision}"),
+        Command::LeaseGrant { id, .. } | Command::LeaseRevoke { id } => format!("lease {id}"),
+        // Secrets have a `Debug` form without their bytes.
+        Command::Auth(command) => format!("{command:?}"),
+        Command::Configure(settings) => format!("{settings:?}"),
+        Command::Import(step) => import_text(step),
+        _ => String::new(),
+    };
+    bounded(&text, TEXT_BYTES_MAX)
+}
+
+fn import_text(step: &Import) -> String {
+    match step {
+        Import::Begin { source } => format!("begin, from cluster {source:x}"),
+        Import::Forget { keys } => format!("delete {} keys", keys.len()),
+        Import::Leases { ended, granted } => {
+            format!("grant {} leases, revoke {}", granted.len(), ended.len())
+        }
+        Import::Pairs { pairs, .. } => format!("write {} keys", pairs.len()),
+        Import::End { revision, .. } => format!("end, at revision {revision}"),
+    }
+}
+
+/// Adds the keys that a transaction may write.
+fn add_written(txn: &Txn, keys: &mut Vec<String>) {
+    for operation in txn.success.iter().chain(&txn.failure) {
+        match operation {
+            Operation::Range(_) => {}
+            Operation::Put(put) => keys.push(put.key.escape_ascii().to_string()),
+            Operation::Delete(delete) => keys.push(range_text(&delete.range)),
+            Operation::Txn(nested) => add_written(nested, keys),
         }
     }
+}
 
-    /// The number of refusals skipped since the last record, or `None` if this one is skipped, too.
-    fn admit(&self) -> Option<u64> {
-        let mut pace = self.pace.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = Instant::now();
-        if now.since(pace.second_began).as_secs() >= 1 {
-            pace.second_began = now;
-            pace.written = 0;
+fn range_text(range: &KeyRange) -> String {
+    let start = range.start.escape_ascii();
+    match &range.end {
+        RangeEnd::Single => start.to_string(),
+        RangeEnd::Before(end) => format!("[{start}, {})", end.escape_ascii()),
+        RangeEnd::Unbounded => format!("[{start}, ...)"),
+    }
+}
+
+struct TraceId<'a>(&'a [u8; 16]);
+
+impl fmt::Display for TraceId<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match u128::from_be_bytes(*self.0) {
+            0 => formatter.write_str("none"),
+            id => write!(formatter, "{id:032x}"),
         }
-        if pace.written >= REFUSED_PER_SECOND {
-            pace.skipped += 1;
-            return None;
-        }
-        pace.written += 1;
-        Some(std::mem::take(&mut pace.skipped))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
-    use mainstay_world::MemoryHistory;
+    use bytes::Bytes;
+    use mainstay_kv::{AuthCommand, Delete, Put, auth::Secret};
 
-    use crate::error::DoorError;
-
-    fn records(history: &MemoryHistory) -> Vec<RefusedRequest> {
-        RefusalQuery { wall_ms: 0..=u64::MAX, principal: None, limit: 100 }.run(history)
+    fn key(text: &'static str) -> Bytes {
+        Bytes::from_static(text.as_bytes())
     }
 
     #[test]
-    fn refusals_are_selected_by_time_and_user() {
-        let history = MemoryHistory::default();
-        history.append(REFUSED_KIND, Bytes::from_static(b"\xff"), REFUSED_KEEP);
-        for (wall_ms, user) in [(1, "ann"), (2, ""), (3, "ann"), (4, "bob"), (5, "ann")] {
-            let (operation, principal, why) = (String::new(), user.to_owned(), String::new());
-            let refusal = RefusedRequest {
-                wall_ms,
-                operation,
-                principal,
-                trace_id: [0; 16],
-                why,
-                skipped: 0,
-            };
-            let bytes = mainstay_codec::encode(&refusal).expect("encodes");
-            history.append(REFUSED_KIND, bytes.into(), REFUSED_KEEP);
-        }
-        let times = |wall_ms, user: Option<&str>, limit| -> Vec<u64> {
-            let query = RefusalQuery { wall_ms, principal: user.map(str::to_owned), limit };
-            query.run(&history).iter().map(|refusal| refusal.wall_ms).collect()
+    fn a_line_names_the_keys_and_neither_values_nor_secrets() {
+        let put =
+            Put { key: key("a\n"), value: Some(key("hidden")), lease: None, want_previous: false };
+        let delete = Delete { range: KeyRange::prefix(key("b/")), want_previous: false };
+        let nested =
+            Txn { compares: vec![], success: vec![Operation::Delete(delete)], failure: vec![] };
+        let txn = Txn {
+            compares: vec![],
+            success: vec![Operation::Put(put.clone())],
+            failure: vec![Operation::Txn(nested)],
         };
-        assert_eq!(times(2..=4, None, 9), [4, 3, 2]);
-        assert_eq!(times(0..=9, Some("ann"), 2), [5, 3]);
-        assert_eq!(times(0..=9, Some(""), 9), [2]);
-    }
-
-    #[tokio::test]
-    async fn a_long_name_or_reason_is_cut_and_stays_on_one_line() {
-        let (history, text) = (MemoryHistory::default(), "ä\n".repeat(100_000));
-        let client = SocketAddr::from(([127, 0, 0, 1], 2379));
-        Audit::new().refused(&history, "log_in", || text.clone(), client, [0; 16], &text);
-        let RefusedRequest { principal, why, .. } = records(&history).remove(0);
-        assert_eq!(principal, "ä\\n".repeat(NAME_LEN_MAX / 4) + "...");
-        assert_eq!(why, "ä\\n".repeat(TEXT_BYTES_MAX / 4) + "...");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_flood_is_written_slowly_and_counted() {
-        let (audit, history) = (Audit::new(), MemoryHistory::default());
-        let client = SocketAddr::from(([127, 0, 0, 1], 2379));
-        let refuse = || {
-            audit.refused(
-                &history,
-                "put",
-                || "ann".to_owned(),
-                client,
-                [7; 16],
-                &DoorError::ReadTimeout,
-            )
-        };
-        for _ in 0..25 {
-            refuse();
-        }
-        assert_eq!(records(&history).len(), 10);
-        mainstay_world::sleep(Duration::from_secs(1)).await;
-        refuse();
-        let newest = records(&history).remove(0);
-        assert_eq!((newest.skipped, newest.operation.as_str()), (15, "put"));
-        assert_eq!((newest.principal.as_str(), newest.trace_id), ("ann", [7; 16]));
-        assert_eq!(newest.why, DoorError::ReadTimeout.to_string());
+        assert_eq!(subject(&Command::Put(put)), "a\\n");
+        assert_eq!(subject(&Command::Txn(txn)), "a\\n [b/, b0)");
+        let password = Some(Secret::new(key("hidden")));
+        let add = Command::Auth(AuthCommand::AddUser { name: "ann".to_owned(), password });
+        let text = subject(&add);
+        assert!(text.contains("ann") && !text.contains("hidden"), "{text}");
+        assert!(!is_write(&add));
     }
 }

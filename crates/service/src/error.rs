@@ -1,11 +1,14 @@
 //! The errors of operations, grouped by whether the operation may have taken effect.
 
+pub(crate) mod limit;
+
 use std::{sync::Arc, time::Duration};
 
 use mainstay_consensus::{HandOverError, MembershipError, NotTaken, ProposeError, ReadIndexError};
 use mainstay_kv::{AuthRefusal, QueryError, Refusal};
 
-use crate::{authorization::Denied, limit::Limit};
+use self::limit::Limit;
+use crate::auth::rules::Denied;
 
 /// An operation that failed.
 ///

@@ -14,75 +14,50 @@
 //!
 //! Start reading at [`Door`].
 
-mod administration;
 mod admission;
-mod answer;
 mod audit;
-mod audit_log;
-mod authorization;
-mod change_reader;
+mod auth;
 mod context;
-mod cost;
-mod door;
-mod entering;
-mod entrance;
 mod error;
-mod fallback;
-mod history;
-mod keep_alive;
-mod limit;
-mod load;
-mod passwords;
-mod permissions;
-mod protection;
-mod range_parts;
-mod range_tree;
-mod read_only;
-mod reads;
+mod pipeline;
+mod read;
 pub mod request_limits;
+mod response;
 mod sabotage;
-mod sampling;
-mod sorted_read;
+mod service;
 #[cfg(test)]
-mod store_for_tests;
-mod tally;
-mod tokens;
-mod txn_parts;
-mod upkeep;
-mod users;
-mod validation;
+mod test_store;
 mod watch;
-mod watchers;
-mod writes;
+mod write;
 
-pub use administration::AuditEntry;
-pub use admission::Limits;
-pub use answer::{Consistency, Freshness, ImportState, Read, TxnAnswer, Written};
-pub use audit::{REFUSED_KIND, RefusalQuery, RefusedRequest};
-pub use audit_log::AUDIT_TARGET;
-pub use authorization::{Access, Denied};
-pub use context::{CertificateUser, Identity, Listener, Priority, RequestContext};
-pub use cost::Cost;
-pub use door::Door;
-pub use entrance::{
+pub use admission::cost::Cost;
+pub use admission::limits::Limits;
+pub use admission::protection::{Protection, ProtectionError};
+pub use admission::stats::LimitCounts;
+pub use admission::{
     Pass,
     load::{Compartment, Load},
 };
+pub use audit::AUDIT_TARGET;
+pub use audit::refusals::{REFUSED_KIND, RefusalQuery, RefusedRequest};
+pub use auth::rules::{Access, Denied};
+pub use auth::tokens::{JwtKey, TokenPolicy};
+pub use context::{CertificateUser, Identity, Listener, Priority, RequestContext};
+pub use error::limit::Limit;
 pub use error::{DoorError, MembersError, SnapshotError, TransferError};
-pub use history::History;
-pub use limit::Limit;
 pub use mainstay_consensus::{Span, StageTimes, WRITE_STAGES};
-pub use protection::{Protection, ProtectionError};
-pub use range_parts::{PairSize, RangeParts};
-pub use read_only::WriteMode;
-pub use reads::PageBounds;
-pub use tally::LimitCounts;
-pub use tokens::{JwtKey, TokenPolicy};
-pub use txn_parts::{TxnParts, TxnPartsError};
+pub use read::PageBounds;
+pub use read::history::History;
+pub use read::range_parts::{PairSize, RangeParts};
+pub use read::txn_parts::{TxnParts, TxnPartsError};
+pub use response::{Consistency, Freshness, ImportState, Read, TxnAnswer, Written};
+pub use service::Door;
+pub use service::admin::AuditEntry;
+pub use watch::registry::Watcher;
 pub use watch::{
     CancelReason, Watch, WatchMessage, WatchPosition, WatchRequest, revision::WatchedRevision,
 };
-pub use watchers::Watcher;
+pub use write::mode::WriteMode;
 
 /// The smallest quota, from whatever source: it has room for one transaction of the largest size.
 pub const QUOTA_BYTES_MIN: u64 = 16 * 1024 * 1024;

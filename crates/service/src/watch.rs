@@ -5,6 +5,17 @@
 //! to follow at exactly the next revision after those that it has read, so no change is missing or
 //! duplicated, and a slow reader of past changes delays no other watch.
 
+pub(crate) mod change_reader;
+pub(crate) mod hub;
+pub(crate) mod index;
+pub(crate) mod interval_tree;
+pub(crate) mod permit;
+pub(crate) mod queue;
+pub(crate) mod registry;
+pub(crate) mod revision;
+#[cfg(test)]
+mod tests;
+
 use std::{
     collections::VecDeque,
     pin::Pin,
@@ -389,11 +400,3 @@ impl Drop for Watch {
         self.hub.watch_dropped();
     }
 }
-
-pub(crate) mod hub;
-pub(crate) mod index;
-pub(crate) mod permit;
-pub(crate) mod queue;
-pub(crate) mod revision;
-#[cfg(test)]
-mod tests;

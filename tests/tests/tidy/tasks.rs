@@ -39,13 +39,13 @@ const UNSUPERVISED: &[(&str, usize, &str)] = &[
     ("disaster-recovery/src/archiver/main_loop/write_segment.rs", 1, "one proposal"),
     ("disaster-recovery/src/restore/read_ahead.rs", 2, "one segment each, awaited"),
     ("disaster-recovery/src/sites/shared_store_proof.rs", 1, "one call"),
-    ("etcd/src/queue.rs", 1, "one request"),
-    ("etcd/src/snapshot_stream.rs", 1, "one request"),
+    ("etcd/src/services/wait_queue.rs", 1, "one request"),
+    ("etcd/src/services/maintenance/snapshot.rs", 1, "one request"),
     ("http/src/request_body.rs", 1, "one request"),
     ("http/src/server.rs", 1, "one connection"),
     ("http/src/server/reject.rs", 1, "one connection"),
-    ("service/src/keep_alive.rs", 1, "one batch of requests"),
-    ("service/src/passwords.rs", 1, "one check of a password"),
+    ("service/src/pipeline/keep_alive.rs", 1, "one batch of requests"),
+    ("service/src/auth/passwords.rs", 1, "one check of a password"),
     ("tls/src/acceptor/handshake_limiter.rs", 1, "one handshake"),
 ];
 

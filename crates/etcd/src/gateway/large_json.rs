@@ -13,7 +13,7 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use tonic::{Code, Status, body::Body};
 
 use super::json;
-use crate::frames::{HEAD_BYTES, streamed};
+use crate::grpc::frames::{HEAD_BYTES, streamed};
 
 /// The most bytes of a field's key and length.
 const FIELD_HEAD_BYTES_MAX: usize = 15;
@@ -136,10 +136,10 @@ mod tests {
     use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
 
     use super::*;
-    use crate::{frames::framed, gateway::calls};
+    use crate::{gateway::paths, grpc::frames::framed};
 
     fn txn_response() -> &'static MessageDescriptor {
-        &calls::method("/v3/kv/txn").expect("exists").output
+        &paths::method("/v3/kv/txn").expect("exists").output
     }
 
     proptest! {

@@ -12,10 +12,12 @@ use tonic::{Status, body::Body};
 
 use super::json;
 use crate::{
-    arriving::{MESSAGE_MAX, Share},
     error,
-    frames::framed,
-    limits::Limits,
+    grpc::{
+        body_budget::{MESSAGE_MAX, Share},
+        frames::framed,
+        limits::Limits,
+    },
 };
 
 /// The documents of a request, as gRPC frames.

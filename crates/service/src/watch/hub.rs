@@ -27,11 +27,11 @@ use tokio::sync::Notify;
 use tracing::warn;
 
 use crate::{
-    admission::Admission,
-    change_reader::{ChangeReader, ChangeSource},
+    admission::limits::Admission,
     sabotage::Sabotage,
     watch::{
         CancelReason, WatchRequest,
+        change_reader::{ChangeReader, ChangeSource},
         index::WatchIndex,
         queue::{WatchEnd, WatchQueue, passes},
         revision::{HeldBytes, HeldRevision, WatchedRevision},

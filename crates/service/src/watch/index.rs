@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use mainstay_kv::{KeyRange, RangeEnd};
 
-use crate::range_tree::RangeTree;
+use crate::watch::interval_tree::RangeTree;
 
 /// Watches by their range.
 #[derive(Debug, Default)]

@@ -12,10 +12,11 @@ use mainstay_kv::KeyRange;
 use tokio::sync::watch;
 
 use crate::{
-    authorization::Access,
-    permissions::{Caller, Permissions},
-    watch::hub::WatchHub,
-    watchers::Listed,
+    auth::{
+        authorizer::{Caller, Permissions},
+        rules::Access,
+    },
+    watch::{hub::WatchHub, registry::Listed},
 };
 
 /// See the module comment.

@@ -9,9 +9,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    admission::{Admission, Limits},
-    reads::Replica as _,
-    store_for_tests::TestStore,
+    admission::limits::{Admission, Limits},
+    read::Replica as _,
+    test_store::TestStore,
 };
 
 /// A hub over a store, with small limits.

@@ -1,0 +1,4 @@
+//! etcd's database file: written for the call `Snapshot`, and read for a restore or an import.
+
+pub(crate) mod reader;
+pub(crate) mod writer;

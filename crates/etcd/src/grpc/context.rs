@@ -1,0 +1,129 @@
+//! The request context of a call, created from its connection and headers before it is
+//! dispatched.
+
+use std::{net::SocketAddr, time::Duration};
+
+use bytes::Bytes;
+use http::{Extensions, HeaderMap, HeaderName, header::AUTHORIZATION};
+use mainstay_consensus::ReadOnlyReason;
+use mainstay_service::{Identity, Listener, Priority, RequestContext};
+use mainstay_world::Instant;
+use tonic::Status;
+
+use crate::{error, grpc::deadline::timeout, state::Shared};
+
+/// The longest time that a request may run, as in etcd with its own election timeout.
+const REQUEST_MAX: Duration = Duration::from_secs(7);
+
+/// Services for administration.
+const ADMINISTRATION: [&str; 4] = [
+    "/etcdserverpb.Cluster",
+    "/etcdserverpb.Maintenance",
+    "/etcdserverpb.Auth",
+    "/grpc.health.v1.Health",
+];
+
+/// The W3C header that names the trace of a call.
+pub(crate) const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+const TOKEN: HeaderName = HeaderName::from_static("token");
+const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+
+impl Shared {
+    /// Creates the context of a call to the method at `path`.
+    ///
+    /// # Errors
+    /// "no leader", if the client requires one and none is known.
+    pub(crate) fn context(
+        &self,
+        client: SocketAddr,
+        path: &str,
+        headers: &HeaderMap,
+        extensions: &Extensions,
+    ) -> Result<RequestContext, Status> {
+        if requires_leader(headers) && !self.has_leader() {
+            return Err(error::no_leader());
+        }
+        let timeout = timeout(headers).unwrap_or(REQUEST_MAX).min(REQUEST_MAX);
+        let (identity, deadline) =
+            (Identity::of(token(headers), extensions.get()), Instant::now() + timeout);
+        let mut context = RequestContext::new(identity, client, deadline, priority(path));
+        context.listener = Listener::Etcd;
+        if let Some(traceparent) = headers.get(TRACEPARENT) {
+            context.join_trace(traceparent.as_bytes());
+        }
+        Ok(context)
+    }
+
+    /// Whether a leader is known.
+    pub(crate) fn has_leader(&self) -> bool {
+        leader(&self.consensus().status()).is_some()
+    }
+}
+
+/// The token of an earlier login. Some clients mark it as a bearer token, as in HTTP.
+fn token(headers: &HeaderMap) -> Option<Bytes> {
+    let value = headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION))?.as_bytes();
+    let token = value.strip_prefix(b"Bearer ").unwrap_or(value);
+    (!token.is_empty()).then(|| Bytes::copy_from_slice(token))
+}
+
+/// The context for the next operation of a long call, such as a stream or a lock that is waited
+/// for: the same client with a new deadline. `deadline` ends the call as a whole.
+pub(crate) fn next_step(context: &RequestContext) -> RequestContext {
+    RequestContext { deadline: Instant::now() + REQUEST_MAX, ..context.clone() }
+}
+
+/// The leader, unless the quorum is lost: an etcd leader steps down in that case.
+pub(crate) fn leader(status: &mainstay_consensus::Status) -> Option<u64> {
+    status.leader.filter(|_leader| status.read_only != Some(ReadOnlyReason::NoQuorum))
+}
+
+/// Whether the client only wants an answer from a node that knows a leader.
+pub(crate) fn requires_leader(headers: &HeaderMap) -> bool {
+    headers.get(HAS_LEADER).is_some_and(|value| value.as_bytes() == b"true")
+}
+
+/// The priority of calls to the method at `path`.
+fn priority(path: &str) -> Priority {
+    let (service, method) = path.rsplit_once('/').unwrap_or_default();
+    match method {
+        "LeaseKeepAlive" | "LeaseRevoke" | "Unlock" | "Resign" | "Compact" => Priority::Urgent,
+        "Range" | "LeaseTimeToLive" | "LeaseLeases" | "Leader" => Priority::Read,
+        "RangeStream" | "Watch" | "Observe" | "Snapshot" | "Hash" | "HashKV" => Priority::Scan,
+        _ if ADMINISTRATION.contains(&service) => Priority::Urgent,
+        _ => Priority::Write,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use mainstay_etcd_protocol::schema::METHODS;
+
+    #[test]
+    fn every_method_has_the_priority_of_its_operation() {
+        let services_of_clients = ["KV", "Watch", "Lease", "Lock", "Election"];
+        let methods = |urgency: Priority| {
+            let mut methods: Vec<_> = METHODS
+                .iter()
+                .filter(|method| {
+                    services_of_clients.iter().any(|of| method.service().ends_with(of))
+                })
+                .filter(|method| priority(method.path) == urgency)
+                .map(|method| method.name())
+                .collect();
+            methods.sort();
+            methods.join(" ")
+        };
+        assert_eq!(methods(Priority::Urgent), "Compact LeaseKeepAlive LeaseRevoke Resign Unlock");
+        assert_eq!(
+            methods(Priority::Write),
+            "Campaign DeleteRange LeaseGrant Lock Proclaim Put Txn"
+        );
+        assert_eq!(methods(Priority::Read), "Leader LeaseLeases LeaseTimeToLive Range");
+        assert_eq!(methods(Priority::Scan), "Observe RangeStream Watch");
+        for path in ["/etcdserverpb.Cluster/MemberRemove", "/etcdserverpb.Maintenance/Defragment"] {
+            assert_eq!(priority(path), Priority::Urgent, "{path}");
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Ends the streams of clients that require a leader (`hasleader`) when this node has lost it.
+//!
+//! The client then continues on another node, instead of waiting at one that is cut off. A brief
+//! election does not end a stream.
+
+use std::{sync::Arc, time::Duration};
+
+use crate::{
+    error,
+    grpc::shutdown::{Answers, until},
+    state::Shared,
+};
+
+/// The interval of checks for a leader, and the number of failed ones in a row that end a stream.
+const LEADER_CHECK: Duration = Duration::from_millis(300);
+const LEADERLESS_CHECKS_MAX: u32 = 3;
+
+/// Ends `answers` with the error "no leader" once there is none, if the client `requires_leader`.
+pub(crate) fn until_leaderless<T: 'static>(
+    answers: Answers<T>,
+    api: &Arc<Shared>,
+    requires_leader: bool,
+) -> Answers<T> {
+    if !requires_leader {
+        return answers;
+    }
+    let api = Arc::clone(api);
+    until(answers, async move {
+        let mut leaderless = 0;
+        while leaderless < LEADERLESS_CHECKS_MAX {
+            mainstay_world::sleep(LEADER_CHECK).await;
+            leaderless = if api.has_leader() { 0 } else { leaderless + 1 };
+        }
+        error::no_leader()
+    })
+}

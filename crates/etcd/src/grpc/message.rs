@@ -1,0 +1,55 @@
+//! The messages that handlers pass to tonic.
+//!
+//! Events are already encoded when they reach a watch stream, once for all watchers, and are copied
+//! only into the buffer of the stream.
+
+use bytes::{BufMut, Bytes};
+use mainstay_etcd_protocol::etcdserverpb::WatchResponse;
+use mainstay_kv::Event;
+use prost::Message;
+use tonic::Status;
+
+use crate::{
+    convert::key_value,
+    grpc::frames::{HEAD_BYTES, framed},
+};
+
+/// A message to the client.
+pub(crate) enum Reply {
+    /// From [`framed`].
+    Frame(Bytes),
+    Watch(WatchAnswer),
+}
+
+/// A message of a watch stream.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct WatchAnswer {
+    /// The message without events.
+    pub(crate) head: WatchResponse,
+    /// Its events, from [`encoded_event`].
+    pub(crate) events: Vec<Bytes>,
+}
+
+impl Reply {
+    pub(crate) fn of(answer: Result<impl Message, Status>) -> Result<Self, Status> {
+        framed(&answer?).map(Self::Frame)
+    }
+
+    /// Writes the message without the header of a frame, which tonic adds after compressing.
+    pub(crate) fn encode(&self, buffer: &mut impl BufMut) {
+        match self {
+            Self::Frame(frame) => buffer.put_slice(&frame[HEAD_BYTES..]),
+            Self::Watch(WatchAnswer { head, events }) => {
+                head.encode_raw(buffer);
+                events.iter().for_each(|event| buffer.put_slice(event));
+            }
+        }
+    }
+}
+
+/// Encodes an event as a part of a `WatchResponse`: a message whose other fields are empty, and
+/// concatenated messages are merged.
+pub(crate) fn encoded_event(event: &Event, previous: bool) -> Vec<u8> {
+    let events = vec![key_value::event(event, previous)];
+    WatchResponse { events, ..WatchResponse::default() }.encode_to_vec()
+}

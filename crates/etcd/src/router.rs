@@ -1,0 +1,275 @@
+//! Calls the gRPC services, and counts calls by method and status code.
+//!
+//! etcd's dashboards and alerts use these counts. As in gRPC's own metrics, a call counts as started
+//! when its request arrives and as handled when its answer ends, which for a stream may be weeks
+//! later.
+
+pub(crate) mod client_versions;
+pub(crate) mod methods;
+mod stream_end;
+
+use std::{
+    future::ready,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use http::{Request, Response, request};
+use mainstay_consensus::{DurationCounts, Durations};
+use mainstay_etcd_protocol::schema::{self, METHODS};
+use mainstay_world::Instant;
+use tonic::{Code, Status, body::Body};
+
+use self::{methods::handler, stream_end::StreamEnd};
+use crate::{
+    error,
+    grpc::{
+        Handler,
+        deadline::{timeout, within},
+        large_response::UnaryResponse,
+    },
+    state::Shared,
+};
+
+/// The number of status codes, which start at 0.
+const CODES: usize = 17;
+
+/// The kind of calls with one request and one answer.
+const UNARY: &str = "unary";
+
+/// All services; cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Services {
+    api: Arc<Shared>,
+    methods: Arc<[Arc<Method>]>,
+}
+
+/// A call whose answer has not ended. Dropping it counts the call as handled.
+pub(crate) struct RunningCall {
+    method: Arc<Method>,
+    started: Instant,
+    /// The status code: cancelled, unless the answer has ended.
+    pub(crate) code: Code,
+}
+
+/// A method with its counts.
+struct Method {
+    schema: &'static schema::Method,
+    handler: Handler,
+    kind: &'static str,
+    started: AtomicU64,
+    ended: [AtomicU64; CODES],
+    /// The durations of unary calls.
+    durations: Durations,
+}
+
+/// The codes that are reported from the start. Panels subtract and add up these counts, and show
+/// nothing if one is missing.
+const FROM_THE_START: [&str; 2] = ["OK", "Unavailable"];
+
+/// The counts of a method.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CallCounts {
+    /// The full name of the service.
+    pub service: String,
+    /// The method.
+    pub method: String,
+    /// `unary`, or the side that streams, as in gRPC's metrics.
+    pub kind: &'static str,
+    /// The number of calls whose request arrived.
+    pub started: u64,
+    /// The number of calls whose answer ended, by status code as in gRPC's metrics; most zeros are left
+    /// out.
+    pub handled: Vec<(&'static str, u64)>,
+    /// How long the calls took; empty for streams.
+    pub durations: DurationCounts,
+}
+
+impl Services {
+    pub(crate) fn new(api: Arc<Shared>) -> Self {
+        let methods = METHODS.iter().map(|method| Arc::new(Method::new(method))).collect();
+        Self { api, methods }
+    }
+
+    /// Answers one call of `client`.
+    pub(crate) async fn call(&self, client: SocketAddr, request: Request<Body>) -> Response<Body> {
+        let Some(method) = self.method(request.uri().path()) else {
+            return error::response(&unknown(request.uri().path()));
+        };
+        let mut running = RunningCall::begin(Arc::clone(method));
+        let timeout = timeout(request.headers());
+        let answering = async {
+            let (path, headers) = (request.uri().path(), request.headers());
+            match self.api.context(client, path, headers, request.extensions()) {
+                Ok(context) => {
+                    method.handler.call(&self.api, method.schema, context, request).await
+                }
+                Err(status) => error::response(&status),
+            }
+        };
+        let response = match timeout {
+            Some(timeout) => within(Instant::now() + timeout, answering).await,
+            None => answering.await,
+        };
+        let status = Status::from_header_map(response.headers()).map(error::of_message);
+        if running.is_stream() && status.is_none() {
+            return response.map(|body| Body::new(StreamEnd::new(body, running)));
+        }
+        running.code = status.as_ref().map_or(Code::Ok, Status::code);
+        match status {
+            // `of_message` may have replaced the text.
+            Some(status) if matches!(status.code(), Code::ResourceExhausted | Code::Internal) => {
+                error::response(&status)
+            }
+            _ => response,
+        }
+    }
+
+    /// Answers a unary call whose message has been read, without tonic.
+    pub(crate) fn call_directly<'a>(
+        &'a self,
+        client: SocketAddr,
+        head: &request::Parts,
+        message: Bytes,
+    ) -> impl Future<Output = Result<UnaryResponse, Status>> + use<'a> {
+        let (path, started) = (head.uri.path(), Instant::now());
+        let method = self.method(path);
+        let context = self.api.context(client, path, &head.headers, &head.extensions);
+        let answering = context.and_then(|context| {
+            let Some(&Method { handler: Handler::Unary(handler), schema, .. }) =
+                method.map(Arc::as_ref)
+            else {
+                return Err(unknown(path));
+            };
+            // The message is one frame of HTTP/2, and the handler authenticates. So only a refusal
+            // has to wait for the authentication here.
+            Ok(match self.api.check_lists(schema, &message) {
+                Ok(()) => handler(&self.api, context, message),
+                Err(status) => Box::pin(async move {
+                    self.api.authenticate_early(&context, schema).await?;
+                    Err(status)
+                }),
+            })
+        });
+        answering.unwrap_or_else(|status| Box::pin(ready(Err(status)))).inspect(move |answered| {
+            if let Some(method) = method {
+                method.started.fetch_add(1, Ordering::Relaxed);
+                method.end(answered.as_ref().err().map_or(Code::Ok, Status::code), started);
+            }
+        })
+    }
+
+    /// The state that the services share.
+    pub(crate) fn api(&self) -> &Shared {
+        &self.api
+    }
+
+    fn method(&self, path: &str) -> Option<&Arc<Method>> {
+        self.methods.iter().find(|method| method.schema.path == path)
+    }
+
+    /// The counts of all methods.
+    pub(crate) fn counts(&self) -> Vec<CallCounts> {
+        self.methods.iter().map(|method| method.counts()).collect()
+    }
+}
+
+/// The error for a path without a method, with the texts of etcd's gRPC library.
+fn unknown(path: &str) -> Status {
+    let path = path.trim_start_matches('/');
+    let (service, method) = path.split_once('/').unwrap_or((path, ""));
+    Status::unimplemented(if METHODS.iter().any(|known| known.service() == service) {
+        format!("unknown method {method} for service {service}")
+    } else {
+        format!("unknown service {service}")
+    })
+}
+
+impl Method {
+    fn new(schema: &'static schema::Method) -> Self {
+        Self {
+            schema,
+            handler: handler(schema.path).expect("every method has a handler"),
+            kind: match (schema.client_streams, schema.server_streams) {
+                (false, false) => UNARY,
+                (true, false) => "client_stream",
+                (false, true) => "server_stream",
+                (true, true) => "bidi_stream",
+            },
+            started: AtomicU64::new(0),
+            ended: std::array::from_fn(|_code| AtomicU64::new(0)),
+            durations: Durations::default(),
+        }
+    }
+
+    fn end(&self, code: Code, started: Instant) {
+        let code: i32 = code.into();
+        if let Some(ended) = usize::try_from(code).ok().and_then(|code| self.ended.get(code)) {
+            ended.fetch_add(1, Ordering::Relaxed);
+        }
+        if self.kind == UNARY {
+            self.durations.record(started.elapsed());
+        }
+    }
+
+    fn counts(&self) -> CallCounts {
+        // Read before the starts, so that no scrape sees more calls handled than started.
+        let handled = self.ended.iter().enumerate();
+        let handled = handled.map(|(code, count)| (code_name(code), count.load(Ordering::Relaxed)));
+        CallCounts {
+            service: self.schema.service().to_owned(),
+            method: self.schema.name().to_owned(),
+            kind: self.kind,
+            handled: handled
+                .filter(|(code, count)| *count > 0 || FROM_THE_START.contains(code))
+                .collect(),
+            started: self.started.load(Ordering::Relaxed),
+            durations: self.durations.counts(),
+        }
+    }
+}
+
+impl RunningCall {
+    fn begin(method: Arc<Method>) -> Self {
+        method.started.fetch_add(1, Ordering::Relaxed);
+        Self { method, started: Instant::now(), code: Code::Cancelled }
+    }
+
+    fn is_stream(&self) -> bool {
+        self.method.kind != UNARY
+    }
+}
+
+impl Drop for RunningCall {
+    fn drop(&mut self) {
+        self.method.end(self.code, self.started);
+    }
+}
+
+const fn code_name(code: usize) -> &'static str {
+    const NAMES: [&str; CODES] = [
+        "OK",
+        "Canceled",
+        "Unknown",
+        "InvalidArgument",
+        "DeadlineExceeded",
+        "NotFound",
+        "AlreadyExists",
+        "PermissionDenied",
+        "ResourceExhausted",
+        "FailedPrecondition",
+        "Aborted",
+        "OutOfRange",
+        "Unimplemented",
+        "Internal",
+        "Unavailable",
+        "DataLoss",
+        "Unauthenticated",
+    ];
+    NAMES[code]
+}

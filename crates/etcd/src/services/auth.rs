@@ -1,0 +1,330 @@
+//! The Auth service: users, roles and permissions, with etcd's rules and texts.
+//!
+//! Passwords arrive in plain text, as in etcd. They are hashed by `mainstay_service` and appear in
+//! no log, error or answer. An import sends the hash instead.
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use bytes::Bytes;
+use mainstay_etcd_protocol::{
+    authpb::{self, permission::Type},
+    etcdserverpb::{
+        AuthDisableRequest, AuthDisableResponse, AuthEnableRequest, AuthEnableResponse,
+        AuthRoleAddRequest, AuthRoleAddResponse, AuthRoleDeleteRequest, AuthRoleDeleteResponse,
+        AuthRoleGetRequest, AuthRoleGetResponse, AuthRoleGrantPermissionRequest,
+        AuthRoleGrantPermissionResponse, AuthRoleListRequest, AuthRoleListResponse,
+        AuthRoleRevokePermissionRequest, AuthRoleRevokePermissionResponse, AuthStatusRequest,
+        AuthStatusResponse, AuthUserAddRequest, AuthUserAddResponse, AuthUserChangePasswordRequest,
+        AuthUserChangePasswordResponse, AuthUserDeleteRequest, AuthUserDeleteResponse,
+        AuthUserGetRequest, AuthUserGetResponse, AuthUserGrantRoleRequest,
+        AuthUserGrantRoleResponse, AuthUserListRequest, AuthUserListResponse,
+        AuthUserRevokeRoleRequest, AuthUserRevokeRoleResponse, AuthenticateRequest,
+        AuthenticateResponse, ResponseHeader,
+    },
+};
+use mainstay_kv::{
+    AuthCommand, KeyRange, RangeEnd,
+    auth::{KeyAccess, Permission, ROOT, Secret},
+};
+use mainstay_service::{Access, RequestContext};
+use tonic::{Code, Status};
+
+use crate::{convert::key_range::key_range, error, state::Shared};
+
+/// The length of a bcrypt hash as text.
+const BCRYPT_LEN: usize = 60;
+
+/// Runs a command; returns the header of its answer.
+async fn change(
+    api: &Shared,
+    context: &RequestContext,
+    command: AuthCommand,
+) -> Result<Option<ResponseHeader>, Status> {
+    let changed = api.door.change_auth(context, command).await.map_err(error::of_door)?;
+    Ok(Some(api.header_at(changed.revision)))
+}
+
+pub(crate) async fn enable(
+    api: &Shared,
+    context: &RequestContext,
+    _request: AuthEnableRequest,
+) -> Result<AuthEnableResponse, Status> {
+    let enabled = api.door.enable_auth(context).await.map_err(error::of_door)?;
+    let header = Some(api.header_at(enabled.revision));
+    Ok(AuthEnableResponse { header })
+}
+
+pub(crate) async fn disable(
+    api: &Shared,
+    context: &RequestContext,
+    _request: AuthDisableRequest,
+) -> Result<AuthDisableResponse, Status> {
+    let header = change(api, context, AuthCommand::Disable).await?;
+    Ok(AuthDisableResponse { header })
+}
+
+pub(crate) async fn status(
+    api: &Shared,
+    context: &RequestContext,
+    _request: AuthStatusRequest,
+) -> Result<AuthStatusResponse, Status> {
+    let status = api.door.auth_status(context).await;
+    let (enabled, auth_revision) = status.map_err(error::of_door)?;
+    let header = Some(api.header());
+    Ok(AuthStatusResponse { header, enabled, auth_revision })
+}
+
+pub(crate) async fn authenticate(
+    api: &Shared,
+    context: &RequestContext,
+    request: AuthenticateRequest,
+) -> Result<AuthenticateResponse, Status> {
+    let AuthenticateRequest { name, password } = request;
+    let token = api.door.log_in(context, &name, &secret(password)).await;
+    let token = token.map_err(|error| of_login(error::of_door(error)))?;
+    let token = String::from_utf8(token.to_vec())
+        .map_err(|_no_text| Status::internal("a token is text"))?;
+    Ok(AuthenticateResponse { header: Some(api.header()), token })
+}
+
+pub(crate) async fn user_add(
+    api: &Shared,
+    context: &RequestContext,
+    request: AuthUserAddRequest,
+) -> Result<AuthUserAddResponse, Status> {
+    let AuthUserAddRequest { name, password, options, hashed_password } = request;
+    let has_password = !options.is_some_and(|options| options.no_password);
+    if has_password && let Some(hash) = given_hash(&password, &hashed_password)? {
+        let header =
+            change(api, context, AuthCommand::AddUser { name, password: Some(hash) }).await?;
+        return Ok(AuthUserAddResponse { header });
+    }
+    let password = has_password.then(|| secret(password));
+    let added = api.door.add_user(context, name, password).await.map_err(error::of_door)?;
+    let header = Some(api.header_at(added.revision));
+    Ok(AuthUserAddResponse { header })
+}
+
+pub(crate) async fn user_get(
+    api: &Shared,
+    context: &RequestContext,
+    request: AuthUserGetRequest,
+) -> Result<AuthUserGetResponse, Status> {
+    let AuthUserGetRequest { name } = request;
+    let auth = api.door.auth(context, Access::User(&name)).await.map_err(error::of_door)?;
+    let user = auth.user(&name).ok_or_else(error::user_not_found)?;
+    let roles = user.roles().map(str::to_owned).collect();
+    Ok(AuthUserGetResponse { header: Some(api.header()), roles })
+}
+
+pub(crate) async fn user_list(
+    api: &Shared,
+    context: &RequestContext,
+    _request: AuthUserListRequest,
+) -> Result<AuthUserListResponse, Status> {
+    let auth = api.door.auth(context, Access::Administer).await.map_err(error::of_door)?;
+    let users = auth.users().map(|(name, _user)| name.to_owned()).collect();
+    Ok(AuthUserListResponse { header: Some(api.header()), users })
+}
+
+pub(crate) async fn user_delete(
+    api: &Shared,
+    context: &RequestContext,
+    request: AuthUserDeleteRequest,
+) -> Result<AuthUserDeleteResponse, Status> {
+    let AuthUserDeleteRequest { name } = request;
+    let header = change(api, context, AuthCommand::DeleteUser { name }).await?;
+    Ok(AuthUserDeleteResponse { header })
+}
+
+pub(crate) async fn user_change_password(
+    api: &Shared,
+    context: &RequestContext,
+    request: AuthUserChangePasswordRequest,
+) -> Result<AuthUserChangePasswordResponse, Status> {
+    let AuthUserChangePasswordRequest { name, password, hashed_password } = request;
+    if let Some(password) = given_hash(&password, &hashed_password)? {
+        let header = change(api, context, AuthCommand::ChangePassword { name, password }).await?;
+        return Ok(AuthUserChangePasswordResponse { header });
+    }
+    let changed = api.door.change_password(context, name, secret(password)).await;
+    let header = Some(api.header_at(changed.map_err(error::of_door)?.revision));
+    Ok(AuthUserChangePasswordResponse { header })
+}
+
+pub(crate) async fn user_grant_role(
+    api: &Shared,
+    context: &RequestContext,
+    request: AuthUserGrantRoleRequest,
+) -> Result<AuthUserGrantRoleResponse, Status> {
+    let AuthUserGrantRoleRequest { user, role } = request;
+    let header = change(api, context, AuthCommand::GrantRole { user, role }).await?;
+    Ok(AuthUserGrantRoleResponse { header })
+}
+
+pub(crate) async fn user_revoke_role(
+    api: &Shared,
+    context: &RequestContext,
+    request: AuthUserRevokeRoleRequest,
+) -> Result<AuthUserRevokeRoleResponse, Status> {
+    let AuthUserRevokeRoleRequest { name, role } = request;
+    let header = change(api, context, AuthCommand::RevokeRole { user: name, role }).await?;
+    Ok(AuthUserRevokeRoleResponse { header })
+}
+
+pub(crate) async fn role_add(
+    api: &Shared,
+    context: &RequestContext,
+    request: AuthRoleAddRequest,
+) -> Result<AuthRoleAddResponse, Status> {
+    let AuthRoleAddRequest { name } = request;
+    let header = change(api, context, AuthCommand::AddRole { name }).await?;
+    Ok(AuthRoleAddResponse { header })
+}
+
+pub(crate) async fn role_get(
+    api: &Shared,
+    context: &RequestContext,
+    request: AuthRoleGetRequest,
+) -> Result<AuthRoleGetResponse, Status> {
+    let AuthRoleGetRequest { role } = request;
+    let auth = api.door.auth(context, Access::Role(&role)).await.map_err(error::of_door)?;
+    let permissions = auth.role(&role).ok_or_else(error::role_not_found)?;
+    let perm = if role == ROOT {
+        vec![all_keys()]
+    } else {
+        permissions.iter().map(permission_of).collect()
+    };
+    Ok(AuthRoleGetResponse { header: Some(api.header()), perm })
+}
+
+pub(crate) async fn role_list(
+    api: &Shared,
+    context: &RequestContext,
+    _request: AuthRoleListRequest,
+) -> Result<AuthRoleListResponse, Status> {
+    let auth = api.door.auth(context, Access::Administer).await.map_err(error::of_door)?;
+    let roles = auth.roles().map(|(name, _permissions)| name.to_owned()).collect();
+    Ok(AuthRoleListResponse { header: Some(api.header()), roles })
+}
+
+pub(crate) async fn role_delete(
+    api: &Shared,
+    context: &RequestContext,
+    request: AuthRoleDeleteRequest,
+) -> Result<AuthRoleDeleteResponse, Status> {
+    let AuthRoleDeleteRequest { role } = request;
+    let header = change(api, context, AuthCommand::DeleteRole { name: role }).await?;
+    Ok(AuthRoleDeleteResponse { header })
+}
+
+pub(crate) async fn role_grant_permission(
+    api: &Shared,
+    context: &RequestContext,
+    request: AuthRoleGrantPermissionRequest,
+) -> Result<AuthRoleGrantPermissionResponse, Status> {
+    let AuthRoleGrantPermissionRequest { name, perm } = request;
+    let perm = perm.ok_or_else(error::permission_not_given)?;
+    let permission = stored_permission(&perm);
+    let command = AuthCommand::GrantPermission { role: name, permission };
+    let header = change(api, context, command).await?;
+    Ok(AuthRoleGrantPermissionResponse { header })
+}
+
+pub(crate) async fn role_revoke_permission(
+    api: &Shared,
+    context: &RequestContext,
+    request: AuthRoleRevokePermissionRequest,
+) -> Result<AuthRoleRevokePermissionResponse, Status> {
+    let AuthRoleRevokePermissionRequest { role, key, range_end } = request;
+    let range = copied_range(&key, &range_end);
+    let header = change(api, context, AuthCommand::RevokePermission { role, range }).await?;
+    Ok(AuthRoleRevokePermissionResponse { header })
+}
+
+/// The path of a login over gRPC.
+pub(crate) const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
+
+/// The status for a login that failed.
+///
+/// etcd's Go client logs in before it resumes a watch. It replaces a status with one of etcd's texts
+/// by an error without a code, and then cancels the watch. With another text it sees `Unavailable`,
+/// and tries again.
+pub(crate) fn of_login(status: Status) -> Status {
+    match status.code() {
+        Code::Unavailable => Status::unavailable(format!("{}; log in again", status.message())),
+        _ => status,
+    }
+}
+
+/// Ends a stream of watches that was opened while authentication was disabled, once it is enabled.
+///
+/// etcd's Go client could get no token for such a stream. On `Unavailable` it logs in and resumes
+/// its watches on a new one, whereas a cancelled watch ends for good. The new stream of a client
+/// without credentials is refused.
+pub(crate) fn until_enabled<T>(
+    api: &Shared,
+) -> impl FnMut(Result<T, Status>) -> Result<T, Status> + use<T> {
+    let consensus = api.consensus().clone();
+    let was_disabled = consensus.auth_in_force() == 0;
+    // Enabling wakes every watch, so there is an answer to replace.
+    move |answer| {
+        if was_disabled && consensus.auth_in_force() != 0 {
+            return Err(Status::unavailable("authentication was enabled; log in and watch again"));
+        }
+        answer
+    }
+}
+
+fn secret(password: String) -> Secret {
+    Secret::new(Bytes::from(password))
+}
+
+/// The bcrypt hash that a request has in base64 instead of a password.
+fn given_hash(password: &str, hashed: &str) -> Result<Option<Secret>, Status> {
+    if !password.is_empty() || hashed.is_empty() {
+        return Ok(None);
+    }
+    match BASE64_STANDARD.decode(hashed) {
+        Ok(hash) if hash.len() == BCRYPT_LEN && hash.starts_with(b"$2") => {
+            Ok(Some(Secret::new(hash.into())))
+        }
+        _ => Err(Status::invalid_argument(
+            "hashedPassword is no bcrypt hash in base64; nothing was done",
+        )),
+    }
+}
+
+/// The messages share the read buffer of the connection.
+fn copied_range(key: &[u8], range_end: &[u8]) -> KeyRange {
+    key_range(Bytes::copy_from_slice(key), Bytes::copy_from_slice(range_end))
+}
+
+/// The permission of role `root`.
+fn all_keys() -> authpb::Permission {
+    let range_end = Bytes::from_static(b"\0");
+    authpb::Permission { perm_type: Type::Readwrite.into(), key: Bytes::new(), range_end }
+}
+
+pub(crate) fn stored_permission(permission: &authpb::Permission) -> Permission {
+    let access = match permission.perm_type() {
+        Type::Read => KeyAccess::Read,
+        Type::Write => KeyAccess::Write,
+        Type::Readwrite => KeyAccess::ReadWrite,
+    };
+    Permission { range: copied_range(&permission.key, &permission.range_end), access }
+}
+
+pub(crate) fn permission_of(permission: &Permission) -> authpb::Permission {
+    let Permission { range: KeyRange { start, end }, access } = permission;
+    let perm_type = match access {
+        KeyAccess::Read => Type::Read,
+        KeyAccess::Write => Type::Write,
+        KeyAccess::ReadWrite => Type::Readwrite,
+    };
+    let range_end = match end {
+        RangeEnd::Single => Bytes::new(),
+        RangeEnd::Unbounded => Bytes::from_static(b"\0"),
+        RangeEnd::Before(end) => end.clone(),
+    };
+    authpb::Permission { perm_type: perm_type.into(), key: start.clone(), range_end }
+}

@@ -1,0 +1,189 @@
+//! The Cluster service: the members in etcd's form, and changes of the membership.
+//!
+//! Changes follow the rules of this cluster, which are stricter than etcd's: a node is asked for
+//! its identity when it is added, it becomes a voter once it has caught up, and no change may lower
+//! the number of failures that the cluster tolerates.
+
+use mainstay_consensus::{MemberChange, MemberRequest, MemberStatus, MemberWish, MembershipError};
+use mainstay_etcd_protocol::etcdserverpb::{
+    Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
+    MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
+    MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
+};
+use mainstay_service::{Access, MembersError, RequestContext};
+use tonic::Status;
+
+use crate::{error, state::Shared};
+
+/// The URL schemes of peer addresses.
+const SCHEMES: [&str; 2] = ["http://", "https://"];
+
+pub(crate) async fn member_list(
+    api: &Shared,
+    context: &RequestContext,
+    request: MemberListRequest,
+) -> Result<MemberListResponse, Status> {
+    if request.linearizable {
+        api.catch_up(context).await?;
+    }
+    api.door.may_list_members(context).await.map_err(|denied| error::of_denied(&denied))?;
+    let members = members(api);
+    Ok(MemberListResponse { header: header(api), members })
+}
+
+pub(crate) async fn member_add(
+    api: &Shared,
+    context: &RequestContext,
+    request: MemberAddRequest,
+) -> Result<MemberAddResponse, Status> {
+    let MemberAddRequest { peer_ur_ls, .. } = request;
+    api.require(context, "change_members", Access::Administer).await?;
+    let peer_address = address(&peer_ur_ls)?;
+    let change = change(api, context, MemberWish::Add { peer_address, id: None }).await?;
+    let members = members(api);
+    let added = |member: &&Member| member.id == change.id;
+    let member = members.iter().find(added).cloned().unwrap_or_else(|| Member {
+        id: change.id,
+        name: change.name.clone(),
+        is_learner: true,
+        ..Member::default()
+    });
+    let (header, member) = (header(api), Some(member));
+    Ok(MemberAddResponse { header, member, members })
+}
+
+pub(crate) async fn member_remove(
+    api: &Shared,
+    context: &RequestContext,
+    request: MemberRemoveRequest,
+) -> Result<MemberRemoveResponse, Status> {
+    let MemberRemoveRequest { id } = request;
+    change(api, context, MemberWish::Remove { id }).await?;
+    let members = members(api).into_iter().filter(|member| member.id != id).collect();
+    Ok(MemberRemoveResponse { header: header(api), members })
+}
+
+pub(crate) async fn member_update(
+    api: &Shared,
+    context: &RequestContext,
+    request: MemberUpdateRequest,
+) -> Result<MemberUpdateResponse, Status> {
+    let MemberUpdateRequest { id, peer_ur_ls } = request;
+    api.require(context, "change_members", Access::Administer).await?;
+    let mut record = member(api, id)?.record;
+    record.peer_address = address(&peer_ur_ls)?;
+    change(api, context, MemberWish::Describe(record)).await?;
+    let members = members(api);
+    Ok(MemberUpdateResponse { header: header(api), members })
+}
+
+pub(crate) async fn member_promote(
+    api: &Shared,
+    context: &RequestContext,
+    request: MemberPromoteRequest,
+) -> Result<MemberPromoteResponse, Status> {
+    let MemberPromoteRequest { id } = request;
+    api.require(context, "change_members", Access::Administer).await?;
+    if member(api, id)?.voter {
+        return Err(error::not_a_learner());
+    }
+    change(api, context, MemberWish::Promote { id }).await?;
+    let members = members(api);
+    Ok(MemberPromoteResponse { header: header(api), members })
+}
+
+async fn change(
+    api: &Shared,
+    context: &RequestContext,
+    wish: MemberWish,
+) -> Result<MemberChange, Status> {
+    let request = MemberRequest { wish, force: false, dry_run: false };
+    let changed = api.door.change_members(context, &request).await.map_err(of_members)?;
+    // The answer lists the members as known to this node, which may lag behind the leader.
+    let _in_time = api.catch_up(context).await;
+    Ok(changed)
+}
+
+/// The header of an answer about members; etcd sets no revision there.
+fn header(api: &Shared) -> Option<ResponseHeader> {
+    Some(api.header_at(0))
+}
+
+fn of_members(error: MembersError) -> Status {
+    let error = match error {
+        MembersError::Denied(denied) => return error::of_denied(&denied),
+        MembersError::Membership(error) => error,
+    };
+    match error {
+        MembershipError::NoLeader => error::no_leader(),
+        MembershipError::NotReady | MembershipError::NoQuorum => error::unhealthy(),
+        MembershipError::ShuttingDown => error::server_stopped(),
+        MembershipError::Busy => error::too_many_requests(),
+        MembershipError::UnknownMember { .. } | MembershipError::Removed { .. } => {
+            error::member_not_found()
+        }
+        MembershipError::LastVoter { .. } | MembershipError::BreaksQuorum { .. } => {
+            error::not_enough_started()
+        }
+        MembershipError::LearnerLags { .. } | MembershipError::Silent { .. } => {
+            error::learner_not_ready()
+        }
+        MembershipError::IdTaken { .. } => error::member_exists(),
+        MembershipError::AddressTaken { .. } => error::peer_urls_exist(),
+        MembershipError::OutcomeUnknown => error::timed_out(),
+        other => Status::failed_precondition(format!("etcdserver: {other}")),
+    }
+}
+
+/// The address in the URL of a peer, of which there must be one.
+fn address(urls: &[String]) -> Result<String, Status> {
+    let [url] = urls else { return Err(error::member_urls_invalid()) };
+    let address = SCHEMES.iter().find_map(|scheme| url.strip_prefix(scheme));
+    let is_address = |address: &&str| {
+        address.rsplit_once(':').is_some_and(|(host, port)| {
+            !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok()
+        })
+    };
+    address.filter(is_address).map(str::to_owned).ok_or_else(error::member_urls_invalid)
+}
+
+fn member(api: &Shared, id: u64) -> Result<MemberStatus, Status> {
+    api.consensus().status().members.get(&id).cloned().ok_or_else(error::member_not_found)
+}
+
+fn members(api: &Shared) -> Vec<Member> {
+    let status = api.consensus().status();
+    let member = |member: &MemberStatus| Member {
+        id: member.id,
+        name: member.record.name.clone(),
+        peer_ur_ls: vec![format!("{}://{}", api.peer_scheme, member.record.peer_address)],
+        client_ur_ls: member.record.client_urls.clone(),
+        is_learner: !member.voter,
+    };
+    status.members.values().map(member).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_is_named_by_one_url_without_a_path() {
+        let read = |urls: &[&str]| {
+            address(&urls.iter().map(|url| (*url).to_owned()).collect::<Vec<_>>()).ok()
+        };
+        assert_eq!(read(&["http://127.0.0.1:2380"]).as_deref(), Some("127.0.0.1:2380"));
+        assert_eq!(read(&["https://node:2380"]).as_deref(), Some("node:2380"));
+        for bad in [
+            &[][..],
+            &["http://a:1", "http://b:2"],
+            &["a:1"],
+            &["http://a"],
+            &["http://:1"],
+            &["http://a/b:1"],
+            &["http://a:99999"],
+        ] {
+            assert_eq!(read(bad), None, "{bad:?}");
+        }
+    }
+}

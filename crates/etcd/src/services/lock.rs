@@ -1,0 +1,38 @@
+//! The Lock service: locks for which the server waits.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mainstay_etcd_protocol::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use mainstay_kv::{Delete, KeyRange};
+use mainstay_service::RequestContext;
+use tonic::Status;
+
+use crate::{error, services::wait_queue::Client, state::Shared};
+
+pub(crate) async fn lock(
+    api: &Arc<Shared>,
+    context: &RequestContext,
+    request: LockRequest,
+) -> Result<LockResponse, Status> {
+    let LockRequest { name, lease } = request;
+    let client = Client::new(api, context);
+    let place = client.take_place(&name, lease, Bytes::new()).await?;
+    let key = place.key.clone();
+    let header = Some(client.wait_for_turn(place).await?);
+    Ok(LockResponse { header, key })
+}
+
+pub(crate) async fn unlock(
+    api: &Shared,
+    context: &RequestContext,
+    request: UnlockRequest,
+) -> Result<UnlockResponse, Status> {
+    let UnlockRequest { key } = request;
+    if key.is_empty() {
+        return Err(error::key_empty());
+    }
+    let delete = Delete { range: KeyRange::key(key), want_previous: false };
+    let deleted = api.door.delete(context, delete).await.map_err(error::of_door)?;
+    Ok(UnlockResponse { header: Some(api.header_at(deleted.revision)) })
+}

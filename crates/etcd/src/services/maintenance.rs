@@ -1,0 +1,213 @@
+//! The Maintenance service.
+//!
+//! `Defragment` succeeds without doing anything: the store is in memory and frees compacted
+//! versions by itself. `Downgrade` is always refused.
+
+pub(crate) mod key_hash;
+pub(crate) mod snapshot;
+
+use std::sync::Arc;
+
+use mainstay_consensus::{HandOverError, Role};
+use mainstay_etcd_protocol::etcdserverpb::{
+    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
+    DowngradeInfo, DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest,
+    HashResponse, MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, SnapshotResponse,
+    StatusRequest, StatusResponse, alarm_request::AlarmAction, downgrade_request::DowngradeAction,
+};
+use mainstay_service::{Access, RequestContext, TransferError};
+use tonic::Status;
+
+use self::{key_hash::key_hash, snapshot::blobs};
+use crate::{
+    error,
+    grpc::{context::leader, shutdown::Answers},
+    state::{Shared, signed},
+    version::{ETCD_VERSION, STORAGE_VERSION},
+};
+
+pub(crate) async fn status(
+    api: &Shared,
+    context: &RequestContext,
+    _request: StatusRequest,
+) -> Result<StatusResponse, Status> {
+    api.require(context, "status", Access::Status).await?;
+    let status = api.consensus().status();
+    let space = api.door.store(mainstay_kv::Store::space);
+    // `etcdctl endpoint status` divides by the size.
+    let db_size = signed(space.bytes.max(1));
+    let mut errors = Vec::new();
+    let leader = leader(&status);
+    if leader.is_none() {
+        errors.push(error::no_leader().message().to_owned());
+    }
+    errors.extend(api.alarms().iter().map(text));
+    Ok(StatusResponse {
+        header: Some(api.header()),
+        version: ETCD_VERSION.to_owned(),
+        db_size,
+        leader: leader.unwrap_or_default(),
+        raft_index: status.committed_index,
+        raft_term: status.term,
+        raft_applied_index: status.applied_index,
+        errors,
+        db_size_in_use: db_size,
+        is_learner: status.role == Role::Learner,
+        storage_version: STORAGE_VERSION.to_owned(),
+        db_size_quota: signed(space.quota_bytes),
+        downgrade_info: Some(DowngradeInfo::default()),
+    })
+}
+
+pub(crate) async fn alarm(
+    api: &Shared,
+    context: &RequestContext,
+    request: AlarmRequest,
+) -> Result<AlarmResponse, Status> {
+    let AlarmRequest { action, member_id, alarm } = request;
+    let action = AlarmAction::try_from(action).map_err(|_unknown| unknown("action", action))?;
+    let kind = AlarmType::try_from(alarm).map_err(|_unknown| unknown("kind", alarm))?;
+    let reads = action == AlarmAction::Get;
+    let access = if reads { Access::Status } else { Access::Administer };
+    api.require(context, "alarm", access).await?;
+    let alarm = AlarmMember { member_id, alarm };
+    let alarms = match action {
+        AlarmAction::Get => {
+            api.catch_up(context).await?;
+            let wanted = |alarm: &AlarmMember| kind == AlarmType::None || alarm.alarm() == kind;
+            api.alarms().into_iter().filter(wanted).collect()
+        }
+        // `NONE` is not an alarm that can be raised or cleared.
+        _ if kind == AlarmType::None => Vec::new(),
+        AlarmAction::Activate => {
+            api.raise(context, &alarm).await?;
+            vec![alarm]
+        }
+        AlarmAction::Deactivate => {
+            let ended = api.end(context, &alarm).await?;
+            ended.then_some(alarm).into_iter().collect()
+        }
+    };
+    Ok(AlarmResponse { header: Some(api.header()), alarms })
+}
+
+pub(crate) async fn defragment(
+    api: &Shared,
+    context: &RequestContext,
+    _request: DefragmentRequest,
+) -> Result<DefragmentResponse, Status> {
+    api.require(context, "defragment", Access::Administer).await?;
+    // etcd sends no header here.
+    Ok(DefragmentResponse { header: None })
+}
+
+pub(crate) async fn hash(
+    api: &Shared,
+    context: &RequestContext,
+    _request: HashRequest,
+) -> Result<HashResponse, Status> {
+    api.require(context, "hash", Access::Administer).await?;
+    let (hash, revision) = api.door.store(|store| (store.hash(), store.revision()));
+    let folded = hash
+        .to_le_bytes()
+        .as_chunks::<4>()
+        .0
+        .iter()
+        .fold(0, |folded, part| folded ^ u32::from_le_bytes(*part));
+    Ok(HashResponse { header: Some(api.header_at(revision)), hash: folded })
+}
+
+pub(crate) async fn hash_kv(
+    api: &Shared,
+    context: &RequestContext,
+    request: HashKvRequest,
+) -> Result<HashKvResponse, Status> {
+    let HashKvRequest { revision } = request;
+    api.require(context, "hash_kv", Access::Administer).await?;
+    let revision = u64::try_from(revision).unwrap_or_default();
+    let found = key_hash(&api.door, revision, context.deadline).await?;
+    Ok(HashKvResponse {
+        header: Some(api.header()),
+        hash: found.hash,
+        compact_revision: match found.compact_revision {
+            // etcd's value for a store that was never compacted.
+            0 => -1,
+            revision => signed(revision),
+        },
+        hash_revision: signed(found.revision),
+    })
+}
+
+pub(crate) fn snapshot(
+    api: &Arc<Shared>,
+    context: RequestContext,
+    _request: SnapshotRequest,
+) -> Result<Answers<SnapshotResponse>, Status> {
+    blobs(api, &context)
+}
+
+pub(crate) async fn move_leader(
+    api: &Shared,
+    context: &RequestContext,
+    request: MoveLeaderRequest,
+) -> Result<MoveLeaderResponse, Status> {
+    let MoveLeaderRequest { target_id } = request;
+    api.require(context, "transfer_leadership", Access::Administer).await?;
+    if api.consensus().status().role != Role::Leader {
+        return Err(error::not_leader());
+    }
+    match api.door.transfer_leadership(context, Some(target_id)).await {
+        Ok(_) | Err(TransferError::HandOver(HandOverError::AlreadyLeads { .. })) => {
+            // etcd sends no header here.
+            Ok(MoveLeaderResponse { header: None })
+        }
+        Err(error) => Err(of_transfer(error)),
+    }
+}
+
+pub(crate) async fn downgrade(
+    api: &Shared,
+    context: &RequestContext,
+    request: DowngradeRequest,
+) -> Result<DowngradeResponse, Status> {
+    let DowngradeRequest { action, version } = request;
+    api.require(context, "downgrade", Access::Administer).await?;
+    let numbers: Vec<&str> = version.split('.').collect();
+    let is_version = (2..=3).contains(&numbers.len())
+        && numbers.iter().all(|number| number.parse::<u32>().is_ok());
+    Err(match DowngradeAction::try_from(action) {
+        Ok(DowngradeAction::Cancel) => error::no_downgrade(),
+        _ if !is_version => error::downgrade_version_format(),
+        _ => error::downgrade_version_invalid(),
+    })
+}
+
+fn unknown(what: &str, number: i32) -> Status {
+    Status::invalid_argument(format!("etcdserver: there is no {what} {number} of an alarm"))
+}
+
+/// Formats an alarm as in etcd's status.
+fn text(alarm: &AlarmMember) -> String {
+    let member = match alarm.member_id {
+        0 => String::new(),
+        id => format!("memberID:{id} "),
+    };
+    format!("{member}alarm:{} ", alarm.alarm().as_str_name())
+}
+
+fn of_transfer(error: TransferError) -> Status {
+    let error = match error {
+        TransferError::Denied(denied) => return error::of_denied(&denied),
+        TransferError::HandOver(error) => error,
+    };
+    match error {
+        HandOverError::NoLeader => error::no_leader(),
+        HandOverError::NotReady => error::unhealthy(),
+        HandOverError::ShuttingDown => error::server_stopped(),
+        HandOverError::UnknownMember { .. } | HandOverError::NotAVoter { .. } => {
+            error::bad_transferee()
+        }
+        HandOverError::OutcomeUnknown => error::timed_out(),
+        other => Status::unavailable(format!("etcdserver: {other}")),
+    }
+}

@@ -1,0 +1,368 @@
+//! One stream of the Watch service, which multiplexes watchers.
+//!
+//! The rules are etcd's (`v3rpc/watch.go`): requests are answered in order; the events of a watcher
+//! follow the message that it was created; a progress request is answered once for all watchers,
+//! when all of them have sent everything up to the revision in the answer.
+//!
+//! A client that does not read blocks nobody: its stream is not polled, and each of its watches
+//! drops its queue above a limit and reads the changes from the store again later.
+
+pub(crate) mod watchers;
+
+use std::{
+    collections::VecDeque,
+    future::Future,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt as _, stream::BoxStream};
+use mainstay_etcd_protocol::etcdserverpb::{
+    WatchCreateRequest, WatchRequest, WatchResponse, watch_create_request::FilterType,
+    watch_request::RequestUnion,
+};
+use mainstay_kv::{Event, KeyRange, RangeEnd};
+use mainstay_service::{CancelReason, DoorError, RequestContext, WatchMessage, WatchedRevision};
+use prost::Message as _;
+use tokio::time::Sleep;
+use tonic::Status;
+
+use self::watchers::{Input, Manner, Watchers};
+use crate::{
+    convert::key_range::key_range,
+    error,
+    grpc::{
+        Requests,
+        leader_loss::until_leaderless,
+        message::{Reply, WatchAnswer, encoded_event},
+        shutdown::{Answers, until_stopped},
+    },
+    sabotage,
+    state::{MESSAGE_BYTES_MAX, Shared, signed},
+};
+
+/// The most watchers of one stream.
+const WATCHERS_MAX: usize = 10_000;
+
+/// The interval at which a pending progress request checks whether all watchers have caught up.
+const PROGRESS_CHECK: Duration = Duration::from_millis(5);
+
+/// The watcher id in answers that concern all watchers or none.
+const NO_WATCHER: i64 = -1;
+
+/// One stream of watchers.
+struct WatchStream {
+    api: Arc<Shared>,
+    context: RequestContext,
+    watchers: Watchers,
+    answers: VecDeque<WatchAnswer>,
+    /// While a progress request is pending: until the next check whether all have caught up.
+    progress_check: Option<Pin<Box<Sleep>>>,
+    /// The highest revision that was sent in a header.
+    sent_revision: i64,
+}
+
+/// The method `Watch`.
+pub(crate) fn watch(
+    api: &Arc<Shared>,
+    context: RequestContext,
+    requests: Requests,
+) -> Answers<Reply> {
+    let requires_leader = requests.requires_leader;
+    let stream = WatchStream::new(Arc::clone(api), context, requests.decoded());
+    let stream = stream.map(crate::services::auth::until_enabled(api));
+    let answers = until_stopped(stream.map(|answer| answer.map(Reply::Watch)), api.stopping());
+    until_leaderless(answers, api, requires_leader)
+}
+
+impl Stream for WatchStream {
+    type Item = Result<WatchAnswer, Status>;
+
+    fn poll_next(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<WatchAnswer, Status>>> {
+        while self.answers.is_empty() {
+            ready!(self.poll_inputs(context))?;
+        }
+        let answer = self.answers.pop_front();
+        let head = answer.as_ref().and_then(|answer| answer.head.header.as_ref());
+        self.sent_revision = self.sent_revision.max(head.map_or(0, |header| header.revision));
+        Poll::Ready(answer.map(Ok))
+    }
+}
+
+impl WatchStream {
+    fn new(
+        api: Arc<Shared>,
+        context: RequestContext,
+        requests: BoxStream<'static, Result<WatchRequest, Status>>,
+    ) -> Self {
+        Self {
+            api,
+            context,
+            watchers: Watchers::new(requests),
+            answers: VecDeque::new(),
+            progress_check: None,
+            sent_revision: 0,
+        }
+    }
+
+    /// Processes the next input, or does a check that is due.
+    fn poll_inputs(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        if let Poll::Ready(input) = self.watchers.poll_next(context) {
+            match input {
+                Input::Request(request) => self.take(request?),
+                Input::Changes(id, changes) => self.send_changes(id, &changes),
+                Input::Message(id, message) => self.forward(id, message),
+            }
+            return Poll::Ready(Ok(()));
+        }
+        if let Some(check) = &mut self.progress_check
+            && check.as_mut().poll(context).is_ready()
+        {
+            self.send_progress();
+            return Poll::Ready(Ok(()));
+        }
+        Poll::Pending
+    }
+
+    fn take(&mut self, request: WatchRequest) {
+        match request.request_union {
+            Some(RequestUnion::CreateRequest(request)) => {
+                let answer = match self.create(request) {
+                    Ok(id) => WatchResponse { watch_id: id, created: true, ..self.answer() },
+                    Err(reason) => WatchResponse {
+                        watch_id: NO_WATCHER,
+                        created: true,
+                        canceled: true,
+                        cancel_reason: reason,
+                        ..self.answer()
+                    },
+                };
+                self.push(answer);
+            }
+            Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id),
+            Some(RequestUnion::ProgressRequest(_)) => self.send_progress(),
+            None => {}
+        }
+    }
+
+    /// Cancels a watcher. As in etcd, there is no answer for an unknown one.
+    fn cancel(&mut self, watch_id: i64) {
+        if self.watchers.remove(watch_id) {
+            self.push(WatchResponse { watch_id, canceled: true, ..self.answer() });
+        }
+    }
+
+    /// Creates a watcher; returns its id, or the reason for a refusal.
+    fn create(&mut self, request: WatchCreateRequest) -> Result<i64, String> {
+        let text = |status: Status| status.message().to_owned();
+        if self.watchers.count() >= WATCHERS_MAX {
+            return Err(text(error::too_many_requests()));
+        }
+        // As in etcd, an empty key stands for the smallest one.
+        let key = if request.key.is_empty() { Bytes::from_static(b"\0") } else { request.key };
+        let range =
+            key_range(Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&request.range_end));
+        if is_empty(&range) {
+            return Err("mvcc: watcher range is empty".to_owned());
+        }
+        let Ok(from_revision) = u64::try_from(request.start_revision) else {
+            return Err(text(error::compacted()));
+        };
+        let filters = |filter: FilterType| request.filters.contains(&filter.into());
+        let wanted = mainstay_service::WatchRequest {
+            range,
+            from_revision,
+            previous: request.prev_kv,
+            no_put: filters(FilterType::Noput),
+            no_delete: filters(FilterType::Nodelete),
+            progress_interval: request.progress_notify.then_some(self.api.progress_interval),
+            catch_up_when_slow: true,
+        };
+        let Some(id) = self.watchers.id_for(request.watch_id) else {
+            return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned());
+        };
+        let watch = self.api.door.watch(&self.context, wanted);
+        let watch = watch.map_err(|error| match error {
+            DoorError::Denied(denied) => error::as_cancel_reason(&error::of_denied(&denied)),
+            other => text(error::of_door(other)),
+        })?;
+        let manner = Manner { previous: request.prev_kv, fragment: request.fragment };
+        self.watchers.insert(id, watch, manner);
+        Ok(id)
+    }
+
+    /// Converts a message of a watch to answers.
+    fn forward(&mut self, id: i64, message: WatchMessage) {
+        if self.watchers.manner(id).is_none() {
+            return;
+        }
+        match message {
+            WatchMessage::Changes(changes) => self.send_changes(id, &[changes]),
+            WatchMessage::Progress { revision } => {
+                self.push(WatchResponse { watch_id: id, ..self.answer_at(revision) });
+            }
+            WatchMessage::Compacted { compact_revision } => {
+                self.watchers.remove(id);
+                // As in etcd, the header has no revision here.
+                self.push(WatchResponse {
+                    watch_id: id,
+                    canceled: true,
+                    compact_revision: signed(compact_revision),
+                    ..self.answer_at(0)
+                });
+            }
+            WatchMessage::Cancelled { reason, .. } => {
+                self.watchers.remove(id);
+                let reason = match reason {
+                    CancelReason::Slow => {
+                        "etcdserver: watch canceled: the client is too slow".to_owned()
+                    }
+                    CancelReason::ShuttingDown => "etcdserver: server stopped".to_owned(),
+                    CancelReason::StoreReplaced => {
+                        "etcdserver: watch canceled: the store was replaced by an older one"
+                            .to_owned()
+                    }
+                    CancelReason::NotPermitted => {
+                        error::as_cancel_reason(&error::permission_denied())
+                    }
+                };
+                self.push(WatchResponse {
+                    watch_id: id,
+                    canceled: true,
+                    cancel_reason: reason,
+                    ..self.answer()
+                });
+            }
+        }
+    }
+
+    fn send_changes(&mut self, id: i64, changes: &[WatchedRevision]) {
+        let Some(last) = changes.last() else { return };
+        let Some(Manner { previous, fragment }) = self.watchers.manner(id) else { return };
+        let encode = |event: &Event| encoded_event(event, previous);
+        let events = changes.iter().flat_map(|revision| revision.encoded_events(previous, encode));
+        let events = events.collect();
+        // As in etcd, the revision in headers never decreases, even for old changes: some clients
+        // would assume that the store was restored to an older state.
+        let revision = last.revision().max(self.sent_revision.cast_unsigned());
+        let head = WatchResponse { watch_id: id, ..self.answer_at(revision) };
+        let answer = WatchAnswer { head, events };
+        if fragment {
+            self.answers.extend(fragments(answer, MESSAGE_BYTES_MAX));
+        } else {
+            self.answers.push_back(answer);
+        }
+    }
+
+    /// Answers a progress request if all watchers have sent everything up to some revision;
+    /// otherwise this is tried again later.
+    fn send_progress(&mut self) {
+        self.progress_check = None;
+        if self.watchers.count() == 0 {
+            self.push(WatchResponse { watch_id: NO_WATCHER, ..self.answer() });
+            return;
+        }
+        // The order matters, see `WatchPosition`. The revision must not be lower than one that was
+        // already sent.
+        let revision = self.api.door.watched_revision();
+        let is_sent =
+            self.watchers.have_returned(revision) && signed(revision) >= self.sent_revision;
+        let sent = is_sent.then_some(revision);
+        let buggify = self.api.door.buggify();
+        match sabotage::sent_revision(buggify, sent, || self.api.revision()) {
+            Some(revision) => {
+                self.push(WatchResponse { watch_id: NO_WATCHER, ..self.answer_at(revision) });
+            }
+            None => {
+                self.progress_check = Some(Box::pin(mainstay_world::sleep(PROGRESS_CHECK)));
+            }
+        }
+    }
+
+    fn push(&mut self, head: WatchResponse) {
+        self.answers.push_back(WatchAnswer { head, events: Vec::new() });
+    }
+
+    fn answer(&self) -> WatchResponse {
+        self.answer_at(self.api.revision().max(self.api.door.acknowledged_revision()))
+    }
+
+    fn answer_at(&self, revision: u64) -> WatchResponse {
+        WatchResponse { header: Some(self.api.header_at(revision)), ..WatchResponse::default() }
+    }
+}
+
+/// Whether a range contains no keys.
+fn is_empty(range: &KeyRange) -> bool {
+    match &range.end {
+        RangeEnd::Before(end) => *end <= range.start,
+        RangeEnd::Single | RangeEnd::Unbounded => false,
+    }
+}
+
+/// Splits an answer into answers of less than `bytes_max` bytes with at least one event each.
+fn fragments(answer: WatchAnswer, bytes_max: usize) -> Vec<WatchAnswer> {
+    let WatchAnswer { head, events } = answer;
+    // The flag that more follows takes two bytes.
+    let head_bytes = head.encoded_len() + 2;
+    let mut fragments = Vec::new();
+    let (mut part, mut bytes) = (Vec::new(), head_bytes);
+    for event in events {
+        if !part.is_empty() && bytes + event.len() >= bytes_max {
+            let head = WatchResponse { fragment: true, ..head.clone() };
+            fragments.push(WatchAnswer { head, events: std::mem::take(&mut part) });
+            bytes = head_bytes;
+        }
+        bytes += event.len();
+        part.push(event);
+    }
+    fragments.push(WatchAnswer { head, events: part });
+    fragments
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn answer(event_sizes: &[usize]) -> WatchAnswer {
+        let event = |(at, size): (u8, &usize)| Bytes::from(vec![at; *size]);
+        let head = WatchResponse { watch_id: 3, ..WatchResponse::default() };
+        WatchAnswer { head, events: (0..).zip(event_sizes).map(event).collect() }
+    }
+
+    #[test]
+    fn fragments_hold_all_events_in_order_and_stay_small() {
+        let whole = answer(&[10, 400, 20, 300, 900, 5, 5, 2_000, 1]);
+        let parts = fragments(whole.clone(), 1_000);
+        let together: Vec<Bytes> = parts.iter().flat_map(|part| part.events.clone()).collect();
+        assert_eq!(together, whole.events);
+        let (last, others) = parts.split_last().expect("there is one");
+        assert!(!last.head.fragment && others.iter().all(|part| part.head.fragment));
+        for WatchAnswer { head, events } in &parts {
+            assert_eq!(head.watch_id, 3);
+            let bytes = head.encoded_len() + events.iter().map(Bytes::len).sum::<usize>();
+            assert!(bytes < 1_000 || events.len() == 1, "{bytes} bytes");
+        }
+    }
+
+    #[test]
+    fn an_answer_within_the_limit_is_not_split() {
+        let parts = fragments(answer(&[10, 10]), 1_000);
+        assert_eq!(parts.len(), 1);
+        assert!(!parts[0].head.fragment);
+    }
+
+    #[test]
+    fn a_range_that_ends_where_it_starts_is_empty() {
+        let range =
+            |end: &'static [u8]| key_range(Bytes::from_static(b"b"), Bytes::from_static(end));
+        assert!(is_empty(&range(b"b")) && is_empty(&range(b"a")));
+        assert!(!is_empty(&range(b"c")) && !is_empty(&range(b"")) && !is_empty(&range(b"\0")));
+    }
+}

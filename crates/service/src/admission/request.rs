@@ -1,0 +1,66 @@
+//! What the entrance knows about a request: who sends it, and what it costs.
+
+use std::net::IpAddr;
+
+use crate::{
+    admission::cost::Cost,
+    auth::{authorizer::Caller, rules::Access},
+    context::{Priority, RequestContext},
+};
+
+/// The largest urgent write. A larger one, such as a step of an import, would hold the others up.
+const URGENT_BYTES_MAX: usize = 64 * 1024;
+
+/// A request at the entrance.
+#[derive(Debug)]
+pub(crate) struct Request<'a> {
+    pub(super) context: &'a RequestContext,
+    pub(super) access: Access<'a>,
+    pub(super) cost: Cost,
+    /// The verified user. A name that is merely claimed must not spend that user's rate.
+    pub(super) user: Option<&'a str>,
+    /// A hash of the user, or else of the address without its port; the same on every node.
+    pub(super) client: u64,
+}
+
+impl<'a> Request<'a> {
+    pub(crate) fn new(
+        context: &'a RequestContext,
+        caller: Option<&'a Caller>,
+        access: Access<'a>,
+        cost: Cost,
+    ) -> Self {
+        let user = match caller {
+            Some(Caller::User(rights)) => Some(rights.user.as_str()),
+            Some(Caller::Anybody) | None => None,
+        };
+        let client = match (user, context.client.ip().to_canonical()) {
+            // The highest bit keeps users and addresses apart.
+            (Some(user), _) => hash(user.as_bytes()) | (1 << 63),
+            (None, IpAddr::V4(address)) => hash(&address.octets()) >> 1,
+            (None, IpAddr::V6(address)) => hash(&address.octets()) >> 1,
+        };
+        Self { context, access, cost, user, client }
+    }
+
+    pub(super) fn is_urgent(&self) -> bool {
+        self.context.priority == Priority::Urgent && self.cost.bytes() <= URGENT_BYTES_MAX
+    }
+
+    /// The percentage of the memory limit from which this request is shed; `None` for writes that
+    /// do not grow the store, since they may free memory.
+    pub(super) fn shed_from(&self) -> Option<u64> {
+        match (self.context.priority, self.cost) {
+            (_, Cost::Write { grows: false, .. }) => None,
+            (Priority::Scan, _) => Some(85),
+            _ => Some(95),
+        }
+    }
+}
+
+/// FNV-1a, with the high bits folded into the low ones, by which a rollout selects clients.
+fn hash(bytes: &[u8]) -> u64 {
+    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+    let hash = bytes.iter().fold(0xcbf2_9ce4_8422_2325, step);
+    hash ^ (hash >> 32)
+}

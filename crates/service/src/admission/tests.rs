@@ -1,0 +1,252 @@
+//! Tests of the entrance, on a paused clock and without a cluster.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use mainstay_kv::KeyRange;
+use mainstay_world::Buggify;
+
+use crate::{
+    Access, Identity, Limits, Listener, Priority, RequestContext,
+    admission::{protection::tests::protection, *},
+};
+
+const PUT: Cost = Cost::Write { bytes: 10, grows: true };
+const TIMEOUT: Duration = Duration::from_secs(4);
+const MIB: u64 = 1 << 20;
+
+#[derive(Clone, Copy)]
+struct Asked {
+    host: u8,
+    user: Option<&'static str>,
+    key: &'static str,
+    priority: Priority,
+    listener: Listener,
+    cost: Cost,
+}
+
+const WRITE: Asked = Asked {
+    host: 1,
+    user: None,
+    key: "k",
+    priority: Priority::Write,
+    listener: Listener::Native,
+    cost: PUT,
+};
+/// It takes more than 256 places.
+const LARGE: Asked = Asked { cost: Cost::Write { bytes: 1 << 20, grows: true }, ..WRITE };
+const OTHER: Asked = Asked { host: 2, ..WRITE };
+const URGENT: Asked = Asked { priority: Priority::Urgent, ..WRITE };
+const READ: Asked = Asked { priority: Priority::Read, cost: Cost::Read, ..WRITE };
+const SCAN: Asked = Asked { priority: Priority::Scan, ..READ };
+
+fn entrance(settings: &str) -> Entrance {
+    let admission = Admission::new(Limits { writes_max: 8, ..Limits::default() });
+    let entrance = Entrance::new(Arc::new(admission), Sabotage(Buggify::none()));
+    entrance.protect(protection(settings).expect("are valid"));
+    entrance
+}
+
+impl Entrance {
+    async fn ask(&self, asked: Asked) -> Result<Pass<'_>, DoorError> {
+        let (client, deadline) =
+            (SocketAddr::from(([127, 0, 0, asked.host], 1)), Instant::now() + TIMEOUT);
+        let mut context =
+            RequestContext::new(Identity::Anonymous, client, deadline, asked.priority);
+        context.listener = asked.listener;
+        let caller = asked.user.map(|user| Caller::for_tests(user, 2));
+        let range = KeyRange::key(Bytes::from(asked.key));
+        let request = Request::new(&context, caller.as_ref(), Access::Read(&range), asked.cost);
+        let mut pass = self.pass(&request);
+        self.admit(&request, &mut pass).await.map(|()| pass)
+    }
+
+    /// The limit that refuses the request.
+    async fn refusal(&self, asked: Asked) -> Option<Limit> {
+        match self.ask(asked).await.err()? {
+            DoorError::Overloaded { limit, .. } => Some(limit),
+            other => panic!("{other}"),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_waits_for_half_of_its_timeout_and_leaks_no_place() {
+    let (entrance, began) = (entrance("concurrency=1"), Instant::now());
+    let running = entrance.ask(WRITE).await.expect("has room");
+    assert_eq!(entrance.refusal(OTHER).await, Some(Limit::Concurrency));
+    assert_eq!(began.elapsed(), TIMEOUT / 2);
+    world::timeout(TIMEOUT / 4, entrance.ask(OTHER)).await.expect_err("the client goes away");
+    let (next, ()) = tokio::join!(entrance.refusal(OTHER), async { drop(running) });
+    assert_eq!(next, None);
+    assert_eq!(entrance.load().writes, Compartment { places: 1, ..Compartment::default() });
+}
+
+#[tokio::test(start_paused = true)]
+async fn urgent_writes_and_reads_pass_writes_that_fill_every_limit() {
+    let entrance = entrance("concurrency=8 node_rate=9");
+    let mut running = Vec::new();
+    for _write in 0..8 {
+        running.push(entrance.ask(WRITE).await.expect("has room"));
+    }
+    assert_eq!(entrance.refusal(WRITE).await, Some(Limit::Writes));
+    assert_eq!(entrance.refusal(READ).await, None);
+    assert!(entrance.ask(URGENT).await.expect("has a reserve").is_urgent);
+    let import = Asked { cost: Cost::Write { bytes: 1 << 20, grows: true }, ..URGENT };
+    assert_eq!(entrance.refusal(import).await, Some(Limit::Writes));
+    entrance.protect(protection("rollout.lanes=off").expect("is valid"));
+    assert_eq!(entrance.refusal(URGENT).await, Some(Limit::Writes));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_is_held_to_a_share_only_if_one_is_set() {
+    let entrance = entrance("");
+    let _running = entrance.ask(LARGE).await.expect("has room");
+    assert_eq!(entrance.refusal(OTHER).await, None);
+    entrance.upkeep(Sizes::default(), None);
+    assert_eq!(entrance.refusal(WRITE).await, None);
+    entrance.protect(protection("client_concurrency=256").expect("is valid"));
+    assert_eq!(entrance.refusal(WRITE).await, Some(Limit::ClientConcurrency));
+    assert_eq!(entrance.refusal(OTHER).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_client_cannot_fill_the_wait_queue() {
+    let entrance = Arc::new(entrance("concurrency=1"));
+    let running = entrance.ask(WRITE).await.expect("has room");
+    for _write in 0..20 {
+        let entrance = Arc::clone(&entrance);
+        world::spawn(async move { entrance.refusal(WRITE).await });
+    }
+    world::sleep(TIMEOUT / 4).await;
+    assert_eq!(entrance.load().writes.waiting, 5);
+    assert_eq!(tokio::join!(entrance.refusal(OTHER), async { drop(running) }).0, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_slightly_above_its_rate_is_slowed_down_to_it() {
+    let (entrance, began) = (entrance("client_rate=100"), Instant::now());
+    for _request in 0..300 {
+        assert_eq!(entrance.refusal(WRITE).await, None);
+    }
+    assert_eq!(began.elapsed(), Duration::from_secs(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_retries_at_once_gets_its_refusals_slowly() {
+    let (entrance, began) = (entrance("client_rate=1"), Instant::now());
+    for _request in 0..600 {
+        entrance.refusal(WRITE).await;
+    }
+    assert!(began.elapsed() >= Duration::from_millis(1_950), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_rate_refuses_its_own_requests_and_names_its_setting() {
+    let (ann, root) = (Asked { user: Some("ann"), ..WRITE }, Asked { user: Some("root"), ..WRITE });
+    for (key, limited, spared) in [
+        ("client_rate", WRITE, OTHER),
+        ("client_rate", ann, root),
+        ("user_rate.ann", ann, WRITE),
+        ("prefix_rate.jobs/", Asked { key: "jobs/1", ..WRITE }, WRITE),
+        ("node_rate", WRITE, URGENT),
+    ] {
+        let entrance = entrance(&format!("{key}=1 user_rate.root=off"));
+        assert_eq!(entrance.refusal(limited).await, None);
+        let refusal = entrance.ask(limited).await.expect_err(key).to_string();
+        let end = format!("protection.{key}); nothing was done: retry after 1000 ms");
+        assert!(refusal.ends_with(&end), "{refusal}");
+        assert_eq!(entrance.refusal(spared).await, None, "{key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn scans_are_shed_first_and_writes_that_free_memory_never() {
+    let entrance = entrance("memory_bytes=100MiB");
+    let delete = Asked { cost: Cost::Write { bytes: 0, grows: false }, ..WRITE };
+    let large = Asked { cost: Cost::Write { bytes: 8 << 20, grows: true }, ..WRITE };
+    for (used_mib, shed) in [(84, 0), (86, 1), (90, 2), (96, 4), (200, 4), (50, 0)] {
+        entrance.upkeep(Sizes { resident: used_mib * MIB, stored: 0 }, None);
+        for (at, asked) in [SCAN, large, READ, WRITE, delete, URGENT].into_iter().enumerate() {
+            let expected = (at < shed).then_some(Limit::Memory);
+            assert_eq!(entrance.refusal(asked).await, expected, "{used_mib} MiB, request {at}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollout_enforces_for_some_clients_and_listeners_and_counts_the_others() {
+    let entrance = entrance("memory_bytes=1MiB rollout.memory=25% rollout.memory.etcd=off");
+    entrance.upkeep(Sizes { resident: MIB, stored: 0 }, None);
+    for host in 0..200 {
+        let etcd = Asked { host, listener: Listener::Etcd, ..WRITE };
+        assert_eq!(entrance.refusal(etcd).await, None);
+        entrance.refusal(Asked { host, ..WRITE }).await;
+    }
+    let counts = entrance.load().limits[Limit::Memory as usize];
+    assert!((35..=65).contains(&counts.refused), "{counts:?}");
+    assert_eq!(counts.refused + counts.observed, 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standing_queue_of_proposals_lowers_the_places_for_writes_until_it_is_gone() {
+    let entrance = entrance("");
+    for (delay, places) in [(Some(2 * QUEUE_DELAY_TARGET), 256), (None, 4_096)] {
+        for _upkeep in 0..70 {
+            world::sleep(Duration::from_millis(100)).await;
+            entrance.upkeep(Sizes::default(), delay);
+        }
+        assert_eq!(entrance.load().writes.places, places);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_client_is_not_delayed_however_slow_light_clients_become() {
+    let entrance = entrance("");
+    for (writes, read_ms) in [(0, 1)].into_iter().chain([(200, 10); 10]) {
+        for host in 2..14 {
+            let _running = entrance.ask(Asked { host, ..READ }).await.expect("has room");
+            world::sleep(Duration::from_millis(read_ms)).await;
+        }
+        for _write in 0..writes {
+            let _running = entrance.ask(LARGE).await.expect("has room");
+            assert_eq!(entrance.refusal(WRITE).await, None);
+        }
+        entrance.upkeep(Sizes::default(), None);
+    }
+    assert!(entrance.load().limits.iter().all(|counts| counts.delayed == 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_light_client_beside_a_saturating_one_is_never_refused_and_waits_less() {
+    const COMMIT: Duration = Duration::from_millis(10);
+    let entrance = Arc::new(entrance("concurrency=2"));
+    let end = Instant::now() + 200 * COMMIT;
+    // Returns the longest wait of the requests that were admitted, and the number of refusals.
+    let connection = |asked| {
+        let entrance = Arc::clone(&entrance);
+        world::spawn(async move {
+            let (mut longest, mut refused) = (Duration::ZERO, 0);
+            while Instant::now() < end {
+                let began = Instant::now();
+                let running = entrance.ask(asked).await;
+                match running {
+                    Ok(_) => longest = longest.max(began.elapsed()),
+                    Err(_) => refused += 1,
+                }
+                world::sleep(COMMIT).await;
+            }
+            (longest, refused)
+        })
+    };
+    let busy: Vec<_> = (0..20).map(|_connection| connection(WRITE)).collect();
+    let (light_wait, light_refused) = connection(OTHER).await.expect("ends");
+    let (mut busy_wait, mut busy_refused) = (Duration::ZERO, 0);
+    for connection in busy {
+        let (wait, refused) = connection.await.expect("ends");
+        (busy_wait, busy_refused) = (busy_wait.max(wait), busy_refused + refused);
+    }
+    assert!(busy_refused > 0, "the node was saturated");
+    assert_eq!(light_refused, 0);
+    assert!(light_wait <= COMMIT && light_wait < busy_wait, "{light_wait:?}, {busy_wait:?}");
+}

@@ -1,0 +1,400 @@
+//! Authenticates and authorizes requests against the users and roles of this node's store.
+//!
+//! While authentication is disabled, that is one atomic load. Otherwise verified tokens and the
+//! merged permissions of users are remembered until the auth revision changes, so a check is two
+//! look-ups.
+//!
+//! This node may not have applied a change of permissions yet. So a request that seems to be denied
+//! is checked again after the node has caught up with the leader. A write is proposed with the auth
+//! revision of its check, which `apply` verifies; a linearizable read is checked after its read
+//! index.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError, RwLock, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use mainstay_consensus::Consensus;
+use mainstay_kv::Auth;
+use mainstay_world::{Buggify, Instant, Worker, timeout, wall_clock_ms, whole_ms};
+use tokio::sync::watch;
+
+use crate::{
+    auth::{
+        passwords::{Attempt, Passwords},
+        rules::{Access, Denied, Leases, Rights},
+        tokens::{Claims, Renewals, TokenId, TokenPolicy},
+    },
+    context::{Identity, RequestContext},
+    error::DoorError,
+    sabotage::Sabotage,
+};
+
+/// The auth revision of a proposal without a user: any value but 0, which marks the cluster's own
+/// proposals.
+const WITHOUT_USER: u64 = 1;
+
+/// The most verified tokens that are cached.
+const TOKENS_MAX: usize = 10_000;
+
+/// Logins that may wait for the signature of their JWT.
+const SIGNATURES_MAX: usize = 1_024;
+
+/// How long a node that has not heard from the leader keeps serving requests that need no leader.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(60);
+
+/// How often the node checks whether it is cut off.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The permissions as this node knows them.
+pub(crate) struct Permissions {
+    consensus: Consensus,
+    sabotage: Sabotage,
+    known: RwLock<Arc<Known>>,
+    pub(crate) passwords: Passwords,
+    pub(crate) policy: OnceLock<TokenPolicy>,
+    /// Unlike [`Known`], they outlast changes of permissions.
+    renewals: Mutex<Renewals>,
+    /// Whether clients without a user may call etcd's `MemberList`.
+    pub(crate) is_member_list_public: AtomicBool,
+    /// Signs JWTs: with RSA that takes milliseconds.
+    signer: Worker,
+    /// Whether this node has been unable to confirm its permissions for too long.
+    is_cut_off: AtomicBool,
+}
+
+/// The cache of rights and verified tokens for one auth revision.
+#[derive(Default)]
+struct Known {
+    auth: Arc<Auth>,
+    users: RwLock<BTreeMap<String, Arc<Rights>>>,
+    tokens: RwLock<BTreeMap<TokenId, VerifiedToken>>,
+}
+
+#[derive(Clone)]
+struct VerifiedToken {
+    token: Bytes,
+    /// When the token expires or is due for renewal.
+    until_ms: u64,
+    rights: Arc<Rights>,
+}
+
+/// Who makes a request.
+#[derive(Debug, Clone)]
+pub(crate) enum Caller {
+    /// Anybody, while authentication is disabled.
+    Anybody,
+    /// A verified user.
+    User(Arc<Rights>),
+}
+
+impl Caller {
+    /// The auth revision of the check.
+    pub(crate) fn auth_revision(&self) -> u64 {
+        match self {
+            Self::Anybody => WITHOUT_USER,
+            Self::User(rights) => rights.auth_revision,
+        }
+    }
+
+    /// Principal and auth revision for a proposal.
+    pub(crate) fn signature(&self) -> (String, u64) {
+        match self {
+            Self::Anybody => (String::new(), WITHOUT_USER),
+            Self::User(rights) => (rights.user.clone(), rights.auth_revision),
+        }
+    }
+
+    /// A user without permissions.
+    #[cfg(test)]
+    pub(crate) fn for_tests(user: &str, auth_revision: u64) -> Self {
+        Self::User(Arc::new(Rights {
+            user: user.to_owned(),
+            stored: mainstay_kv::auth::User::default(),
+            grants: mainstay_kv::Grants::default(),
+            auth_revision,
+        }))
+    }
+}
+
+impl Permissions {
+    pub(crate) fn new(consensus: Consensus, buggify: Buggify) -> Self {
+        Self {
+            consensus,
+            sabotage: Sabotage(buggify),
+            known: RwLock::default(),
+            passwords: Passwords::new(),
+            policy: OnceLock::new(),
+            renewals: Mutex::default(),
+            is_member_list_public: AtomicBool::new(false),
+            signer: Worker::new("tokens", SIGNATURES_MAX),
+            is_cut_off: AtomicBool::new(false),
+        }
+    }
+
+    /// Principal and auth revision for a proposal of `caller`.
+    pub(crate) fn signature(&self, caller: &Caller) -> (String, u64) {
+        let (principal, auth_revision) = caller.signature();
+        (principal, self.sabotage.auth_revision(auth_revision))
+    }
+
+    /// Checks a request against the permissions that this node knows.
+    pub(crate) fn check_request(
+        &self,
+        context: &RequestContext,
+        access: Access<'_>,
+    ) -> Result<Caller, Denied> {
+        if self.consensus.auth_in_force() == 0 {
+            return Ok(Caller::Anybody);
+        }
+        self.check_user(context, access)
+    }
+
+    /// As [`Self::check_request`]; a denied request is checked again once this node has caught up.
+    pub(crate) async fn admit(
+        &self,
+        context: &RequestContext,
+        access: Access<'_>,
+    ) -> Result<Caller, Denied> {
+        match self.check_request(context, access) {
+            Ok(caller) => Ok(caller),
+            // Boxed: rare, and it keeps the futures of requests small.
+            Err(_denied) => Box::pin(self.admit_again(context, access)).await,
+        }
+    }
+
+    /// Waits until this node knows all permissions that were changed before the call.
+    pub(crate) async fn catch_up(&self, context: &RequestContext) -> Result<(), DoorError> {
+        self.consensus.read_index(context.deadline).await.map_err(DoorError::from)
+    }
+
+    async fn admit_again(
+        &self,
+        context: &RequestContext,
+        access: Access<'_>,
+    ) -> Result<Caller, Denied> {
+        // Without a quorum the password is checked against this node's copy, as a cached one is:
+        // that is when operators need the status most.
+        let _caught_up = self.catch_up(context).await;
+        if let Identity::Password { user, password } = &context.identity {
+            let (auth, connection) = (self.auth(), context.client);
+            let attempt = Attempt { connection, name: user, user: auth.user(user), password };
+            self.passwords.check(attempt, context.patience(Instant::now())).await?;
+        }
+        self.check_request(context, access)
+    }
+
+    /// Refuses a request that is answered without the leader if this node has been cut off for too
+    /// long.
+    pub(crate) fn check_freshness(&self) -> Result<(), Denied> {
+        if self.is_cut_off.load(Ordering::Relaxed) { Err(Denied::CutOff) } else { Ok(()) }
+    }
+
+    /// Logs a user in; returns its token.
+    pub(crate) async fn log_in(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        password: &mainstay_kv::auth::Secret,
+    ) -> Result<Bytes, DoorError> {
+        self.catch_up(context).await?;
+        let auth = self.auth();
+        if !auth.is_enabled() {
+            return Err(DoorError::AuthDisabled);
+        }
+        let user = auth.user(name);
+        let attempt = Attempt { connection: context.client, name, user, password };
+        self.passwords.check(attempt, context.patience(Instant::now())).await?;
+        let login_revision = user.ok_or(Denied::WrongPassword)?.login_revision();
+        let TokenPolicy { ttl, jwt } = self.policy().clone();
+        let claims = Claims { user: name.to_owned(), login_revision, ends_ms: end_after(ttl) };
+        let Some(key) = jwt else { return Ok(claims.renewable(true).sign(&auth)) };
+        let signed = self.signer.run(move || claims.sign_jwt(&auth, &*key)).await;
+        Ok(signed.ok().flatten().ok_or(Denied::Busy)?)
+    }
+
+    /// A simple token with a fixed expiry for a verified user; `None` while authentication is disabled.
+    pub(crate) fn token_of(&self, caller: &Caller, ttl: Duration) -> Option<Bytes> {
+        let Caller::User(rights) = caller else { return None };
+        let (user, login_revision) = (rights.user.clone(), rights.stored.login_revision());
+        Some(
+            Claims { user, login_revision, ends_ms: end_after(ttl) }
+                .renewable(false)
+                .sign(&self.auth()),
+        )
+    }
+
+    fn policy(&self) -> &TokenPolicy {
+        static DEFAULT: TokenPolicy = TokenPolicy::DEFAULT;
+        self.policy.get().unwrap_or(&DEFAULT)
+    }
+
+    /// Whether a caller that was checked before still has `access`; returns it with its present
+    /// rights. Changed credentials invalidate the caller, as they do its tokens.
+    pub(crate) fn check_again(&self, caller: &Caller, access: Access<'_>) -> Option<Caller> {
+        let known = self.known();
+        if !known.auth.is_enabled() {
+            return Some(Caller::Anybody);
+        }
+        let Caller::User(before) = caller else { return None };
+        let rights = known.rights(&before.user)?;
+        let is_same = rights.stored.login_revision() == before.stored.login_revision();
+        (is_same && rights.allow(access, &self.consensus)).then_some(Caller::User(rights))
+    }
+
+    /// The name of the user, for records; unverified and so possibly empty.
+    pub(crate) fn name_of(&self, identity: &Identity) -> String {
+        match identity {
+            Identity::Anonymous => String::new(),
+            Identity::Certificate(user) | Identity::Password { user, .. } => (**user).to_owned(),
+            Identity::Token(token) => self
+                .policy()
+                .verify(&self.auth(), token)
+                .map_or_else(String::new, |claims| claims.user),
+        }
+    }
+
+    fn check_user(&self, context: &RequestContext, access: Access<'_>) -> Result<Caller, Denied> {
+        let known = self.known();
+        if !known.auth.is_enabled() {
+            return Ok(Caller::Anybody);
+        }
+        let rights = match &context.identity {
+            Identity::Anonymous => return Err(Denied::NoUser),
+            Identity::Token(token) => known.of_token(self.policy(), &self.renewals, token)?,
+            Identity::Certificate(user) => known
+                .rights(user)
+                .ok_or_else(|| Denied::NotPermitted { user: (**user).to_owned() })?,
+            Identity::Password { user, password } => known
+                .rights(user)
+                .filter(|rights| {
+                    let (connection, stored) = (context.client, Some(&rights.stored));
+                    self.passwords.is_known(Attempt {
+                        connection,
+                        name: user,
+                        user: stored,
+                        password,
+                    })
+                })
+                .ok_or(Denied::WrongPassword)?,
+        };
+        if rights.allow(access, &self.consensus) {
+            Ok(Caller::User(rights))
+        } else {
+            Err(Denied::NotPermitted { user: rights.user.clone() })
+        }
+    }
+
+    /// The users and roles as applied by this node.
+    fn auth(&self) -> Arc<Auth> {
+        self.consensus.read(|store| Arc::clone(store.auth()))
+    }
+
+    /// The cache for the present auth revision.
+    fn known(&self) -> Arc<Known> {
+        let in_force = self.consensus.auth_in_force();
+        let known = Arc::clone(&self.known.read().unwrap_or_else(PoisonError::into_inner));
+        let is_current = self.sabotage.is_current(known.auth.revision() == in_force);
+        if known.auth.is_enabled() && is_current {
+            return known;
+        }
+        let next = Arc::new(Known { auth: self.auth(), ..Known::default() });
+        *self.known.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&next);
+        next
+    }
+}
+
+/// The wall clock `ttl` from now.
+fn end_after(ttl: Duration) -> u64 {
+    wall_clock_ms().saturating_add(whole_ms(ttl))
+}
+
+/// Marks the node as cut off when its permissions may have been outdated for too long. Ends with
+/// the door or with consensus.
+pub(crate) async fn look_after(permissions: Weak<Permissions>, mut changes: watch::Receiver<u64>) {
+    let mut fresh_at = Instant::now();
+    while let Some(known) = permissions.upgrade() {
+        let is_enabled = *changes.borrow_and_update() != 0;
+        let is_fresh = known.consensus.staleness().is_some_and(|age| age < CUT_OFF_AFTER);
+        if is_fresh || !is_enabled {
+            fresh_at = Instant::now();
+        }
+        known.is_cut_off.store(fresh_at.elapsed() >= CUT_OFF_AFTER, Ordering::Relaxed);
+        drop(known);
+        let changed = if is_enabled {
+            timeout(LOOK_INTERVAL, changes.changed()).await.unwrap_or(Ok(()))
+        } else {
+            changes.changed().await
+        };
+        if changed.is_err() {
+            return;
+        }
+    }
+}
+
+impl Known {
+    /// The rights of a user; `None` if it does not exist.
+    fn rights(&self, user: &str) -> Option<Arc<Rights>> {
+        let users = self.users.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some(rights) = users.get(user) {
+            return Some(Arc::clone(rights));
+        }
+        drop(users);
+        let rights = Arc::new(Rights {
+            user: user.to_owned(),
+            stored: self.auth.user(user)?.clone(),
+            grants: self.auth.grants(user)?,
+            auth_revision: self.auth.revision(),
+        });
+        let mut users = self.users.write().unwrap_or_else(PoisonError::into_inner);
+        users.insert(user.to_owned(), Arc::clone(&rights));
+        Some(rights)
+    }
+
+    fn of_token(
+        &self,
+        policy: &TokenPolicy,
+        renewals: &Mutex<Renewals>,
+        token: &Bytes,
+    ) -> Result<Arc<Rights>, Denied> {
+        let id: TokenId = *token.last_chunk().ok_or(Denied::InvalidToken)?;
+        let now_ms = wall_clock_ms();
+        let tokens = self.tokens.read().unwrap_or_else(PoisonError::into_inner);
+        let is_current = |known: &&VerifiedToken| known.token == *token && now_ms < known.until_ms;
+        if let Some(verified) = tokens.get(&id).filter(is_current) {
+            return Ok(Arc::clone(&verified.rights));
+        }
+        drop(tokens);
+        let claims = policy.verify(&self.auth, token).ok_or(Denied::InvalidToken)?;
+        let rights = self
+            .rights(&claims.user)
+            .filter(|rights| rights.stored.login_revision() == claims.login_revision)
+            .ok_or(Denied::InvalidToken)?;
+        let until_ms = if claims.is_renewable() {
+            let mut renewals = renewals.lock().unwrap_or_else(PoisonError::into_inner);
+            renewals.renew(id, claims.ends_ms, whole_ms(policy.ttl), now_ms)
+        } else {
+            (now_ms < claims.ends_ms).then_some(claims.ends_ms)
+        };
+        let until_ms = until_ms.ok_or(Denied::InvalidToken)?;
+        let mut tokens = self.tokens.write().unwrap_or_else(PoisonError::into_inner);
+        if tokens.len() >= TOKENS_MAX {
+            tokens.clear();
+        }
+        // A copy, because the header shares the read buffer of the connection.
+        let token = Bytes::copy_from_slice(token);
+        tokens.insert(id, VerifiedToken { token, until_ms, rights: Arc::clone(&rights) });
+        Ok(rights)
+    }
+}
+
+impl Leases for Consensus {
+    fn every_key(&self, lease: u64, holds: &dyn Fn(&[u8]) -> bool) -> bool {
+        self.read(|store| store.lease_keys(lease).all(holds))
+    }
+}

@@ -1,0 +1,182 @@
+//! The rules of authorization: which permissions an operation needs.
+//!
+//! An operation is checked for everything that it accesses: the operations nested in a transaction,
+//! its compares, the previous values that an answer includes, the lease that a key is attached to,
+//! and the keys of a lease. The rules are etcd's, and stricter where etcd omits a check:
+//! `docs/security.md` shows them for every call.
+//!
+//! Who the client is, and when a check has to be repeated, is decided in
+//! [`permissions`](crate::auth::authorizer).
+
+use std::time::Duration;
+
+use mainstay_kv::{
+    Command, Delete, Grants, KeyRange, Operation, Put, Txn, auth::User as StoredUser,
+};
+
+/// Lease ids from here on belong to the cluster, such as those of etcd's alarms. etcd's clients
+/// would call them negative, and never ask for them.
+const RESERVED_LEASES: u64 = 1 << 63;
+
+/// What a request accesses.
+#[derive(Debug, Clone, Copy)]
+pub enum Access<'a> {
+    /// Everything that a command reads and writes.
+    Run(&'a Command),
+    /// Everything that a transaction reads.
+    Txn(&'a Txn),
+    /// Reads or watches keys.
+    Read(&'a KeyRange),
+    /// Reads a lease.
+    Lease {
+        /// The lease.
+        id: u64,
+        /// Whether the answer names its keys.
+        with_keys: bool,
+    },
+    /// Renews a lease.
+    KeepAlive(u64),
+    /// Lists all leases.
+    Leases,
+    /// Reads the state of the cluster or of a node.
+    Status,
+    /// Reads which roles a user has.
+    User(&'a str),
+    /// Reads which permissions a role has.
+    Role(&'a str),
+    /// Everything else: members, leadership, settings, snapshots, alarms, users.
+    Administer,
+}
+
+/// Why an access was denied. Nothing was done.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Denied {
+    /// The client did not identify itself.
+    #[error("this cluster needs a user; nothing was done: log in, as with mainstay --user NAME")]
+    NoUser,
+    /// The token is unknown, has ended, or belongs to credentials that were changed.
+    #[error("the token is not valid, or no longer; nothing was done: log in again")]
+    InvalidToken,
+    /// The user or the password is wrong; the error does not reveal which.
+    #[error("there is no such user with that password; nothing was done")]
+    WrongPassword,
+    /// Too many wrong passwords in a row.
+    #[error(
+        "too many wrong passwords for this user from this address; retry after {} ms",
+        retry_after.as_millis()
+    )]
+    TooManyFailures {
+        /// The time until the next attempt is allowed.
+        retry_after: Duration,
+    },
+    /// The user lacks a permission.
+    #[error("{user:?} may not do that; nothing was done")]
+    NotPermitted {
+        /// The user.
+        user: String,
+    },
+    /// Too many passwords wait to be checked.
+    #[error("too many logins are running; retry")]
+    Busy,
+    /// The permissions changed repeatedly while the request was in flight.
+    #[error("the permissions keep changing; nothing was done: retry")]
+    Outdated,
+    /// This node has not heard from the cluster for too long to know the permissions.
+    #[error(
+        "this node is cut off from the cluster and may not know who lost a permission; ask another \
+         node"
+    )]
+    CutOff,
+}
+
+/// A verified user with its rights.
+#[derive(Debug)]
+pub(crate) struct Rights {
+    pub(crate) user: String,
+    pub(crate) stored: StoredUser,
+    pub(crate) grants: Grants,
+    /// The auth revision at which these rights are valid.
+    pub(crate) auth_revision: u64,
+}
+
+impl Rights {
+    /// Whether the user may have `access`. The keys of leases are read from `leases`.
+    pub(crate) fn allow(&self, access: Access<'_>, leases: &impl Leases) -> bool {
+        let Self { user, stored, grants, .. } = self;
+        if grants.is_root() {
+            return true;
+        }
+        match access {
+            Access::Run(command) => self.may_run(command, leases),
+            Access::Txn(txn) => self.may_txn(txn, leases),
+            Access::Read(range) => grants.may_read(range),
+            Access::Lease { id, with_keys } => {
+                !with_keys || leases.every_key(id, &|key| grants.may_read_key(key))
+            }
+            Access::KeepAlive(id) => self.may_use_lease(id, leases),
+            Access::Leases => grants.may_read(&KeyRange::all()),
+            Access::Status => true,
+            Access::User(name) => name == user,
+            Access::Role(role) => stored.has_role(role),
+            Access::Administer => false,
+        }
+    }
+
+    fn may_run(&self, command: &Command, leases: &impl Leases) -> bool {
+        match command {
+            Command::Put(put) => self.may_put(put, leases),
+            Command::Delete(delete) => self.may_delete(delete),
+            Command::Txn(txn) => self.may_txn(txn, leases),
+            // A compaction removes old versions of all keys, for all users.
+            Command::Compact { .. } => self.grants.may_write(&KeyRange::all()),
+            Command::LeaseGrant { id, .. } => *id < RESERVED_LEASES,
+            Command::LeaseRevoke { id } => self.may_use_lease(*id, leases),
+            Command::LeaseKeepAlive { ids } => ids.iter().all(|id| self.may_use_lease(*id, leases)),
+            Command::SessionOpen => true,
+            Command::Tick
+            | Command::Configure(_)
+            | Command::Replicated { .. }
+            | Command::Site(_)
+            | Command::RaiseFormat { .. }
+            | Command::Import(_)
+            | Command::Auth(_) => false,
+        }
+    }
+
+    fn may_put(&self, put: &Put, leases: &impl Leases) -> bool {
+        self.grants.may_write_key(&put.key)
+            && (!put.want_previous || self.grants.may_read_key(&put.key))
+            && put.lease.is_none_or(|lease| lease == 0 || self.may_use_lease(lease, leases))
+    }
+
+    fn may_delete(&self, delete: &Delete) -> bool {
+        self.grants.may_write(&delete.range)
+            && (!delete.want_previous || self.grants.may_read(&delete.range))
+    }
+
+    /// Both branches count, because only `apply` knows which one runs.
+    fn may_txn(&self, txn: &Txn, leases: &impl Leases) -> bool {
+        txn.compares.iter().all(|compare| self.grants.may_read(&compare.range))
+            && txn.success.iter().chain(&txn.failure).all(|operation| match operation {
+                Operation::Range(query) => self.grants.may_read(&query.range),
+                Operation::Put(put) => self.may_put(put, leases),
+                Operation::Delete(delete) => self.may_delete(delete),
+                Operation::Txn(nested) => self.may_txn(nested, leases),
+            })
+    }
+
+    /// Attaching a key to a lease, renewing it or revoking it affects all of its keys, so all of
+    /// them must be writable.
+    fn may_use_lease(&self, id: u64, leases: &impl Leases) -> bool {
+        id < RESERVED_LEASES && leases.every_key(id, &|key| self.grants.may_write_key(key))
+    }
+}
+
+/// Access to the keys of leases.
+pub(crate) trait Leases {
+    /// Whether all keys of a lease fulfil a condition; true if there is no such lease.
+    fn every_key(&self, lease: u64, holds: &dyn Fn(&[u8]) -> bool) -> bool;
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,265 @@
+//! Batching of keep-alives.
+//!
+//! A lease is renewed by a command in the log, so that an acknowledged renewal survives a change of
+//! leader. To avoid one log entry per client, the keep-alives that wait are combined into one
+//! command, up to a limit, and answered individually after it is applied. A few batches are in
+//! flight while the next one is collected.
+//!
+//! Permissions are checked before. A command has one auth revision, so keep-alives are grouped by
+//! it, not by user: ten thousand users do not need ten thousand entries.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use mainstay_kv::{Command, KeepAlive, Origin, Outcome};
+use mainstay_world::Instant;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+use crate::{
+    admission::limits::Admission,
+    auth::{
+        authorizer::Caller,
+        rules::{Access, Denied},
+    },
+    context::RequestContext,
+    error::{DoorError, limit::Limit},
+    pipeline::Writes,
+    response::Written,
+};
+
+/// The most keep-alives that wait to be proposed.
+const WAITING_MAX: usize = 16_384;
+
+/// The most keep-alives in one command.
+const BATCH_MAX: usize = 1_000;
+
+/// The most batches in flight.
+const IN_FLIGHT_MAX: usize = 4;
+
+/// How often a batch is proposed again because the permissions have changed.
+const ATTEMPTS_MAX: u32 = 10;
+
+/// The pause before a batch of unknown outcome is proposed again.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// A keep-alive that waits for its answer.
+struct Waiting {
+    context: RequestContext,
+    caller: Caller,
+    id: u64,
+    answer: oneshot::Sender<Result<Written<KeepAlive>, DoorError>>,
+}
+
+/// A handle to the batching task, which ends when all handles are dropped.
+#[derive(Clone)]
+pub(crate) struct KeepAlives {
+    waiting: mpsc::Sender<Waiting>,
+    admission: Arc<Admission>,
+}
+
+impl KeepAlives {
+    /// Starts the batching task.
+    pub(crate) fn start(writes: Arc<Writes>) -> Self {
+        let (waiting, queue) = mpsc::channel(WAITING_MAX);
+        let admission = Arc::clone(&writes.admission);
+        mainstay_world::spawn_critical("keep-alives", run(writes, queue));
+        Self { waiting, admission }
+    }
+
+    /// Renews the lease `id`; the permission of `caller` was checked already.
+    pub(crate) async fn keep_alive(
+        &self,
+        context: RequestContext,
+        caller: Caller,
+        id: u64,
+    ) -> Result<Written<KeepAlive>, DoorError> {
+        let (answer, outcome) = oneshot::channel();
+        let deadline = context.deadline;
+        if self.waiting.try_send(Waiting { context, caller, id, answer }).is_err() {
+            return Err(self.admission.tally.refuse(Limit::KeepAlives));
+        }
+        match mainstay_world::timeout(deadline.since(Instant::now()), outcome).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_dropped)) => {
+                Err(DoorError::OutcomeUnknown { why: "the node stopped while it was running" })
+            }
+            Err(_elapsed) => Err(DoorError::OutcomeUnknown { why: "the deadline passed" }),
+        }
+    }
+}
+
+async fn run(writes: Arc<Writes>, mut queue: mpsc::Receiver<Waiting>) {
+    let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+    let mut batch = Vec::new();
+    loop {
+        let Ok(place) = Arc::clone(&in_flight).acquire_owned().await else { return };
+        if queue.recv_many(&mut batch, BATCH_MAX).await == 0 {
+            return;
+        }
+        let by_revision = by_auth_revision(batch.drain(..));
+        let writes = Arc::clone(&writes);
+        mainstay_world::spawn(async move {
+            for waiting in by_revision.into_values() {
+                propose(&writes, waiting).await;
+            }
+            drop(place);
+        });
+    }
+}
+
+/// Groups keep-alives by the auth revision at which they were checked.
+fn by_auth_revision(batch: impl Iterator<Item = Waiting>) -> BTreeMap<u64, Vec<Waiting>> {
+    let mut by_revision: BTreeMap<u64, Vec<Waiting>> = BTreeMap::new();
+    for waiting in batch {
+        by_revision.entry(waiting.caller.auth_revision()).or_default().push(waiting);
+    }
+    by_revision
+}
+
+/// Proposes keep-alives as one command and answers each of them.
+async fn propose(writes: &Writes, mut waiting: Vec<Waiting>) {
+    let mut attempts = 0;
+    let written = loop {
+        let Some(context) = batch_context(&waiting) else { return };
+        let caller = waiting[0].caller.clone();
+        let ids: Vec<u64> = waiting.iter().map(|one| one.id).collect();
+        let written = until_known(context.deadline, || {
+            writes.write_as(&caller, &context, Command::LeaseKeepAlive { ids: ids.clone() })
+        });
+        match written.await {
+            Err(error) if error.is_outdated() => {
+                attempts += 1;
+                if attempts >= ATTEMPTS_MAX {
+                    break Err(Denied::Outdated.into());
+                }
+                waiting = check_again(writes, waiting).await;
+            }
+            written => break written,
+        }
+    };
+    match written {
+        Ok(written) => {
+            let Outcome::KeptAlive(kept) = &written.outcome else {
+                unreachable!("a keep-alive comes to an outcome of its own kind")
+            };
+            assert_eq!(kept.len(), waiting.len(), "keep-alives are answered one by one");
+            for (one, kept) in waiting.into_iter().zip(kept) {
+                // The client may have stopped waiting.
+                let _ = one.answer.send(Ok(written.with(*kept)));
+            }
+        }
+        Err(error) => {
+            for one in waiting {
+                writes.note("lease_keep_alive", &one.context, &Err::<(), _>(error.clone()));
+                let _ = one.answer.send(Err(error.clone()));
+            }
+        }
+    }
+}
+
+/// Checks the permissions again after they have changed, and refuses the keep-alives that have lost
+/// theirs.
+async fn check_again(writes: &Writes, waiting: Vec<Waiting>) -> Vec<Waiting> {
+    let mut allowed = Vec::with_capacity(waiting.len());
+    for one in waiting {
+        // Catch up with the change first; otherwise this node would check the old permissions.
+        let checked = match writes.permissions.catch_up(&one.context).await {
+            Ok(()) => {
+                let access = Access::KeepAlive(one.id);
+                writes.permissions.admit(&one.context, access).await.map_err(DoorError::from)
+            }
+            Err(error) => Err(error),
+        };
+        match checked {
+            Ok(caller) => allowed.push(Waiting { caller, ..one }),
+            Err(error) => drop(one.answer.send(Err(error))),
+        }
+    }
+    allowed
+}
+
+/// The context of a batch: the latest deadline, no trace, since several may be involved, and no
+/// idempotency key, since renewing a lease is idempotent.
+fn batch_context(waiting: &[Waiting]) -> Option<RequestContext> {
+    let last = waiting.iter().map(|one| &one.context).max_by_key(|context| context.deadline)?;
+    Some(RequestContext { trace_id: [0; 16], origin: Origin::Unnumbered, ..last.clone() })
+}
+
+/// Repeats a write of unknown outcome until the deadline. Renewing a lease is idempotent, and this
+/// hides a change of leader from its holder.
+async fn until_known<T, W>(deadline: Instant, write: impl Fn() -> W) -> Result<T, DoorError>
+where
+    W: Future<Output = Result<T, DoorError>>,
+{
+    loop {
+        match write().await {
+            Err(DoorError::OutcomeUnknown { .. }) if Instant::now() + PAUSE < deadline => {
+                mainstay_world::sleep(PAUSE).await;
+            }
+            written => return written,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::Cell, net::SocketAddr};
+
+    use super::*;
+    use crate::context::{Identity, Priority};
+
+    fn waiting(auth_revision: u64, id: u64, patience: Duration) -> Waiting {
+        let caller = Caller::for_tests("ann", auth_revision);
+        let (client, deadline) =
+            (SocketAddr::from(([127, 0, 0, 1], 2379)), Instant::now() + patience);
+        let context = RequestContext {
+            trace_id: [7; 16],
+            origin: Origin::Key(bytes::Bytes::from_static(b"k")),
+            ..RequestContext::new(Identity::Anonymous, client, deadline, Priority::Urgent)
+        };
+        Waiting { context, caller, id, answer: oneshot::channel().0 }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn keep_alives_are_batched_by_auth_revision_with_the_latest_deadline() {
+        let batch = [(7, 1, PAUSE), (8, 2, PAUSE), (7, 3, 2 * PAUSE)];
+        let batch = batch.map(|(revision, id, patience)| waiting(revision, id, patience));
+        let batches: Vec<_> = by_auth_revision(batch.into_iter())
+            .into_iter()
+            .map(|(revision, waiting)| {
+                let context = batch_context(&waiting).expect("somebody waits");
+                assert_eq!((context.trace_id, context.origin), ([0; 16], Origin::Unnumbered));
+                let ids: Vec<u64> = waiting.iter().map(|one| one.id).collect();
+                (revision, context.deadline.since(Instant::now()), ids)
+            })
+            .collect();
+        assert_eq!(batches, [(7, 2 * PAUSE, vec![1, 3]), (8, PAUSE, vec![2])]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewal_of_unknown_outcome_is_written_again_while_there_is_time() {
+        let unknown = || DoorError::OutcomeUnknown { why: "the leader changed" };
+        let writes = Cell::new(0);
+        let write = |known_at: u32| {
+            let writes = &writes;
+            move || async move {
+                writes.set(writes.get() + 1);
+                if writes.get() < known_at { Err(unknown()) } else { Ok(()) }
+            }
+        };
+        let deadline = Instant::now() + 10 * PAUSE;
+        assert_eq!(until_known(deadline, write(3)).await, Ok(()));
+        assert_eq!(writes.get(), 3);
+        assert_eq!(until_known(deadline, write(u32::MAX)).await, Err(unknown()));
+        assert!((9..=12).contains(&writes.get()), "{} writes", writes.get());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refused_renewal_is_not_written_again() {
+        let writes = Cell::new(0);
+        let refused = until_known(Instant::now() + 10 * PAUSE, || async {
+            writes.set(writes.get() + 1);
+            Err::<(), _>(DoorError::ReadTimeout)
+        });
+        assert_eq!((refused.await, writes.get()), (Err(DoorError::ReadTimeout), 1));
+    }
+}

@@ -1,0 +1,369 @@
+//! Range reads that hold the store's lock only for short times.
+//!
+//! Entries cannot be applied while the store is read. So a large range is read in slices, all at
+//! the revision of the first slice, and other tasks run in between. If that revision is compacted
+//! meanwhile, a read of the present revision starts again, and a read of an old one fails as
+//! compacted. The keys beyond a limit are counted in slices, too. `sorted_read` has the reads in
+//! another order than that of the keys.
+
+pub(crate) mod fallback;
+pub(crate) mod history;
+pub(crate) mod range_parts;
+pub(crate) mod sorted;
+pub(crate) mod txn_parts;
+pub(crate) mod validation;
+
+use mainstay_consensus::Consensus;
+use mainstay_kv::{KeyRange, KeyValue, QueryError, RangeAnswer, RangeEnd, RangeQuery, Store};
+use mainstay_world::Instant;
+
+use crate::{
+    admission::limits::{Admission, AnswerRoom},
+    error::DoorError,
+};
+
+/// The keys in one slice.
+pub(crate) const SLICE_KEYS: u64 = 4_096;
+
+/// The keys in one slice that is only counted.
+const COUNT_STEPS: usize = 8_192;
+
+/// How often a read of the present revision starts again after a compaction.
+pub(crate) const RESTARTS_MAX: u32 = 3;
+
+/// Read access to this node's store; tests have an implementation without consensus.
+pub(crate) trait Replica: Sync {
+    /// Runs `read` on the store.
+    fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T;
+}
+
+impl Replica for Consensus {
+    fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
+        Self::read(self, read)
+    }
+}
+
+/// The limits of a page.
+#[derive(Debug, Clone, Copy)]
+pub struct PageBounds {
+    /// The page ends after this many bytes, as with a limit on the number of keys. This works only
+    /// for ranges in the order of their keys.
+    pub bytes_max: usize,
+    /// Whether to count all keys of the range, which may take longer than reading the page. If not,
+    /// `count` is the number of returned pairs.
+    pub counted: bool,
+}
+
+/// A range read with its limits.
+pub(crate) struct RangeRead<'a> {
+    pub(crate) query: &'a RangeQuery,
+    pub(crate) admission: &'a Admission,
+    /// The read fails after this time.
+    pub(crate) deadline: Instant,
+    /// The limits of a page; `None` to return everything that the query selects.
+    pub(crate) page: Option<PageBounds>,
+}
+
+impl RangeRead<'_> {
+    /// Runs the query; also returns the store's revision at that time.
+    pub(crate) async fn run(
+        &self,
+        replica: &impl Replica,
+    ) -> Result<(RangeAnswer, u64), DoorError> {
+        let mut restarts = 0;
+        loop {
+            let mut room = self.admission.answer();
+            // Scans are boxed to keep the future for a single key small.
+            let answered = if self.query.range.end == RangeEnd::Single {
+                at_once(replica, self.query)
+            } else if self.query.count_only {
+                Box::pin(self.count_only(replica)).await
+            } else if self.query.is_plain() {
+                Box::pin(self.in_slices(replica, &mut room)).await
+            } else {
+                Box::pin(self.in_another_order(replica, &mut room)).await
+            };
+            match answered {
+                Err(DoorError::Query(QueryError::Compacted { .. }))
+                    if self.query.revision == 0 && restarts < RESTARTS_MAX =>
+                {
+                    restarts += 1;
+                }
+                answered => return answered,
+            }
+        }
+    }
+
+    async fn in_slices(
+        &self,
+        replica: &impl Replica,
+        room: &mut AnswerRoom<'_>,
+    ) -> Result<(RangeAnswer, u64), DoorError> {
+        let limit = self.query.limit;
+        let next_limit =
+            |got: u64| if limit == 0 { SLICE_KEYS } else { SLICE_KEYS.min(limit - got) };
+        let mut slice = RangeQuery { limit: next_limit(0), ..self.query.clone() };
+        let mut whole: Option<(RangeAnswer, u64)> = None;
+        loop {
+            let (mut next, revision) = replica.read(|store| (store.page(&slice), store.revision()));
+            let next = next.as_mut().map_err(|error| DoorError::Query(*error))?;
+            let cut = self.cut(next, room.bytes());
+            room.grow(pairs_bytes(&next.pairs))?;
+            // The first slice fixes the revision.
+            let (answer, revision) = whole.get_or_insert_with(|| {
+                (RangeAnswer { pairs: Vec::new(), more: false, count: 0 }, revision)
+            });
+            if slice.revision == 0 {
+                slice.revision = *revision;
+            }
+            answer.pairs.append(&mut next.pairs);
+            answer.more = next.more || cut;
+            let got = answer.pairs.len() as u64;
+            let enough = cut || (limit > 0 && got >= limit);
+            let last = answer.pairs.last().filter(|_last| answer.more && !enough);
+            let Some(last) = last else {
+                answer.count = got + self.count_left_out(replica, answer, slice.revision).await?;
+                return Ok((std::mem::take(answer), *revision));
+            };
+            slice.range.start_after(&last.key);
+            slice.limit = next_limit(got);
+            self.let_others_run().await?;
+        }
+    }
+
+    async fn count_only(&self, replica: &impl Replica) -> Result<(RangeAnswer, u64), DoorError> {
+        let now = replica.read(Store::revision);
+        let revision = if self.query.revision == 0 { now } else { self.query.revision };
+        let count = self.count(replica, self.query.range.clone(), revision).await?;
+        Ok((RangeAnswer { count, ..RangeAnswer::default() }, now))
+    }
+
+    /// Counts the keys of the range after the last one of an answer, if they are to be counted.
+    async fn count_left_out(
+        &self,
+        replica: &impl Replica,
+        answer: &RangeAnswer,
+        revision: u64,
+    ) -> Result<u64, DoorError> {
+        let counted = self.page.is_none_or(|page| page.counted);
+        let Some(last) = answer.pairs.last().filter(|_last| answer.more && counted) else {
+            return Ok(0);
+        };
+        let mut left_out = self.query.range.clone();
+        left_out.start_after(&last.key);
+        self.count(replica, left_out, revision).await
+    }
+
+    pub(crate) async fn count(
+        &self,
+        replica: &impl Replica,
+        mut range: KeyRange,
+        revision: u64,
+    ) -> Result<u64, DoorError> {
+        let mut count = 0;
+        loop {
+            let part = replica.read(|store| store.count_part(&range, revision, COUNT_STEPS))?;
+            count += part.count;
+            let Some(last_key) = part.last_key else { return Ok(count) };
+            range.start_after(&last_key);
+            self.let_others_run().await?;
+        }
+    }
+
+    /// Lets other tasks run between two slices.
+    pub(crate) async fn let_others_run(&self) -> Result<(), DoorError> {
+        let _turn = self.admission.slices.acquire().await;
+        tokio::task::yield_now().await;
+        if Instant::now() >= self.deadline { Err(DoorError::ReadTimeout) } else { Ok(()) }
+    }
+
+    /// Truncates `slice` where the page, which has `before` bytes so far, is full; returns whether
+    /// it did. A page has at least one pair.
+    fn cut(&self, slice: &mut RangeAnswer, before: usize) -> bool {
+        let Some(cut_bytes) = self.page.map(|page| page.bytes_max) else { return false };
+        let mut bytes = before;
+        let stays = slice.pairs.iter().position(|pair| {
+            let enough = bytes > 0 && bytes >= cut_bytes;
+            bytes += pair_bytes(pair);
+            enough
+        });
+        // `None` means that the whole slice fits.
+        stays.inspect(|stays| slice.pairs.truncate(*stays)).is_some()
+    }
+}
+
+/// Reads one key. It takes no room: its value is shared with the store, and large reads must not
+/// get it refused.
+fn at_once(replica: &impl Replica, query: &RangeQuery) -> Result<(RangeAnswer, u64), DoorError> {
+    let (answer, revision) = replica.read(|store| (store.range(query), store.revision()));
+    Ok((answer?, revision))
+}
+
+pub(crate) fn pairs_bytes(pairs: &[KeyValue]) -> usize {
+    pairs.iter().map(pair_bytes).sum()
+}
+
+const fn pair_bytes(pair: &KeyValue) -> usize {
+    size_of::<KeyValue>() + pair.key.len() + pair.value.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use mainstay_kv::{SortOrder, SortTarget};
+
+    use crate::{admission::limits::Limits, test_store::TestStore};
+
+    fn filled(keys: usize) -> TestStore {
+        let store = TestStore::new();
+        for number in 0..keys {
+            store.put(&format!("k{number:06}"), &number.to_string());
+        }
+        store
+    }
+
+    /// The answer as the store gives it at once.
+    fn naive(store: &TestStore, query: &RangeQuery) -> RangeAnswer {
+        store.read(|store| store.range(query)).expect("can be read")
+    }
+
+    async fn sliced(store: &TestStore, query: &RangeQuery) -> Result<RangeAnswer, DoorError> {
+        bounded(store, query, Limits::default(), None).await
+    }
+
+    async fn bounded(
+        store: &TestStore,
+        query: &RangeQuery,
+        limits: Limits,
+        page: Option<PageBounds>,
+    ) -> Result<RangeAnswer, DoorError> {
+        let admission = Admission::new(limits);
+        let deadline = Instant::now() + std::time::Duration::from_secs(60);
+        let read = RangeRead { query, admission: &admission, deadline, page };
+        read.run(store).await.map(|(answer, _revision)| answer)
+    }
+
+    #[tokio::test]
+    async fn a_range_read_in_slices_equals_a_single_read() {
+        let keys = usize::try_from(SLICE_KEYS).expect("fits") * 2 + 10;
+        let store = filled(keys);
+        let all = RangeQuery::new(KeyRange::all());
+        let by_revision = SortTarget::ModRevision;
+        let by_value = || RangeQuery { target: SortTarget::Value, ..all.clone() };
+        let limits = [0, 1, SLICE_KEYS - 1, SLICE_KEYS, SLICE_KEYS + 1, SLICE_KEYS * 2, 1 << 40];
+        for limit in limits {
+            for query in [
+                RangeQuery { limit, ..all.clone() },
+                RangeQuery { limit, keys_only: true, order: SortOrder::Ascend, ..all.clone() },
+                RangeQuery { limit, order: SortOrder::Descend, ..all.clone() },
+                RangeQuery { limit, target: SortTarget::Value, ..all.clone() },
+                RangeQuery { limit, min_mod_revision: 100, ..all.clone() },
+                RangeQuery { limit, order: SortOrder::Descend, target: by_revision, ..all.clone() },
+                RangeQuery { limit, max_mod_revision: 5_000, target: by_revision, ..all.clone() },
+                RangeQuery { limit, keys_only: true, order: SortOrder::Ascend, ..by_value() },
+                RangeQuery { limit, revision: 5_000, ..all.clone() },
+                RangeQuery { limit, count_only: true, ..all.clone() },
+            ] {
+                assert_eq!(sliced(&store, &query).await, Ok(naive(&store, &query)), "{query:?}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn all_slices_are_read_at_one_revision() {
+        let store = filled(usize::try_from(SLICE_KEYS).expect("fits") + 10);
+        let query = RangeQuery::new(KeyRange::all());
+        let before = naive(&store, &query);
+        let (answer, ()) = tokio::join!(sliced(&store, &query), async {
+            store.delete("k000001");
+            store.put("k999999", "late");
+        });
+        assert_eq!(answer, Ok(before));
+    }
+
+    #[tokio::test]
+    async fn a_compaction_in_between_starts_a_read_of_the_present_again() {
+        let store = filled(usize::try_from(SLICE_KEYS).expect("fits") + 10);
+        let revision = store.read(Store::revision);
+        let compact = async {
+            store.put("k999999", "late");
+            store.compact(revision + 1);
+        };
+        let query = RangeQuery::new(KeyRange::all());
+        let (answer, ()) = tokio::join!(sliced(&store, &query), compact);
+        assert_eq!(answer, Ok(naive(&store, &query)));
+        let past = RangeQuery { revision, ..query };
+        let answer = sliced(&store, &past).await;
+        assert!(matches!(answer, Err(DoorError::Query(QueryError::Compacted { .. }))));
+    }
+
+    #[tokio::test]
+    async fn a_count_is_taken_at_one_revision() {
+        let store = filled(COUNT_STEPS * 3);
+        let revision = store.read(Store::revision);
+        let limited = RangeQuery { limit: 10, ..RangeQuery::new(KeyRange::all()) };
+        let count_only = RangeQuery { count_only: true, ..limited.clone() };
+        for query in [limited, count_only] {
+            // The count of the whole store is known without a scan; a range that starts in its
+            // middle has to be scanned.
+            let middle = KeyRange { start: Bytes::from("k012000"), end: RangeEnd::Unbounded };
+            let query = RangeQuery { range: middle, ..query };
+            let before = naive(&store, &query);
+            let (answer, ()) = tokio::join!(sliced(&store, &query), async {
+                store.delete("k020000");
+            });
+            assert_eq!(answer, Ok(before));
+            let query = RangeQuery { revision, ..query };
+            assert_eq!(sliced(&store, &query).await, Ok(naive(&store, &query)));
+        }
+    }
+
+    #[tokio::test]
+    async fn an_answer_that_grows_too_large_is_refused() {
+        let store = filled(100);
+        let limits = Limits { answer_bytes_max: 5_000, ..Limits::default() };
+        let query = RangeQuery::new(KeyRange::all());
+        let refused = bounded(&store, &query, limits.clone(), None).await;
+        assert_eq!(refused, Err(DoorError::AnswerTooLarge { limit: 5_000 }));
+        let few = RangeQuery { limit: 10, ..query };
+        bounded(&store, &few, limits, None).await.expect("fewer keys fit");
+    }
+
+    #[tokio::test]
+    async fn a_page_is_cut_by_bytes_as_by_a_limit() {
+        let keys = usize::try_from(SLICE_KEYS).expect("fits") + 100;
+        let store = filled(keys);
+        let query = RangeQuery::new(KeyRange::all());
+        let all = naive(&store, &query);
+        let mut cuts: Vec<usize> = vec![0, 1, 1_000, pairs_bytes(&all.pairs) - 1];
+        cuts.push(pairs_bytes(&all.pairs[..keys - 50]));
+        for cut_bytes in cuts {
+            let bounds = PageBounds { bytes_max: cut_bytes, counted: true };
+            let page = bounded(&store, &query, Limits::default(), Some(bounds)).await;
+            let page = page.expect("is answered");
+            let bounds = PageBounds { counted: false, ..bounds };
+            let uncounted = bounded(&store, &query, Limits::default(), Some(bounds)).await;
+            let count = page.pairs.len() as u64;
+            assert_eq!(uncounted, Ok(RangeAnswer { count, ..page.clone() }));
+            let stays = page.pairs.len();
+            assert_eq!(page.pairs, all.pairs[..stays]);
+            assert_eq!((page.more, page.count), (stays < keys, all.count), "{cut_bytes}");
+            assert!(stays == 1 || pairs_bytes(&page.pairs[..stays - 1]) < cut_bytes);
+            assert!(pairs_bytes(&page.pairs) >= cut_bytes, "{cut_bytes}: {stays} pairs");
+        }
+        let bounds = PageBounds { bytes_max: 1 << 30, counted: true };
+        let whole = bounded(&store, &query, Limits::default(), Some(bounds)).await;
+        assert_eq!(whole, Ok(all));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_that_takes_too_long_times_out() {
+        let store = filled(usize::try_from(SLICE_KEYS).expect("fits") + 1);
+        let query = RangeQuery::new(KeyRange::all());
+        let admission = Admission::new(Limits::default());
+        let deadline = Instant::now();
+        let read = RangeRead { query: &query, admission: &admission, deadline, page: None };
+        assert_eq!(read.run(&store).await, Err(DoorError::ReadTimeout));
+    }
+}

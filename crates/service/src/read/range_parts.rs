@@ -1,0 +1,307 @@
+//! Ranges that are handed out in parts, so that a response is encoded as it is sent.
+//!
+//! A range in key order is scanned once to measure it. Its first pairs are kept from that scan; the
+//! others are read again at the same revision when their turn comes, which fails if that revision
+//! has been compacted by then. So the memory of a response does not depend on its size, and a client
+//! that stops reading keeps few compacted values alive. A sorted or filtered range is kept whole.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use mainstay_kv::{KeyValue, QueryError, RangeAnswer, RangeEnd, RangeQuery};
+use mainstay_world::Instant;
+
+use crate::{
+    admission::limits::{Admission, SendingPermit},
+    auth::rules::Access,
+    context::RequestContext,
+    error::{DoorError, limit::Limit},
+    read::{RESTARTS_MAX, RangeRead, Replica, SLICE_KEYS, pairs_bytes, validation::check_range},
+    response::{Consistency, Read},
+    service::Door,
+};
+
+/// The most bytes of pairs that a response keeps from the scan of ranges in key order.
+const KEPT_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// The keys in a part that is read again. Few, because no limit counts them.
+const PART_KEYS: u64 = 256;
+
+/// The number of bytes that a pair takes in a response.
+pub type PairSize = fn(&KeyValue) -> usize;
+
+type ReadPage = Box<dyn Fn(&RangeQuery) -> Result<RangeAnswer, QueryError> + Send + Sync>;
+
+/// The result of a range read whose pairs are taken part by part.
+pub struct RangeParts {
+    /// Whether the limit left out pairs.
+    pub more: bool,
+    /// The number of keys in the range, regardless of limit and filters.
+    pub count: u64,
+    /// The sum of the [`PairSize`] of all pairs.
+    pub bytes: u64,
+    kept: VecDeque<Vec<KeyValue>>,
+    permit: SendingPermit,
+    /// The query for the pairs after the kept ones; its limit is their number.
+    rest: Option<(RangeQuery, ReadPage)>,
+}
+
+impl RangeParts {
+    /// The next pairs; `None` after the last ones.
+    ///
+    /// # Errors
+    /// The revision of the read has been compacted.
+    pub fn next_part(&mut self) -> Result<Option<Vec<KeyValue>>, DoorError> {
+        if let Some(pairs) = self.kept.pop_front() {
+            return Ok(Some(pairs));
+        }
+        self.permit.release(self.permit.bytes());
+        let Some((rest, read)) = self.rest.as_mut().filter(|(rest, _read)| rest.limit > 0) else {
+            return Ok(None);
+        };
+        let pairs = read(&RangeQuery { limit: rest.limit.min(PART_KEYS), ..rest.clone() })?.pairs;
+        let Some(last) = pairs.last() else { return Ok(None) };
+        rest.range.start_after(&last.key);
+        rest.limit -= pairs.len() as u64;
+        Ok(Some(pairs))
+    }
+}
+
+impl Door {
+    /// As [`Door::range`], for a response of any size.
+    ///
+    /// # Errors
+    /// As [`Door::range`].
+    pub async fn range_in_parts(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        query: &RangeQuery,
+        size: PairSize,
+    ) -> Result<Read<RangeParts>, DoorError> {
+        check_range(&query.range, &self.settings())?;
+        let asked = ("range", Access::Read(&query.range));
+        let (_pass, freshness) = self.enter_read(context, asked, consistency).await?;
+        let mut reader = PartsReader::new(&self.writes().admission, context.deadline, size);
+        let read = reader.read(self.consensus(), query);
+        let (answer, revision) = self.at_this_site(context, freshness, read).await??;
+        Ok(Read { answer, revision, freshness })
+    }
+}
+
+/// Reads the ranges of one response.
+pub(crate) struct PartsReader<'a> {
+    admission: &'a Arc<Admission>,
+    deadline: Instant,
+    size: PairSize,
+    /// The bytes that further ranges in key order may keep.
+    keepable_bytes: usize,
+}
+
+impl<'a> PartsReader<'a> {
+    pub(crate) const fn new(
+        admission: &'a Arc<Admission>,
+        deadline: Instant,
+        size: PairSize,
+    ) -> Self {
+        Self { admission, deadline, size, keepable_bytes: KEPT_BYTES_MAX }
+    }
+
+    /// Runs a query; also returns the store's revision at that time.
+    pub(crate) async fn read(
+        &mut self,
+        replica: &(impl Replica + Clone + Send + 'static),
+        query: &RangeQuery,
+    ) -> Result<(RangeParts, u64), DoorError> {
+        let (admission, deadline) = (&**self.admission, self.deadline);
+        let read = RangeRead { query, admission, deadline, page: None };
+        if !query.is_plain() || query.count_only || query.range.end == RangeEnd::Single {
+            let (answer, revision) = read.run(replica).await?;
+            return Ok((self.keep_whole(answer)?, revision));
+        }
+        let mut restarts = 0;
+        loop {
+            match self.scan(replica, &read).await {
+                Err(DoorError::Query(QueryError::Compacted { .. }))
+                    if query.revision == 0 && restarts < RESTARTS_MAX =>
+                {
+                    restarts += 1;
+                }
+                scanned => return scanned,
+            }
+        }
+    }
+
+    fn keep_whole(&self, answer: RangeAnswer) -> Result<RangeParts, DoorError> {
+        let RangeAnswer { pairs, more, count } = answer;
+        let mut permit = SendingPermit::new(self.admission);
+        if !permit.try_grow(pairs_bytes(&pairs)) {
+            return Err(self.admission.tally.refuse(Limit::AnswerBytes));
+        }
+        let bytes = self.measure(&pairs);
+        Ok(RangeParts { more, count, bytes, kept: [pairs].into(), permit, rest: None })
+    }
+
+    async fn scan(
+        &mut self,
+        replica: &(impl Replica + Clone + Send + 'static),
+        read: &RangeRead<'_>,
+    ) -> Result<(RangeParts, u64), DoorError> {
+        let limit = if read.query.limit == 0 { u64::MAX } else { read.query.limit };
+        let (kept, permit) = (VecDeque::new(), SendingPermit::new(self.admission));
+        let mut parts = RangeParts { more: false, count: 0, bytes: 0, kept, permit, rest: None };
+        let (mut slice, mut first_revision) = (read.query.clone(), None);
+        loop {
+            slice.limit = SLICE_KEYS.min(limit - parts.count);
+            let (page, now) = replica.read(|store| (store.page(&slice), store.revision()));
+            let RangeAnswer { mut pairs, more, .. } = page?;
+            // The first slice fixes the revision.
+            let revision = *first_revision.get_or_insert(now);
+            if slice.revision == 0 {
+                slice.revision = revision;
+            }
+            parts.count += pairs.len() as u64;
+            parts.bytes += self.measure(&pairs);
+            let last = pairs.last().filter(|_last| more).map(|last| last.key.clone());
+            if let Some((rest, _read)) = &mut parts.rest {
+                rest.limit += pairs.len() as u64;
+            } else {
+                let stays = self.keepable(&pairs, &mut parts.permit);
+                if let Some(first) = pairs.get(stays) {
+                    let mut rest = slice.clone();
+                    rest.range.start = first.key.clone();
+                    rest.limit = (pairs.len() - stays) as u64;
+                    let replica = replica.clone();
+                    let page = move |query: &_| replica.read(|store| store.page(query));
+                    parts.rest = Some((rest, Box::new(page)));
+                    pairs.truncate(stays);
+                    pairs.shrink_to_fit();
+                }
+                parts.kept.push_back(pairs);
+            }
+            if let Some(last) = last {
+                slice.range.start_after(&last);
+                if parts.count < limit {
+                    read.let_others_run().await?;
+                    continue;
+                }
+                parts.more = true;
+                parts.count += read.count(replica, slice.range, slice.revision).await?;
+            }
+            self.keepable_bytes -= parts.permit.bytes();
+            return Ok((parts, revision));
+        }
+    }
+
+    /// How many of the first `pairs` may be kept; they are added to `permit`.
+    fn keepable(&self, pairs: &[KeyValue], permit: &mut SendingPermit) -> usize {
+        let mut left = self.keepable_bytes - permit.bytes();
+        let fits = |pair: &&KeyValue| {
+            let after = left.checked_sub(pairs_bytes(std::slice::from_ref(pair)));
+            after.inspect(|after| left = *after).is_some()
+        };
+        let stays = pairs.iter().take_while(fits).count();
+        if permit.try_grow(pairs_bytes(&pairs[..stays])) { stays } else { 0 }
+    }
+
+    fn measure(&self, pairs: &[KeyValue]) -> u64 {
+        pairs.iter().map(|pair| (self.size)(pair) as u64).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use mainstay_kv::{KeyRange, SortOrder};
+
+    use super::*;
+    use crate::{admission::limits::Limits, test_store::TestStore};
+
+    const KEYS: u64 = SLICE_KEYS + 1_000;
+    const ALL: RangeQuery = RangeQuery::new(KeyRange::all());
+
+    fn filled() -> TestStore {
+        let store = TestStore::new();
+        for number in 0..KEYS {
+            store.put(&format!("k{number:06}"), &number.to_string());
+        }
+        store
+    }
+
+    fn admission(answers_bytes_max: usize) -> Arc<Admission> {
+        Arc::new(Admission::new(Limits { answers_bytes_max, ..Limits::default() }))
+    }
+
+    async fn read(
+        store: &TestStore,
+        query: &RangeQuery,
+        admission: &Arc<Admission>,
+        keepable_bytes: usize,
+    ) -> Result<RangeParts, DoorError> {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let size: PairSize = |pair| pair.key.len();
+        let mut reader = PartsReader { admission, deadline, size, keepable_bytes };
+        Ok(reader.read(store, query).await?.0)
+    }
+
+    fn joined(mut parts: RangeParts) -> Result<RangeAnswer, DoorError> {
+        let mut pairs = Vec::new();
+        while let Some(part) = parts.next_part()? {
+            pairs.extend(part);
+        }
+        assert_eq!(parts.bytes, pairs.iter().map(|pair| pair.key.len() as u64).sum::<u64>());
+        Ok(RangeAnswer { pairs, more: parts.more, count: parts.count })
+    }
+
+    fn at_once(store: &TestStore, query: &RangeQuery) -> RangeAnswer {
+        store.read(|store| store.range(query)).expect("can be read")
+    }
+
+    #[tokio::test]
+    async fn the_parts_equal_a_single_read_however_many_are_kept() {
+        let (store, admission) = (filled(), admission(usize::MAX));
+        for limit in [0, 1, SLICE_KEYS, SLICE_KEYS + 1, KEYS, KEYS + 1] {
+            for query in [
+                RangeQuery { limit, ..ALL },
+                RangeQuery { limit, keys_only: true, revision: 4_500, ..ALL },
+                RangeQuery { limit, order: SortOrder::Descend, ..ALL },
+            ] {
+                for kept in [0, 10_000, 500_000, KEPT_BYTES_MAX] {
+                    let parts = read(&store, &query, &admission, kept).await.expect("is read");
+                    assert_eq!(joined(parts), Ok(at_once(&store, &query)), "{query:?} {kept}");
+                }
+            }
+        }
+        assert_eq!(admission.bytes_in_use(), 0);
+    }
+
+    #[tokio::test]
+    async fn later_writes_do_not_show_and_a_compaction_fails_only_what_was_not_kept() {
+        let (store, admission) = (filled(), admission(usize::MAX));
+        let before = at_once(&store, &ALL);
+        let first = read(&store, &ALL, &admission, 10_000).await.expect("is read");
+        let second = read(&store, &ALL, &admission, 10_000).await.expect("is read");
+        assert!((1..=20_000).contains(&admission.bytes_in_use()));
+        let kept = read(&store, &ALL, &admission, KEPT_BYTES_MAX).await.expect("is read");
+        store.delete("k004000");
+        let revision = store.put("k004001", "later");
+        assert_eq!(joined(first).as_ref(), Ok(&before));
+        store.compact(revision);
+        assert!(matches!(joined(second), Err(DoorError::Query(QueryError::Compacted { .. }))));
+        assert_eq!(joined(kept), Ok(before));
+    }
+
+    #[tokio::test]
+    async fn responses_that_are_not_received_get_only_large_sorted_ranges_refused() {
+        let (store, admission) = (filled(), admission(600_000));
+        let _unsent = read(&store, &ALL, &admission, KEPT_BYTES_MAX).await.expect("is read");
+        let sorted = RangeQuery { order: SortOrder::Descend, ..ALL };
+        for query in [ALL, RangeQuery { limit: 1_000, ..sorted.clone() }] {
+            let parts = read(&store, &query, &admission, KEPT_BYTES_MAX).await.expect("is read");
+            assert!(admission.bytes_in_use() < 700_000);
+            assert_eq!(joined(parts), Ok(at_once(&store, &query)));
+        }
+        let refused = read(&store, &sorted, &admission, KEPT_BYTES_MAX).await.err();
+        assert!(matches!(refused, Some(DoorError::Overloaded { limit: Limit::AnswerBytes, .. })));
+    }
+}

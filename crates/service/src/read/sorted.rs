@@ -1,0 +1,178 @@
+//! Range reads in another order than that of the keys, or filtered by revision.
+//!
+//! All keys of the range have to be read to know the answer. A small range, as in etcd's lock
+//! recipes, is read under one lock. A large one is read in slices of one revision and sorted
+//! without the lock. The answer is the same as that of [`Store::range`].
+
+use mainstay_kv::{KeyValue, RangeAnswer, RangeQuery, SortOrder, SortTarget, Store};
+
+use crate::{
+    admission::limits::AnswerRoom,
+    error::DoorError,
+    read::{RangeRead, Replica, SLICE_KEYS, pairs_bytes},
+};
+
+/// The most keys that are read under one lock.
+const FEW_KEYS: usize = 8_192;
+
+/// The most pairs that are sorted on the thread that serves other requests.
+const SORTED_IN_PLACE_MAX: usize = 2 * FEW_KEYS;
+
+impl RangeRead<'_> {
+    /// Runs the query; also returns the store's revision at that time.
+    pub(crate) async fn in_another_order(
+        &self,
+        replica: &impl Replica,
+        room: &mut AnswerRoom<'_>,
+    ) -> Result<(RangeAnswer, u64), DoorError> {
+        let query = self.query;
+        let few = |store: &Store| {
+            let is_large = store.has_more_than(&query.range, FEW_KEYS);
+            (!is_large).then(|| (store.range(query), store.revision()))
+        };
+        let (answer, revision) = match replica.read(few) {
+            Some((answer, revision)) => (answer?, revision),
+            None => self.sorted_in_slices(replica, room).await?,
+        };
+        room.hold(pairs_bytes(&answer.pairs))?;
+        Ok((answer, revision))
+    }
+
+    async fn sorted_in_slices(
+        &self,
+        replica: &impl Replica,
+        room: &mut AnswerRoom<'_>,
+    ) -> Result<(RangeAnswer, u64), DoorError> {
+        let query = self.query;
+        let limit = match usize::try_from(query.limit) {
+            Ok(0) | Err(_) => usize::MAX,
+            Ok(limit) => limit,
+        };
+        let with_one_more = limit.saturating_add(1);
+        // As in etcd: without an order, the limit is applied before sorting.
+        let limit_is_first = query.order == SortOrder::None && !query.has_filters();
+        let mut slice = RangeQuery {
+            revision: query.revision,
+            limit: SLICE_KEYS,
+            keys_only: query.keys_only && query.target != SortTarget::Value,
+            ..RangeQuery::new(query.range.clone())
+        };
+        let mut answer = RangeAnswer::default();
+        let mut first_revision = None;
+        loop {
+            let (next, now) = replica.read(|store| (store.page(&slice), store.revision()));
+            let next = next?;
+            // The first slice fixes the revision.
+            let revision = *first_revision.get_or_insert(now);
+            if slice.revision == 0 {
+                slice.revision = revision;
+            }
+            answer.count += next.count;
+            let last = next.pairs.last().filter(|_last| next.more).map(|last| last.key.clone());
+            let before = answer.pairs.len();
+            answer.pairs.extend(next.pairs.into_iter().filter(|pair| query.admits(pair)));
+            let gathered = answer.pairs.len();
+            if limit_is_first {
+                answer.pairs.truncate(with_one_more);
+            } else if answer.pairs.len() / 2 > limit.max(FEW_KEYS) {
+                self.sort(&mut answer.pairs).await?;
+                answer.pairs.truncate(with_one_more);
+            }
+            // Long values are shared with the store, not copied.
+            if answer.pairs.len() == gathered {
+                room.grow(answer.pairs[before..].iter().map(key_bytes).sum())?;
+            } else {
+                room.hold(answer.pairs.iter().map(key_bytes).sum())?;
+            }
+            let Some(last) = last else { break };
+            slice.range.start_after(&last);
+            if limit_is_first && answer.pairs.len() == with_one_more {
+                answer.count += self.count(replica, slice.range.clone(), slice.revision).await?;
+                break;
+            }
+            self.let_others_run().await?;
+        }
+        self.sort(&mut answer.pairs).await?;
+        answer.more = answer.pairs.len() > limit;
+        answer.pairs.truncate(limit);
+        if query.keys_only {
+            answer.pairs.iter_mut().for_each(|pair| pair.value.clear());
+        }
+        Ok((answer, first_revision.unwrap_or_default()))
+    }
+
+    /// Sorts pairs, many of them on another thread.
+    async fn sort(&self, pairs: &mut Vec<KeyValue>) -> Result<(), DoorError> {
+        if pairs.len() <= SORTED_IN_PLACE_MAX {
+            self.query.sort(pairs);
+            return Ok(());
+        }
+        let (query, mut unsorted) = (self.query.clone(), std::mem::take(pairs));
+        *pairs = mainstay_world::offload(move || {
+            query.sort(&mut unsorted);
+            unsorted
+        })
+        .await;
+        self.let_others_run().await
+    }
+}
+
+const fn key_bytes(pair: &KeyValue) -> usize {
+    size_of::<KeyValue>() + pair.key.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        sync::atomic::{AtomicUsize, Ordering},
+        time::Duration,
+    };
+
+    use mainstay_kv::KeyRange;
+    use mainstay_world::Instant;
+
+    use super::*;
+    use crate::{
+        admission::limits::{Admission, Limits},
+        test_store::TestStore,
+    };
+
+    /// A store that counts how often it is locked.
+    struct Counted(TestStore, AtomicUsize);
+
+    impl Replica for Counted {
+        fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
+            self.1.fetch_add(1, Ordering::Relaxed);
+            self.0.read(read)
+        }
+    }
+
+    /// How often the store is locked to sort this many keys.
+    async fn holds(keys: usize, query: RangeQuery) -> usize {
+        let counted = Counted(TestStore::new(), AtomicUsize::new(0));
+        for number in 0..keys {
+            counted.0.put(&format!("k{number:06}"), "x");
+        }
+        let admission = Admission::new(Limits::default());
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let read = RangeRead { query: &query, admission: &admission, deadline, page: None };
+        let (answer, _revision) = read.run(&counted).await.expect("it is answered");
+        assert_eq!(answer, counted.0.read(|store| store.range(&query)).expect("the same"));
+        counted.1.load(Ordering::Relaxed)
+    }
+
+    #[tokio::test]
+    async fn a_few_keys_are_read_under_one_lock_and_many_in_slices() {
+        let oldest = RangeQuery {
+            limit: 1,
+            order: SortOrder::Ascend,
+            target: SortTarget::CreateRevision,
+            ..RangeQuery::new(KeyRange::all())
+        };
+        let filtered = RangeQuery { min_mod_revision: 9, ..RangeQuery::new(KeyRange::all()) };
+        for query in [oldest, filtered] {
+            assert_eq!(holds(100, query.clone()).await, 1);
+            assert!(holds(20_000, query).await > 4);
+        }
+    }
+}

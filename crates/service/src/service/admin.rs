@@ -1,0 +1,309 @@
+//! The operations that administer a cluster: settings, imports, backups, leadership and members.
+//!
+//! They need role `root`, and each leaves a line in the audit log.
+
+use std::{fmt, io, sync::Arc};
+
+use mainstay_consensus::{
+    HandOver, HandOverError, MemberChange, MemberRequest, MemberWish, MembershipError,
+};
+use mainstay_kv::{Command, Import, Outcome, Settings, Store};
+
+use crate::{
+    audit::{
+        self,
+        refusals::{RefusalQuery, RefusedRequest},
+    },
+    auth::rules::{Access, Denied},
+    context::RequestContext,
+    error::{DoorError, MembersError, SnapshotError, TransferError},
+    read::history::History,
+    response::{Consistency, Freshness, ImportState, Read, Written},
+    service::{Door, wrong_kind},
+};
+
+/// An administrative request that is permitted and under way.
+///
+/// It leaves one line in the audit log. If it is dropped without an outcome, as when the client
+/// disconnects, the line says that the outcome is unknown.
+#[must_use = "the audit log needs the outcome"]
+pub struct AuditEntry<'a> {
+    door: &'a Door,
+    context: &'a RequestContext,
+    operation: &'static str,
+    subject: String,
+    /// The message of the line; `None` if the request is recorded elsewhere.
+    outcome: Option<&'static str>,
+}
+
+impl<'a> AuditEntry<'a> {
+    const fn new(
+        door: &'a Door,
+        context: &'a RequestContext,
+        operation: &'static str,
+        subject: String,
+    ) -> Self {
+        Self { door, context, operation, subject, outcome: Some("outcome unknown") }
+    }
+
+    /// The request was carried out, or passed its dry run.
+    pub fn done(mut self) {
+        self.outcome = Some(if self.context.dry_run { "dry run" } else { "allowed" });
+    }
+
+    /// The request was refused; nothing was changed.
+    pub fn refused(mut self, why: &dyn fmt::Display) {
+        self.outcome = None;
+        let why = format_args!("{}: {why}", self.subject);
+        self.door.note_refusal(self.operation, self.context, &why);
+    }
+}
+
+impl Drop for AuditEntry<'_> {
+    fn drop(&mut self) {
+        let Some(outcome) = self.outcome else { return };
+        let user = || self.door.writes().permissions.name_of(&self.context.identity);
+        audit::administered(self.operation, user, self.context, &self.subject, outcome);
+    }
+}
+
+impl Door {
+    /// Replaces the replicated settings; of two concurrent changes the later one wins.
+    ///
+    /// # Errors
+    /// As [`Door::put`].
+    pub async fn configure(
+        &self,
+        context: &RequestContext,
+        settings: Settings,
+    ) -> Result<Written<()>, DoorError> {
+        let command = Command::Configure(settings);
+        let written = self.write_audited("configure", context, command).await?;
+        Ok(written.map(|_outcome| ()))
+    }
+
+    /// Reads the replicated settings, which every user may.
+    ///
+    /// # Errors
+    /// As [`Door::range`].
+    pub async fn read_settings(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+    ) -> Result<Read<Settings>, DoorError> {
+        let settings = |store: &Store| store.settings().clone();
+        self.read(context, ("settings", Access::Status), consistency, settings).await
+    }
+
+    /// Runs one step of an import; returns the number of keys and leases in the store.
+    ///
+    /// # Errors
+    /// As [`Door::put`].
+    pub async fn import(
+        &self,
+        context: &RequestContext,
+        step: Import,
+    ) -> Result<Written<(u64, u64)>, DoorError> {
+        let written = self.write_audited("import", context, Command::Import(step)).await?;
+        Ok(written.map(|outcome| match outcome {
+            Outcome::Imported { keys, leases } => (keys, leases),
+            other => wrong_kind(&other),
+        }))
+    }
+
+    /// Reads the state of an import and the size of the store.
+    ///
+    /// # Errors
+    /// As [`Door::range`].
+    pub async fn import_state(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Read<ImportState>, DoorError> {
+        let asked = ("import_state", Access::Administer);
+        self.read(context, asked, Consistency::Linearizable, |store| ImportState {
+            source: store.import_source(),
+            keys: store.key_count(),
+            leases: store.lease_count(),
+        })
+        .await
+    }
+
+    /// Takes a snapshot on this node; returns the last log index that it covers.
+    ///
+    /// # Errors
+    /// [`SnapshotError`]; the log is kept until a snapshot succeeds.
+    pub async fn snapshot(&self, context: &RequestContext) -> Result<u64, SnapshotError> {
+        let entry = self.administer(context, "snapshot", "this node".to_owned()).await?;
+        let failure = self.consensus().storage_failure().borrow().clone();
+        let taken = match failure {
+            _ if !context.dry_run => self.consensus().take_snapshot().await,
+            Some(failure) => Err(io::Error::other(failure.to_string())),
+            None => Ok(self.consensus().status().applied_index),
+        };
+        let taken = taken.map_err(SnapshotError::from);
+        match &taken {
+            Ok(_index) => entry.done(),
+            Err(error) => entry.refused(error),
+        }
+        taken
+    }
+
+    /// Checks that the caller may have the whole state, and waits until this node's store is as
+    /// fresh as `consistency` requires; [`Door::snapshot`] then saves it.
+    ///
+    /// # Errors
+    /// As [`Door::range`].
+    pub async fn whole_state(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+    ) -> Result<Freshness, DoorError> {
+        let freshness =
+            self.catch_up(context, ("whole_state", Access::Administer), consistency).await?;
+        self.writes().allowed("whole_state", context, None);
+        Ok(freshness)
+    }
+
+    /// Reads all versions of all keys, and all leases, as of this moment on this node. It needs no
+    /// quorum, and does not block writes.
+    ///
+    /// # Errors
+    /// [`DoorError::Overloaded`] if there are too many readers; [`Refusal::Importing`](mainstay_kv::Refusal::Importing) during an
+    /// import.
+    pub fn history(&self, context: &RequestContext) -> Result<History, DoorError> {
+        self.allow_now(context, "history", Access::Administer)?;
+        self.writes().allowed("history", context, None);
+        History::begin(self.consensus(), Arc::clone(&self.writes().admission))
+    }
+
+    /// The requests that this node has refused, newest first. It needs no quorum.
+    ///
+    /// # Errors
+    /// If the caller is no administrator.
+    pub async fn refusals(
+        &self,
+        context: &RequestContext,
+        query: RefusalQuery,
+    ) -> Result<Vec<RefusedRequest>, DoorError> {
+        self.allow_now(context, "refusals", Access::Administer)?;
+        self.writes().allowed("refusals", context, None);
+        let history = Arc::clone(&self.writes().history);
+        Ok(mainstay_world::offload(move || query.run(history.as_ref())).await)
+    }
+
+    /// Transfers the leadership to member `to`, or if that is `None` to the healthiest voter that
+    /// has caught up. The answer names the new leader, which may be another node if `to` fails
+    /// during the transfer.
+    ///
+    /// # Errors
+    /// [`TransferError`]; the leader stays the same, unless the outcome is unknown.
+    pub async fn transfer_leadership(
+        &self,
+        context: &RequestContext,
+        to: Option<u64>,
+    ) -> Result<HandOver, TransferError> {
+        let target = to.map_or_else(|| "any voter".to_owned(), |id| self.member_text(id));
+        let subject = format!("to {target}");
+        let mut entry = self.administer(context, "transfer_leadership", subject).await?;
+        let changed = if context.dry_run {
+            self.consensus().dry_run_hand_over(to).await
+        } else {
+            self.consensus().hand_over(to, context.deadline).await
+        };
+        match &changed {
+            Ok(HandOver { from, leader, .. }) => {
+                let (from, leader) = (self.member_text(*from), self.member_text(*leader));
+                entry.subject = format!("from {from} to {leader}");
+                entry.done();
+            }
+            Err(HandOverError::AlreadyLeads { .. }) => {
+                entry.subject.push_str(", which leads already");
+                entry.done();
+            }
+            Err(HandOverError::OutcomeUnknown) => {}
+            Err(error) => entry.refused(error),
+        }
+        Ok(changed?)
+    }
+
+    /// Changes the members, or reports what a change would do.
+    ///
+    /// # Errors
+    /// [`MembersError`]; the members stay the same, unless the outcome is unknown.
+    pub async fn change_members(
+        &self,
+        context: &RequestContext,
+        request: &MemberRequest,
+    ) -> Result<MemberChange, MembersError> {
+        let dry_run = request.dry_run || context.dry_run;
+        let request = &MemberRequest { dry_run, ..request.clone() };
+        let context = &RequestContext { dry_run, ..context.clone() };
+        let subject = self.change_text(request);
+        let entry = self.administer(context, "change_members", subject).await?;
+        let changed = self.consensus().change_members(request, context.deadline).await;
+        match &changed {
+            Ok(_change) => entry.done(),
+            Err(MembershipError::OutcomeUnknown) => {}
+            Err(error) => entry.refused(error),
+        }
+        Ok(changed?)
+    }
+
+    /// Checks that the client may administer the cluster. `subject` names what is to be changed.
+    ///
+    /// # Errors
+    /// [`Denied`], which is also recorded.
+    pub async fn administer<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        operation: &'static str,
+        subject: String,
+    ) -> Result<AuditEntry<'a>, Denied> {
+        let admitted = self.writes().permissions.admit(context, Access::Administer).await;
+        let entry = AuditEntry::new(self, context, operation, subject);
+        match admitted {
+            Ok(_caller) => Ok(entry),
+            Err(denied) => {
+                entry.refused(&denied);
+                Err(denied)
+            }
+        }
+    }
+
+    /// An administrative write, which also leaves a line if its outcome is unknown.
+    pub(crate) async fn write_audited(
+        &self,
+        operation: &'static str,
+        context: &RequestContext,
+        command: Command,
+    ) -> Result<Written<Outcome>, DoorError> {
+        // First, so that clients without the permission cannot fill the log by disconnecting.
+        let mut entry = self.administer(context, operation, audit::subject(&command)).await?;
+        let written = self.writes().write(operation, context, command).await;
+        if !matches!(written, Err(DoorError::OutcomeUnknown { .. })) {
+            entry.outcome = None;
+        }
+        written
+    }
+
+    fn change_text(&self, request: &MemberRequest) -> String {
+        let change = match &request.wish {
+            MemberWish::Add { peer_address, .. } => format!("add {peer_address}"),
+            MemberWish::Promote { id } => format!("promote {}", self.member_text(*id)),
+            MemberWish::Remove { id } => format!("remove {}", self.member_text(*id)),
+            MemberWish::Describe(record) => {
+                format!("update {} to {}", self.member_text(record.folder_id), record.peer_address)
+            }
+        };
+        let force = if request.force { ", forced" } else { "" };
+        let dry_run = if request.dry_run { ", dry run" } else { "" };
+        format!("{change}{force}{dry_run}")
+    }
+
+    fn member_text(&self, id: u64) -> String {
+        match self.consensus().status().members.get(&id) {
+            Some(member) => format!("{} (node {id})", member.record.name),
+            None => format!("node {id}"),
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! What the pipeline needs to know about writes: their commands and outputs, whether the node
+//! accepts them, and which of them are timed or traced.
+
+pub(crate) mod mode;
+pub(crate) mod sampler;
