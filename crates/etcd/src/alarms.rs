@@ -16,10 +16,10 @@ use mainstay_kv::{LEASE_TTL_MS_MAX, Refusal, Store};
 use mainstay_service::{DoorError, RequestContext};
 use tonic::Status;
 
-use crate::{error, state::Shared};
+use crate::{error, state::ApiState};
 
 /// The interval at which the alarms are read.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The first 16 bits of the ids of leases that store alarms. In etcd's signed notation these ids
 /// are negative, and its clients never request negative ones.
@@ -34,7 +34,7 @@ const NO_MEMBER: u64 = 0;
 
 /// The effect of a write on the size of the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Write {
+pub(crate) enum WriteEffect {
     /// It may grow.
     Grows,
     /// It does not grow.
@@ -52,16 +52,16 @@ fn lease_of(alarm: &AlarmMember) -> u64 {
     LEASE_PREFIX << PREFIX_SHIFT | member | u64::from(alarm.alarm() == AlarmType::Corrupt)
 }
 
-/// Updates the alarms for [`Shared::may_write`] for as long as the API exists.
-pub(crate) async fn look_after(api: Weak<Shared>) {
+/// Updates the alarms for [`ApiState::may_write`] for as long as the API exists.
+pub(crate) async fn refresh_periodically(api: Weak<ApiState>) {
     while let Some(api) = api.upgrade() {
         api.look_for_alarms();
         drop(api);
-        mainstay_world::sleep(LOOK_INTERVAL).await;
+        mainstay_world::sleep(POLL_INTERVAL).await;
     }
 }
 
-impl Shared {
+impl ApiState {
     /// Refuses a write that is blocked by an alarm of a client.
     ///
     /// # Errors
@@ -69,7 +69,7 @@ impl Shared {
     pub(crate) async fn may_write(
         &self,
         context: &RequestContext,
-        write: Write,
+        write: WriteEffect,
     ) -> Result<(), Status> {
         if self.forbidden(write).is_none() {
             return Ok(());
@@ -81,11 +81,11 @@ impl Shared {
     }
 
     /// The error for a write according to the alarms last read.
-    fn forbidden(&self, write: Write) -> Option<Status> {
+    fn forbidden(&self, write: WriteEffect) -> Option<Status> {
         if self.raised.corrupt.load(Ordering::Relaxed) {
             return Some(error::corrupt());
         }
-        let no_space = write == Write::Grows && self.raised.no_space.load(Ordering::Relaxed);
+        let no_space = write == WriteEffect::Grows && self.raised.no_space.load(Ordering::Relaxed);
         no_space.then(error::no_space)
     }
 
@@ -95,7 +95,7 @@ impl Shared {
         // The quota is reached on all members at once, so this member's id represents all.
         let full = AlarmMember { member_id, alarm: AlarmType::Nospace.into() };
         let mut alarms = self.alarms_of_clients();
-        if self.door.store(Store::space).full && !alarms.contains(&full) {
+        if self.service.store(Store::space).full && !alarms.contains(&full) {
             alarms.push(full);
         }
         alarms
@@ -114,11 +114,11 @@ impl Shared {
         if alarm.member_id != NO_MEMBER && !is_member {
             return Err(error::member_not_found());
         }
-        let raised = self.door.lease_grant(context, lease_of(alarm), LEASE_TTL_MS_MAX).await;
+        let raised = self.service.lease_grant(context, lease_of(alarm), LEASE_TTL_MS_MAX).await;
         self.see_alarms(context).await;
         match raised {
             Ok(_) | Err(DoorError::Refused(Refusal::LeaseExists { .. })) => Ok(()),
-            Err(error) => Err(error::of_door(error)),
+            Err(error) => Err(error::from_service(error)),
         }
     }
 
@@ -131,16 +131,16 @@ impl Shared {
         context: &RequestContext,
         alarm: &AlarmMember,
     ) -> Result<bool, Status> {
-        let ended = self.door.lease_revoke(context, lease_of(alarm)).await;
+        let ended = self.service.lease_revoke(context, lease_of(alarm)).await;
         self.see_alarms(context).await;
         match ended {
             Ok(_) => Ok(true),
             Err(DoorError::Refused(Refusal::LeaseNotFound { .. })) => Ok(false),
-            Err(error) => Err(error::of_door(error)),
+            Err(error) => Err(error::from_service(error)),
         }
     }
 
-    /// Reads the alarms after a change. This node may get the answer to a write before it has
+    /// Reads the alarms after a change. This node may get the response to a write before it has
     /// applied the write itself.
     async fn see_alarms(&self, context: &RequestContext) {
         // If this node cannot catch up now, the next periodic read gets them.
@@ -161,7 +161,7 @@ impl Shared {
         let alarms = members
             .flat_map(|member_id| KINDS.map(|kind| AlarmMember { member_id, alarm: kind.into() }));
         let alarms: Vec<_> = alarms.collect();
-        self.door.store(|store| {
+        self.service.store(|store| {
             let is_raised = |alarm: &AlarmMember| store.lease(lease_of(alarm)).is_some();
             alarms.into_iter().filter(is_raised).collect()
         })

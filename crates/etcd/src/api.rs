@@ -16,14 +16,14 @@ use crate::{
     gateway::{Gateway, refusal},
     grpc::{
         body_budget::{Arriving, CountedBody},
-        fast_path::{self, AnswerBody, GRPC_ENCODING, is_hot, put_back, read_message},
+        fast_path::{self, AnswerBody, GRPC_ENCODING, has_fast_path, read_message, replay_request},
     },
     router::{
-        CallCounts, Services,
-        client_versions::{ClientRequestCount, ClientRequests},
+        CallCounts, GrpcRouter,
+        client_versions::{ClientRequestCount, ClientVersionCounters},
     },
     services::auth,
-    state::Shared,
+    state::ApiState,
 };
 
 /// The content types of gRPC, without parameters.
@@ -40,37 +40,39 @@ const CALLS: [&str; 4] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb.", "/gr
 /// The etcd v3 API of one node; cheap to clone.
 #[derive(Clone)]
 pub struct EtcdApi {
-    shared: Arc<Shared>,
-    services: Services,
+    state: Arc<ApiState>,
+    router: GrpcRouter,
     gateway: Gateway,
     arriving: Arriving,
-    client_requests: Arc<ClientRequests>,
+    client_requests: Arc<ClientVersionCounters>,
 }
 
 impl EtcdApi {
-    /// Creates the API on top of `door`. Watchers that request progress notifications get them
+    /// Creates the API on top of `service`. Watchers that request progress notifications get them
     /// every `progress_interval`. The URLs of peers begin with `peer_scheme`, `http` or `https`.
     #[must_use]
-    pub fn new(door: Door, progress_interval: Duration, peer_scheme: &'static str) -> Self {
-        let shared = Arc::new(Shared::new(door, progress_interval, peer_scheme));
-        let weak = Arc::downgrade(&shared);
-        mainstay_world::spawn_restarted("etcd-alarms", move || alarms::look_after(weak.clone()));
-        let services = Services::new(Arc::clone(&shared));
+    pub fn new(service: Door, progress_interval: Duration, peer_scheme: &'static str) -> Self {
+        let state = Arc::new(ApiState::new(service, progress_interval, peer_scheme));
+        let weak = Arc::downgrade(&state);
+        mainstay_world::spawn_restarted("etcd-alarms", move || {
+            alarms::refresh_periodically(weak.clone())
+        });
+        let router = GrpcRouter::new(Arc::clone(&state));
         let arriving = Arriving::default();
-        let gateway = Gateway::new(services.clone(), arriving.clone());
-        Self { shared, services, gateway, arriving, client_requests: Arc::default() }
+        let gateway = Gateway::new(router.clone(), arriving.clone());
+        Self { state, router, gateway, arriving, client_requests: Arc::default() }
     }
 
     /// Whether a request belongs to this API, by its content type or its path.
     #[must_use]
     pub fn is_meant<B>(request: &Request<B>) -> bool {
         let path = request.uri().path();
-        Gateway::is_meant(path)
+        Gateway::matches(path)
             || is_grpc(request)
             || CALLS.iter().any(|call| path.starts_with(call))
     }
 
-    /// Answers one request of `client`.
+    /// Handles one request of `client`.
     pub fn answer<B>(
         &self,
         client: SocketAddr,
@@ -84,39 +86,40 @@ impl EtcdApi {
         if is_grpc {
             self.client_requests.count(&request);
         }
-        if !is_grpc || !is_hot(&request) {
-            return self.answer_generally(client, request.map(Body::new));
+        if !is_grpc || !has_fast_path(&request) {
+            return self.handle_general(client, request.map(Body::new));
         }
         let (head, mut body) = request.into_parts();
         Box::pin(async move {
             match read_message(&mut body).await {
                 Ok(message) => {
-                    let answering = self.services.call_directly(client, &head, message);
+                    let handling = self.router.call_directly(client, &head, message);
                     // The next request reuses their memory while it is still cached.
                     drop((head, body));
-                    fast_path::response(answering.await)
+                    fast_path::response(handling.await)
                 }
                 Err(read) => {
-                    self.answer_generally(client, put_back(head, read, body).map(Body::new)).await
+                    self.handle_general(client, replay_request(head, read, body).map(Body::new))
+                        .await
                 }
             }
         })
     }
 
-    /// The answer of a node that is still starting or has too many connections. etcd's Go client
+    /// The response of a node that is still starting or has too many connections. etcd's Go client
     /// repeats only reads after it, so the server withholds the handshake from gRPC clients.
     #[must_use]
     pub fn answer_of_none<B>(request: &Request<B>) -> Response<AnswerBody> {
         refused(request, &error::unhealthy())
     }
 
-    fn answer_generally(
+    fn handle_general(
         &self,
         client: SocketAddr,
         request: Request<Body>,
     ) -> BoxFuture<'_, Response<AnswerBody>> {
         Box::pin(async move {
-            let is_json = Gateway::is_meant(request.uri().path());
+            let is_json = Gateway::matches(request.uri().path());
             if !is_json && !is_grpc(&request) {
                 let text = Full::<Bytes>::from("this is called with gRPC\n");
                 let mut response = Response::new(Body::new(text));
@@ -124,10 +127,10 @@ impl EtcdApi {
                 response.map(AnswerBody::general)
             } else if !is_json {
                 self.call_service(client, request).await
-            } else if self.shared.is_stopping() {
+            } else if self.state.is_stopping() {
                 refused(&request, &error::server_stopped())
             } else {
-                let mut response = self.gateway.answer(client, request).await;
+                let mut response = self.gateway.handle(client, request).await;
                 if response.body().size_hint().exact().is_none() {
                     response
                         .headers_mut()
@@ -143,19 +146,19 @@ impl EtcdApi {
         client: SocketAddr,
         mut request: Request<Body>,
     ) -> Response<AnswerBody> {
-        // As in etcd, answers are compressed only for clients that compress their requests; others
+        // As in etcd, responses are compressed only for clients that compress their requests; others
         // merely announce that they could.
         if request.headers().get(GRPC_ENCODING).is_none_or(|encoding| encoding != "gzip") {
             request.headers_mut().remove(GRPC_ACCEPT_ENCODING);
         }
         let request = request.map(|body| Body::new(CountedBody::new(body, &self.arriving)));
-        self.services.call(client, request).await.map(AnswerBody::general)
+        self.router.call(client, request).await.map(AnswerBody::general)
     }
 
     /// The counts of calls over both protocols, by method.
     #[must_use]
     pub fn call_counts(&self) -> Vec<CallCounts> {
-        self.services.counts()
+        self.router.counts()
     }
 
     /// The counts of gRPC calls by the version of their client.
@@ -168,16 +171,16 @@ impl EtcdApi {
     /// served: their client sent them before it learned of the shutdown, and would not repeat a
     /// refused write.
     pub fn stop(&self) {
-        self.shared.stop();
+        self.state.stop();
     }
 }
 
 /// An error in the protocol of the request.
 fn refused<B>(request: &Request<B>, status: &Status) -> Response<AnswerBody> {
-    let response = if Gateway::is_meant(request.uri().path()) {
+    let response = if Gateway::matches(request.uri().path()) {
         refusal(status)
     } else if request.uri().path() == auth::LOGIN {
-        error::response(&auth::of_login(status.clone()))
+        error::response(&auth::login_status(status.clone()))
     } else {
         error::response(status)
     };

@@ -133,18 +133,18 @@ pub(crate) fn deadline_exceeded() -> Status {
 }
 
 /// Converts the error of an operation.
-pub(crate) fn of_door(error: DoorError) -> Status {
+pub(crate) fn from_service(error: DoorError) -> Status {
     match error {
-        DoorError::Denied(denied) => of_denied(&denied),
+        DoorError::Denied(denied) => from_denied(&denied),
         DoorError::AuthDisabled => auth_not_enabled(),
         DoorError::PasswordTooLong { .. } => {
             Status::invalid_argument(format!("etcdserver: {error}"))
         }
-        DoorError::Refused(refusal) | DoorError::RefusedBefore(refusal) => of_refusal(&refusal),
-        DoorError::Query(error) => of_query(error),
+        DoorError::Refused(refusal) | DoorError::RefusedBefore(refusal) => from_refusal(&refusal),
+        DoorError::Query(error) => from_query_error(error),
         DoorError::Overloaded { limit, retry_after, .. } => overloaded(limit.name(), retry_after),
-        DoorError::AnswerTooLarge { .. } => answer_too_large(&error),
-        DoorError::NotTaken(not_taken) => of_not_taken(&not_taken),
+        DoorError::AnswerTooLarge { .. } => response_too_large(&error),
+        DoorError::NotTaken(not_taken) => from_not_taken(&not_taken),
         DoorError::OutcomeUnknown { .. } | DoorError::ReadTimeout => timed_out(),
     }
 }
@@ -161,7 +161,7 @@ fn overloaded(limit: &'static str, retry_after: Duration) -> Status {
 }
 
 /// Converts the error of a request that was denied.
-pub(crate) fn of_denied(denied: &Denied) -> Status {
+pub(crate) fn from_denied(denied: &Denied) -> Status {
     match denied {
         Denied::NoUser => user_empty(),
         Denied::InvalidToken => invalid_token(),
@@ -179,7 +179,7 @@ pub(crate) fn as_cancel_reason(status: &Status) -> String {
     format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }
 
-fn of_auth(refusal: &AuthRefusal) -> Status {
+fn from_auth_refusal(refusal: &AuthRefusal) -> Status {
     match refusal {
         AuthRefusal::RevisionChanged => old_auth_revision(),
         AuthRefusal::RootUserMissing => root_user_missing(),
@@ -202,21 +202,21 @@ fn of_auth(refusal: &AuthRefusal) -> Status {
     }
 }
 
-fn of_refusal(refusal: &Refusal) -> Status {
+fn from_refusal(refusal: &Refusal) -> Status {
     match refusal {
         Refusal::KeyEmpty => key_empty(),
         Refusal::KeyTooLarge { .. } | Refusal::ValueTooLarge { .. } => request_too_large(),
         Refusal::KeyNotFound => key_not_found(),
         Refusal::TooManyOperations { .. } | Refusal::TooDeep { .. } => too_many_operations(),
         Refusal::DuplicateKey => duplicate_key(),
-        Refusal::Query(error) => of_query(*error),
+        Refusal::Query(error) => from_query_error(*error),
         Refusal::LeaseNotFound { .. } => lease_not_found(),
         Refusal::LeaseExists { .. } => lease_exists(),
         Refusal::LeaseTtlTooLarge { .. } => ttl_too_large(),
         Refusal::SpaceExceeded { .. } => no_space(),
         Refusal::TooManyLeases { .. } => too_many_requests(),
-        Refusal::AnswerTooLarge { .. } => answer_too_large(refusal),
-        Refusal::Auth(refusal) => of_auth(refusal),
+        Refusal::AnswerTooLarge { .. } => response_too_large(refusal),
+        Refusal::Auth(refusal) => from_auth_refusal(refusal),
         other => Status::failed_precondition(format!("etcdserver: {other}")),
     }
 }
@@ -225,16 +225,16 @@ const fn of_query_code(error: QueryError) -> bool {
     matches!(error, QueryError::Compacted { .. })
 }
 
-pub(crate) fn of_query(error: QueryError) -> Status {
+pub(crate) fn from_query_error(error: QueryError) -> Status {
     if of_query_code(error) { compacted() } else { future_revision() }
 }
 
-fn of_not_taken(not_taken: &NotTaken) -> Status {
+fn from_not_taken(not_taken: &NotTaken) -> Status {
     match not_taken {
         NotTaken::NoLeader => no_leader(),
         NotTaken::Overloaded { retry_after } => overloaded("proposals", *retry_after),
         NotTaken::TooLarge { .. } => request_too_large(),
-        NotTaken::ReadOnly { reason } => of_read_only(*reason),
+        NotTaken::ReadOnly { reason } => from_read_only(*reason),
         NotTaken::Unencodable { .. } => Status::internal(not_taken.to_string()),
         NotTaken::NotReady => unhealthy(),
         NotTaken::ShuttingDown => server_stopped(),
@@ -244,34 +244,34 @@ fn of_not_taken(not_taken: &NotTaken) -> Status {
 /// A write in read-only mode. If the cause is temporary, the code is `Unavailable`, and clients
 /// retry or use another node. If an operator has to act, it is another code, so that clients report
 /// it.
-fn of_read_only(reason: ReadOnlyReason) -> Status {
+fn from_read_only(reason: ReadOnlyReason) -> Status {
     match reason {
         ReadOnlyReason::NoQuorum => no_leader(),
         // Clients know the error for a full store, but none for a full disk.
         ReadOnlyReason::Quota | ReadOnlyReason::DiskReserve => no_space(),
         // An etcd exits when its disk fails, and clients use another node.
         ReadOnlyReason::StorageFailed => server_stopped(),
-        ReadOnlyReason::Operator => of_refusal(&Refusal::ReadOnly),
-        ReadOnlyReason::Import => of_refusal(&Refusal::Importing),
+        ReadOnlyReason::Operator => from_refusal(&Refusal::ReadOnly),
+        ReadOnlyReason::Import => from_refusal(&Refusal::Importing),
         ReadOnlyReason::DisasterRecovery => unhealthy(),
     }
 }
 
-fn answer_too_large(error: &dyn std::fmt::Display) -> Status {
+fn response_too_large(error: &dyn std::fmt::Display) -> Status {
     Status::resource_exhausted(format!("etcdserver: {error}"))
 }
 
 /// Errors of tonic about unreadable messages, with the texts of etcd's gRPC library.
-pub(crate) fn of_message(status: Status) -> Status {
-    let is_told = |text| status.message().contains(text);
+pub(crate) fn from_tonic(status: Status) -> Status {
+    let contains = |text| status.message().contains(text);
     match status.code() {
-        Code::OutOfRange if is_told("message length too large") => {
+        Code::OutOfRange if contains("message length too large") => {
             Status::resource_exhausted("grpc: received message larger than max")
         }
-        Code::ResourceExhausted if is_told("while decompressing") => {
+        Code::ResourceExhausted if contains("while decompressing") => {
             Status::resource_exhausted("grpc: received message after decompression larger than max")
         }
-        Code::Internal if is_told("Error decompressing") => {
+        Code::Internal if contains("Error decompressing") => {
             Status::internal("grpc: failed to decompress the received message")
         }
         _ => status,
@@ -289,8 +289,8 @@ mod tests {
 
     #[test]
     fn every_read_only_reason_has_a_code_that_makes_clients_retry_correctly() {
-        let told = |error: DoorError| {
-            let status = of_door(error);
+        let converted = |error: DoorError| {
+            let status = from_service(error);
             (status.code(), status.message().to_owned())
         };
         let operator = format!("etcdserver: {}", Refusal::ReadOnly);
@@ -311,21 +311,21 @@ mod tests {
             (ReadOnlyReason::DisasterRecovery, Code::Unavailable, "etcdserver: unhealthy cluster"),
         ] {
             let error = DoorError::NotTaken(NotTaken::ReadOnly { reason });
-            assert_eq!(told(error), (code, text.to_owned()), "{reason:?}");
+            assert_eq!(converted(error), (code, text.to_owned()), "{reason:?}");
         }
         // The same reasons, as refusals of the store.
         let full = Refusal::SpaceExceeded { bytes: 2, quota_bytes: 1 };
-        assert_eq!(told(DoorError::Refused(full)).0, Code::ResourceExhausted);
-        assert_eq!(told(Refusal::ReadOnly.into()), (Code::FailedPrecondition, operator));
+        assert_eq!(converted(DoorError::Refused(full)).0, Code::ResourceExhausted);
+        assert_eq!(converted(Refusal::ReadOnly.into()), (Code::FailedPrecondition, operator));
     }
 
     #[test]
     fn temporary_errors_and_unknown_outcomes_have_the_code_unavailable() {
         for not_taken in [NotTaken::NoLeader, NotTaken::NotReady, NotTaken::ShuttingDown] {
-            assert_eq!(of_not_taken(&not_taken).code(), Code::Unavailable, "{not_taken:?}");
+            assert_eq!(from_not_taken(&not_taken).code(), Code::Unavailable, "{not_taken:?}");
         }
         for error in [DoorError::ReadTimeout, DoorError::OutcomeUnknown { why: "so" }] {
-            let status = of_door(error);
+            let status = from_service(error);
             assert_eq!(status.code(), Code::Unavailable);
             assert_eq!(status.message(), "etcdserver: request timed out");
         }

@@ -4,11 +4,11 @@ use mainstay_etcd_protocol::{etcdserverpb::TxnRequest, schema::METHODS};
 use mainstay_kv::{Settings, Txn};
 use prost::Message as _;
 
-use crate::{convert::txn, gateway::json, grpc::limits::Limits};
+use crate::{convert::txn, gateway::json, grpc::limits::MessageLimits};
 
-fn limits(settings: &Settings) -> Limits {
+fn limits(settings: &Settings) -> MessageLimits {
     let method = METHODS.iter().find(|method| method.name() == "Txn");
-    Limits::new(method.expect("the protocol has transactions"), settings)
+    MessageLimits::new(method.expect("the protocol has transactions"), settings)
 }
 
 /// The transaction in a message of gRPC; `None` if it is refused.

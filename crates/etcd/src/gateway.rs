@@ -1,7 +1,7 @@
 //! The JSON gateway: the gRPC services over HTTP and JSON.
 //!
 //! It is a client of the gRPC services in the same process. It converts the JSON of a request to a
-//! message, calls the service, and converts the messages of the answer to JSON; a stream has one
+//! message, calls the service, and converts the messages of the response to JSON; a stream has one
 //! line per message. So both protocols share one implementation.
 //!
 //! The format of the JSON is that of etcd's gateway (`docs/etcd-compatibility.md`): fields have the
@@ -30,16 +30,16 @@ use mainstay_service::CertificateUser;
 use prost_reflect::MessageDescriptor;
 use tonic::{Status, body::Body};
 
-use self::{error_response::last_line, requests::Requests};
+use self::{error_response::last_line, requests::JsonRequests};
 use crate::{
     grpc::{
-        body_budget::{Arriving, MESSAGE_MAX},
+        body_budget::{Arriving, MESSAGE_TIMEOUT},
         context::TRACEPARENT,
         deadline::GRPC_TIMEOUT,
-        frames::{Frames, streamed},
-        large_response::InChunks,
+        frames::{FrameReader, streamed},
+        large_response::ChunkedResponse,
     },
-    router::Services,
+    router::GrpcRouter,
 };
 
 pub(crate) use self::error_response::refusal;
@@ -53,22 +53,22 @@ const METADATA_PREFIX: &str = "grpc-metadata-";
 /// The gateway in front of the gRPC services; cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Gateway {
-    services: Services,
+    router: GrpcRouter,
     arriving: Arriving,
 }
 
 impl Gateway {
-    pub(crate) fn new(services: Services, arriving: Arriving) -> Self {
-        Self { services, arriving }
+    pub(crate) fn new(router: GrpcRouter, arriving: Arriving) -> Self {
+        Self { router, arriving }
     }
 
     /// Whether a path belongs to the gateway.
-    pub(crate) fn is_meant(path: &str) -> bool {
+    pub(crate) fn matches(path: &str) -> bool {
         path.starts_with("/v3/") || path.starts_with(OLD_PREFIX)
     }
 
-    /// Answers one request of `client`.
-    pub(crate) async fn answer(
+    /// Handles one request of `client`.
+    pub(crate) async fn handle(
         &self,
         client: SocketAddr,
         request: Request<Body>,
@@ -92,16 +92,16 @@ impl Gateway {
         request: Request<Body>,
     ) -> Result<Response<Body>, Status> {
         let (head, body) = request.into_parts();
-        let (api, metadata) = (self.services.api(), metadata(&head.headers));
+        let (api, metadata) = (self.router.api(), metadata(&head.headers));
         let context = api.context(client, call.path, &metadata, &head.extensions)?;
         api.authenticate_early(&context, call).await?;
-        let mut requests = Requests::new(body, api.limits(call), self.arriving.share());
+        let mut requests = JsonRequests::new(body, api.limits(call), self.arriving.share());
         let body = if call.client_streams {
             // Waits for the first message, so that malformed JSON is refused with its own error.
             let first = stream::iter(requests.next().await?.map(Ok));
             streamed(first.chain(requests.frames()).boxed())
         } else {
-            let only = mainstay_world::timeout(MESSAGE_MAX, requests.only()).await;
+            let only = mainstay_world::timeout(MESSAGE_TIMEOUT, requests.only()).await;
             let late = |_| Status::deadline_exceeded("the body did not arrive");
             Body::new(Full::new(only.map_err(late)??))
         };
@@ -112,16 +112,16 @@ impl Gateway {
         if let Some(user) = head.extensions.get::<CertificateUser>() {
             request.extensions_mut().insert(user.clone());
         }
-        let response = self.services.call(client, request).await;
+        let response = self.router.call(client, request).await;
         if let Some(status) = Status::from_header_map(response.headers())
             && status.code() != tonic::Code::Ok
         {
             return Err(status);
         }
-        if response.extensions().get::<InChunks>().is_some() {
+        if response.extensions().get::<ChunkedResponse>().is_some() {
             return Ok(json_response(large_json::converted(response.into_body(), &call.output)));
         }
-        let frames = Frames::new(response.into_body());
+        let frames = FrameReader::new(response.into_body());
         if call.server_streams {
             Ok(lines(frames, &call.output))
         } else {
@@ -130,8 +130,11 @@ impl Gateway {
     }
 }
 
-/// Converts an answer of a single message.
-async fn one(mut frames: Frames, output: &MessageDescriptor) -> Result<Response<Body>, Status> {
+/// Converts a response of a single message.
+async fn one(
+    mut frames: FrameReader,
+    output: &MessageDescriptor,
+) -> Result<Response<Body>, Status> {
     let message = frames.next().await?.ok_or_else(internal)?;
     // The status follows the message.
     frames.next().await?;
@@ -139,7 +142,7 @@ async fn one(mut frames: Frames, output: &MessageDescriptor) -> Result<Response<
 }
 
 /// Converts a stream to one line per message; an error is the last line.
-fn lines(frames: Frames, output: &'static MessageDescriptor) -> Response<Body> {
+fn lines(frames: FrameReader, output: &'static MessageDescriptor) -> Response<Body> {
     let lines = stream::unfold(Some(frames), move |frames| async move {
         let mut frames = frames?;
         let message = frames.next().await.transpose()?;
@@ -195,5 +198,5 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
 }
 
 fn internal() -> Status {
-    Status::internal("the answer could not be read")
+    Status::internal("the response could not be read")
 }

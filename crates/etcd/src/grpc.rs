@@ -39,47 +39,50 @@ use tower::service_fn;
 
 use self::{
     context::requires_leader,
-    large_response::{InChunks, UnaryResponse},
+    large_response::{ChunkedResponse, UnaryResponse},
     leader_loss::until_leaderless,
-    limits::Limits,
-    message::Reply,
-    shutdown::Answers,
+    limits::MessageLimits,
+    message::OutgoingMessage,
+    shutdown::ResponseStream,
 };
-use crate::{error, state::Shared};
+use crate::{error, state::ApiState};
 
 /// The implementation of a method.
 #[derive(Clone, Copy)]
 pub(crate) enum Handler {
-    /// One request, and one answer as a frame.
+    /// One request, and one response as a frame.
     Unary(Unary),
-    /// One request, a stream of answers.
+    /// One request, a stream of responses.
     ServerStream(ServerStream),
     /// A stream in each direction.
-    BothStreams(fn(&Arc<Shared>, RequestContext, Requests) -> Answers<Reply>),
+    BothStreams(
+        fn(&Arc<ApiState>, RequestContext, RequestStream) -> ResponseStream<OutgoingMessage>,
+    ),
 }
 
-type ServerStream = fn(&Arc<Shared>, RequestContext, Bytes) -> Result<Answers<Reply>, Status>;
+type ServerStream =
+    fn(&Arc<ApiState>, RequestContext, Bytes) -> Result<ResponseStream<OutgoingMessage>, Status>;
 type Unary = for<'a> fn(
-    &'a Arc<Shared>,
+    &'a Arc<ApiState>,
     RequestContext,
     Bytes,
 ) -> BoxFuture<'a, Result<UnaryResponse, Status>>;
 
 /// The stream of a client.
-pub(crate) struct Requests {
+pub(crate) struct RequestStream {
     messages: Streaming<Bytes>,
-    limits: Limits,
+    limits: MessageLimits,
     /// Whether the client wants the stream to end when there is no leader.
     pub(crate) requires_leader: bool,
 }
 
-impl Requests {
+impl RequestStream {
     pub(crate) fn decoded<M: Message + Default + 'static>(
         self,
     ) -> BoxStream<'static, Result<M, Status>> {
         let Self { messages, limits, .. } = self;
         Box::pin(messages.map(move |message| {
-            let message = message.map_err(error::of_message)?;
+            let message = message.map_err(error::from_tonic)?;
             limits.check(&message)?;
             decode(message)
         }))
@@ -87,10 +90,10 @@ impl Requests {
 }
 
 impl Handler {
-    /// Answers a call of `method`.
+    /// Handles a call of `method`.
     pub(crate) async fn call(
         self,
-        api: &Arc<Shared>,
+        api: &Arc<ApiState>,
         method: &'static Method,
         context: RequestContext,
         request: Request<Body>,
@@ -99,7 +102,7 @@ impl Handler {
             return error::response(&status);
         }
         let limits = api.limits(method);
-        let mut grpc = Grpc::new(Encoded)
+        let mut grpc = Grpc::new(PassthroughCodec)
             .accept_compressed(CompressionEncoding::Gzip)
             .send_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(limits.message_bytes);
@@ -110,7 +113,7 @@ impl Handler {
                 let service = service_fn(|request: tonic::Request<Bytes>| async {
                     limits.check(request.get_ref())?;
                     let whole = match handler(api, context.clone(), request.into_inner()).await? {
-                        UnaryResponse::Whole(frame) => Some(Ok(Reply::Frame(frame))),
+                        UnaryResponse::Whole(frame) => Some(Ok(OutgoingMessage::Frame(frame))),
                         UnaryResponse::Large(message) => {
                             large.get_or_init(|| message);
                             None
@@ -121,18 +124,18 @@ impl Handler {
                 let mut response = grpc.server_streaming(service, request).await;
                 if let Some(message) = large.into_inner() {
                     *response.body_mut() = message.into_body();
-                    response.extensions_mut().insert(InChunks);
+                    response.extensions_mut().insert(ChunkedResponse);
                 }
                 response
             }
             Self::ServerStream(handler) => {
                 let requires_leader = requires_leader(request.headers());
                 let service = service_fn(|request: tonic::Request<Bytes>| {
-                    let answers = limits
+                    let responses = limits
                         .check(request.get_ref())
                         .and_then(|()| handler(api, context.clone(), request.into_inner()))
                         .map(|all| until_leaderless(all, api, requires_leader));
-                    ready(answers.map(tonic::Response::new))
+                    ready(responses.map(tonic::Response::new))
                 });
                 grpc.server_streaming(service, request).await
             }
@@ -140,7 +143,7 @@ impl Handler {
                 let (api, requires_leader) = (Arc::clone(api), requires_leader(request.headers()));
                 let service = service_fn(move |request: tonic::Request<Streaming<Bytes>>| {
                     let requests =
-                        Requests { messages: request.into_inner(), limits, requires_leader };
+                        RequestStream { messages: request.into_inner(), limits, requires_leader };
                     ready(Ok(tonic::Response::new(handler(&api, context.clone(), requests))))
                 });
                 grpc.streaming(service, request).await
@@ -154,16 +157,18 @@ pub(crate) fn decode<M: Message + Default>(message: Bytes) -> Result<M, Status> 
     M::decode(message).map_err(|error| Status::internal(error.to_string()))
 }
 
-/// Encodes the answers of a stream.
-pub(crate) fn encoded<M: Message + 'static>(answers: Answers<M>) -> Answers<Reply> {
-    Box::pin(answers.map(Reply::of))
+/// Encodes the responses of a stream.
+pub(crate) fn encoded<M: Message + 'static>(
+    responses: ResponseStream<M>,
+) -> ResponseStream<OutgoingMessage> {
+    Box::pin(responses.map(OutgoingMessage::of))
 }
 
 /// The codec for messages that are already encoded.
-struct Encoded;
+struct PassthroughCodec;
 
-impl Codec for Encoded {
-    type Encode = Reply;
+impl Codec for PassthroughCodec {
+    type Encode = OutgoingMessage;
     type Decode = Bytes;
     type Encoder = Self;
     type Decoder = Self;
@@ -177,17 +182,21 @@ impl Codec for Encoded {
     }
 }
 
-impl Encoder for Encoded {
-    type Item = Reply;
+impl Encoder for PassthroughCodec {
+    type Item = OutgoingMessage;
     type Error = Status;
 
-    fn encode(&mut self, reply: Reply, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        reply.encode(buffer);
+    fn encode(
+        &mut self,
+        message: OutgoingMessage,
+        buffer: &mut EncodeBuf<'_>,
+    ) -> Result<(), Status> {
+        message.encode(buffer);
         Ok(())
     }
 }
 
-impl Decoder for Encoded {
+impl Decoder for PassthroughCodec {
     type Item = Bytes;
     type Error = Status;
 

@@ -1,7 +1,7 @@
 //! Calls the gRPC services, and counts calls by method and status code.
 //!
 //! etcd's dashboards and alerts use these counts. As in gRPC's own metrics, a call counts as started
-//! when its request arrives and as handled when its answer ends, which for a stream may be weeks
+//! when its request arrives and as handled when its response ends, which for a stream may be weeks
 //! later.
 
 pub(crate) mod client_versions;
@@ -25,7 +25,7 @@ use mainstay_etcd_protocol::schema::{self, METHODS};
 use mainstay_world::Instant;
 use tonic::{Code, Status, body::Body};
 
-use self::{methods::handler, stream_end::StreamEnd};
+use self::{methods::handler, stream_end::CountedStream};
 use crate::{
     error,
     grpc::{
@@ -33,32 +33,32 @@ use crate::{
         deadline::{timeout, within},
         large_response::UnaryResponse,
     },
-    state::Shared,
+    state::ApiState,
 };
 
 /// The number of status codes, which start at 0.
 const CODES: usize = 17;
 
-/// The kind of calls with one request and one answer.
+/// The kind of calls with one request and one response.
 const UNARY: &str = "unary";
 
 /// All services; cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Services {
-    api: Arc<Shared>,
-    methods: Arc<[Arc<Method>]>,
+pub(crate) struct GrpcRouter {
+    api: Arc<ApiState>,
+    methods: Arc<[Arc<Route>]>,
 }
 
-/// A call whose answer has not ended. Dropping it counts the call as handled.
+/// A call whose response has not ended. Dropping it counts the call as handled.
 pub(crate) struct RunningCall {
-    method: Arc<Method>,
+    method: Arc<Route>,
     started: Instant,
-    /// The status code: cancelled, unless the answer has ended.
+    /// The status code: cancelled, unless the response has ended.
     pub(crate) code: Code,
 }
 
 /// A method with its counts.
-struct Method {
+struct Route {
     schema: &'static schema::Method,
     handler: Handler,
     kind: &'static str,
@@ -70,7 +70,7 @@ struct Method {
 
 /// The codes that are reported from the start. Panels subtract and add up these counts, and show
 /// nothing if one is missing.
-const FROM_THE_START: [&str; 2] = ["OK", "Unavailable"];
+const ALWAYS_REPORTED: [&str; 2] = ["OK", "Unavailable"];
 
 /// The counts of a method.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,27 +83,27 @@ pub struct CallCounts {
     pub kind: &'static str,
     /// The number of calls whose request arrived.
     pub started: u64,
-    /// The number of calls whose answer ended, by status code as in gRPC's metrics; most zeros are left
+    /// The number of calls whose response ended, by status code as in gRPC's metrics; most zeros are left
     /// out.
     pub handled: Vec<(&'static str, u64)>,
     /// How long the calls took; empty for streams.
     pub durations: DurationCounts,
 }
 
-impl Services {
-    pub(crate) fn new(api: Arc<Shared>) -> Self {
-        let methods = METHODS.iter().map(|method| Arc::new(Method::new(method))).collect();
+impl GrpcRouter {
+    pub(crate) fn new(api: Arc<ApiState>) -> Self {
+        let methods = METHODS.iter().map(|method| Arc::new(Route::new(method))).collect();
         Self { api, methods }
     }
 
-    /// Answers one call of `client`.
+    /// Handles one call of `client`.
     pub(crate) async fn call(&self, client: SocketAddr, request: Request<Body>) -> Response<Body> {
         let Some(method) = self.method(request.uri().path()) else {
             return error::response(&unknown(request.uri().path()));
         };
         let mut running = RunningCall::begin(Arc::clone(method));
         let timeout = timeout(request.headers());
-        let answering = async {
+        let handling = async {
             let (path, headers) = (request.uri().path(), request.headers());
             match self.api.context(client, path, headers, request.extensions()) {
                 Ok(context) => {
@@ -113,16 +113,16 @@ impl Services {
             }
         };
         let response = match timeout {
-            Some(timeout) => within(Instant::now() + timeout, answering).await,
-            None => answering.await,
+            Some(timeout) => within(Instant::now() + timeout, handling).await,
+            None => handling.await,
         };
-        let status = Status::from_header_map(response.headers()).map(error::of_message);
+        let status = Status::from_header_map(response.headers()).map(error::from_tonic);
         if running.is_stream() && status.is_none() {
-            return response.map(|body| Body::new(StreamEnd::new(body, running)));
+            return response.map(|body| Body::new(CountedStream::new(body, running)));
         }
         running.code = status.as_ref().map_or(Code::Ok, Status::code);
         match status {
-            // `of_message` may have replaced the text.
+            // `from_tonic` may have replaced the text.
             Some(status) if matches!(status.code(), Code::ResourceExhausted | Code::Internal) => {
                 error::response(&status)
             }
@@ -130,7 +130,7 @@ impl Services {
         }
     }
 
-    /// Answers a unary call whose message has been read, without tonic.
+    /// Handles a unary call whose message has been read, without tonic.
     pub(crate) fn call_directly<'a>(
         &'a self,
         client: SocketAddr,
@@ -140,8 +140,8 @@ impl Services {
         let (path, started) = (head.uri.path(), Instant::now());
         let method = self.method(path);
         let context = self.api.context(client, path, &head.headers, &head.extensions);
-        let answering = context.and_then(|context| {
-            let Some(&Method { handler: Handler::Unary(handler), schema, .. }) =
+        let handling = context.and_then(|context| {
+            let Some(&Route { handler: Handler::Unary(handler), schema, .. }) =
                 method.map(Arc::as_ref)
             else {
                 return Err(unknown(path));
@@ -156,20 +156,20 @@ impl Services {
                 }),
             })
         });
-        answering.unwrap_or_else(|status| Box::pin(ready(Err(status)))).inspect(move |answered| {
+        handling.unwrap_or_else(|status| Box::pin(ready(Err(status)))).inspect(move |handled| {
             if let Some(method) = method {
                 method.started.fetch_add(1, Ordering::Relaxed);
-                method.end(answered.as_ref().err().map_or(Code::Ok, Status::code), started);
+                method.end(handled.as_ref().err().map_or(Code::Ok, Status::code), started);
             }
         })
     }
 
     /// The state that the services share.
-    pub(crate) fn api(&self) -> &Shared {
+    pub(crate) fn api(&self) -> &ApiState {
         &self.api
     }
 
-    fn method(&self, path: &str) -> Option<&Arc<Method>> {
+    fn method(&self, path: &str) -> Option<&Arc<Route>> {
         self.methods.iter().find(|method| method.schema.path == path)
     }
 
@@ -190,7 +190,7 @@ fn unknown(path: &str) -> Status {
     })
 }
 
-impl Method {
+impl Route {
     fn new(schema: &'static schema::Method) -> Self {
         Self {
             schema,
@@ -226,7 +226,7 @@ impl Method {
             method: self.schema.name().to_owned(),
             kind: self.kind,
             handled: handled
-                .filter(|(code, count)| *count > 0 || FROM_THE_START.contains(code))
+                .filter(|(code, count)| *count > 0 || ALWAYS_REPORTED.contains(code))
                 .collect(),
             started: self.started.load(Ordering::Relaxed),
             durations: self.durations.counts(),
@@ -235,7 +235,7 @@ impl Method {
 }
 
 impl RunningCall {
-    fn begin(method: Arc<Method>) -> Self {
+    fn begin(method: Arc<Route>) -> Self {
         method.started.fetch_add(1, Ordering::Relaxed);
         Self { method, started: Instant::now(), code: Code::Cancelled }
     }

@@ -16,7 +16,7 @@ use crate::error;
 /// The largest request, as in etcd.
 pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024 + 512 * 1024;
 
-/// The largest incoming message, and the size at which large answers are split.
+/// The largest incoming message, and the size at which large responses are split.
 pub(crate) const MESSAGE_BYTES_MAX: usize = REQUEST_BYTES_MAX + 512 * 1024;
 
 /// The kinds of alarms that clients have raised, as last read by this node.
@@ -27,8 +27,8 @@ pub(crate) struct Raised {
 }
 
 /// The shared state of all services.
-pub(crate) struct Shared {
-    pub(crate) door: Door,
+pub(crate) struct ApiState {
+    pub(crate) service: Door,
     /// The interval of progress notifications for the watchers that request them.
     pub(crate) progress_interval: Duration,
     /// The scheme of the URLs of peers.
@@ -41,11 +41,15 @@ pub(crate) struct Shared {
     pub(crate) raised: Raised,
 }
 
-impl Shared {
-    pub(crate) fn new(door: Door, progress_interval: Duration, peer_scheme: &'static str) -> Self {
+impl ApiState {
+    pub(crate) fn new(
+        service: Door,
+        progress_interval: Duration,
+        peer_scheme: &'static str,
+    ) -> Self {
         Self {
-            applied: door.consensus().applied(),
-            door,
+            applied: service.consensus().applied(),
+            service,
             progress_interval,
             peer_scheme,
             cluster_id: AtomicU64::new(0),
@@ -56,17 +60,17 @@ impl Shared {
     }
 
     pub(crate) fn consensus(&self) -> &Consensus {
-        self.door.consensus()
+        self.service.consensus()
     }
 
-    /// The header of an answer at `revision`.
+    /// The header of a response at `revision`.
     pub(crate) fn header_at(&self, revision: u64) -> ResponseHeader {
         let (cluster_id, member_id) = self.identity();
         let raft_term = self.consensus().term();
         ResponseHeader { cluster_id, member_id, revision: signed(revision), raft_term }
     }
 
-    /// The header of an answer at the store's present revision.
+    /// The header of a response at the store's present revision.
     pub(crate) fn header(&self) -> ResponseHeader {
         self.header_at(self.revision())
     }
@@ -92,7 +96,7 @@ impl Shared {
     /// Waits until this node has applied everything that was committed before the call.
     pub(crate) async fn catch_up(&self, context: &RequestContext) -> Result<(), Status> {
         let caught_up = self.consensus().read_index(context.deadline).await;
-        caught_up.map_err(|error| error::of_door(error.into()))
+        caught_up.map_err(|error| error::from_service(error.into()))
     }
 
     /// Checks that the client may have `access`; for calls that do not go through an operation of the
@@ -103,8 +107,8 @@ impl Shared {
         operation: &'static str,
         access: Access<'_>,
     ) -> Result<(), Status> {
-        let allowed = self.door.require(context, operation, access).await;
-        allowed.map_err(|denied| error::of_denied(&denied))
+        let allowed = self.service.require(context, operation, access).await;
+        allowed.map_err(|denied| error::from_denied(&denied))
     }
 
     /// Ends all present and future streams.

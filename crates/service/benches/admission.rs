@@ -1,5 +1,5 @@
-//! The overhead of the door for a request on a running node: [`Door::enter`] and releasing the
-//! pass.
+//! The overhead of the service for a request on a running node: [`Door::enter`] and releasing the
+//! permit.
 //!
 //! Run `cargo bench -p mainstay-service`. The targets: 350 ns for the whole stack, and 300 ns for the
 //! permission check of a user with 100 roles. Requests come from 1,000 addresses in turn.
@@ -15,7 +15,7 @@ use mainstay_kv::{
     auth::{KeyAccess, Permission, Secret},
 };
 use mainstay_service::{
-    Access, Cost, Door, Identity, Limits, Priority, Protection, RequestContext,
+    Access, Door, Identity, Limits, Priority, Protection, RequestContext, RequestCost,
 };
 use mainstay_world::{
     Buggify, Instant, MemoryHistory, Net, RealDisk, RealNet, Scope, World, sleep, timeout,
@@ -29,7 +29,7 @@ const ROLES: u32 = 100;
 /// The median of so many passes over all addresses is reported.
 const ROUNDS: usize = 501;
 
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 fn main() -> Outcome {
     let folder = tempfile::tempdir()?;
@@ -41,7 +41,7 @@ async fn run(folder: &Path) -> Outcome {
     let door = open(folder).await?;
     let key = KeyRange::key(Bytes::from_static(b"team/057/config"));
     let enter = async |context: &RequestContext| {
-        Ok(door.enter(context, ("get", Access::Read(&key)), Cost::Read).await.map(drop)?)
+        Ok(door.enter(context, ("get", Access::Read(&key)), RequestCost::Read).await.map(drop)?)
     };
     let check = async |context: &RequestContext| {
         Ok(door.require(context, "get", Access::Read(&key)).await?)
@@ -81,7 +81,7 @@ async fn measure(
 
 fn context(identity: Identity, host: u32) -> RequestContext {
     let client = (((127 << 24) + host).to_be_bytes(), 1).into();
-    RequestContext::new(identity, client, Instant::now() + PATIENCE, Priority::Read)
+    RequestContext::new(identity, client, Instant::now() + TIMEOUT, Priority::Read)
 }
 
 /// Enables authentication, and logs in a user with one role for each of many prefixes.
@@ -139,6 +139,6 @@ async fn open(folder: &Path) -> Outcome<Door> {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(PATIENCE, has_users).await?;
+    timeout(TIMEOUT, has_users).await?;
     Ok(Door::open(consensus, &world, Limits::default()))
 }

@@ -6,12 +6,12 @@
 //! ```
 //!
 //! Delaying a request is preferred to refusing it. A refusal costs a node nearly as much as an
-//! answer and makes the client retry at once, while a request that waits costs nothing and slows
+//! response and makes the client retry at once, while a request that waits costs nothing and slows
 //! its client down. No request waits for more than half of the time to its deadline, so one that
 //! starts can finish.
 //!
-//! By default no place stays free while a request waits: one client may take all of them, and
-//! places that become free go to the waiting clients in turn.
+//! By default no slot stays free while a request waits: one client may take all of them, and
+//! slots that become free go to the waiting clients in turn.
 //!
 //! Reads and writes have separate queues, so writes that wait for a disk do not hold up reads. All
 //! decisions are made under one lock, which is never held across a wait.
@@ -34,20 +34,21 @@ use std::{
 };
 
 use mainstay_resilience::{
-    AdaptiveLimit, FairQueue, Priority as Room, TokenBucket, fair_queue::Ticket, rollout::Action,
+    AdaptiveLimit, FairQueue, Priority as BucketPriority, TokenBucket, fair_queue::Ticket,
+    rollout::Action,
 };
 use mainstay_world::{self as world, Instant};
 use tokio::sync::oneshot;
 
 use self::{
-    cost::Cost,
-    limits::{Admission, Permits},
+    cost::RequestCost,
+    limits::{InFlight, InFlightPermits},
     load::{Compartment, Load},
-    protection::{Pattern, Protection},
+    protection::{Mechanism, Protection},
 };
 use self::{
     memory::MemoryGauge,
-    rates::{Rates, Throttled},
+    rates::{RateLimiter, Throttled},
 };
 use crate::{
     auth::authorizer::Caller,
@@ -55,7 +56,7 @@ use crate::{
     sabotage::Sabotage,
 };
 
-pub(crate) use self::{memory::Sizes, request::Request};
+pub(crate) use self::{memory::MemorySample, request::AdmissionRequest};
 
 /// The longest wait for a token. etcd's clients do not retry a refusal, so a burst is delayed.
 const THROTTLE_MAX: Duration = Duration::from_millis(100);
@@ -72,38 +73,38 @@ const QUEUE_DELAY_TARGET: Duration = Duration::from_millis(50);
 
 type Queue = FairQueue<oneshot::Sender<()>>;
 
-/// See the module comment.
+/// Applies the memory limit, the rates and the fair queues to requests.
 #[derive(Debug)]
-pub(crate) struct Entrance {
-    admission: Arc<Admission>,
+pub(crate) struct AdmissionController {
+    in_flight: Arc<InFlight>,
     sabotage: Sabotage,
     /// The origin of the timestamps that are passed to the resilience patterns.
-    opened: Instant,
+    started: Instant,
     refusals: TokenBucket,
-    state: Mutex<State>,
+    state: Mutex<AdmissionState>,
 }
 
 #[derive(Debug)]
-struct State {
+struct AdmissionState {
     protection: Protection,
-    rates: Option<Rates>,
+    rates: Option<RateLimiter>,
     reads: Queue,
     writes: Queue,
-    write_places: AdaptiveLimit,
+    write_slots: AdaptiveLimit,
     memory_bytes_max: Option<u64>,
     memory: MemoryGauge,
     admitted: u64,
     urgent: u64,
 }
 
-/// The admission of one request. Its places are free again when it is dropped.
+/// The admission of one request. Its slots are free again when it is dropped.
 #[derive(Debug)]
 #[must_use = "the request counts as finished when this value is dropped"]
-pub struct Pass<'a> {
-    entrance: &'a Entrance,
-    cost: Cost,
+pub struct AdmissionPermit<'a> {
+    admission: &'a AdmissionController,
+    cost: RequestCost,
     ticket: Option<Ticket>,
-    permits: Option<Permits<'a>>,
+    in_flight: Option<InFlightPermits<'a>>,
     /// The authorized caller; `None` for a read that is denied unless newer permissions allow it.
     pub(crate) caller: Option<Caller>,
     /// Whether it takes the urgent lane.
@@ -115,45 +116,45 @@ pub struct Pass<'a> {
 }
 
 /// What a request waits for.
-enum Wait {
+enum AdmissionWait {
     Token(Throttled),
-    Turn(Limit, oneshot::Receiver<()>),
+    Slot(Limit, oneshot::Receiver<()>),
 }
 
-impl Entrance {
-    pub(crate) fn new(admission: Arc<Admission>, sabotage: Sabotage) -> Self {
+impl AdmissionController {
+    pub(crate) fn new(in_flight: Arc<InFlight>, sabotage: Sabotage) -> Self {
         let protection = Protection::default();
-        let places = protection.concurrency;
-        let state = State {
+        let slots = protection.concurrency;
+        let state = AdmissionState {
             protection,
             rates: None,
-            reads: Queue::new(places, places),
-            writes: Queue::new(places, places),
-            write_places: AdaptiveLimit::new(places, QUEUE_DELAY_TARGET),
+            reads: Queue::new(slots, slots),
+            writes: Queue::new(slots, slots),
+            write_slots: AdaptiveLimit::new(slots, QUEUE_DELAY_TARGET),
             memory_bytes_max: None,
             memory: MemoryGauge::default(),
             admitted: 0,
             urgent: 0,
         };
-        let entrance = Self {
-            admission,
+        let admission = Self {
+            in_flight,
             sabotage,
-            opened: Instant::now(),
+            started: Instant::now(),
             refusals: TokenBucket::new(REFUSALS_PER_SECOND, REFUSALS_PER_SECOND),
             state: Mutex::new(state),
         };
-        entrance.protect(Protection::default());
-        entrance
+        admission.protect(Protection::default());
+        admission
     }
 
-    /// A pass for `request` that holds nothing yet. It is filled in place, which is faster than
+    /// A permit for `request` that holds nothing yet. It is filled in place, which is faster than
     /// moving it from step to step.
-    pub(crate) const fn pass(&self, request: &Request<'_>) -> Pass<'_> {
-        Pass {
-            entrance: self,
+    pub(crate) const fn permit(&self, request: &AdmissionRequest<'_>) -> AdmissionPermit<'_> {
+        AdmissionPermit {
+            admission: self,
             cost: request.cost,
             ticket: None,
-            permits: None,
+            in_flight: None,
             caller: None,
             is_urgent: false,
             was_throttled: false,
@@ -164,21 +165,23 @@ impl Entrance {
     /// Admits a request, after a wait if necessary.
     pub(crate) async fn admit<'a>(
         &'a self,
-        request: &Request<'_>,
-        pass: &mut Pass<'a>,
+        request: &AdmissionRequest<'_>,
+        permit: &mut AdmissionPermit<'a>,
     ) -> Result<(), DoorError> {
-        match self.decide(request, pass)? {
+        match self.decide(request, permit)? {
             // Boxed: rare, and it keeps the futures of requests small.
-            Some(wait) => Box::pin(self.wait(request, pass, wait)).await,
+            Some(wait) => Box::pin(self.wait(request, permit, wait)).await,
             None => Ok(()),
         }
     }
 
-    /// Admits a request of [`Cost::Local`] that cannot wait. It uses a reserved token early, or a
+    /// Admits a request of [`RequestCost::Local`] that cannot wait. It uses a reserved token early, or a
     /// client that is being slowed down to its rate could never start a watch.
-    pub(crate) fn admit_now(&self, request: &Request<'_>) -> Result<(), DoorError> {
-        match self.decide(request, &mut self.pass(request))? {
-            Some(Wait::Token(throttled)) if !throttled.is_reserved => Err(self.refuse(throttled)),
+    pub(crate) fn admit_now(&self, request: &AdmissionRequest<'_>) -> Result<(), DoorError> {
+        match self.decide(request, &mut self.permit(request))? {
+            Some(AdmissionWait::Token(throttled)) if !throttled.is_reserved => {
+                Err(self.refuse(throttled))
+            }
             _admitted => Ok(()),
         }
     }
@@ -186,32 +189,37 @@ impl Entrance {
     /// Takes the request as far as it gets without waiting.
     fn decide<'a>(
         &'a self,
-        request: &Request<'_>,
-        pass: &mut Pass<'a>,
-    ) -> Result<Option<Wait>, DoorError> {
+        request: &AdmissionRequest<'_>,
+        permit: &mut AdmissionPermit<'a>,
+    ) -> Result<Option<AdmissionWait>, DoorError> {
         let mut state = self.state();
-        let is_on = |pattern| state.action(pattern, request) == Action::Enforce;
-        pass.is_urgent = self.sabotage.is_urgent(request.is_urgent() && is_on(Pattern::Lanes));
-        pass.may_fall_back = request.context.stale_if_error.is_some() && is_on(Pattern::Fallback);
-        pass.permits = Some(self.admission.take(request.cost, pass.is_urgent)?);
+        let is_on = |mechanism| state.action(mechanism, request) == Action::Enforce;
+        permit.is_urgent = self.sabotage.is_urgent(request.is_urgent() && is_on(Mechanism::Lanes));
+        permit.may_fall_back =
+            request.context.stale_if_error.is_some() && is_on(Mechanism::Fallback);
+        permit.in_flight = Some(self.in_flight.take(request.cost, permit.is_urgent)?);
         if !request.is_urgent() {
             self.check_memory(&state, request)?;
             if let Some(throttled) = self.charge(&mut state, request) {
-                return Ok(Some(Wait::Token(throttled)));
+                return Ok(Some(AdmissionWait::Token(throttled)));
             }
         }
-        self.join_queue(&mut state, request, pass)
+        self.join_queue(&mut state, request, permit)
     }
 
-    fn check_memory(&self, state: &State, request: &Request<'_>) -> Result<(), DoorError> {
-        let room = state.memory_bytes_max.zip(request.shed_from());
-        if room.is_none_or(|(max, percent)| self.memory_bytes(state) < max / 100 * percent) {
+    fn check_memory(
+        &self,
+        state: &AdmissionState,
+        request: &AdmissionRequest<'_>,
+    ) -> Result<(), DoorError> {
+        let threshold = state.memory_bytes_max.zip(request.shed_from());
+        if threshold.is_none_or(|(max, percent)| self.memory_bytes(state) < max / 100 * percent) {
             return Ok(());
         }
-        let tally = &self.admission.tally;
-        match state.action(Pattern::Memory, request) {
-            Action::Enforce => return Err(tally.refuse_for(Limit::Memory, None, RETRY_LATER)),
-            Action::Observe => tally.observe(Limit::Memory),
+        let stats = &self.in_flight.stats;
+        match state.action(Mechanism::Memory, request) {
+            Action::Enforce => return Err(stats.refuse_for(Limit::Memory, None, RETRY_LATER)),
+            Action::Observe => stats.observe(Limit::Memory),
             Action::Skip => {}
         }
         Ok(())
@@ -219,25 +227,31 @@ impl Entrance {
 
     /// The memory in use. The bytes of running requests are added to the last measurement, because
     /// a burst can arrive before the next one.
-    fn memory_bytes(&self, state: &State) -> u64 {
+    fn memory_bytes(&self, state: &AdmissionState) -> u64 {
         state
             .memory
             .used(state.memory_bytes_max)
-            .saturating_add(self.admission.bytes_in_use() as u64)
+            .saturating_add(self.in_flight.bytes_in_use() as u64)
     }
 
-    fn charge(&self, state: &mut State, request: &Request<'_>) -> Option<Throttled> {
-        let action = state.action(Pattern::Rates, request);
+    fn charge(
+        &self,
+        state: &mut AdmissionState,
+        request: &AdmissionRequest<'_>,
+    ) -> Option<Throttled> {
+        let action = state.action(Mechanism::Rates, request);
         let rates = state.rates.as_mut().filter(|_rates| action != Action::Skip)?;
         let now = Instant::now();
         // Local requests ignore the deadline: for a watch on an old stream it has long passed.
-        let patience = match request.cost {
-            Cost::Local => THROTTLE_MAX,
-            Cost::Read | Cost::Write { .. } => THROTTLE_MAX.min(request.context.patience(now)),
+        let wait_max = match request.cost {
+            RequestCost::Local => THROTTLE_MAX,
+            RequestCost::Read | RequestCost::Write { .. } => {
+                THROTTLE_MAX.min(request.context.wait_max(now))
+            }
         };
-        let throttled = rates.charge(request, now.since(self.opened), patience)?;
+        let throttled = rates.charge(request, now.since(self.started), wait_max)?;
         if action == Action::Observe {
-            self.admission.tally.observe(throttled.limit);
+            self.in_flight.stats.observe(throttled.limit);
             return None;
         }
         Some(throttled)
@@ -245,56 +259,56 @@ impl Entrance {
 
     fn join_queue(
         &self,
-        state: &mut State,
-        request: &Request<'_>,
-        pass: &mut Pass<'_>,
-    ) -> Result<Option<Wait>, DoorError> {
-        let Request { client, cost, .. } = *request;
-        let action = state.action(Pattern::Fairness, request);
-        if !pass.is_urgent && cost != Cost::Local && action != Action::Skip {
+        state: &mut AdmissionState,
+        request: &AdmissionRequest<'_>,
+        permit: &mut AdmissionPermit<'_>,
+    ) -> Result<Option<AdmissionWait>, DoorError> {
+        let AdmissionRequest { client, cost, .. } = *request;
+        let action = state.action(Mechanism::Fairness, request);
+        if !permit.is_urgent && cost != RequestCost::Local && action != Action::Skip {
             let queue = state.queue(cost);
-            pass.ticket = queue.enter(client, cost.places());
+            permit.ticket = queue.enter(client, cost.slots());
             let limit = if queue.is_full() { Limit::Concurrency } else { Limit::ClientConcurrency };
-            match pass.ticket {
+            match permit.ticket {
                 Some(_) => {}
-                None if action == Action::Observe => self.admission.tally.observe(limit),
+                None if action == Action::Observe => self.in_flight.stats.observe(limit),
                 // The remaining queue capacity is reserved for clients that have no request
                 // waiting.
-                None if queue.has_backlog(client) && self.admission.is_crowded(cost) => {
-                    return Err(self.admission.tally.refuse_for(limit, None, RETRY_LATER));
+                None if queue.has_backlog(client) && self.in_flight.is_nearly_full(cost) => {
+                    return Err(self.in_flight.stats.refuse_for(limit, None, RETRY_LATER));
                 }
                 None => {
-                    let (waker, turn) = oneshot::channel();
-                    pass.ticket = Some(queue.wait(client, cost.places(), waker));
-                    return Ok(Some(Wait::Turn(limit, turn)));
+                    let (waker, granted) = oneshot::channel();
+                    permit.ticket = Some(queue.wait(client, cost.slots(), waker));
+                    return Ok(Some(AdmissionWait::Slot(limit, granted)));
                 }
             }
         }
         state.admitted += 1;
-        state.urgent += u64::from(pass.is_urgent);
+        state.urgent += u64::from(permit.is_urgent);
         Ok(None)
     }
 
     async fn wait(
         &self,
-        request: &Request<'_>,
-        pass: &mut Pass<'_>,
-        wait: Wait,
+        request: &AdmissionRequest<'_>,
+        permit: &mut AdmissionPermit<'_>,
+        wait: AdmissionWait,
     ) -> Result<(), DoorError> {
         let now = Instant::now();
-        let patience = request.context.patience(now);
+        let wait_max = request.context.wait_max(now);
         let wait = match wait {
-            Wait::Token(throttled) => {
-                self.await_token(throttled, request.cost, patience).await?;
-                pass.was_throttled = true;
-                self.join_queue(&mut self.state(), request, pass)?
+            AdmissionWait::Token(throttled) => {
+                self.await_token(throttled, request.cost, wait_max).await?;
+                permit.was_throttled = true;
+                self.join_queue(&mut self.state(), request, permit)?
             }
-            Wait::Turn(..) => Some(wait),
+            AdmissionWait::Slot(..) => Some(wait),
         };
-        let Some(Wait::Turn(limit, turn)) = wait else { return Ok(()) };
-        self.admission.tally.delay(limit);
-        if world::timeout(patience.saturating_sub(now.elapsed()), turn).await.is_err() {
-            return Err(self.admission.tally.refuse_for(limit, None, RETRY_LATER));
+        let Some(AdmissionWait::Slot(limit, granted)) = wait else { return Ok(()) };
+        self.in_flight.stats.delay(limit);
+        if world::timeout(wait_max.saturating_sub(now.elapsed()), granted).await.is_err() {
+            return Err(self.in_flight.stats.refuse_for(limit, None, RETRY_LATER));
         }
         Ok(())
     }
@@ -302,37 +316,39 @@ impl Entrance {
     async fn await_token(
         &self,
         throttled: Throttled,
-        cost: Cost,
-        patience: Duration,
+        cost: RequestCost,
+        wait_max: Duration,
     ) -> Result<(), DoorError> {
-        if self.admission.is_crowded(cost) {
+        if self.in_flight.is_nearly_full(cost) {
             return Err(self.refuse(throttled));
         }
         if throttled.is_reserved {
-            self.admission.tally.delay(throttled.limit);
+            self.in_flight.stats.delay(throttled.limit);
             world::sleep(throttled.wait).await;
             return Ok(());
         }
-        let paced = self.refusals.reserve(Room::Critical, 1, self.opened.elapsed(), patience);
-        world::sleep(paced.unwrap_or(patience)).await;
+        let paced =
+            self.refusals.reserve(BucketPriority::Critical, 1, self.started.elapsed(), wait_max);
+        world::sleep(paced.unwrap_or(wait_max)).await;
         Err(self.refuse(throttled))
     }
 
     fn refuse(&self, Throttled { limit, of, wait, .. }: Throttled) -> DoorError {
         // Rounded up, since clients receive the delay in whole milliseconds.
-        self.admission.tally.refuse_for(limit, of, wait + Duration::from_micros(999))
+        self.in_flight.stats.refuse_for(limit, of, wait + Duration::from_micros(999))
     }
 
-    /// Puts checked settings in force. Requests that run or wait keep their places.
+    /// Puts checked settings in force. Requests that run or wait keep their slots.
     pub(crate) fn protect(&self, protection: Protection) {
         let memory_bytes_max = protection.memory_bytes.or_else(world::memory_bytes_max);
         let mut state = self.state();
-        self.admission.fit_buffers(memory_bytes_max.filter(|_| protection.is_on(Pattern::Memory)));
+        self.in_flight
+            .set_memory_limit(memory_bytes_max.filter(|_| protection.is_on(Mechanism::Memory)));
         if protection.rates != state.protection.rates {
-            state.rates = Rates::new(&protection.rates);
+            state.rates = RateLimiter::new(&protection.rates);
         }
         if protection.concurrency != state.protection.concurrency {
-            state.write_places = AdaptiveLimit::new(protection.concurrency, QUEUE_DELAY_TARGET);
+            state.write_slots = AdaptiveLimit::new(protection.concurrency, QUEUE_DELAY_TARGET);
         }
         (state.protection, state.memory_bytes_max) = (protection, memory_bytes_max);
         state.resize();
@@ -343,13 +359,13 @@ impl Entrance {
     }
 
     /// Records the periodic measurements: the memory of the process, and the delay of proposals.
-    pub(crate) fn upkeep(&self, sizes: Sizes, queue_delay: Option<Duration>) {
-        let (mut state, now) = (self.state(), self.opened.elapsed());
+    pub(crate) fn record_load(&self, sizes: MemorySample, queue_delay: Option<Duration>) {
+        let (mut state, now) = (self.state(), self.started.elapsed());
         let limit = state.memory_bytes_max;
         state.memory.measure(sizes, limit, now);
         let idle = (state.writes.used() == 0).then_some(Duration::ZERO);
         if let Some(delay) = queue_delay.or(idle) {
-            state.write_places.record(delay, now);
+            state.write_slots.record(delay, now);
         }
         if let Some(rates) = &mut state.rates {
             rates.sweep(now);
@@ -357,7 +373,7 @@ impl Entrance {
         state.resize();
     }
 
-    /// The part of the load that the entrance knows.
+    /// The part of the load that admission control knows.
     pub(crate) fn load(&self) -> Load {
         let state = self.state();
         let compartment = |queue: &Queue| Compartment {
@@ -367,7 +383,7 @@ impl Entrance {
             clients: queue.clients() as u64,
         };
         Load {
-            limits: self.admission.tally.counts(),
+            limits: self.in_flight.stats.counts(),
             reads: compartment(&state.reads),
             writes: compartment(&state.writes),
             admitted: state.admitted,
@@ -378,42 +394,42 @@ impl Entrance {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, AdmissionState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
-    fn action(&self, pattern: Pattern, request: &Request<'_>) -> Action {
-        self.protection.action(pattern, request.context.listener, request.client)
+impl AdmissionState {
+    fn action(&self, mechanism: Mechanism, request: &AdmissionRequest<'_>) -> Action {
+        self.protection.action(mechanism, request.context.listener, request.client)
     }
 
-    const fn queue(&mut self, cost: Cost) -> &mut Queue {
+    const fn queue(&mut self, cost: RequestCost) -> &mut Queue {
         match cost {
-            Cost::Local | Cost::Read => &mut self.reads,
-            Cost::Write { .. } => &mut self.writes,
+            RequestCost::Local | RequestCost::Read => &mut self.reads,
+            RequestCost::Write { .. } => &mut self.writes,
         }
     }
 
     fn resize(&mut self) {
         let share = self.protection.share();
         self.reads.resize(self.protection.concurrency, share);
-        self.writes.resize(self.write_places.limit(), share);
+        self.writes.resize(self.write_slots.limit(), share);
         self.start_waiting();
     }
 
     fn start_waiting(&mut self) {
         while let Some(waker) = self.writes.start_next().or_else(|| self.reads.start_next()) {
-            // If the request has just been cancelled, dropping its pass releases its places.
+            // If the request has just been cancelled, dropping its permit releases its slots.
             self.admitted += u64::from(waker.send(()).is_ok());
         }
     }
 }
 
-impl Drop for Pass<'_> {
+impl Drop for AdmissionPermit<'_> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket.take() {
-            let mut state = self.entrance.state();
+            let mut state = self.admission.state();
             state.queue(self.cost).leave(ticket);
             state.start_waiting();
         }

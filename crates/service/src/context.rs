@@ -28,8 +28,8 @@ pub struct RequestContext {
     /// The client's span in that trace, if the client records the trace.
     pub sampled_span: Option<[u8; 8]>,
     /// The API through which the request came.
-    pub listener: Listener,
-    /// How stale the answer to a linearizable read may be if no leader answers; `None` to fail then.
+    pub listener: ClientApi,
+    /// How stale the response to a linearizable read may be if no leader responds; `None` to fail then.
     pub stale_if_error: Option<Duration>,
     /// Whether a change is only checked, and not made.
     pub dry_run: bool,
@@ -52,7 +52,7 @@ impl RequestContext {
             trace_id: [0; 16],
             origin: Origin::Unnumbered,
             sampled_span: None,
-            listener: Listener::Native,
+            listener: ClientApi::Native,
             stale_if_error: None,
             dry_run: false,
         }
@@ -74,7 +74,7 @@ impl RequestContext {
     }
 
     /// How long the request can wait and still have time for its work.
-    pub(crate) fn patience(&self, now: Instant) -> Duration {
+    pub(crate) fn wait_max(&self, now: Instant) -> Duration {
         self.deadline.since(now) / 2
     }
 }
@@ -95,14 +95,14 @@ fn trace_fields(traceparent: &[u8]) -> Option<(u128, u128, u128)> {
 
 /// One of the APIs on the client port. Each protection can be rolled out for one of them alone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Listener {
+pub enum ClientApi {
     /// The native HTTP API.
     Native,
     /// etcd's API, over gRPC or JSON.
     Etcd,
 }
 
-impl Listener {
+impl ClientApi {
     /// The names in settings, in the order of the variants.
     pub(crate) const NAMES: [&str; 2] = ["native", "etcd"];
 }

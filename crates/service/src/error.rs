@@ -24,7 +24,7 @@ pub enum DoorError {
     /// As [`DoorError::Refused`], repeated for a request with the same number or key.
     #[error(transparent)]
     RefusedBefore(Refusal),
-    /// A read that cannot be answered.
+    /// A read that cannot be served.
     #[error(transparent)]
     Query(#[from] QueryError),
     /// A limit of this node is reached.
@@ -40,8 +40,8 @@ pub enum DoorError {
         /// The time after which to retry.
         retry_after: Duration,
     },
-    /// The answer exceeds the size limit.
-    #[error("the answer has more than {limit} bytes; ask for fewer keys at a time with a limit")]
+    /// The response exceeds the size limit.
+    #[error("the response has more than {limit} bytes; ask for fewer keys at a time with a limit")]
     AnswerTooLarge {
         /// The limit in bytes.
         limit: usize,
@@ -65,7 +65,7 @@ pub enum DoorError {
         limit: usize,
     },
     /// The deadline of a read passed.
-    #[error("the read was not answered within its deadline")]
+    #[error("the read was not served within its deadline")]
     ReadTimeout,
 }
 

@@ -30,27 +30,27 @@ mod test_store;
 mod watch;
 mod write;
 
-pub use admission::cost::Cost;
+pub use admission::cost::RequestCost;
 pub use admission::limits::Limits;
 pub use admission::protection::{Protection, ProtectionError};
 pub use admission::stats::LimitCounts;
 pub use admission::{
-    Pass,
+    AdmissionPermit,
     load::{Compartment, Load},
 };
 pub use audit::AUDIT_TARGET;
 pub use audit::refusals::{REFUSED_KIND, RefusalQuery, RefusedRequest};
 pub use auth::rules::{Access, Denied};
 pub use auth::tokens::{JwtKey, TokenPolicy};
-pub use context::{CertificateUser, Identity, Listener, Priority, RequestContext};
+pub use context::{CertificateUser, ClientApi, Identity, Priority, RequestContext};
 pub use error::limit::Limit;
 pub use error::{DoorError, MembersError, SnapshotError, TransferError};
 pub use mainstay_consensus::{Span, StageTimes, WRITE_STAGES};
 pub use read::PageBounds;
-pub use read::history::History;
+pub use read::history::HistoryReader;
 pub use read::range_parts::{PairSize, RangeParts};
 pub use read::txn_parts::{TxnParts, TxnPartsError};
-pub use response::{Consistency, Freshness, ImportState, Read, TxnAnswer, Written};
+pub use response::{Consistency, Freshness, ImportState, Read, TxnResult, Written};
 pub use service::Door;
 pub use service::admin::AuditEntry;
 pub use watch::registry::Watcher;

@@ -19,53 +19,57 @@ use mainstay_kv::{
 use mainstay_world::History;
 
 use crate::{
-    admission::{Entrance, Pass, Request, cost::Cost, limits::Admission},
-    audit::{self, refusals::Audit},
+    admission::{
+        AdmissionController, AdmissionPermit, AdmissionRequest, cost::RequestCost, limits::InFlight,
+    },
+    audit::{self, refusals::RefusalLog},
     auth::{
-        authorizer::{Caller, Permissions},
+        authorizer::{Authorizer, Caller},
         rules::{Access, Denied},
     },
     context::{Priority, RequestContext},
     error::DoorError,
-    read::fallback::Fallback,
+    read::fallback::StaleFallback,
     response::Written,
-    write::sampler::{Sample, Sampler},
+    write::sampler::{WriteSample, WriteSampler},
 };
 
 /// How often a write is checked and proposed again because the permissions have changed.
 const ATTEMPTS_MAX: u32 = 10;
 
-/// Runs writes; shared by the door and the batching of keep-alives.
-pub(crate) struct Writes {
-    pub(crate) permissions: Arc<Permissions>,
+/// Runs writes; shared by the service and the batching of keep-alives.
+pub(crate) struct Pipeline {
+    pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) consensus: Consensus,
-    pub(crate) admission: Arc<Admission>,
-    pub(crate) entrance: Entrance,
-    pub(crate) sampler: Sampler,
-    pub(crate) fallback: Fallback,
+    pub(crate) in_flight: Arc<InFlight>,
+    pub(crate) admission: AdmissionController,
+    pub(crate) sampler: WriteSampler,
+    pub(crate) fallback: StaleFallback,
     pub(crate) history: Arc<dyn History>,
-    pub(crate) audit: Audit,
-    /// The highest revision in the answer to a write.
+    pub(crate) audit: RefusalLog,
+    /// The highest revision in the response to a write.
     pub(crate) acknowledged: AtomicU64,
 }
 
-impl Writes {
+impl Pipeline {
     /// See [`Door::enter`](crate::Door::enter).
     pub(crate) async fn enter(
         &self,
         context: &RequestContext,
         access: Access<'_>,
-        cost: Cost,
-    ) -> Result<Pass<'_>, DoorError> {
+        cost: RequestCost,
+    ) -> Result<AdmissionPermit<'_>, DoorError> {
         let caller = match cost {
-            Cost::Write { .. } => Some(self.permissions.admit(context, access).await?),
-            Cost::Local | Cost::Read => self.permissions.check_request(context, access).ok(),
+            RequestCost::Write { .. } => Some(self.authorizer.authorize(context, access).await?),
+            RequestCost::Local | RequestCost::Read => {
+                self.authorizer.authorize_now(context, access).ok()
+            }
         };
-        let request = Request::new(context, caller.as_ref(), access, cost);
-        let mut pass = self.entrance.pass(&request);
-        self.entrance.admit(&request, &mut pass).await?;
-        pass.caller = caller;
-        Ok(pass)
+        let request = AdmissionRequest::new(context, caller.as_ref(), access, cost);
+        let mut permit = self.admission.permit(&request);
+        self.admission.admit(&request, &mut permit).await?;
+        permit.caller = caller;
+        Ok(permit)
     }
 
     /// Checks the permissions for `command`, proposes it, and returns its outcome once it is applied.
@@ -121,7 +125,7 @@ impl Writes {
         context: &RequestContext,
         command: Option<&Command>,
     ) {
-        let user = || self.permissions.name_of(&context.identity);
+        let user = || self.authorizer.user_name(&context.identity);
         audit::allowed(operation, user, context, command);
     }
 
@@ -131,12 +135,12 @@ impl Writes {
         &self,
         context: &RequestContext,
         proposal: &mut Proposal,
-        sample: Option<&mut Sample>,
+        sample: Option<&mut WriteSample>,
     ) -> Result<Written<Outcome>, DoorError> {
         let command = &proposal.command;
-        let (mut pass, stopwatch) = {
+        let (mut permit, stopwatch) = {
             let entered = self.enter(context, Access::Run(command), cost(command)).await;
-            let was_throttled = entered.as_ref().is_ok_and(|pass| pass.was_throttled);
+            let was_throttled = entered.as_ref().is_ok_and(|permit| permit.was_throttled);
             let stopwatch = sample.map(|sample| sample.admitted(was_throttled));
             (entered?, stopwatch)
         };
@@ -144,15 +148,15 @@ impl Writes {
             // Boxed: rare, and it keeps the futures of writes small.
             return Box::pin(self.dry_run(context, command)).await;
         }
-        let handling = Handling { is_urgent: pass.is_urgent, stopwatch };
+        let handling = Handling { is_urgent: permit.is_urgent, stopwatch };
         for _attempt in 0..ATTEMPTS_MAX {
-            let caller = match pass.caller.take() {
+            let caller = match permit.caller.take() {
                 Some(caller) => caller,
-                None => self.permissions.admit(context, Access::Run(&proposal.command)).await?,
+                None => self.authorizer.authorize(context, Access::Run(&proposal.command)).await?,
             };
-            (proposal.principal, proposal.auth_revision) = self.permissions.signature(&caller);
+            (proposal.principal, proposal.auth_revision) = self.authorizer.signature(&caller);
             match self.propose(proposal, &handling, context.deadline).await {
-                Err(error) if error.is_outdated() => self.permissions.catch_up(context).await?,
+                Err(error) if error.is_outdated() => self.authorizer.catch_up(context).await?,
                 written => return written,
             }
         }
@@ -174,7 +178,7 @@ impl Writes {
         }
         consensus.read_index(context.deadline).await?;
         // The outcome shows data, and only now is every earlier revocation known.
-        self.permissions.admit(context, Access::Run(command)).await?;
+        self.authorizer.authorize(context, Access::Run(command)).await?;
         consensus.read(|store| {
             let (revision, sequence) = (store.revision(), store.sequence());
             Ok(Written { outcome: store.dry_run(command)?, revision, sequence, repeated: false })
@@ -188,11 +192,12 @@ impl Writes {
         context: &RequestContext,
         command: Command,
     ) -> Result<Written<Outcome>, DoorError> {
-        let request = Request::new(context, Some(caller), Access::Run(&command), cost(&command));
-        let mut pass = self.entrance.pass(&request);
-        self.entrance.admit(&request, &mut pass).await?;
-        let handling = Handling { is_urgent: pass.is_urgent, stopwatch: None };
-        let (principal, auth_revision) = self.permissions.signature(caller);
+        let request =
+            AdmissionRequest::new(context, Some(caller), Access::Run(&command), cost(&command));
+        let mut permit = self.admission.permit(&request);
+        self.admission.admit(&request, &mut permit).await?;
+        let handling = Handling { is_urgent: permit.is_urgent, stopwatch: None };
+        let (principal, auth_revision) = self.authorizer.signature(caller);
         let (origin, trace_id) = (context.origin.clone(), context.trace_id);
         let proposal = Proposal { principal, auth_revision, origin, trace_id, command };
         self.propose(&proposal, &handling, context.deadline).await
@@ -243,7 +248,7 @@ impl Writes {
         error: &dyn fmt::Display,
     ) {
         let RequestContext { identity, client, trace_id, .. } = context;
-        let principal = || self.permissions.name_of(identity);
+        let principal = || self.authorizer.user_name(identity);
         let history = self.history.as_ref();
         self.audit.refused(history, operation, principal, *client, *trace_id, error);
     }
@@ -259,8 +264,8 @@ fn check(proposal: &Proposal, settings: &Settings) -> Result<(), Refusal> {
     proposal.command.check(settings)
 }
 
-fn cost(command: &Command) -> Cost {
-    Cost::Write { bytes: command_bytes(command), grows: !relieves(command) }
+fn cost(command: &Command) -> RequestCost {
+    RequestCost::Write { bytes: command_bytes(command), grows: !relieves(command) }
 }
 
 /// The size of the keys and values in a command.

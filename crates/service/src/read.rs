@@ -18,7 +18,7 @@ use mainstay_kv::{KeyRange, KeyValue, QueryError, RangeAnswer, RangeEnd, RangeQu
 use mainstay_world::Instant;
 
 use crate::{
-    admission::limits::{Admission, AnswerRoom},
+    admission::limits::{InFlight, ResponseReservation},
     error::DoorError,
 };
 
@@ -32,12 +32,12 @@ const COUNT_STEPS: usize = 8_192;
 pub(crate) const RESTARTS_MAX: u32 = 3;
 
 /// Read access to this node's store; tests have an implementation without consensus.
-pub(crate) trait Replica: Sync {
+pub(crate) trait StoreReader: Sync {
     /// Runs `read` on the store.
     fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T;
 }
 
-impl Replica for Consensus {
+impl StoreReader for Consensus {
     fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
         Self::read(self, read)
     }
@@ -57,7 +57,7 @@ pub struct PageBounds {
 /// A range read with its limits.
 pub(crate) struct RangeRead<'a> {
     pub(crate) query: &'a RangeQuery,
-    pub(crate) admission: &'a Admission,
+    pub(crate) in_flight: &'a InFlight,
     /// The read fails after this time.
     pub(crate) deadline: Instant,
     /// The limits of a page; `None` to return everything that the query selects.
@@ -68,36 +68,36 @@ impl RangeRead<'_> {
     /// Runs the query; also returns the store's revision at that time.
     pub(crate) async fn run(
         &self,
-        replica: &impl Replica,
+        reader: &impl StoreReader,
     ) -> Result<(RangeAnswer, u64), DoorError> {
         let mut restarts = 0;
         loop {
-            let mut room = self.admission.answer();
+            let mut reservation = self.in_flight.reserve_response();
             // Scans are boxed to keep the future for a single key small.
-            let answered = if self.query.range.end == RangeEnd::Single {
-                at_once(replica, self.query)
+            let result = if self.query.range.end == RangeEnd::Single {
+                read_single_key(reader, self.query)
             } else if self.query.count_only {
-                Box::pin(self.count_only(replica)).await
+                Box::pin(self.count_only(reader)).await
             } else if self.query.is_plain() {
-                Box::pin(self.in_slices(replica, &mut room)).await
+                Box::pin(self.in_slices(reader, &mut reservation)).await
             } else {
-                Box::pin(self.in_another_order(replica, &mut room)).await
+                Box::pin(self.read_sorted(reader, &mut reservation)).await
             };
-            match answered {
+            match result {
                 Err(DoorError::Query(QueryError::Compacted { .. }))
                     if self.query.revision == 0 && restarts < RESTARTS_MAX =>
                 {
                     restarts += 1;
                 }
-                answered => return answered,
+                result => return result,
             }
         }
     }
 
     async fn in_slices(
         &self,
-        replica: &impl Replica,
-        room: &mut AnswerRoom<'_>,
+        reader: &impl StoreReader,
+        reservation: &mut ResponseReservation<'_>,
     ) -> Result<(RangeAnswer, u64), DoorError> {
         let limit = self.query.limit;
         let next_limit =
@@ -105,74 +105,74 @@ impl RangeRead<'_> {
         let mut slice = RangeQuery { limit: next_limit(0), ..self.query.clone() };
         let mut whole: Option<(RangeAnswer, u64)> = None;
         loop {
-            let (mut next, revision) = replica.read(|store| (store.page(&slice), store.revision()));
+            let (mut next, revision) = reader.read(|store| (store.page(&slice), store.revision()));
             let next = next.as_mut().map_err(|error| DoorError::Query(*error))?;
-            let cut = self.cut(next, room.bytes());
-            room.grow(pairs_bytes(&next.pairs))?;
+            let cut = self.cut(next, reservation.bytes());
+            reservation.grow(pairs_bytes(&next.pairs))?;
             // The first slice fixes the revision.
-            let (answer, revision) = whole.get_or_insert_with(|| {
+            let (result, revision) = whole.get_or_insert_with(|| {
                 (RangeAnswer { pairs: Vec::new(), more: false, count: 0 }, revision)
             });
             if slice.revision == 0 {
                 slice.revision = *revision;
             }
-            answer.pairs.append(&mut next.pairs);
-            answer.more = next.more || cut;
-            let got = answer.pairs.len() as u64;
+            result.pairs.append(&mut next.pairs);
+            result.more = next.more || cut;
+            let got = result.pairs.len() as u64;
             let enough = cut || (limit > 0 && got >= limit);
-            let last = answer.pairs.last().filter(|_last| answer.more && !enough);
+            let last = result.pairs.last().filter(|_last| result.more && !enough);
             let Some(last) = last else {
-                answer.count = got + self.count_left_out(replica, answer, slice.revision).await?;
-                return Ok((std::mem::take(answer), *revision));
+                result.count = got + self.count_left_out(reader, result, slice.revision).await?;
+                return Ok((std::mem::take(result), *revision));
             };
             slice.range.start_after(&last.key);
             slice.limit = next_limit(got);
-            self.let_others_run().await?;
+            self.yield_between_slices().await?;
         }
     }
 
-    async fn count_only(&self, replica: &impl Replica) -> Result<(RangeAnswer, u64), DoorError> {
-        let now = replica.read(Store::revision);
+    async fn count_only(&self, reader: &impl StoreReader) -> Result<(RangeAnswer, u64), DoorError> {
+        let now = reader.read(Store::revision);
         let revision = if self.query.revision == 0 { now } else { self.query.revision };
-        let count = self.count(replica, self.query.range.clone(), revision).await?;
+        let count = self.count(reader, self.query.range.clone(), revision).await?;
         Ok((RangeAnswer { count, ..RangeAnswer::default() }, now))
     }
 
-    /// Counts the keys of the range after the last one of an answer, if they are to be counted.
+    /// Counts the keys of the range after the last one of a response, if they are to be counted.
     async fn count_left_out(
         &self,
-        replica: &impl Replica,
-        answer: &RangeAnswer,
+        reader: &impl StoreReader,
+        result: &RangeAnswer,
         revision: u64,
     ) -> Result<u64, DoorError> {
         let counted = self.page.is_none_or(|page| page.counted);
-        let Some(last) = answer.pairs.last().filter(|_last| answer.more && counted) else {
+        let Some(last) = result.pairs.last().filter(|_last| result.more && counted) else {
             return Ok(0);
         };
         let mut left_out = self.query.range.clone();
         left_out.start_after(&last.key);
-        self.count(replica, left_out, revision).await
+        self.count(reader, left_out, revision).await
     }
 
     pub(crate) async fn count(
         &self,
-        replica: &impl Replica,
+        reader: &impl StoreReader,
         mut range: KeyRange,
         revision: u64,
     ) -> Result<u64, DoorError> {
         let mut count = 0;
         loop {
-            let part = replica.read(|store| store.count_part(&range, revision, COUNT_STEPS))?;
+            let part = reader.read(|store| store.count_part(&range, revision, COUNT_STEPS))?;
             count += part.count;
             let Some(last_key) = part.last_key else { return Ok(count) };
             range.start_after(&last_key);
-            self.let_others_run().await?;
+            self.yield_between_slices().await?;
         }
     }
 
     /// Lets other tasks run between two slices.
-    pub(crate) async fn let_others_run(&self) -> Result<(), DoorError> {
-        let _turn = self.admission.slices.acquire().await;
+    pub(crate) async fn yield_between_slices(&self) -> Result<(), DoorError> {
+        let _turn = self.in_flight.slices.acquire().await;
         tokio::task::yield_now().await;
         if Instant::now() >= self.deadline { Err(DoorError::ReadTimeout) } else { Ok(()) }
     }
@@ -194,9 +194,12 @@ impl RangeRead<'_> {
 
 /// Reads one key. It takes no room: its value is shared with the store, and large reads must not
 /// get it refused.
-fn at_once(replica: &impl Replica, query: &RangeQuery) -> Result<(RangeAnswer, u64), DoorError> {
-    let (answer, revision) = replica.read(|store| (store.range(query), store.revision()));
-    Ok((answer?, revision))
+fn read_single_key(
+    reader: &impl StoreReader,
+    query: &RangeQuery,
+) -> Result<(RangeAnswer, u64), DoorError> {
+    let (result, revision) = reader.read(|store| (store.range(query), store.revision()));
+    Ok((result?, revision))
 }
 
 pub(crate) fn pairs_bytes(pairs: &[KeyValue]) -> usize {
@@ -223,7 +226,7 @@ mod tests {
         store
     }
 
-    /// The answer as the store gives it at once.
+    /// The response as the store gives it at once.
     fn naive(store: &TestStore, query: &RangeQuery) -> RangeAnswer {
         store.read(|store| store.range(query)).expect("can be read")
     }
@@ -238,10 +241,10 @@ mod tests {
         limits: Limits,
         page: Option<PageBounds>,
     ) -> Result<RangeAnswer, DoorError> {
-        let admission = Admission::new(limits);
+        let in_flight = InFlight::new(limits);
         let deadline = Instant::now() + std::time::Duration::from_secs(60);
-        let read = RangeRead { query, admission: &admission, deadline, page };
-        read.run(store).await.map(|(answer, _revision)| answer)
+        let read = RangeRead { query, in_flight: &in_flight, deadline, page };
+        read.run(store).await.map(|(result, _revision)| result)
     }
 
     #[tokio::test]
@@ -275,11 +278,11 @@ mod tests {
         let store = filled(usize::try_from(SLICE_KEYS).expect("fits") + 10);
         let query = RangeQuery::new(KeyRange::all());
         let before = naive(&store, &query);
-        let (answer, ()) = tokio::join!(sliced(&store, &query), async {
+        let (result, ()) = tokio::join!(sliced(&store, &query), async {
             store.delete("k000001");
             store.put("k999999", "late");
         });
-        assert_eq!(answer, Ok(before));
+        assert_eq!(result, Ok(before));
     }
 
     #[tokio::test]
@@ -291,11 +294,11 @@ mod tests {
             store.compact(revision + 1);
         };
         let query = RangeQuery::new(KeyRange::all());
-        let (answer, ()) = tokio::join!(sliced(&store, &query), compact);
-        assert_eq!(answer, Ok(naive(&store, &query)));
+        let (result, ()) = tokio::join!(sliced(&store, &query), compact);
+        assert_eq!(result, Ok(naive(&store, &query)));
         let past = RangeQuery { revision, ..query };
-        let answer = sliced(&store, &past).await;
-        assert!(matches!(answer, Err(DoorError::Query(QueryError::Compacted { .. }))));
+        let result = sliced(&store, &past).await;
+        assert!(matches!(result, Err(DoorError::Query(QueryError::Compacted { .. }))));
     }
 
     #[tokio::test]
@@ -310,19 +313,19 @@ mod tests {
             let middle = KeyRange { start: Bytes::from("k012000"), end: RangeEnd::Unbounded };
             let query = RangeQuery { range: middle, ..query };
             let before = naive(&store, &query);
-            let (answer, ()) = tokio::join!(sliced(&store, &query), async {
+            let (result, ()) = tokio::join!(sliced(&store, &query), async {
                 store.delete("k020000");
             });
-            assert_eq!(answer, Ok(before));
+            assert_eq!(result, Ok(before));
             let query = RangeQuery { revision, ..query };
             assert_eq!(sliced(&store, &query).await, Ok(naive(&store, &query)));
         }
     }
 
     #[tokio::test]
-    async fn an_answer_that_grows_too_large_is_refused() {
+    async fn a_response_that_grows_too_large_is_refused() {
         let store = filled(100);
-        let limits = Limits { answer_bytes_max: 5_000, ..Limits::default() };
+        let limits = Limits { response_bytes_max: 5_000, ..Limits::default() };
         let query = RangeQuery::new(KeyRange::all());
         let refused = bounded(&store, &query, limits.clone(), None).await;
         assert_eq!(refused, Err(DoorError::AnswerTooLarge { limit: 5_000 }));
@@ -341,7 +344,7 @@ mod tests {
         for cut_bytes in cuts {
             let bounds = PageBounds { bytes_max: cut_bytes, counted: true };
             let page = bounded(&store, &query, Limits::default(), Some(bounds)).await;
-            let page = page.expect("is answered");
+            let page = page.expect("is read");
             let bounds = PageBounds { counted: false, ..bounds };
             let uncounted = bounded(&store, &query, Limits::default(), Some(bounds)).await;
             let count = page.pairs.len() as u64;
@@ -361,9 +364,9 @@ mod tests {
     async fn a_read_that_takes_too_long_times_out() {
         let store = filled(usize::try_from(SLICE_KEYS).expect("fits") + 1);
         let query = RangeQuery::new(KeyRange::all());
-        let admission = Admission::new(Limits::default());
+        let in_flight = InFlight::new(Limits::default());
         let deadline = Instant::now();
-        let read = RangeRead { query: &query, admission: &admission, deadline, page: None };
+        let read = RangeRead { query: &query, in_flight: &in_flight, deadline, page: None };
         assert_eq!(read.run(&store).await, Err(DoorError::ReadTimeout));
     }
 }

@@ -13,14 +13,14 @@ pub enum Consistency {
     Stale,
 }
 
-/// The freshness of an answer.
+/// The freshness of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Freshness {
     /// It includes every write that was acknowledged before the read began.
     Linearizable,
     /// It is at most this old; `None` if there is no bound.
     Stale(Option<Duration>),
-    /// A linearizable read for which no leader answered; it is at most this old, as its client
+    /// A linearizable read for which no leader responded; it is at most this old, as its client
     /// allowed.
     Degraded(Duration),
 }
@@ -34,7 +34,7 @@ pub struct Written<T> {
     pub revision: u64,
     /// The store's sequence of the write.
     pub sequence: u64,
-    /// Whether this repeats the answer to an earlier request with the same number or key.
+    /// Whether this repeats the response to an earlier request with the same number or key.
     pub repeated: bool,
 }
 
@@ -63,24 +63,24 @@ impl<T> Written<T> {
 /// The result of a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Read<T> {
-    /// The answer.
+    /// The response.
     pub answer: T,
     /// The store's revision at the time of the read, whichever revision was requested.
     pub revision: u64,
-    /// The freshness of the answer.
+    /// The freshness of the response.
     pub freshness: Freshness,
 }
 
-/// The answer to a transaction. One that only reads is not written to the log.
+/// The response to a transaction. One that only reads is not written to the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TxnAnswer {
+pub struct TxnResult {
     /// The outcome.
     pub outcome: TxnOutcome,
     /// The store's revision after the transaction.
     pub revision: u64,
-    /// Whether this repeats the answer to an earlier request with the same number or key.
+    /// Whether this repeats the response to an earlier request with the same number or key.
     pub repeated: bool,
-    /// The freshness of the answer; a transaction that writes is linearizable.
+    /// The freshness of the response; a transaction that writes is linearizable.
     pub freshness: Freshness,
 }
 

@@ -33,7 +33,7 @@ impl Sabotage {
         }
     }
 
-    /// The first revision that a watch which follows receives.
+    /// The first revision that a subscribed watch receives.
     pub(crate) fn first_revision(&self, revision: u64) -> u64 {
         if self.0.is_planted("watch-ignores-start") { 0 } else { revision }
     }

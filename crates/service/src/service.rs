@@ -1,7 +1,7 @@
 //! The operations on keys, leases and watches that a client can request. `administration` and `users`
 //! have the others.
 //!
-//! Writes go through [`Writes`], which checks permissions. Linearizable reads wait for a read index,
+//! Writes go through [`Pipeline`], which checks permissions. Linearizable reads wait for a read index,
 //! after which permissions are checked and this node's store is read; stale reads skip the wait and
 //! report how stale the store may be.
 
@@ -27,78 +27,87 @@ use mainstay_world::{Buggify, World};
 
 use crate::{
     admission::{
-        Entrance, Request,
-        cost::Cost,
-        limits::{Admission, Limits},
+        AdmissionController, AdmissionRequest,
+        cost::RequestCost,
+        limits::{InFlight, Limits},
     },
-    audit::refusals::Audit,
+    audit::refusals::RefusalLog,
     auth::{
-        authorizer::{Caller, Permissions, look_after},
+        authorizer::{Authorizer, Caller, detect_cut_off},
         rules::{Access, Denied},
     },
     context::RequestContext,
     error::DoorError,
-    pipeline::{Writes, keep_alive::KeepAlives, load_sampler::keep_up},
-    read::{PageBounds, RangeRead, fallback::Fallback, validation::check_range},
-    response::{Consistency, Freshness, Read, TxnAnswer, Written},
+    pipeline::{Pipeline, keep_alive::KeepAliveBatcher, load_sampler::sample_load},
+    read::{PageBounds, RangeRead, fallback::StaleFallback, validation::check_range},
+    response::{Consistency, Freshness, Read, TxnResult, Written},
     sabotage::Sabotage,
     watch::{
         CancelReason, Watch, WatchRequest,
         hub::WatchHub,
         permit::{WatchPermit, wake_watches},
-        registry::{Watcher, Watchers},
+        registry::{Watcher, WatcherRegistry},
     },
-    write::sampler::Sampler,
+    write::sampler::WriteSampler,
 };
 
 /// Access to the store for clients; cheap to clone.
 #[derive(Clone)]
-pub struct Door(Arc<Inner>);
+pub struct Door(Arc<ServiceState>);
 
-struct Inner {
-    writes: Arc<Writes>,
-    admission: Arc<Admission>,
+struct ServiceState {
+    pipeline: Arc<Pipeline>,
+    in_flight: Arc<InFlight>,
     hub: Arc<WatchHub>,
-    watchers: Watchers,
-    keep_alives: KeepAlives,
+    watchers: WatcherRegistry,
+    keep_alives: KeepAliveBatcher,
 }
 
 impl Door {
-    /// Starts the tasks of the door; they end with `consensus` or with the door.
+    /// Starts the tasks of the service; they end with `consensus` or with the service.
     #[must_use]
     pub fn open(consensus: Consensus, world: &World, limits: Limits) -> Self {
-        let admission = Arc::new(Admission::new(limits));
+        let in_flight = Arc::new(InFlight::new(limits));
         let hub = Arc::new(WatchHub::new(
             Box::new(consensus.clone()),
-            Arc::clone(&admission),
+            Arc::clone(&in_flight),
             world.buggify.clone(),
         ));
         // Not restarted: watches could miss the changes that it was dispatching.
         mainstay_world::spawn_critical_job("watch-hub", Arc::clone(&hub).run());
-        let permissions = Arc::new(Permissions::new(consensus.clone(), world.buggify.clone()));
+        let authorizer = Arc::new(Authorizer::new(consensus.clone(), world.buggify.clone()));
         let (weak, changes) = (Arc::downgrade(&hub), consensus.auth_changes());
         mainstay_world::spawn_restarted("watch-permissions", move || {
             wake_watches(weak.clone(), changes.clone())
         });
-        let (weak, changes) = (Arc::downgrade(&permissions), consensus.auth_changes());
+        let (weak, changes) = (Arc::downgrade(&authorizer), consensus.auth_changes());
         mainstay_world::spawn_restarted("permissions", move || {
-            look_after(weak.clone(), changes.clone())
+            detect_cut_off(weak.clone(), changes.clone())
         });
-        let writes = Arc::new(Writes {
-            permissions,
-            entrance: Entrance::new(Arc::clone(&admission), Sabotage(world.buggify.clone())),
-            sampler: Sampler::new(Arc::clone(consensus.recorder())),
-            fallback: Fallback::default(),
+        let pipeline = Arc::new(Pipeline {
+            authorizer,
+            admission: AdmissionController::new(
+                Arc::clone(&in_flight),
+                Sabotage(world.buggify.clone()),
+            ),
+            sampler: WriteSampler::new(Arc::clone(consensus.recorder())),
+            fallback: StaleFallback::default(),
             consensus,
-            admission: Arc::clone(&admission),
+            in_flight: Arc::clone(&in_flight),
             history: Arc::clone(&world.history),
-            audit: Audit::new(),
+            audit: RefusalLog::new(),
             acknowledged: AtomicU64::new(0),
         });
-        let keep_alives = KeepAlives::start(Arc::clone(&writes));
-        let weak = Arc::downgrade(&writes);
-        mainstay_world::spawn_restarted("admission", move || keep_up(weak.clone()));
-        Self(Arc::new(Inner { writes, admission, hub, watchers: Watchers::default(), keep_alives }))
+        let keep_alives = KeepAliveBatcher::start(Arc::clone(&pipeline));
+        let weak = Arc::downgrade(&pipeline);
+        mainstay_world::spawn_restarted("admission", move || sample_load(weak.clone()));
+        Self(Arc::new(ServiceState {
+            pipeline,
+            in_flight,
+            hub,
+            watchers: WatcherRegistry::default(),
+            keep_alives,
+        }))
     }
 
     /// Writes one key.
@@ -110,7 +119,7 @@ impl Door {
         context: &RequestContext,
         put: Put,
     ) -> Result<Written<PutOutcome>, DoorError> {
-        let written = self.0.writes.write("put", context, Command::Put(put)).await?;
+        let written = self.0.pipeline.write("put", context, Command::Put(put)).await?;
         Ok(written.map(|outcome| match outcome {
             Outcome::Put(outcome) => outcome,
             other => wrong_kind(&other),
@@ -127,14 +136,14 @@ impl Door {
         delete: Delete,
     ) -> Result<Written<DeleteOutcome>, DoorError> {
         check_range(&delete.range, &self.settings())?;
-        let written = self.0.writes.write("delete", context, Command::Delete(delete)).await?;
+        let written = self.0.pipeline.write("delete", context, Command::Delete(delete)).await?;
         Ok(written.map(|outcome| match outcome {
             Outcome::Deleted(outcome) => outcome,
             other => wrong_kind(&other),
         }))
     }
 
-    /// Runs a transaction. One that only reads is answered as a read with `consistency`.
+    /// Runs a transaction. One that only reads is served as a read with `consistency`.
     ///
     /// # Errors
     /// As [`Door::put`] and [`Door::range`].
@@ -143,24 +152,24 @@ impl Door {
         context: &RequestContext,
         consistency: Consistency,
         txn: Txn,
-    ) -> Result<TxnAnswer, DoorError> {
+    ) -> Result<TxnResult, DoorError> {
         if txn.is_read_only() && context.origin == Origin::Unnumbered {
-            let asked = ("txn", Access::Txn(&txn));
-            let read = self.read(context, asked, consistency, |store| store.read(&txn)).await?;
-            return Ok(TxnAnswer {
+            let operation = ("txn", Access::Txn(&txn));
+            let read = self.read(context, operation, consistency, |store| store.read(&txn)).await?;
+            return Ok(TxnResult {
                 outcome: read.answer?,
                 revision: read.revision,
                 repeated: false,
                 freshness: read.freshness,
             });
         }
-        let written = self.0.writes.write("txn", context, Command::Txn(txn)).await?;
+        let written = self.0.pipeline.write("txn", context, Command::Txn(txn)).await?;
         let (revision, repeated) = (written.revision, written.repeated);
         let outcome = match written.outcome {
             Outcome::Txn(outcome) => outcome,
             other => wrong_kind(&other),
         };
-        Ok(TxnAnswer { outcome, revision, repeated, freshness: Freshness::Linearizable })
+        Ok(TxnResult { outcome, revision, repeated, freshness: Freshness::Linearizable })
     }
 
     /// Compacts up to `revision`: removes versions that are not the newest of their key there.
@@ -174,7 +183,7 @@ impl Door {
         revision: u64,
     ) -> Result<Written<u64>, DoorError> {
         let command = Command::Compact { revision };
-        let written = self.0.writes.write("compact", context, command).await?;
+        let written = self.0.pipeline.write("compact", context, command).await?;
         Ok(written.map(|outcome| match outcome {
             Outcome::Compacted { compact_revision } => compact_revision,
             other => wrong_kind(&other),
@@ -193,7 +202,7 @@ impl Door {
         ttl_ms: u64,
     ) -> Result<Written<(u64, u64)>, DoorError> {
         let command = Command::LeaseGrant { id, ttl_ms };
-        let written = self.0.writes.write("lease_grant", context, command).await?;
+        let written = self.0.pipeline.write("lease_grant", context, command).await?;
         Ok(written.map(|outcome| match outcome {
             Outcome::LeaseGranted { id, ttl_ms } => (id, ttl_ms),
             other => wrong_kind(&other),
@@ -210,7 +219,7 @@ impl Door {
         id: u64,
     ) -> Result<Written<u64>, DoorError> {
         let command = Command::LeaseRevoke { id };
-        let written = self.0.writes.write("lease_revoke", context, command).await?;
+        let written = self.0.pipeline.write("lease_revoke", context, command).await?;
         Ok(written.map(|outcome| match outcome {
             Outcome::LeaseRevoked { deleted } => deleted,
             other => wrong_kind(&other),
@@ -229,7 +238,7 @@ impl Door {
         let caller = self.allow(&context, "lease_keep_alive", Access::KeepAlive(id)).await?;
         let written = if context.dry_run {
             let command = Command::LeaseKeepAlive { ids: vec![id] };
-            let checked = Box::pin(self.0.writes.write("lease_keep_alive", &context, command));
+            let checked = Box::pin(self.0.pipeline.write("lease_keep_alive", &context, command));
             checked.await?.map(|outcome| match outcome {
                 Outcome::KeptAlive(mut renewed) => renewed.remove(0),
                 other => wrong_kind(&other),
@@ -255,8 +264,8 @@ impl Door {
         id: u64,
         with_keys: bool,
     ) -> Result<Read<Option<LeaseView>>, DoorError> {
-        let asked = ("lease", Access::Lease { id, with_keys });
-        let mut read = self.read(context, asked, consistency, |store| store.lease(id)).await?;
+        let operation = ("lease", Access::Lease { id, with_keys });
+        let mut read = self.read(context, operation, consistency, |store| store.lease(id)).await?;
         if let Some(lease) = read.answer.as_mut().filter(|_lease| !with_keys) {
             lease.keys.clear();
         }
@@ -280,7 +289,7 @@ impl Door {
     /// # Errors
     /// As [`Door::put`].
     pub async fn session_open(&self, context: &RequestContext) -> Result<Written<u64>, DoorError> {
-        let written = self.0.writes.write("session_open", context, Command::SessionOpen).await?;
+        let written = self.0.pipeline.write("session_open", context, Command::SessionOpen).await?;
         Ok(written.map(|outcome| match outcome {
             Outcome::SessionOpened { session } => session,
             other => wrong_kind(&other),
@@ -300,9 +309,9 @@ impl Door {
     ) -> Result<Read<Option<KeyValue>>, DoorError> {
         let range = KeyRange::key(key);
         let query = RangeQuery { revision, ..RangeQuery::new(range) };
-        let asked = ("get", Access::Read(&query.range));
+        let operation = ("get", Access::Read(&query.range));
         check_range(&query.range, &self.settings())?;
-        let read = self.read(context, asked, consistency, |store| store.range(&query)).await?;
+        let read = self.read(context, operation, consistency, |store| store.range(&query)).await?;
         Ok(Read {
             answer: read.answer?.pairs.pop(),
             revision: read.revision,
@@ -313,7 +322,7 @@ impl Door {
     /// Reads a range of keys.
     ///
     /// # Errors
-    /// [`DoorError`]: the range is refused, the revision is compacted or in the future, the answer
+    /// [`DoorError`]: the range is refused, the revision is compacted or in the future, the response
     /// is too large, or there is no leader before the deadline.
     pub async fn range(
         &self,
@@ -346,10 +355,10 @@ impl Door {
         page: Option<PageBounds>,
     ) -> Result<Read<RangeAnswer>, DoorError> {
         check_range(&query.range, &self.settings())?;
-        let asked = ("range", Access::Read(&query.range));
-        let (_pass, freshness) = self.enter_read(context, asked, consistency).await?;
-        let (admission, deadline) = (&*self.0.admission, context.deadline);
-        let read = RangeRead { query, admission, deadline, page };
+        let operation = ("range", Access::Read(&query.range));
+        let (_pass, freshness) = self.enter_read(context, operation, consistency).await?;
+        let (in_flight, deadline) = (&*self.0.in_flight, context.deadline);
+        let read = RangeRead { query, in_flight, deadline, page };
         let (answer, revision) =
             self.at_this_site(context, freshness, read.run(self.consensus())).await??;
         Ok(Read { answer, revision, freshness })
@@ -366,21 +375,25 @@ impl Door {
         context: &RequestContext,
         mut request: WatchRequest,
     ) -> Result<Watch, DoorError> {
-        self.0.writes.permissions.check_freshness()?;
+        self.0.pipeline.authorizer.check_freshness()?;
         let changes = self.consensus().auth_changes();
         let caller = self.allow_now(context, "watch", Access::Read(&request.range))?;
         let access = Access::Read(&request.range);
-        self.0.writes.entrance.admit_now(&Request::new(
+        self.0.pipeline.admission.admit_now(&AdmissionRequest::new(
             context,
             Some(&caller),
             access,
-            Cost::Local,
+            RequestCost::Local,
         ))?;
-        let listed = self.0.watchers.add(&caller, context.client, &request.range);
-        let permit =
-            WatchPermit::new(Arc::clone(&self.0.writes.permissions), caller, changes, listed);
+        let registration = self.0.watchers.add(&caller, context.client, &request.range);
+        let permit = WatchPermit::new(
+            Arc::clone(&self.0.pipeline.authorizer),
+            caller,
+            changes,
+            registration,
+        );
         check_range(&request.range, &self.settings())?;
-        self.0.admission.watch_started()?;
+        self.0.in_flight.watch_started()?;
         let acknowledged = self.acknowledged_revision();
         if request.from_revision == 0 && acknowledged > self.store(Store::revision) {
             request.from_revision = acknowledged + 1;
@@ -392,7 +405,7 @@ impl Door {
     /// A watch from the present starts after it. 0 at a standby, whose store may have been replaced.
     #[must_use]
     pub fn acknowledged_revision(&self) -> u64 {
-        let acknowledged = self.0.writes.acknowledged.load(Ordering::Relaxed);
+        let acknowledged = self.0.pipeline.acknowledged.load(Ordering::Relaxed);
         if self.consensus().site().is_primary() { acknowledged } else { 0 }
     }
 
@@ -428,7 +441,7 @@ impl Door {
         self.allow(context, operation, access).await.map(|_caller| ())
     }
 
-    /// Reads this node's store without any check, for status and metrics; must be short. An answer
+    /// Reads this node's store without any check, for status and metrics; must be short. A response
     /// to a client needs [`Door::require`] first.
     pub fn store<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
         self.consensus().read(read)
@@ -443,13 +456,13 @@ impl Door {
     /// Consensus, for status and metrics.
     #[must_use]
     pub fn consensus(&self) -> &Consensus {
-        &self.0.writes.consensus
+        &self.0.pipeline.consensus
     }
 
     /// The number of open watches, and of watches cancelled as too slow since the start.
     #[must_use]
     pub fn watch_counts(&self) -> (usize, u64) {
-        (self.0.admission.watches(), self.0.hub.slow_total())
+        (self.0.in_flight.watches(), self.0.hub.slow_total())
     }
 
     /// The first `limit` clients that watch `key` on this node, and their total number.
@@ -461,18 +474,18 @@ impl Door {
     /// The number of open watches that are catching up.
     #[must_use]
     pub fn watches_behind(&self) -> usize {
-        self.0.admission.watches().saturating_sub(self.0.hub.followers_count())
+        self.0.in_flight.watches().saturating_sub(self.0.hub.subscriber_count())
     }
 
     /// Reads the store under one lock, after catching up as `consistency` requires.
     pub(crate) async fn read<T>(
         &self,
         context: &RequestContext,
-        asked: (&'static str, Access<'_>),
+        operation: (&'static str, Access<'_>),
         consistency: Consistency,
         read: impl FnOnce(&Store) -> T,
     ) -> Result<Read<T>, DoorError> {
-        let (_pass, freshness) = self.enter_read(context, asked, consistency).await?;
+        let (_pass, freshness) = self.enter_read(context, operation, consistency).await?;
         let read = async { self.store(|store| (read(store), store.revision())) };
         let (answer, revision) = self.at_this_site(context, freshness, read).await?;
         Ok(Read { answer, revision, freshness })
@@ -485,7 +498,7 @@ impl Door {
         operation: &'static str,
         access: Access<'_>,
     ) -> Result<Caller, Denied> {
-        let allowed = self.0.writes.permissions.admit(context, access).await;
+        let allowed = self.0.pipeline.authorizer.authorize(context, access).await;
         allowed.inspect_err(|denied| self.note_refusal(operation, context, denied))
     }
 
@@ -496,7 +509,7 @@ impl Door {
         operation: &'static str,
         access: Access<'_>,
     ) -> Result<Caller, Denied> {
-        let allowed = self.0.writes.permissions.check_request(context, access);
+        let allowed = self.0.pipeline.authorizer.authorize_now(context, access);
         allowed.inspect_err(|denied| self.note_refusal(operation, context, denied))
     }
 
@@ -506,12 +519,12 @@ impl Door {
         context: &RequestContext,
         error: &dyn fmt::Display,
     ) {
-        self.0.writes.refused(operation, context, error);
+        self.0.pipeline.refused(operation, context, error);
     }
 
     /// Writes that pass the same checks; for the operations of `users`.
-    pub(crate) fn writes(&self) -> &Writes {
-        &self.0.writes
+    pub(crate) fn pipeline(&self) -> &Pipeline {
+        &self.0.pipeline
     }
 }
 

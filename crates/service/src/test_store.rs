@@ -9,7 +9,7 @@ use mainstay_kv::{
     QueryError, Stamp, Store, UnfinishedRevision,
 };
 
-use crate::{read::Replica, watch::change_reader::ChangeSource};
+use crate::{read::StoreReader, watch::change_reader::ChangeSource};
 
 /// A store of one node; cheap to clone.
 #[derive(Clone)]
@@ -89,7 +89,7 @@ impl TestStore {
     }
 }
 
-impl Replica for TestStore {
+impl StoreReader for TestStore {
     fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
         read(&self.store())
     }

@@ -1,8 +1,8 @@
 //! One watch, as its owner holds it.
 //!
 //! A watch that starts in the past reads changes from the store, slice by slice, until it has caught
-//! up. Then it follows the [hub](crate::watch::hub), which puts new changes into its queue. It starts
-//! to follow at exactly the next revision after those that it has read, so no change is missing or
+//! up. Then it subscribes to the [hub](crate::watch::hub), which puts new changes into its queue. It starts
+//! to receive at exactly the next revision after those that it has read, so no change is missing or
 //! duplicated, and a slow reader of past changes delays no other watch.
 
 pub(crate) mod change_reader;
@@ -26,9 +26,9 @@ use std::{
 use mainstay_kv::{KeyRange, QueryError, RevisionChanges, UnfinishedRevision};
 
 use crate::watch::{
-    hub::{Behind, Followed, WatchHub},
+    hub::{NeedsCatchUp, Subscription, WatchHub},
     permit::WatchPermit,
-    queue::{Next, WatchEnd, WatchQueue, passes},
+    queue::{QueueItem, WatchEnd, WatchQueue, passes},
     revision::WatchedRevision,
 };
 
@@ -114,7 +114,7 @@ pub struct Watch {
     /// Past changes that were read from the store and not returned yet; they precede everything
     /// that `state` leads to.
     past: VecDeque<WatchedRevision>,
-    state: State,
+    state: WatchState,
     position: WatchPosition,
     progress: Option<(Duration, Pin<Box<tokio::time::Sleep>>)>,
     /// The part already read of a large revision.
@@ -126,10 +126,10 @@ pub struct Watch {
 /// The progress of a watch, for an owner of several watches who checks them together; cheap to
 /// clone.
 #[derive(Debug, Clone, Default)]
-pub struct WatchPosition(Arc<Mutex<Option<Following>>>);
+pub struct WatchPosition(Arc<Mutex<Option<SubscribedPosition>>>);
 
 #[derive(Debug)]
-struct Following {
+struct SubscribedPosition {
     /// All earlier changes were returned.
     next_revision: u64,
     queue: Arc<WatchQueue>,
@@ -142,51 +142,52 @@ impl WatchPosition {
     pub fn has_returned(&self, revision: u64) -> bool {
         // The order matters: all changes up to `revision` were in the queue before the hub reported
         // that revision, so an empty queue now proves that they were returned.
-        let following = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        following.as_ref().is_some_and(|following| {
-            revision + 1 >= following.next_revision && following.queue.is_empty()
+        let subscribed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        subscribed.as_ref().is_some_and(|subscribed| {
+            revision + 1 >= subscribed.next_revision && subscribed.queue.is_empty()
         })
     }
 
-    fn set(&self, following: Option<Following>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = following;
+    fn set(&self, subscribed: Option<SubscribedPosition>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = subscribed;
     }
 }
 
 #[derive(Debug)]
-enum State {
+enum WatchState {
     /// The next changes are read from the store.
     CatchingUp {
         next_revision: u64,
     },
     /// The next changes come through the queue.
-    Following(Followed),
+    Subscribed(Subscription),
     Ending(WatchEnd),
     Ended,
 }
 
 impl Watch {
-    /// Starts a watch. If it starts at the present, it follows from this moment on.
+    /// Starts a watch. If it starts at the present, it subscribes at once.
     pub(crate) fn start(hub: Arc<WatchHub>, mut request: WatchRequest) -> Self {
         let progress = request
             .progress_interval
             .map(|interval| (interval, Box::pin(mainstay_world::sleep(interval))));
-        let followed = hub.follow(&request, request.from_revision);
-        let (Ok(Followed { next_revision, .. }) | Err(Behind { next_revision })) = &followed;
+        let subscription = hub.subscribe(&request, request.from_revision);
+        let (Ok(Subscription { next_revision, .. }) | Err(NeedsCatchUp { next_revision })) =
+            &subscription;
         let next_revision = *next_revision;
         request.from_revision = next_revision;
         let mut watch = Self {
             hub,
             request,
             past: VecDeque::new(),
-            state: State::CatchingUp { next_revision },
+            state: WatchState::CatchingUp { next_revision },
             position: WatchPosition::default(),
             progress,
             unfinished: UnfinishedRevision::default(),
             permit: None,
         };
-        if let Ok(followed) = followed {
-            watch.state = State::Following(followed);
+        if let Ok(subscription) = subscription {
+            watch.state = WatchState::Subscribed(subscription);
             watch.update_position();
         }
         watch
@@ -223,9 +224,9 @@ impl Watch {
                 return Some(message);
             }
             match &self.state {
-                State::Ended | State::Ending(_) => return None,
-                State::CatchingUp { .. } => self.catch_up().await,
-                State::Following(Followed { queue, .. }) => {
+                WatchState::Ended | WatchState::Ending(_) => return None,
+                WatchState::CatchingUp { .. } => self.catch_up().await,
+                WatchState::Subscribed(Subscription { queue, .. }) => {
                     let filled = queue.filled();
                     let Some((interval, timer)) = &mut self.progress else {
                         filled.await;
@@ -249,26 +250,27 @@ impl Watch {
     /// The next message if there is one already.
     pub fn ready(&mut self) -> Option<WatchMessage> {
         if !self.is_permitted() {
-            return self.withdraw();
+            return self.end_unauthorized();
         }
         if let Some(past) = self.take_past() {
             return Some(WatchMessage::Changes(past));
         }
         let end = match &self.state {
-            State::CatchingUp { .. } | State::Ended => return None,
-            State::Ending(end) => *end,
-            State::Following(Followed { queue, .. }) => match queue.pop() {
-                Next::Revision(revision) => return Some(WatchMessage::Changes(revision)),
-                Next::Nothing => return None,
-                Next::End(WatchEnd::Cancelled { reason: CancelReason::Slow, resume_revision })
-                    if self.request.catch_up_when_slow =>
-                {
-                    self.leave();
+            WatchState::CatchingUp { .. } | WatchState::Ended => return None,
+            WatchState::Ending(end) => *end,
+            WatchState::Subscribed(Subscription { queue, .. }) => match queue.pop() {
+                QueueItem::Revision(revision) => return Some(WatchMessage::Changes(revision)),
+                QueueItem::Nothing => return None,
+                QueueItem::End(WatchEnd::Cancelled {
+                    reason: CancelReason::Slow,
+                    resume_revision,
+                }) if self.request.catch_up_when_slow => {
+                    self.unsubscribe();
                     let next_revision = self.hub.sabotage().resume_revision(resume_revision);
-                    self.state = State::CatchingUp { next_revision };
+                    self.state = WatchState::CatchingUp { next_revision };
                     return None;
                 }
-                Next::End(end) => end,
+                QueueItem::End(end) => end,
             },
         };
         Some(self.end(end))
@@ -281,8 +283,8 @@ impl Watch {
 
     fn take_changes(&mut self) -> Option<WatchedRevision> {
         self.take_past().or_else(|| match &self.state {
-            State::Following(Followed { queue, .. }) => queue.pop_revision(),
-            State::CatchingUp { .. } | State::Ending(_) | State::Ended => None,
+            WatchState::Subscribed(Subscription { queue, .. }) => queue.pop_revision(),
+            WatchState::CatchingUp { .. } | WatchState::Ending(_) | WatchState::Ended => None,
         })
     }
 
@@ -291,12 +293,12 @@ impl Watch {
     }
 
     /// Ends the watch because its permission was revoked; drops the changes not yet returned.
-    fn withdraw(&mut self) -> Option<WatchMessage> {
+    fn end_unauthorized(&mut self) -> Option<WatchMessage> {
         let next_revision = match &self.state {
-            State::Ended => return None,
-            State::CatchingUp { next_revision } => *next_revision,
+            WatchState::Ended => return None,
+            WatchState::CatchingUp { next_revision } => *next_revision,
             // The order matters, see `WatchPosition`.
-            State::Following(_) | State::Ending(_) => self.hub.dispatched_revision() + 1,
+            WatchState::Subscribed(_) | WatchState::Ending(_) => self.hub.dispatched_revision() + 1,
         };
         let first = self.take_changes().map(|changes| changes.revision());
         let resume_revision = first.unwrap_or(next_revision).max(self.request.from_revision);
@@ -304,13 +306,13 @@ impl Watch {
         Some(self.end(WatchEnd::Cancelled { reason, resume_revision }))
     }
 
-    /// Reads a slice of past changes, and follows the hub if that was the last one. It does not wait
+    /// Reads a slice of past changes, and subscribes to the hub if that was the last one. It does not wait
     /// for other watches that catch up: one whose owner has stopped reading would block them.
     async fn catch_up(&mut self) {
-        let State::CatchingUp { next_revision } = self.state else { return };
+        let WatchState::CatchingUp { next_revision } = self.state else { return };
         if let Some(reason) = self.hub.closed() {
             let end = WatchEnd::Cancelled { reason, resume_revision: next_revision };
-            self.state = State::Ending(end);
+            self.state = WatchState::Ending(end);
             return;
         }
         // Without room, one revision is read at a time, so that every watch makes progress.
@@ -321,17 +323,17 @@ impl Watch {
                 Ok(changes) => {
                     changes.revisions.into_iter().for_each(|revision| self.add_past(revision));
                     let next_revision = changes.next_revision;
-                    // Follow without yielding: after a pause, new changes would have to be read
+                    // Subscribe without yielding: after a pause, new changes would have to be read
                     // from the store again.
-                    match self.hub.follow(&self.request, next_revision) {
-                        Ok(followed) => State::Following(followed),
-                        Err(Behind { .. }) => State::CatchingUp { next_revision },
+                    match self.hub.subscribe(&self.request, next_revision) {
+                        Ok(subscription) => WatchState::Subscribed(subscription),
+                        Err(NeedsCatchUp { .. }) => WatchState::CatchingUp { next_revision },
                     }
                 }
                 Err(QueryError::Compacted { compact_revision, .. }) => {
-                    State::Ending(WatchEnd::Compacted { compact_revision })
+                    WatchState::Ending(WatchEnd::Compacted { compact_revision })
                 }
-                Err(QueryError::Future { .. }) => State::Ending(WatchEnd::Cancelled {
+                Err(QueryError::Future { .. }) => WatchState::Ending(WatchEnd::Cancelled {
                     reason: CancelReason::StoreReplaced,
                     resume_revision: next_revision,
                 }),
@@ -357,24 +359,24 @@ impl Watch {
         Some(past)
     }
 
-    /// Publishes the position once the watch follows and all past changes were returned.
+    /// Publishes the position once the watch is subscribed and all past changes were returned.
     fn update_position(&self) {
-        if let State::Following(Followed { next_revision, queue, .. }) = &self.state
+        if let WatchState::Subscribed(Subscription { next_revision, queue, .. }) = &self.state
             && self.past.is_empty()
         {
             let (next_revision, queue) = (*next_revision, Arc::clone(queue));
-            self.position.set(Some(Following { next_revision, queue }));
+            self.position.set(Some(SubscribedPosition { next_revision, queue }));
         }
     }
 
-    /// A progress message, if the watch follows and has returned all changes.
+    /// A progress message, if the watch is subscribed and has returned all changes.
     fn progress_message(&self) -> Option<WatchMessage> {
         let revision = self.hub.dispatched_revision();
         self.position.has_returned(revision).then_some(WatchMessage::Progress { revision })
     }
 
     fn end(&mut self, end: WatchEnd) -> WatchMessage {
-        self.leave();
+        self.unsubscribe();
         match end {
             WatchEnd::Compacted { compact_revision } => {
                 WatchMessage::Compacted { compact_revision }
@@ -385,18 +387,18 @@ impl Watch {
         }
     }
 
-    fn leave(&mut self) {
-        if let State::Following(Followed { id, .. }) = &self.state {
-            self.hub.leave(*id);
+    fn unsubscribe(&mut self) {
+        if let WatchState::Subscribed(Subscription { id, .. }) = &self.state {
+            self.hub.unsubscribe(*id);
         }
         self.position.set(None);
-        self.state = State::Ended;
+        self.state = WatchState::Ended;
     }
 }
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        self.leave();
+        self.unsubscribe();
         self.hub.watch_dropped();
     }
 }

@@ -95,12 +95,12 @@ pub(crate) fn delete_command(request: DeleteRangeRequest) -> Result<Delete, Stat
     Ok(Delete { range, want_previous: request.prev_kv })
 }
 
-/// Converts an answer; the header is missing.
-pub(crate) fn range_response(answer: RangeAnswer) -> RangeResponse {
+/// Converts a response; the header is missing.
+pub(crate) fn range_response(result: RangeAnswer) -> RangeResponse {
     RangeResponse {
         header: None,
-        kvs: pairs(answer.pairs),
-        more: answer.more,
-        count: signed(answer.count),
+        kvs: pairs(result.pairs),
+        more: result.more,
+        count: signed(result.count),
     }
 }

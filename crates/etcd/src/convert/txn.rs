@@ -1,6 +1,6 @@
 //! Conversion of transactions.
 //!
-//! As in etcd, the header of a nested answer has only a revision: for a write that of the
+//! As in etcd, the header of a nested response has only a revision: for a write that of the
 //! transaction, for a read the one that it reads.
 
 use mainstay_etcd_protocol::etcdserverpb::{
@@ -127,7 +127,8 @@ fn all_read(request: &TxnRequest, wanted: impl Fn(&proto::RangeRequest) -> bool)
 
 /// Converts the outcome of a transaction with the store at `revision`; the header is missing.
 pub(crate) fn write(outcome: TxnOutcome, revision: u64) -> TxnResponse {
-    let mut revisions = Revisions { after: revision, written: false, writes: writes(&outcome) };
+    let mut revisions =
+        NestedRevisions { after: revision, written: false, writes: writes(&outcome) };
     revisions.response(outcome)
 }
 
@@ -141,8 +142,8 @@ fn writes(outcome: &TxnOutcome) -> bool {
     })
 }
 
-/// The revisions in the headers of nested answers.
-struct Revisions {
+/// The revisions in the headers of nested responses.
+struct NestedRevisions {
     /// The store's revision after the transaction.
     after: u64,
     /// Whether the transaction changed the store.
@@ -151,7 +152,7 @@ struct Revisions {
     written: bool,
 }
 
-impl Revisions {
+impl NestedRevisions {
     fn header(&self) -> Option<ResponseHeader> {
         let before = self.writes && !self.written;
         let revision = signed(self.after - u64::from(before));
@@ -167,9 +168,9 @@ impl Revisions {
 
     fn operation(&mut self, outcome: OperationOutcome) -> ResponseOp {
         let response = match outcome {
-            OperationOutcome::Range(answer) => {
+            OperationOutcome::Range(result) => {
                 let header = self.header();
-                Response::ResponseRange(RangeResponse { header, ..range_response(answer) })
+                Response::ResponseRange(RangeResponse { header, ..range_response(result) })
             }
             OperationOutcome::Put(outcome) => {
                 self.written = true;

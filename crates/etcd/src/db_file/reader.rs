@@ -160,9 +160,9 @@ impl SavedDatabase {
         len: u64,
     ) -> Result<(Self, Vec<String>), SavedDatabaseError> {
         let (mut file, had_hash) = open(source, len)?;
-        let mut filling = Filling::begin(len)?;
-        filling.leases(&mut file)?;
-        filling.keys(&mut file)?;
+        let mut builder = StoreBuilder::begin(len)?;
+        builder.leases(&mut file)?;
+        builder.keys(&mut file)?;
         let compacted = revision(&value(&mut file, "meta", b"scheduledCompactRev")?);
         let number = |bytes: Option<Vec<u8>>| {
             let number = bytes.as_deref().and_then(<[u8]>::first_chunk::<8>);
@@ -170,9 +170,9 @@ impl SavedDatabase {
         };
         let index = number(value(&mut file, "meta", b"consistent_index")?);
         let term = number(value(&mut file, "meta", b"term")?);
-        filling.finish(compacted)?;
-        let users = SavedUsers::add(&mut file, &mut filling)?;
-        let (store, had_authentication) = (filling.store, users.is_enabled);
+        builder.finish(compacted)?;
+        let users = SavedUsers::add(&mut file, &mut builder)?;
+        let (store, had_authentication) = (builder.store, users.is_enabled);
         Ok((Self { store, index, term, had_authentication, had_hash }, users.omitted))
     }
 }
@@ -212,7 +212,7 @@ fn verify(source: &mut impl Source<Error = io::Error>, len: u64) -> Result<(), S
 }
 
 /// A store that is being filled.
-pub(crate) struct Filling {
+pub(crate) struct StoreBuilder {
     store: Store,
     /// The ids of all leases.
     leases: BTreeSet<u64>,
@@ -225,7 +225,7 @@ pub(crate) struct Filling {
     revision: u64,
 }
 
-impl Filling {
+impl StoreBuilder {
     pub(crate) fn begin(file_len: u64) -> Result<Self, SavedDatabaseError> {
         let settings = Settings::default();
         let settings = Settings {
@@ -234,7 +234,7 @@ impl Filling {
             quota_bytes: settings.quota_bytes.max(file_len.saturating_mul(2)),
             ..settings
         };
-        let mut filling = Self {
+        let mut builder = Self {
             store: Store::new(),
             leases: BTreeSet::new(),
             step: BTreeMap::new(),
@@ -242,9 +242,9 @@ impl Filling {
             too_large: BTreeMap::new(),
             revision: 0,
         };
-        filling.apply(Command::Configure(settings))?;
-        filling.apply(Command::Import(Import::Begin { source: SOURCE }))?;
-        Ok(filling)
+        builder.apply(Command::Configure(settings))?;
+        builder.apply(Command::Import(Import::Begin { source: SOURCE }))?;
+        Ok(builder)
     }
 
     fn leases<S: Source<Error = io::Error>>(
@@ -409,8 +409,8 @@ fn revision(bytes: &Option<Vec<u8>>) -> u64 {
 fn version_of(key: &[u8]) -> Option<(u64, bool)> {
     let (revision, rest) = key.split_first_chunk::<8>()?;
     let is_deletion = match rest {
-        [b'_', place @ ..] if place.len() == 8 => false,
-        [b'_', place @ .., b't'] if place.len() == 8 => true,
+        [b'_', sub_revision @ ..] if sub_revision.len() == 8 => false,
+        [b'_', sub_revision @ .., b't'] if sub_revision.len() == 8 => true,
         _ => return None,
     };
     Some((u64::from_be_bytes(*revision), is_deletion))

@@ -40,7 +40,7 @@ const REVISION_LEN: usize = 17;
 
 /// The content of the file apart from the versions.
 #[derive(Debug, Clone)]
-pub(crate) struct Frame {
+pub(crate) struct FileMetadata {
     /// The leases with their times to live in milliseconds.
     leases: Vec<(u64, u64)>,
     /// 0 if nothing was compacted.
@@ -52,7 +52,7 @@ pub(crate) struct Frame {
 }
 
 /// Receives the content of a file: the planner or the writer.
-trait Pass {
+trait BucketSink {
     fn bucket(&mut self, name: &str);
     fn entry(&mut self, key: &[u8], value: &[u8]);
 }
@@ -60,19 +60,19 @@ trait Pass {
 /// The first pass over the versions, which plans the file.
 pub(crate) struct DatabasePlanner {
     file: FilePlanner,
-    frame: Frame,
+    metadata: FileMetadata,
 }
 
 /// The second pass, which writes it.
 pub(crate) struct DatabaseWriter {
     file: FileWriter,
-    frame: Frame,
+    metadata: FileMetadata,
     /// The number of leases written so far.
     leases: usize,
     scratch: Vec<u8>,
 }
 
-impl Frame {
+impl FileMetadata {
     pub(crate) fn new(moment: &HistoryWalk, applied_index: u64, applied_term: u64) -> Self {
         Self {
             // As in etcd, a restored cluster has no alarms.
@@ -85,7 +85,7 @@ impl Frame {
         }
     }
 
-    fn before_keys(&self, file: &mut impl Pass) {
+    fn before_keys(&self, file: &mut impl BucketSink) {
         file.bucket("alarm");
         file.bucket("auth");
         let auth = &self.auth;
@@ -107,7 +107,7 @@ impl Frame {
     }
 
     /// Writes some leases from `first` on; returns their number.
-    fn leases(&self, first: usize, file: &mut impl Pass) -> usize {
+    fn leases(&self, first: usize, file: &mut impl BucketSink) -> usize {
         if first == 0 {
             file.bucket("lease");
         }
@@ -124,7 +124,7 @@ impl Frame {
         some.len()
     }
 
-    fn after_leases(&self, file: &mut impl Pass) {
+    fn after_leases(&self, file: &mut impl BucketSink) {
         BUCKETS_BETWEEN.iter().for_each(|name| file.bucket(name));
         file.bucket("meta");
         file.entry(b"consistent_index", &self.applied_index.to_be_bytes());
@@ -139,7 +139,7 @@ impl Frame {
     }
 }
 
-impl Pass for FilePlanner {
+impl BucketSink for FilePlanner {
     fn bucket(&mut self, name: &str) {
         Self::bucket(self, name);
     }
@@ -149,7 +149,7 @@ impl Pass for FilePlanner {
     }
 }
 
-impl Pass for FileWriter {
+impl BucketSink for FileWriter {
     fn bucket(&mut self, name: &str) {
         Self::bucket(self, name);
     }
@@ -160,10 +160,10 @@ impl Pass for FileWriter {
 }
 
 impl DatabasePlanner {
-    pub(crate) fn new(frame: Frame) -> Self {
+    pub(crate) fn new(metadata: FileMetadata) -> Self {
         let mut file = FilePlanner::new();
-        frame.before_keys(&mut file);
-        Self { file, frame }
+        metadata.before_keys(&mut file);
+        Self { file, metadata }
     }
 
     /// Processes the next version.
@@ -172,24 +172,24 @@ impl DatabasePlanner {
     }
 
     /// Returns the plan, and the content for the writer.
-    pub(crate) fn finish(mut self) -> (FilePlan, Frame) {
+    pub(crate) fn finish(mut self) -> (FilePlan, FileMetadata) {
         let mut leases = 0;
         loop {
-            match self.frame.leases(leases, &mut self.file) {
+            match self.metadata.leases(leases, &mut self.file) {
                 0 => break,
                 some => leases += some,
             }
         }
-        self.frame.after_leases(&mut self.file);
-        (self.file.finish(), self.frame)
+        self.metadata.after_leases(&mut self.file);
+        (self.file.finish(), self.metadata)
     }
 }
 
 impl DatabaseWriter {
-    pub(crate) fn new(plan: FilePlan, frame: Frame) -> Self {
+    pub(crate) fn new(plan: FilePlan, metadata: FileMetadata) -> Self {
         let mut file = FileWriter::new(plan);
-        frame.before_keys(&mut file);
-        Self { file, frame, leases: 0, scratch: Vec::new() }
+        metadata.before_keys(&mut file);
+        Self { file, metadata, leases: 0, scratch: Vec::new() }
     }
 
     /// Processes the next version.
@@ -201,7 +201,7 @@ impl DatabaseWriter {
 
     /// Writes some of the leases, after all versions; returns whether there were any left.
     pub(crate) fn some_leases(&mut self) -> bool {
-        let some = self.frame.leases(self.leases, &mut self.file);
+        let some = self.metadata.leases(self.leases, &mut self.file);
         self.leases += some;
         some > 0
     }
@@ -216,7 +216,7 @@ impl DatabaseWriter {
     /// # Errors
     /// The versions differ from the planned ones.
     pub(crate) fn finish(mut self) -> Result<Vec<u8>, Unplanned> {
-        self.frame.after_leases(&mut self.file);
+        self.metadata.after_leases(&mut self.file);
         self.file.finish()
     }
 }
@@ -250,10 +250,10 @@ fn push_message(bytes: &mut Vec<u8>, field: u8, message: &[u8]) {
     bytes.extend(message);
 }
 
-fn revision_key(revision: u64, place: u64) -> [u8; REVISION_LEN] {
+fn revision_key(revision: u64, sub_revision: u64) -> [u8; REVISION_LEN] {
     let mut key = [b'_'; REVISION_LEN];
     key[..8].copy_from_slice(&revision.to_be_bytes());
-    key[9..].copy_from_slice(&place.to_be_bytes());
+    key[9..].copy_from_slice(&sub_revision.to_be_bytes());
     key
 }
 
@@ -382,12 +382,12 @@ mod tests {
             let leases = (1..5_000).map(|id| (id, 60_001)).collect();
             let (applied_index, applied_term) = (7, 3);
             let auth = Auth::default();
-            let frame =
-                Frame { leases, compact_revision, swept, applied_index, applied_term, auth };
-            let mut planner = DatabasePlanner::new(frame);
+            let metadata =
+                FileMetadata { leases, compact_revision, swept, applied_index, applied_term, auth };
+            let mut planner = DatabasePlanner::new(metadata);
             planner.version(PUT);
-            let (plan, frame) = planner.finish();
-            let mut writer = DatabaseWriter::new(plan, frame);
+            let (plan, metadata) = planner.finish();
+            let mut writer = DatabaseWriter::new(plan, metadata);
             writer.version(PUT);
             let mut file = writer.take();
             while writer.some_leases() {

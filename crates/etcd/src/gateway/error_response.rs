@@ -9,7 +9,7 @@ use serde::Serialize;
 use tonic::{Code, Status, body::Body};
 
 #[derive(Serialize)]
-struct Document<'a> {
+struct ErrorDocument<'a> {
     error: &'a str,
     code: i32,
     message: &'a str,
@@ -19,7 +19,8 @@ struct Document<'a> {
 /// The response to a failed call.
 pub(crate) fn refusal(status: &Status) -> Response<Body> {
     let message = status.message();
-    let document = Document { error: message, code: status.code().into(), message, details: [] };
+    let document =
+        ErrorDocument { error: message, code: status.code().into(), message, details: [] };
     let json = serde_json::to_vec(&document).expect("it is numbers and text");
     let mut response = Response::new(Body::new(Full::<Bytes>::from(json)));
     *response.status_mut() = http_status(status.code());

@@ -20,17 +20,17 @@ const FIELD_HEAD_BYTES_MAX: usize = 15;
 
 /// Converts the body of a unary call. After an error the JSON is incomplete and the body fails.
 pub(super) fn converted(body: Body, output: &MessageDescriptor) -> Body {
-    let start = (body, Converter::new(output));
-    let parts = stream::try_unfold(start, |(mut body, mut converter)| async move {
+    let start = (body, JsonTranscoder::new(output));
+    let parts = stream::try_unfold(start, |(mut body, mut transcoder)| async move {
         let frame = body.frame().await.ok_or_else(unreadable)??;
         match frame.into_data() {
             Ok(chunk) => {
-                let json = converter.push(&chunk).ok_or_else(unreadable)?;
-                Ok(Some((Bytes::from(json), (body, converter))))
+                let json = transcoder.push(&chunk).ok_or_else(unreadable)?;
+                Ok(Some((Bytes::from(json), (body, transcoder))))
             }
             Err(last) => match last.trailers_ref().and_then(Status::from_header_map) {
                 Some(status) if status.code() != Code::Ok => Err(status),
-                _ if converter.is_complete() => Ok(None),
+                _ if transcoder.is_complete() => Ok(None),
                 _ => Err(unreadable()),
             },
         }
@@ -43,7 +43,7 @@ fn unreadable() -> Status {
 }
 
 /// Converts one gRPC frame.
-struct Converter {
+struct JsonTranscoder {
     /// The kind of the outermost message, until the head of the frame has arrived.
     output: Option<MessageDescriptor>,
     /// The messages that have begun, the outermost first.
@@ -58,7 +58,7 @@ struct OpenMessage {
     last: Option<FieldDescriptor>,
 }
 
-impl Converter {
+impl JsonTranscoder {
     fn new(output: &MessageDescriptor) -> Self {
         Self { output: Some(output.clone()), open: Vec::new(), unread: BytesMut::new() }
     }
@@ -162,16 +162,16 @@ mod tests {
             let response = TxnResponse { header, succeeded: true, responses: responses.collect() };
             let (frame, mut whole) = (framed(&response).expect("is small"), Vec::new());
             json::write(txn_response(), &frame[HEAD_BYTES..], &mut whole).expect("matches");
-            let mut converter = Converter::new(txn_response());
+            let mut transcoder = JsonTranscoder::new(txn_response());
             let json: Option<Vec<_>> =
-                frame.chunks(chunk_bytes).map(|chunk| converter.push(chunk)).collect();
+                frame.chunks(chunk_bytes).map(|chunk| transcoder.push(chunk)).collect();
             prop_assert_eq!(json.map(|parts| parts.concat()), Some(whole));
-            prop_assert!(converter.is_complete());
+            prop_assert!(transcoder.is_complete());
         }
 
         #[test]
         fn other_bytes_cause_no_panic(length in 0..40_u8, bytes in vec(0..40_u8, 0..40)) {
-            Converter::new(txn_response()).push(&[&[0, 0, 0, 0, length], &bytes[..]].concat());
+            JsonTranscoder::new(txn_response()).push(&[&[0, 0, 0, 0, length], &bytes[..]].concat());
         }
     }
 }

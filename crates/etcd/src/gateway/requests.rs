@@ -14,23 +14,23 @@ use super::json;
 use crate::{
     error,
     grpc::{
-        body_budget::{MESSAGE_MAX, Share},
+        body_budget::{MESSAGE_TIMEOUT, Share},
         frames::framed,
-        limits::Limits,
+        limits::MessageLimits,
     },
 };
 
 /// The documents of a request, as gRPC frames.
-pub(crate) struct Requests {
+pub(crate) struct JsonRequests {
     body: Body,
     /// What has arrived and is not scanned yet.
     unread: Bytes,
-    limits: Limits,
+    limits: MessageLimits,
     share: Share,
 }
 
-impl Requests {
-    pub(crate) const fn new(body: Body, limits: Limits, share: Share) -> Self {
+impl JsonRequests {
+    pub(crate) const fn new(body: Body, limits: MessageLimits, share: Share) -> Self {
         Self { body, unread: Bytes::new(), limits, share }
     }
 
@@ -79,7 +79,7 @@ impl Requests {
     /// Reads to the end of the document that has begun, or of the body.
     async fn document(&mut self) -> Result<Vec<u8>, Status> {
         let (mut scan, mut document) = (JsonScan::new(self.limits.lists), Vec::new());
-        let deadline = Instant::now() + MESSAGE_MAX;
+        let deadline = Instant::now() + MESSAGE_TIMEOUT;
         loop {
             let end = scan.push(&self.unread).map_err(|excess| self.limits.refusal(excess))?;
             let part = self.unread.split_to(end.unwrap_or(self.unread.len()));

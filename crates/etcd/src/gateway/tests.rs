@@ -53,9 +53,9 @@ fn event_types_are_written_by_name_and_put_is_omitted() {
         kv: kv.clone(),
         prev_kv: None,
     });
-    let told = proto::WatchResponse { events: events.into(), ..Default::default() };
+    let response = proto::WatchResponse { events: events.into(), ..Default::default() };
     assert_eq!(
-        write("WatchResponse", &told),
+        write("WatchResponse", &response),
         r#"{"events":[{"kv":{"key":"YQ=="}},{"type":"DELETE","kv":{"key":"YQ=="}}]}"#
     );
 }

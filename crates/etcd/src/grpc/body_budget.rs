@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The longest time between the first and the last byte of a message.
-pub(crate) const MESSAGE_MAX: Duration = Duration::from_secs(30);
+pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The bytes of all incomplete messages.
 #[derive(Debug, Clone)]
@@ -171,7 +171,7 @@ impl HttpBody for CountedBody {
             if this.progress.unfinished_bytes() == 0 {
                 this.late = None;
             } else if this.late.is_none() {
-                this.late = Some(Box::pin(mainstay_world::sleep(MESSAGE_MAX)));
+                this.late = Some(Box::pin(mainstay_world::sleep(MESSAGE_TIMEOUT)));
             }
         }
         Poll::Ready(Some(Ok(frame)))
@@ -198,14 +198,14 @@ mod tests {
     #[test]
     fn incomplete_messages_are_tracked_however_the_bytes_are_split() {
         let bytes = [framed(b"abc"), framed(b""), framed(&[7; 300])].concat();
-        for piece in 1..bytes.len() {
+        for chunk in 1..bytes.len() {
             let mut progress = FrameProgress::default();
             let mut seen = 0;
-            for part in bytes.chunks(piece) {
+            for part in bytes.chunks(chunk) {
                 progress.see(part);
                 seen += part.len();
                 let ends = [8, 13, 318].into_iter().filter(|end| *end <= seen).max();
-                assert_eq!(progress.unfinished_bytes(), seen - ends.unwrap_or(0), "{piece}");
+                assert_eq!(progress.unfinished_bytes(), seen - ends.unwrap_or(0), "{chunk}");
             }
         }
     }

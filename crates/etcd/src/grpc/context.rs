@@ -6,14 +6,14 @@ use std::{net::SocketAddr, time::Duration};
 use bytes::Bytes;
 use http::{Extensions, HeaderMap, HeaderName, header::AUTHORIZATION};
 use mainstay_consensus::ReadOnlyReason;
-use mainstay_service::{Identity, Listener, Priority, RequestContext};
+use mainstay_service::{ClientApi, Identity, Priority, RequestContext};
 use mainstay_world::Instant;
 use tonic::Status;
 
-use crate::{error, grpc::deadline::timeout, state::Shared};
+use crate::{error, grpc::deadline::timeout, state::ApiState};
 
 /// The longest time that a request may run, as in etcd with its own election timeout.
-const REQUEST_MAX: Duration = Duration::from_secs(7);
+const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(7);
 
 /// Services for administration.
 const ADMINISTRATION: [&str; 4] = [
@@ -28,7 +28,7 @@ pub(crate) const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent"
 const TOKEN: HeaderName = HeaderName::from_static("token");
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
-impl Shared {
+impl ApiState {
     /// Creates the context of a call to the method at `path`.
     ///
     /// # Errors
@@ -43,11 +43,11 @@ impl Shared {
         if requires_leader(headers) && !self.has_leader() {
             return Err(error::no_leader());
         }
-        let timeout = timeout(headers).unwrap_or(REQUEST_MAX).min(REQUEST_MAX);
+        let timeout = timeout(headers).unwrap_or(REQUEST_TIMEOUT_MAX).min(REQUEST_TIMEOUT_MAX);
         let (identity, deadline) =
             (Identity::of(token(headers), extensions.get()), Instant::now() + timeout);
         let mut context = RequestContext::new(identity, client, deadline, priority(path));
-        context.listener = Listener::Etcd;
+        context.listener = ClientApi::Etcd;
         if let Some(traceparent) = headers.get(TRACEPARENT) {
             context.join_trace(traceparent.as_bytes());
         }
@@ -69,8 +69,8 @@ fn token(headers: &HeaderMap) -> Option<Bytes> {
 
 /// The context for the next operation of a long call, such as a stream or a lock that is waited
 /// for: the same client with a new deadline. `deadline` ends the call as a whole.
-pub(crate) fn next_step(context: &RequestContext) -> RequestContext {
-    RequestContext { deadline: Instant::now() + REQUEST_MAX, ..context.clone() }
+pub(crate) fn with_new_deadline(context: &RequestContext) -> RequestContext {
+    RequestContext { deadline: Instant::now() + REQUEST_TIMEOUT_MAX, ..context.clone() }
 }
 
 /// The leader, unless the quorum is lost: an etcd leader steps down in that case.
@@ -78,7 +78,7 @@ pub(crate) fn leader(status: &mainstay_consensus::Status) -> Option<u64> {
     status.leader.filter(|_leader| status.read_only != Some(ReadOnlyReason::NoQuorum))
 }
 
-/// Whether the client only wants an answer from a node that knows a leader.
+/// Whether the client only wants a response from a node that knows a leader.
 pub(crate) fn requires_leader(headers: &HeaderMap) -> bool {
     headers.get(HAS_LEADER).is_some_and(|value| value.as_bytes() == b"true")
 }

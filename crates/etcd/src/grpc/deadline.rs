@@ -29,13 +29,13 @@ pub(crate) fn timeout(headers: &HeaderMap) -> Option<Duration> {
     parse_timeout(headers.get(GRPC_TIMEOUT)?.as_bytes()).filter(|time| *time <= TIMEOUT_MAX)
 }
 
-/// Answers a call, and ends it at `deadline`.
+/// Handles a call, and ends it at `deadline`.
 pub(crate) async fn within(
     deadline: Instant,
-    answering: impl Future<Output = Response<Body>>,
+    handling: impl Future<Output = Response<Body>>,
 ) -> Response<Body> {
     let left = deadline.since(Instant::now());
-    let Ok(response) = mainstay_world::timeout(left, answering).await else {
+    let Ok(response) = mainstay_world::timeout(left, handling).await else {
         return error::response(&error::deadline_exceeded());
     };
     let status = Status::from_header_map(response.headers());
@@ -44,7 +44,7 @@ pub(crate) async fn within(
         return error::response(&error::deadline_exceeded());
     }
     let late = Box::pin(mainstay_world::sleep_until(deadline));
-    response.map(|body| Body::new(BodyWithin { body, late, ended: false }))
+    response.map(|body| Body::new(DeadlineBody { body, late, ended: false }))
 }
 
 /// Parses gRPC's format of a timeout: up to eight digits and a unit.
@@ -66,13 +66,13 @@ fn parse_timeout(text: &[u8]) -> Option<Duration> {
 }
 
 /// A body that ends at a deadline with the status `DEADLINE_EXCEEDED`.
-struct BodyWithin {
+struct DeadlineBody {
     body: Body,
     late: Pin<Box<tokio::time::Sleep>>,
     ended: bool,
 }
 
-impl HttpBody for BodyWithin {
+impl HttpBody for DeadlineBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -138,8 +138,8 @@ mod tests {
         let message = Ok(Bytes::from_static(b"message"));
         let body =
             crate::grpc::frames::streamed(stream::iter([message]).chain(stream::pending()).boxed());
-        let answering = async { Response::new(body) };
-        let mut body = within(Instant::now() + DEADLINE, answering).await.into_body();
+        let handling = async { Response::new(body) };
+        let mut body = within(Instant::now() + DEADLINE, handling).await.into_body();
         let first = body.frame().await.expect("comes").expect("is read");
         assert_eq!(first.into_data().ok().as_deref(), Some(&b"message"[..]));
         let last = body.frame().await.expect("comes").expect("is read");

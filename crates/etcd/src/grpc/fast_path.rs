@@ -25,19 +25,19 @@ use crate::{
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
 /// The compression of the messages of a request, and the ones that the client accepts in the
-/// answer.
+/// response.
 pub(crate) const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// Whether a call has a fast path and is not compressed.
-pub(crate) fn is_hot<B>(request: &Request<B>) -> bool {
+pub(crate) fn has_fast_path<B>(request: &Request<B>) -> bool {
     let method = request.uri().path().strip_prefix("/etcdserverpb.KV/");
     matches!(method, Some("Range" | "Put" | "DeleteRange" | "Txn"))
         && !request.headers().contains_key(GRPC_ENCODING)
 }
 
 /// The response with a frame or an error.
-pub(crate) fn response(answered: Result<UnaryResponse, Status>) -> Response<AnswerBody> {
-    match answered {
+pub(crate) fn response(handled: Result<UnaryResponse, Status>) -> Response<AnswerBody> {
+    match handled {
         Ok(frame) => {
             let mut response = Response::new(match frame {
                 UnaryResponse::Whole(frame) => AnswerBody::message(frame),
@@ -78,21 +78,21 @@ where
 }
 
 /// The request as it arrived.
-pub(crate) fn put_back<B: HttpBody>(
+pub(crate) fn replay_request<B: HttpBody>(
     head: request::Parts,
     read: FirstFrames<B>,
     rest: B,
-) -> Request<PutBack<B>> {
-    Request::from_parts(head, PutBack { read, rest })
+) -> Request<ReplayedBody<B>> {
+    Request::from_parts(head, ReplayedBody { read, rest })
 }
 
 /// The body of a request with the frames that were already read.
-pub(crate) struct PutBack<B: HttpBody> {
+pub(crate) struct ReplayedBody<B: HttpBody> {
     read: FirstFrames<B>,
     rest: B,
 }
 
-impl<B> HttpBody for PutBack<B>
+impl<B> HttpBody for ReplayedBody<B>
 where
     B: HttpBody<Data = Bytes> + Unpin,
     B::Error: Unpin,
@@ -123,10 +123,10 @@ where
     }
 }
 
-/// The body of an answer of the etcd API.
-pub struct AnswerBody(Kind);
+/// The body of a response of the etcd API.
+pub struct AnswerBody(BodyKind);
 
-enum Kind {
+enum BodyKind {
     /// One message and the status `OK`.
     Message { frame: Option<Bytes>, ended: bool },
     /// A body from tonic or the gateway.
@@ -135,11 +135,11 @@ enum Kind {
 
 impl AnswerBody {
     const fn message(frame: Bytes) -> Self {
-        Self(Kind::Message { frame: Some(frame), ended: false })
+        Self(BodyKind::Message { frame: Some(frame), ended: false })
     }
 
     pub(crate) const fn general(body: Body) -> Self {
-        Self(Kind::General(body))
+        Self(BodyKind::General(body))
     }
 }
 
@@ -152,8 +152,8 @@ impl HttpBody for AnswerBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         match &mut self.0 {
-            Kind::General(body) => Pin::new(body).poll_frame(context),
-            Kind::Message { frame, ended } => Poll::Ready(match frame.take() {
+            BodyKind::General(body) => Pin::new(body).poll_frame(context),
+            BodyKind::Message { frame, ended } => Poll::Ready(match frame.take() {
                 Some(frame) => Some(Ok(Frame::data(frame))),
                 None if *ended => None,
                 None => {
@@ -167,16 +167,16 @@ impl HttpBody for AnswerBody {
 
     fn is_end_stream(&self) -> bool {
         match &self.0 {
-            Kind::General(body) => body.is_end_stream(),
-            Kind::Message { ended, .. } => *ended,
+            BodyKind::General(body) => body.is_end_stream(),
+            BodyKind::Message { ended, .. } => *ended,
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
-            Kind::General(body) => body.size_hint(),
+            BodyKind::General(body) => body.size_hint(),
             // An exact size would add `content-length`, which gRPC does not use.
-            Kind::Message { .. } => SizeHint::default(),
+            BodyKind::Message { .. } => SizeHint::default(),
         }
     }
 }
@@ -226,7 +226,7 @@ mod tests {
         ] {
             let mut body = Frames(frames.iter().copied().collect());
             let read = read_message(&mut body).await.expect_err("is for tonic");
-            let body = PutBack { read, rest: body };
+            let body = ReplayedBody { read, rest: body };
             assert!(!body.is_end_stream());
             let whole = body.collect().await.expect("can be read").to_bytes();
             assert_eq!(whole, frames.concat(), "{frames:?}");
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_is_its_message_and_the_status() {
+    async fn a_response_is_its_message_and_the_status() {
         let body = AnswerBody::message(Bytes::from_static(b"frame"));
         assert_eq!(body.size_hint().exact(), None);
         let whole = body.collect().await.expect("can be read");

@@ -19,8 +19,9 @@ pub(crate) fn only_message(data: &Bytes) -> Option<Bytes> {
 
 /// Begins the frame for a message of `length` bytes, in a buffer of the exact size.
 pub(crate) fn frame_for(length: usize) -> Result<Vec<u8>, Status> {
-    let announced = u32::try_from(length)
-        .map_err(|_too_large| Status::resource_exhausted("etcdserver: the answer is too large"))?;
+    let announced = u32::try_from(length).map_err(|_too_large| {
+        Status::resource_exhausted("etcdserver: the response is too large")
+    })?;
     let mut frame = Vec::with_capacity(HEAD_BYTES + length);
     frame.put_u8(0);
     frame.put_u32(announced);
@@ -39,18 +40,18 @@ pub(crate) fn streamed(parts: BoxStream<'static, Result<Bytes, Status>>) -> Body
     Body::new(StreamBody::new(parts.fuse().map(|part| part.map(Frame::data))))
 }
 
-/// Reads the messages of an answer and the status at its end.
-pub(crate) struct Frames {
+/// Reads the messages of a response and the status at its end.
+pub(crate) struct FrameReader {
     body: Body,
     read: BytesMut,
 }
 
-impl Frames {
+impl FrameReader {
     pub(crate) fn new(body: Body) -> Self {
         Self { body, read: BytesMut::new() }
     }
 
-    /// The next message; `None` after the last one of a successful answer.
+    /// The next message; `None` after the last one of a successful response.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             if let Some(message) = self.take() {

@@ -51,7 +51,7 @@ pub(crate) enum UnaryResponse {
 
 /// Marks a response whose message arrives in several chunks.
 #[derive(Clone, Copy)]
-pub(crate) struct InChunks;
+pub(crate) struct ChunkedResponse;
 
 /// A message whose pairs are not encoded yet.
 #[derive(Default)]
@@ -186,7 +186,7 @@ impl LazyMessage {
                         message::encode(*field, &pair(next), &mut chunk);
                         continue;
                     }
-                    if let Some(next) = parts.next_part().map_err(error::of_door)? {
+                    if let Some(next) = parts.next_part().map_err(error::from_service)? {
                         *part = next.into_iter();
                         continue;
                     }

@@ -7,25 +7,25 @@ use std::{sync::Arc, time::Duration};
 
 use crate::{
     error,
-    grpc::shutdown::{Answers, until},
-    state::Shared,
+    grpc::shutdown::{ResponseStream, until},
+    state::ApiState,
 };
 
 /// The interval of checks for a leader, and the number of failed ones in a row that end a stream.
 const LEADER_CHECK: Duration = Duration::from_millis(300);
 const LEADERLESS_CHECKS_MAX: u32 = 3;
 
-/// Ends `answers` with the error "no leader" once there is none, if the client `requires_leader`.
+/// Ends `responses` with the error "no leader" once there is none, if the client `requires_leader`.
 pub(crate) fn until_leaderless<T: 'static>(
-    answers: Answers<T>,
-    api: &Arc<Shared>,
+    responses: ResponseStream<T>,
+    api: &Arc<ApiState>,
     requires_leader: bool,
-) -> Answers<T> {
+) -> ResponseStream<T> {
     if !requires_leader {
-        return answers;
+        return responses;
     }
     let api = Arc::clone(api);
-    until(answers, async move {
+    until(responses, async move {
         let mut leaderless = 0;
         while leaderless < LEADERLESS_CHECKS_MAX {
             mainstay_world::sleep(LEADER_CHECK).await;

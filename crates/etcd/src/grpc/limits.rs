@@ -19,7 +19,7 @@ use tonic::Status;
 
 use crate::{
     error,
-    state::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, Shared},
+    state::{ApiState, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX},
 };
 
 /// By how much a message may exceed the largest write, as in etcd.
@@ -57,7 +57,7 @@ fn large_operation(method: &Method) -> Option<&'static str> {
     })
 }
 
-impl Shared {
+impl ApiState {
     /// Refuses a client without valid credentials, if `method` takes large messages.
     pub(crate) async fn authenticate_early(
         &self,
@@ -70,11 +70,11 @@ impl Shared {
     }
 
     /// The limits of a call of `method` that begins now.
-    pub(crate) fn limits(&self, method: &'static Method) -> Limits {
-        Limits::new(method, &self.door.settings())
+    pub(crate) fn limits(&self, method: &'static Method) -> MessageLimits {
+        MessageLimits::new(method, &self.service.settings())
     }
 
-    /// As [`Limits::check`], at no cost for a method whose messages cannot have lists.
+    /// As [`MessageLimits::check`], at no cost for a method whose messages cannot have lists.
     pub(crate) fn check_lists(
         &self,
         method: &'static Method,
@@ -86,31 +86,31 @@ impl Shared {
 
 /// The limits on each message of a call.
 #[derive(Clone, Copy)]
-pub(crate) struct Limits {
+pub(crate) struct MessageLimits {
     pub(crate) input: &'static MessageDescriptor,
     /// Also applies after decompression.
     pub(crate) message_bytes: usize,
     pub(crate) lists: ListLimits,
-    subject: Subject,
+    subject: MessageKind,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Subject {
+enum MessageKind {
     Txn,
     Login,
     Other,
 }
 
-impl Limits {
+impl MessageLimits {
     pub(crate) fn new(method: &'static Method, settings: &Settings) -> Self {
         let message_bytes = match large_operation(method) {
             Some(_operation) => request_bytes_max(settings) + OVERHEAD_BYTES,
             None => SMALL_MESSAGE_BYTES_MAX,
         };
         let (subject, lists) = match method.path {
-            "/etcdserverpb.KV/Txn" => (Subject::Txn, ListLimits::of_txn(settings)),
-            "/etcdserverpb.Auth/Authenticate" => (Subject::Login, SHORT_LISTS),
-            _ => (Subject::Other, SHORT_LISTS),
+            "/etcdserverpb.KV/Txn" => (MessageKind::Txn, ListLimits::of_txn(settings)),
+            "/etcdserverpb.Auth/Authenticate" => (MessageKind::Login, SHORT_LISTS),
+            _ => (MessageKind::Other, SHORT_LISTS),
         };
         Self { input: &method.input, message_bytes, lists, subject }
     }
@@ -120,27 +120,27 @@ impl Limits {
     /// # Errors
     /// It exceeds a limit, or is malformed.
     pub(crate) fn check(&self, message: &[u8]) -> Result<(), Status> {
-        Scan { limits: self, total: 0 }.message(self.input, message, 0).map(|_items| ())
+        ListScan { limits: self, total: 0 }.message(self.input, message, 0).map(|_items| ())
     }
 
     /// The error for a message that exceeds a limit.
     pub(crate) fn refusal(&self, excess: Excess) -> Status {
         match excess {
             Excess::Text(_) => error::request_too_large(),
-            _ if self.subject == Subject::Txn => error::too_many_operations(),
+            _ if self.subject == MessageKind::Txn => error::too_many_operations(),
             _ => Status::invalid_argument(format!("etcdserver: {excess}")),
         }
     }
 }
 
 /// One pass over an encoded message.
-struct Scan<'a> {
-    limits: &'a Limits,
+struct ListScan<'a> {
+    limits: &'a MessageLimits,
     /// The items of all lists so far.
     total: u64,
 }
 
-impl Scan<'_> {
+impl ListScan<'_> {
     /// Counts the items of a message as [`ListLimits::items`] defines it.
     fn message(
         &mut self,
@@ -148,7 +148,7 @@ impl Scan<'_> {
         mut wire: &[u8],
         depth: u64,
     ) -> Result<u64, Status> {
-        let Limits { lists, subject, .. } = *self.limits;
+        let MessageLimits { lists, subject, .. } = *self.limits;
         // A level of transactions is two messages: the transaction and its operation.
         if depth > 2 * TXN_DEPTH_MAX {
             return Err(self.limits.refusal(Excess::Depth));
@@ -172,7 +172,7 @@ impl Scan<'_> {
                 }
                 // No user has such a name, so it is not copied into any record.
                 (Kind::String, Some(name))
-                    if subject == Subject::Login
+                    if subject == MessageKind::Login
                         && field.name() == "name"
                         && name.len() > NAME_LEN_MAX =>
                 {
@@ -229,9 +229,9 @@ mod tests {
 
     use super::*;
 
-    fn limits(name: &str, settings: &Settings) -> Limits {
+    fn limits(name: &str, settings: &Settings) -> MessageLimits {
         let method = METHODS.iter().find(|method| method.name() == name).expect("is a method");
-        Limits::new(method, settings)
+        MessageLimits::new(method, settings)
     }
 
     fn refusal(name: &str, message: &impl prost::Message) -> Option<String> {

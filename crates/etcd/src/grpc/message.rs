@@ -15,31 +15,31 @@ use crate::{
 };
 
 /// A message to the client.
-pub(crate) enum Reply {
+pub(crate) enum OutgoingMessage {
     /// From [`framed`].
     Frame(Bytes),
-    Watch(WatchAnswer),
+    Watch(EncodedWatchResponse),
 }
 
 /// A message of a watch stream.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct WatchAnswer {
+pub(crate) struct EncodedWatchResponse {
     /// The message without events.
     pub(crate) head: WatchResponse,
     /// Its events, from [`encoded_event`].
     pub(crate) events: Vec<Bytes>,
 }
 
-impl Reply {
-    pub(crate) fn of(answer: Result<impl Message, Status>) -> Result<Self, Status> {
-        framed(&answer?).map(Self::Frame)
+impl OutgoingMessage {
+    pub(crate) fn of(response: Result<impl Message, Status>) -> Result<Self, Status> {
+        framed(&response?).map(Self::Frame)
     }
 
     /// Writes the message without the header of a frame, which tonic adds after compressing.
     pub(crate) fn encode(&self, buffer: &mut impl BufMut) {
         match self {
             Self::Frame(frame) => buffer.put_slice(&frame[HEAD_BYTES..]),
-            Self::Watch(WatchAnswer { head, events }) => {
+            Self::Watch(EncodedWatchResponse { head, events }) => {
                 head.encode_raw(buffer);
                 events.iter().for_each(|event| buffer.put_slice(event));
             }

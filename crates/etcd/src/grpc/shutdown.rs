@@ -16,14 +16,14 @@ use tonic::Status;
 
 use crate::error;
 
-/// A stream of answers.
-pub(crate) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+/// A stream of responses.
+pub(crate) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// Ends `stream` with the error "server stopped" once `stopping` is true.
 pub(crate) fn until_stopped<T: 'static>(
     stream: impl Stream<Item = Result<T, Status>> + Send + 'static,
     mut stopping: watch::Receiver<bool>,
-) -> Answers<T> {
+) -> ResponseStream<T> {
     let stopped = async move {
         // The API also stops when its sender is dropped.
         let _either = stopping.wait_for(|stopping| *stopping).await;
@@ -34,19 +34,19 @@ pub(crate) fn until_stopped<T: 'static>(
 
 /// Ends `stream` with the error that `end` returns.
 pub(crate) fn until<T: 'static>(
-    stream: Answers<T>,
+    stream: ResponseStream<T>,
     end: impl Future<Output = Status> + Send + 'static,
-) -> Answers<T> {
-    Box::pin(Until { stream, end: WhenWoken::new(end), ended: false })
+) -> ResponseStream<T> {
+    Box::pin(EndableStream { stream, end: WhenWoken::new(end), ended: false })
 }
 
-struct Until<T> {
-    stream: Answers<T>,
+struct EndableStream<T> {
+    stream: ResponseStream<T>,
     end: WhenWoken<'static, Status>,
     ended: bool,
 }
 
-impl<T> Stream for Until<T> {
+impl<T> Stream for EndableStream<T> {
     type Item = Result<T, Status>;
 
     fn poll_next(

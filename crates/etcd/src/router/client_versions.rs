@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use http::{HeaderName, Request};
 use mainstay_etcd_protocol::schema::METHODS;
 
-use crate::grpc::fast_path::is_hot;
+use crate::grpc::fast_path::has_fast_path;
 
 /// The metadata in which etcd's Go client states its version, such as `3.6`.
 const CLIENT_API_VERSION: HeaderName = HeaderName::from_static("client-api-version");
@@ -20,7 +20,7 @@ const KINDS: [&str; 2] = ["unary", "stream"];
 
 /// The counters, by kind of call and minor version.
 #[derive(Debug, Default)]
-pub(crate) struct ClientRequests([[AtomicU64; UNKNOWN + 1]; KINDS.len()]);
+pub(crate) struct ClientVersionCounters([[AtomicU64; UNKNOWN + 1]; KINDS.len()]);
 
 /// The number of calls of one kind from the clients of one version.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,10 +33,10 @@ pub struct ClientRequestCount {
     pub count: u64,
 }
 
-impl ClientRequests {
+impl ClientVersionCounters {
     pub(crate) fn count<B>(&self, request: &Request<B>) {
         let path = request.uri().path();
-        let is_stream = !is_hot(request)
+        let is_stream = !has_fast_path(request)
             && METHODS.iter().any(|method| method.server_streams && method.path == path);
         let stated = request.headers().get(CLIENT_API_VERSION);
         let minor = stated.and_then(|text| text.to_str().ok()?.strip_prefix("3.")?.parse().ok());
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn calls_are_counted_by_kind_and_version_and_odd_versions_are_unknown() {
-        let requests = ClientRequests::default();
+        let requests = ClientVersionCounters::default();
         for (method, version) in [
             ("KV/Put", "3.6"),
             ("Lease/LeaseGrant", "3.6"),

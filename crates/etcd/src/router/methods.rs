@@ -9,7 +9,7 @@ use crate::{
     },
 };
 
-/// Adapts an `async fn(api, &context, Request) -> Result<Answer, Status>`.
+/// Adapts an `async fn(api, &context, Request) -> Result<Response, Status>`.
 macro_rules! unary {
     ($function:path) => {
         Handler::Unary(|api, context, message| {
@@ -29,7 +29,7 @@ macro_rules! unary_of_any_size {
     };
 }
 
-/// Adapts a `fn(api, context, Request) -> Result<Answers<Answer>, Status>`.
+/// Adapts a `fn(api, context, Request) -> Result<ResponseStream<Response>, Status>`.
 macro_rules! server_stream {
     ($function:path) => {
         Handler::ServerStream(|api, context, message| {
@@ -45,7 +45,7 @@ pub(crate) fn handler(path: &str) -> Option<Handler> {
         "/etcdserverpb.KV/Put" => unary!(kv::put),
         "/etcdserverpb.KV/DeleteRange" => unary_of_any_size!(kv::delete_range),
         "/etcdserverpb.KV/Txn" => unary_of_any_size!(kv::txn),
-        "/etcdserverpb.KV/RangeStream" => server_stream!(range_stream::pieces),
+        "/etcdserverpb.KV/RangeStream" => server_stream!(range_stream::chunks),
         "/etcdserverpb.KV/Compact" => unary!(kv::compact),
         "/etcdserverpb.Watch/Watch" => Handler::BothStreams(watch::watch),
         "/etcdserverpb.Lease/LeaseGrant" => unary!(lease::grant),

@@ -1,4 +1,4 @@
-//! The body of a streamed answer, which keeps its call counted as running until the stream ends.
+//! The body of a streamed response, which keeps its call counted as running until the stream ends.
 
 use std::{
     pin::Pin,
@@ -11,19 +11,19 @@ use tonic::{Status, body::Body};
 
 use crate::router::RunningCall;
 
-/// A streamed answer. The status code of the call is in its trailers.
-pub(crate) struct StreamEnd {
+/// A streamed response. The status code of the call is in its trailers.
+pub(crate) struct CountedStream {
     body: Body,
     running: RunningCall,
 }
 
-impl StreamEnd {
+impl CountedStream {
     pub(crate) const fn new(body: Body, running: RunningCall) -> Self {
         Self { body, running }
     }
 }
 
-impl HttpBody for StreamEnd {
+impl HttpBody for CountedStream {
     type Data = Bytes;
     type Error = Status;
 

@@ -1,7 +1,7 @@
 //! The Auth service: users, roles and permissions, with etcd's rules and texts.
 //!
 //! Passwords arrive in plain text, as in etcd. They are hashed by `mainstay_service` and appear in
-//! no log, error or answer. An import sends the hash instead.
+//! no log, error or response. An import sends the hash instead.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
@@ -28,33 +28,33 @@ use mainstay_kv::{
 use mainstay_service::{Access, RequestContext};
 use tonic::{Code, Status};
 
-use crate::{convert::key_range::key_range, error, state::Shared};
+use crate::{convert::key_range::key_range, error, state::ApiState};
 
 /// The length of a bcrypt hash as text.
 const BCRYPT_LEN: usize = 60;
 
-/// Runs a command; returns the header of its answer.
+/// Runs a command; returns the header of its response.
 async fn change(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     command: AuthCommand,
 ) -> Result<Option<ResponseHeader>, Status> {
-    let changed = api.door.change_auth(context, command).await.map_err(error::of_door)?;
+    let changed = api.service.change_auth(context, command).await.map_err(error::from_service)?;
     Ok(Some(api.header_at(changed.revision)))
 }
 
 pub(crate) async fn enable(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     _request: AuthEnableRequest,
 ) -> Result<AuthEnableResponse, Status> {
-    let enabled = api.door.enable_auth(context).await.map_err(error::of_door)?;
+    let enabled = api.service.enable_auth(context).await.map_err(error::from_service)?;
     let header = Some(api.header_at(enabled.revision));
     Ok(AuthEnableResponse { header })
 }
 
 pub(crate) async fn disable(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     _request: AuthDisableRequest,
 ) -> Result<AuthDisableResponse, Status> {
@@ -63,31 +63,31 @@ pub(crate) async fn disable(
 }
 
 pub(crate) async fn status(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     _request: AuthStatusRequest,
 ) -> Result<AuthStatusResponse, Status> {
-    let status = api.door.auth_status(context).await;
-    let (enabled, auth_revision) = status.map_err(error::of_door)?;
+    let status = api.service.auth_status(context).await;
+    let (enabled, auth_revision) = status.map_err(error::from_service)?;
     let header = Some(api.header());
     Ok(AuthStatusResponse { header, enabled, auth_revision })
 }
 
 pub(crate) async fn authenticate(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: AuthenticateRequest,
 ) -> Result<AuthenticateResponse, Status> {
     let AuthenticateRequest { name, password } = request;
-    let token = api.door.log_in(context, &name, &secret(password)).await;
-    let token = token.map_err(|error| of_login(error::of_door(error)))?;
+    let token = api.service.log_in(context, &name, &secret(password)).await;
+    let token = token.map_err(|error| login_status(error::from_service(error)))?;
     let token = String::from_utf8(token.to_vec())
         .map_err(|_no_text| Status::internal("a token is text"))?;
     Ok(AuthenticateResponse { header: Some(api.header()), token })
 }
 
 pub(crate) async fn user_add(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: AuthUserAddRequest,
 ) -> Result<AuthUserAddResponse, Status> {
@@ -99,35 +99,35 @@ pub(crate) async fn user_add(
         return Ok(AuthUserAddResponse { header });
     }
     let password = has_password.then(|| secret(password));
-    let added = api.door.add_user(context, name, password).await.map_err(error::of_door)?;
+    let added = api.service.add_user(context, name, password).await.map_err(error::from_service)?;
     let header = Some(api.header_at(added.revision));
     Ok(AuthUserAddResponse { header })
 }
 
 pub(crate) async fn user_get(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: AuthUserGetRequest,
 ) -> Result<AuthUserGetResponse, Status> {
     let AuthUserGetRequest { name } = request;
-    let auth = api.door.auth(context, Access::User(&name)).await.map_err(error::of_door)?;
+    let auth = api.service.auth(context, Access::User(&name)).await.map_err(error::from_service)?;
     let user = auth.user(&name).ok_or_else(error::user_not_found)?;
     let roles = user.roles().map(str::to_owned).collect();
     Ok(AuthUserGetResponse { header: Some(api.header()), roles })
 }
 
 pub(crate) async fn user_list(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     _request: AuthUserListRequest,
 ) -> Result<AuthUserListResponse, Status> {
-    let auth = api.door.auth(context, Access::Administer).await.map_err(error::of_door)?;
+    let auth = api.service.auth(context, Access::Administer).await.map_err(error::from_service)?;
     let users = auth.users().map(|(name, _user)| name.to_owned()).collect();
     Ok(AuthUserListResponse { header: Some(api.header()), users })
 }
 
 pub(crate) async fn user_delete(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: AuthUserDeleteRequest,
 ) -> Result<AuthUserDeleteResponse, Status> {
@@ -137,7 +137,7 @@ pub(crate) async fn user_delete(
 }
 
 pub(crate) async fn user_change_password(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: AuthUserChangePasswordRequest,
 ) -> Result<AuthUserChangePasswordResponse, Status> {
@@ -146,13 +146,13 @@ pub(crate) async fn user_change_password(
         let header = change(api, context, AuthCommand::ChangePassword { name, password }).await?;
         return Ok(AuthUserChangePasswordResponse { header });
     }
-    let changed = api.door.change_password(context, name, secret(password)).await;
-    let header = Some(api.header_at(changed.map_err(error::of_door)?.revision));
+    let changed = api.service.change_password(context, name, secret(password)).await;
+    let header = Some(api.header_at(changed.map_err(error::from_service)?.revision));
     Ok(AuthUserChangePasswordResponse { header })
 }
 
 pub(crate) async fn user_grant_role(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: AuthUserGrantRoleRequest,
 ) -> Result<AuthUserGrantRoleResponse, Status> {
@@ -162,7 +162,7 @@ pub(crate) async fn user_grant_role(
 }
 
 pub(crate) async fn user_revoke_role(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: AuthUserRevokeRoleRequest,
 ) -> Result<AuthUserRevokeRoleResponse, Status> {
@@ -172,7 +172,7 @@ pub(crate) async fn user_revoke_role(
 }
 
 pub(crate) async fn role_add(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: AuthRoleAddRequest,
 ) -> Result<AuthRoleAddResponse, Status> {
@@ -182,12 +182,12 @@ pub(crate) async fn role_add(
 }
 
 pub(crate) async fn role_get(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: AuthRoleGetRequest,
 ) -> Result<AuthRoleGetResponse, Status> {
     let AuthRoleGetRequest { role } = request;
-    let auth = api.door.auth(context, Access::Role(&role)).await.map_err(error::of_door)?;
+    let auth = api.service.auth(context, Access::Role(&role)).await.map_err(error::from_service)?;
     let permissions = auth.role(&role).ok_or_else(error::role_not_found)?;
     let perm = if role == ROOT {
         vec![all_keys()]
@@ -198,17 +198,17 @@ pub(crate) async fn role_get(
 }
 
 pub(crate) async fn role_list(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     _request: AuthRoleListRequest,
 ) -> Result<AuthRoleListResponse, Status> {
-    let auth = api.door.auth(context, Access::Administer).await.map_err(error::of_door)?;
+    let auth = api.service.auth(context, Access::Administer).await.map_err(error::from_service)?;
     let roles = auth.roles().map(|(name, _permissions)| name.to_owned()).collect();
     Ok(AuthRoleListResponse { header: Some(api.header()), roles })
 }
 
 pub(crate) async fn role_delete(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: AuthRoleDeleteRequest,
 ) -> Result<AuthRoleDeleteResponse, Status> {
@@ -218,7 +218,7 @@ pub(crate) async fn role_delete(
 }
 
 pub(crate) async fn role_grant_permission(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: AuthRoleGrantPermissionRequest,
 ) -> Result<AuthRoleGrantPermissionResponse, Status> {
@@ -231,7 +231,7 @@ pub(crate) async fn role_grant_permission(
 }
 
 pub(crate) async fn role_revoke_permission(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: AuthRoleRevokePermissionRequest,
 ) -> Result<AuthRoleRevokePermissionResponse, Status> {
@@ -249,7 +249,7 @@ pub(crate) const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
 /// etcd's Go client logs in before it resumes a watch. It replaces a status with one of etcd's texts
 /// by an error without a code, and then cancels the watch. With another text it sees `Unavailable`,
 /// and tries again.
-pub(crate) fn of_login(status: Status) -> Status {
+pub(crate) fn login_status(status: Status) -> Status {
     match status.code() {
         Code::Unavailable => Status::unavailable(format!("{}; log in again", status.message())),
         _ => status,
@@ -262,16 +262,16 @@ pub(crate) fn of_login(status: Status) -> Status {
 /// its watches on a new one, whereas a cancelled watch ends for good. The new stream of a client
 /// without credentials is refused.
 pub(crate) fn until_enabled<T>(
-    api: &Shared,
+    api: &ApiState,
 ) -> impl FnMut(Result<T, Status>) -> Result<T, Status> + use<T> {
     let consensus = api.consensus().clone();
     let was_disabled = consensus.auth_in_force() == 0;
-    // Enabling wakes every watch, so there is an answer to replace.
-    move |answer| {
+    // Enabling wakes every watch, so there is a response to replace.
+    move |response| {
         if was_disabled && consensus.auth_in_force() != 0 {
             return Err(Status::unavailable("authentication was enabled; log in and watch again"));
         }
-        answer
+        response
     }
 }
 

@@ -13,26 +13,26 @@ use mainstay_etcd_protocol::etcdserverpb::{
 use mainstay_service::{Access, MembersError, RequestContext};
 use tonic::Status;
 
-use crate::{error, state::Shared};
+use crate::{error, state::ApiState};
 
 /// The URL schemes of peer addresses.
 const SCHEMES: [&str; 2] = ["http://", "https://"];
 
 pub(crate) async fn member_list(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: MemberListRequest,
 ) -> Result<MemberListResponse, Status> {
     if request.linearizable {
         api.catch_up(context).await?;
     }
-    api.door.may_list_members(context).await.map_err(|denied| error::of_denied(&denied))?;
+    api.service.may_list_members(context).await.map_err(|denied| error::from_denied(&denied))?;
     let members = members(api);
     Ok(MemberListResponse { header: header(api), members })
 }
 
 pub(crate) async fn member_add(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: MemberAddRequest,
 ) -> Result<MemberAddResponse, Status> {
@@ -53,7 +53,7 @@ pub(crate) async fn member_add(
 }
 
 pub(crate) async fn member_remove(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: MemberRemoveRequest,
 ) -> Result<MemberRemoveResponse, Status> {
@@ -64,7 +64,7 @@ pub(crate) async fn member_remove(
 }
 
 pub(crate) async fn member_update(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse, Status> {
@@ -78,7 +78,7 @@ pub(crate) async fn member_update(
 }
 
 pub(crate) async fn member_promote(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: MemberPromoteRequest,
 ) -> Result<MemberPromoteResponse, Status> {
@@ -93,25 +93,25 @@ pub(crate) async fn member_promote(
 }
 
 async fn change(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     wish: MemberWish,
 ) -> Result<MemberChange, Status> {
     let request = MemberRequest { wish, force: false, dry_run: false };
-    let changed = api.door.change_members(context, &request).await.map_err(of_members)?;
-    // The answer lists the members as known to this node, which may lag behind the leader.
+    let changed = api.service.change_members(context, &request).await.map_err(of_members)?;
+    // The response lists the members as known to this node, which may lag behind the leader.
     let _in_time = api.catch_up(context).await;
     Ok(changed)
 }
 
-/// The header of an answer about members; etcd sets no revision there.
-fn header(api: &Shared) -> Option<ResponseHeader> {
+/// The header of a response about members; etcd sets no revision there.
+fn header(api: &ApiState) -> Option<ResponseHeader> {
     Some(api.header_at(0))
 }
 
 fn of_members(error: MembersError) -> Status {
     let error = match error {
-        MembersError::Denied(denied) => return error::of_denied(&denied),
+        MembersError::Denied(denied) => return error::from_denied(&denied),
         MembersError::Membership(error) => error,
     };
     match error {
@@ -147,11 +147,11 @@ fn address(urls: &[String]) -> Result<String, Status> {
     address.filter(is_address).map(str::to_owned).ok_or_else(error::member_urls_invalid)
 }
 
-fn member(api: &Shared, id: u64) -> Result<MemberStatus, Status> {
+fn member(api: &ApiState, id: u64) -> Result<MemberStatus, Status> {
     api.consensus().status().members.get(&id).cloned().ok_or_else(error::member_not_found)
 }
 
-fn members(api: &Shared) -> Vec<Member> {
+fn members(api: &ApiState) -> Vec<Member> {
     let status = api.consensus().status();
     let member = |member: &MemberStatus| Member {
         id: member.id,

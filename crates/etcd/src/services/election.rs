@@ -14,46 +14,47 @@ use tonic::Status;
 
 use crate::{
     convert::{key_range::prefix, key_value::pair},
-    grpc::shutdown::{Answers, until_stopped},
-    services::wait_queue::{Client, of_ended},
-    state::{Shared, signed},
+    grpc::shutdown::{ResponseStream, until_stopped},
+    services::wait_queue::{QueueClient, watch_end_status},
+    state::{ApiState, signed},
 };
 
 pub(crate) async fn campaign(
-    api: &Arc<Shared>,
+    api: &Arc<ApiState>,
     context: &RequestContext,
     request: CampaignRequest,
 ) -> Result<CampaignResponse, Status> {
     let CampaignRequest { name, lease, value } = request;
-    let client = Client::new(api, context);
-    let place = client.take_place(&name, lease, value.clone()).await?;
+    let client = QueueClient::new(api, context);
+    let entry = client.enqueue(&name, lease, value.clone()).await?;
     // As in etcd, the header is that of the first write, not of the later ones.
-    let header = Some(place.header);
-    if place.value_before.as_ref().is_some_and(|before| *before != value) {
-        let (key, revision) = (place.key.clone(), place.revision);
-        if client.write(key, revision, place.lease, value).await?.is_none() {
+    let header = Some(entry.header);
+    if entry.value_before.as_ref().is_some_and(|before| *before != value) {
+        let (key, revision) = (entry.key.clone(), entry.revision);
+        if client.write(key, revision, entry.lease, value).await?.is_none() {
             return Err(not_leader());
         }
     }
     let leader = LeaderKey {
         name,
-        key: place.key.clone(),
-        rev: signed(place.revision),
-        lease: signed(place.lease),
+        key: entry.key.clone(),
+        rev: signed(entry.revision),
+        lease: signed(entry.lease),
     };
-    client.wait_for_turn(place).await?;
+    client.wait_until_first(entry).await?;
     Ok(CampaignResponse { header, leader: Some(leader) })
 }
 
 pub(crate) async fn proclaim(
-    api: &Arc<Shared>,
+    api: &Arc<ApiState>,
     context: &RequestContext,
     request: ProclaimRequest,
 ) -> Result<ProclaimResponse, Status> {
     let ProclaimRequest { leader, value } = request;
-    let LeaderKey { key, rev, lease, .. } = leader.ok_or_else(no_title)?;
+    let LeaderKey { key, rev, lease, .. } = leader.ok_or_else(leader_key_missing)?;
     let lease = lease.cast_unsigned();
-    let written = Client::new(api, context).write(key, rev.cast_unsigned(), lease, value).await?;
+    let written =
+        QueueClient::new(api, context).write(key, rev.cast_unsigned(), lease, value).await?;
     match written {
         Some(header) => Ok(ProclaimResponse { header: Some(header) }),
         None => Err(not_leader()),
@@ -61,24 +62,24 @@ pub(crate) async fn proclaim(
 }
 
 pub(crate) async fn leader(
-    api: &Arc<Shared>,
+    api: &Arc<ApiState>,
     context: &RequestContext,
     request: LeaderRequest,
 ) -> Result<LeaderResponse, Status> {
     let LeaderRequest { name } = request;
-    match Client::new(api, context).first(&name).await? {
+    match QueueClient::new(api, context).first(&name).await? {
         (Some(leader), revision) => Ok(response(api, leader, revision)),
         (None, _) => Err(Status::unknown("election: no leader")),
     }
 }
 
 pub(crate) fn observe(
-    api: &Arc<Shared>,
+    api: &Arc<ApiState>,
     context: RequestContext,
     request: LeaderRequest,
-) -> Result<Answers<LeaderResponse>, Status> {
+) -> Result<ResponseStream<LeaderResponse>, Status> {
     let LeaderRequest { name } = request;
-    let observer = Observer { client: Client::new(api, &context), name, leader: None };
+    let observer = Observer { client: QueueClient::new(api, &context), name, leader: None };
     let leaders = stream::try_unfold(observer, |mut observer| async move {
         Ok::<_, Status>(Some((observer.next().await?, observer)))
     });
@@ -86,19 +87,19 @@ pub(crate) fn observe(
 }
 
 pub(crate) async fn resign(
-    api: &Arc<Shared>,
+    api: &Arc<ApiState>,
     context: &RequestContext,
     request: ResignRequest,
 ) -> Result<ResignResponse, Status> {
     let ResignRequest { leader } = request;
-    let LeaderKey { key, rev, .. } = leader.ok_or_else(no_title)?;
-    let header = Client::new(api, context).give_up(key, rev.cast_unsigned()).await?;
+    let LeaderKey { key, rev, .. } = leader.ok_or_else(leader_key_missing)?;
+    let header = QueueClient::new(api, context).dequeue(key, rev.cast_unsigned()).await?;
     Ok(ResignResponse { header: Some(header) })
 }
 
 /// Observes the leaders of an election.
 struct Observer {
-    client: Client,
+    client: QueueClient,
     name: Bytes,
     /// The watch of the present leader's key.
     leader: Option<Watch>,
@@ -129,7 +130,7 @@ impl Observer {
                 }
                 Some(WatchMessage::Progress { .. }) => {}
                 Some(WatchMessage::Compacted { .. }) => self.leader = None,
-                ended => return Err(of_ended(ended.as_ref())),
+                ended => return Err(watch_end_status(ended.as_ref())),
             }
         }
     }
@@ -138,18 +139,18 @@ impl Observer {
         let range = prefix(&[&self.name[..], b"/"].concat());
         let mut watch = self.client.watch(range, from_revision)?;
         match watch.next().await {
-            Some(WatchMessage::Cancelled { .. }) | None => Err(of_ended(None)),
+            Some(WatchMessage::Cancelled { .. }) | None => Err(watch_end_status(None)),
             // The caller reads the queue again.
             Some(_) => Ok(()),
         }
     }
 }
 
-fn response(api: &Shared, leader: KeyValue, revision: u64) -> LeaderResponse {
+fn response(api: &ApiState, leader: KeyValue, revision: u64) -> LeaderResponse {
     LeaderResponse { header: Some(api.header_at(revision)), kv: Some(pair(leader)) }
 }
 
-fn no_title() -> Status {
+fn leader_key_missing() -> Status {
     Status::unknown("\"leader\" field must be provided")
 }
 

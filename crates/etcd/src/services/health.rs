@@ -21,12 +21,12 @@ use mainstay_service::RequestContext;
 use tonic::Status;
 
 use crate::{
-    grpc::{context::leader, shutdown::Answers},
-    state::Shared,
+    grpc::{context::leader, shutdown::ResponseStream},
+    state::ApiState,
 };
 
 /// The interval at which watches check for a change.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The service name that stands for the node.
 const NODE: &str = "";
@@ -43,60 +43,61 @@ const KV: &str = "etcdserverpb.KV";
 const LEASE: &str = "etcdserverpb.Lease";
 
 pub(crate) async fn check(
-    api: &Shared,
+    api: &ApiState,
     _context: &RequestContext,
     request: HealthCheckRequest,
 ) -> Result<HealthCheckResponse, Status> {
-    match Serving::look(api).of(&request.service) {
+    match NodeHealth::of_node(api).of(&request.service) {
         ServingStatus::ServiceUnknown => Err(Status::not_found("unknown service")),
-        known => Ok(answer(known)),
+        known => Ok(response(known)),
     }
 }
 
 pub(crate) async fn list(
-    api: &Shared,
+    api: &ApiState,
     _context: &RequestContext,
     _request: HealthListRequest,
 ) -> Result<HealthListResponse, Status> {
-    let serving = Serving::look(api);
+    let serving = NodeHealth::of_node(api);
     let names = METHODS.iter().map(|method| method.service().to_owned());
     let statuses: HashMap<_, _> = names
         .chain([NODE.to_owned()])
         .map(|name| (serving.of(&name), name))
         .filter(|(status, _name)| *status != ServingStatus::ServiceUnknown)
-        .map(|(status, name)| (name, answer(status)))
+        .map(|(status, name)| (name, response(status)))
         .collect();
     Ok(HealthListResponse { statuses })
 }
 
 pub(crate) fn watch(
-    api: &Arc<Shared>,
+    api: &Arc<ApiState>,
     _context: RequestContext,
     request: HealthCheckRequest,
-) -> Result<Answers<HealthCheckResponse>, Status> {
+) -> Result<ResponseStream<HealthCheckResponse>, Status> {
     let api = Arc::clone(api);
     let (service, stopping) = (request.service, api.stopping());
     let watching = (api, service, stopping, None);
-    let answers = stream::unfold(watching, |(api, service, mut stopping, told)| async move {
-        loop {
-            let status = Serving::look(&api).of(&service);
-            if told != Some(status) {
-                return Some((Ok(answer(status)), (api, service, stopping, Some(status))));
+    let responses =
+        stream::unfold(watching, |(api, service, mut stopping, last_sent)| async move {
+            loop {
+                let status = NodeHealth::of_node(&api).of(&service);
+                if last_sent != Some(status) {
+                    return Some((Ok(response(status)), (api, service, stopping, Some(status))));
+                }
+                if *stopping.borrow() {
+                    // The client has been told that the node does not serve any more.
+                    return None;
+                }
+                let stopped = stopping.wait_for(|stopping| *stopping);
+                let _either = mainstay_world::timeout(POLL_INTERVAL, stopped).await;
             }
-            if *stopping.borrow() {
-                // The client has been told that the node does not serve any more.
-                return None;
-            }
-            let stopped = stopping.wait_for(|stopping| *stopping);
-            let _either = mainstay_world::timeout(LOOK_INTERVAL, stopped).await;
-        }
-    });
-    Ok(Box::pin(answers))
+        });
+    Ok(Box::pin(responses))
 }
 
 /// What this node can serve.
 #[derive(Debug, Clone, Copy)]
-struct Serving {
+struct NodeHealth {
     /// Calls that need no leader.
     node: bool,
     /// Calls that need a leader.
@@ -105,14 +106,18 @@ struct Serving {
     read_only: Option<ReadOnlyReason>,
 }
 
-impl Serving {
-    fn look(api: &Shared) -> Self {
+impl NodeHealth {
+    fn of_node(api: &ApiState) -> Self {
         let status = api.consensus().status();
         let is_member = status.role != Role::Outsider && status.cluster_id != 0;
         // An etcd exits when its disk fails.
         let has_failed = api.consensus().storage_failure().borrow().is_some();
         let node = is_member && !has_failed && !*api.stopping().borrow();
-        Self { node, leader: leader(&status).is_some(), read_only: api.door.write_mode().reason() }
+        Self {
+            node,
+            leader: leader(&status).is_some(),
+            read_only: api.service.write_mode().reason(),
+        }
     }
 
     fn of(self, service: &str) -> ServingStatus {
@@ -132,7 +137,7 @@ fn is_known(service: &str) -> bool {
     service != "grpc.health.v1.Health" && METHODS.iter().any(|method| method.service() == service)
 }
 
-fn answer(status: ServingStatus) -> HealthCheckResponse {
+fn response(status: ServingStatus) -> HealthCheckResponse {
     HealthCheckResponse { status: status.into() }
 }
 
@@ -149,7 +154,7 @@ mod tests {
             (Some(ReadOnlyReason::Quota), &all[..4]),
             (Some(ReadOnlyReason::DisasterRecovery), &all[..2]),
         ] {
-            let serving = Serving { node: true, leader: true, read_only };
+            let serving = NodeHealth { node: true, leader: true, read_only };
             let served: Vec<_> =
                 all.into_iter().filter(|name| serving.of(name) == Serves).collect();
             assert_eq!(served, expected);
@@ -163,7 +168,7 @@ mod tests {
             (true, false, [Serves, Serves, NotServing]),
             (false, true, [NotServing, NotServing, NotServing]),
         ] {
-            let serving = Serving { node, leader, read_only: None };
+            let serving = NodeHealth { node, leader, read_only: None };
             assert_eq!([NODE, MAINTENANCE, KV].map(|name| serving.of(name)), expected);
             for unknown in ["etcd", "KV", "grpc.health.v1.Health"] {
                 assert_eq!(serving.of(unknown), ServiceUnknown, "{unknown}");

@@ -17,7 +17,7 @@ use prost::Message;
 use tonic::Status;
 
 use crate::{
-    alarms::Write,
+    alarms::WriteEffect,
     convert::{
         key_value::{pair, pairs},
         operations::{delete_command, put_command, range_query, range_response},
@@ -29,11 +29,11 @@ use crate::{
         large_response::{LazyMessage, UnaryResponse, pair_size},
         limits::request_bytes_max,
     },
-    state::{Shared, signed},
+    state::{ApiState, signed},
 };
 
 pub(crate) async fn range(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: RangeRequest,
 ) -> Result<UnaryResponse, Status> {
@@ -45,48 +45,50 @@ pub(crate) async fn range(
         // Boxed to keep the future for a single key small.
         return Box::pin(range_in_parts(api, context, consistency, &query)).await;
     }
-    let read = api.door.range(context, consistency, &query).await.map_err(error::of_door)?;
+    let read =
+        api.service.range(context, consistency, &query).await.map_err(error::from_service)?;
     let header = Some(api.header_at(read.revision));
     whole(&RangeResponse { header, ..range_response(read.answer) })
 }
 
 async fn range_in_parts(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     consistency: Consistency,
     query: &RangeQuery,
 ) -> Result<UnaryResponse, Status> {
-    let read = api.door.range_in_parts(context, consistency, query, pair_size).await;
-    let read = read.map_err(error::of_door)?;
+    let read = api.service.range_in_parts(context, consistency, query, pair_size).await;
+    let read = read.map_err(error::from_service)?;
     LazyMessage::range(Some(api.header_at(read.revision)), read.answer).framed()
 }
 
 pub(crate) async fn put(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: PutRequest,
 ) -> Result<PutResponse, Status> {
-    api.may_write(context, Write::Grows).await?;
+    api.may_write(context, WriteEffect::Grows).await?;
     check_size(api, &request)?;
-    let written = api.door.put(context, put_command(request)?).await.map_err(error::of_door)?;
+    let written =
+        api.service.put(context, put_command(request)?).await.map_err(error::from_service)?;
     let header = Some(api.header_at(written.revision));
     let prev_kv = written.outcome.previous.map(|previous| pair(*previous));
     Ok(PutResponse { header, prev_kv })
 }
 
 pub(crate) async fn delete_range(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: DeleteRangeRequest,
 ) -> Result<UnaryResponse, Status> {
-    api.may_write(context, Write::Frees).await?;
+    api.may_write(context, WriteEffect::Frees).await?;
     let delete = delete_command(request)?;
     let with_previous = delete.want_previous.then(|| delete.clone());
-    let written = match (api.door.delete(context, delete).await, with_previous) {
+    let written = match (api.service.delete(context, delete).await, with_previous) {
         (Err(DoorError::Refused(Refusal::AnswerTooLarge { .. })), Some(delete)) => {
             return Box::pin(delete_in_parts(api, context, delete)).await;
         }
-        (written, _delete) => written.map_err(error::of_door)?,
+        (written, _delete) => written.map_err(error::from_service)?,
     };
     let header = Some(api.header_at(written.revision));
     let deleted = signed(written.outcome.deleted);
@@ -95,13 +97,13 @@ pub(crate) async fn delete_range(
 }
 
 async fn delete_in_parts(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     delete: Delete,
 ) -> Result<UnaryResponse, Status> {
     let success = vec![Operation::Delete(delete)];
     let txn = Txn { compares: Vec::new(), success, failure: Vec::new() };
-    let done = api.door.txn_in_parts(context, Consistency::Linearizable, txn, pair_size).await;
+    let done = api.service.txn_in_parts(context, Consistency::Linearizable, txn, pair_size).await;
     let TxnParts { mut answer, mut parts } = done.map_err(of_txn_parts)?;
     let Some(OperationOutcome::Deleted(outcome)) = answer.outcome.operations.pop() else {
         unreachable!("a delete has the outcome of a delete")
@@ -115,33 +117,33 @@ async fn delete_in_parts(
 }
 
 pub(crate) async fn txn(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: TxnRequest,
 ) -> Result<UnaryResponse, Status> {
     if !txn::only_reads(&request) {
-        let write = if txn::has_put(&request) { Write::Grows } else { Write::Frees };
+        let write = if txn::has_put(&request) { WriteEffect::Grows } else { WriteEffect::Frees };
         api.may_write(context, write).await?;
         check_size(api, &request)?;
     }
     let consistency = consistency(txn::is_serializable(&request));
-    let operations_max = api.door.settings().txn_operations_max;
+    let operations_max = api.service.settings().txn_operations_max;
     let txn = txn::read(request, operations_max)?;
     if Door::may_need_parts(&txn) {
         return Box::pin(txn_in_parts(api, context, consistency, txn)).await;
     }
-    let answer = api.door.txn(context, consistency, txn).await.map_err(error::of_door)?;
+    let answer = api.service.txn(context, consistency, txn).await.map_err(error::from_service)?;
     let header = Some(api.header_at(answer.revision));
     whole(&TxnResponse { header, ..txn::write(answer.outcome, answer.revision) })
 }
 
 async fn txn_in_parts(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     consistency: Consistency,
     txn: Txn,
 ) -> Result<UnaryResponse, Status> {
-    let done = api.door.txn_in_parts(context, consistency, txn, pair_size).await;
+    let done = api.service.txn_in_parts(context, consistency, txn, pair_size).await;
     let TxnParts { answer, parts } = done.map_err(of_txn_parts)?;
     let header = Some(api.header_at(answer.revision));
     let response = TxnResponse { header, ..txn::write(answer.outcome, answer.revision) };
@@ -153,7 +155,7 @@ async fn txn_in_parts(
 
 fn of_txn_parts(error: TxnPartsError) -> Status {
     match error {
-        TxnPartsError::Failed(error) => error::of_door(error),
+        TxnPartsError::Failed(error) => error::from_service(error),
         // A code that clients do not retry.
         TxnPartsError::Unread { .. } => Status::data_loss(format!("etcdserver: {error}")),
     }
@@ -164,15 +166,15 @@ fn whole(response: &impl Message) -> Result<UnaryResponse, Status> {
 }
 
 pub(crate) async fn compact(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: CompactionRequest,
 ) -> Result<CompactionResponse, Status> {
     let CompactionRequest { revision, .. } = request;
-    api.may_write(context, Write::Frees).await?;
+    api.may_write(context, WriteEffect::Frees).await?;
     // A negative revision is refused like revision 0.
     let revision = u64::try_from(revision).unwrap_or_default();
-    let written = api.door.compact(context, revision).await.map_err(error::of_door)?;
+    let written = api.service.compact(context, revision).await.map_err(error::from_service)?;
     let header = Some(api.header_at(written.revision));
     Ok(CompactionResponse { header })
 }
@@ -184,7 +186,7 @@ pub(crate) const fn consistency(serializable: bool) -> Consistency {
 
 /// Refuses a write over etcd's limit, which applies to the encoded request. Reads are only limited
 /// by the size of a message.
-fn check_size(api: &Shared, request: &impl Message) -> Result<(), Status> {
-    let limit = request_bytes_max(&api.door.settings());
+fn check_size(api: &ApiState, request: &impl Message) -> Result<(), Status> {
+    let limit = request_bytes_max(&api.service.settings());
     if request.encoded_len() > limit { Err(error::request_too_large()) } else { Ok(()) }
 }

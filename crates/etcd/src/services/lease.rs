@@ -16,35 +16,35 @@ use mainstay_service::{Consistency, DoorError, RequestContext};
 use tonic::Status;
 
 use crate::{
-    alarms::{Write, is_alarm},
+    alarms::{WriteEffect, is_alarm},
     error,
     grpc::{
-        Requests,
-        context::next_step,
+        RequestStream,
+        context::with_new_deadline,
         leader_loss::until_leaderless,
-        message::Reply,
-        shutdown::{Answers, until_stopped},
+        message::OutgoingMessage,
+        shutdown::{ResponseStream, until_stopped},
     },
     sabotage,
-    state::{Shared, signed},
+    state::{ApiState, signed},
 };
 
-/// The most concurrent renewals of one stream; they are answered in order.
+/// The most concurrent renewals of one stream; they are served in order.
 const KEEP_ALIVES_AT_A_TIME: usize = 64;
 
 const MS_PER_SECOND: u64 = 1_000;
 
 pub(crate) async fn grant(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: LeaseGrantRequest,
 ) -> Result<LeaseGrantResponse, Status> {
     let LeaseGrantRequest { ttl, id } = request;
-    api.may_write(context, Write::Grows).await?;
+    api.may_write(context, WriteEffect::Grows).await?;
     // A negative time to live becomes the minimum, like all that are too short.
     let ttl_ms = u64::try_from(ttl).unwrap_or_default().saturating_mul(MS_PER_SECOND);
-    let granted = api.door.lease_grant(context, id.cast_unsigned(), ttl_ms).await;
-    let granted = granted.map_err(error::of_door)?;
+    let granted = api.service.lease_grant(context, id.cast_unsigned(), ttl_ms).await;
+    let granted = granted.map_err(error::from_service)?;
     let (id, ttl_ms) = granted.outcome;
     Ok(LeaseGrantResponse {
         header: Some(api.header_at(granted.revision)),
@@ -55,43 +55,43 @@ pub(crate) async fn grant(
 }
 
 pub(crate) async fn revoke(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: LeaseRevokeRequest,
 ) -> Result<LeaseRevokeResponse, Status> {
     let LeaseRevokeRequest { id } = request;
-    api.may_write(context, Write::Frees).await?;
+    api.may_write(context, WriteEffect::Frees).await?;
     let revoked =
-        api.door.lease_revoke(context, id.cast_unsigned()).await.map_err(error::of_door)?;
+        api.service.lease_revoke(context, id.cast_unsigned()).await.map_err(error::from_service)?;
     let header = Some(api.header_at(revoked.revision));
     Ok(LeaseRevokeResponse { header })
 }
 
 pub(crate) fn keep_alive(
-    api: &Arc<Shared>,
+    api: &Arc<ApiState>,
     context: RequestContext,
-    requests: Requests,
-) -> Answers<Reply> {
-    let (answering, requires_leader) = (Arc::clone(api), requests.requires_leader);
-    let answers = requests
+    requests: RequestStream,
+) -> ResponseStream<OutgoingMessage> {
+    let (handling, requires_leader) = (Arc::clone(api), requests.requires_leader);
+    let responses = requests
         .decoded()
-        .map(move |request| renew(Arc::clone(&answering), next_step(&context), request))
+        .map(move |request| renew(Arc::clone(&handling), with_new_deadline(&context), request))
         .buffered(KEEP_ALIVES_AT_A_TIME);
-    let answers = until_stopped(answers.map(Reply::of), api.stopping());
-    until_leaderless(answers, api, requires_leader)
+    let responses = until_stopped(responses.map(OutgoingMessage::of), api.stopping());
+    until_leaderless(responses, api, requires_leader)
 }
 
 pub(crate) async fn time_to_live(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Status> {
     let LeaseTimeToLiveRequest { id, keys } = request;
     let read = api
-        .door
+        .service
         .lease(context, Consistency::Linearizable, id.cast_unsigned(), keys)
         .await
-        .map_err(error::of_door)?;
+        .map_err(error::from_service)?;
     let header = Some(api.header_at(read.revision));
     let none = LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() };
     let response = match read.answer {
@@ -108,11 +108,15 @@ pub(crate) async fn time_to_live(
 }
 
 pub(crate) async fn leases(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     _request: LeaseLeasesRequest,
 ) -> Result<LeaseLeasesResponse, Status> {
-    let read = api.door.leases(context, Consistency::Linearizable).await.map_err(error::of_door)?;
+    let read = api
+        .service
+        .leases(context, Consistency::Linearizable)
+        .await
+        .map_err(error::from_service)?;
     let header = Some(api.header_at(read.revision));
     let leases = read.answer.into_iter().filter(|id| !is_alarm(*id));
     let leases = leases.map(|id| LeaseStatus { id: signed(id) }).collect();
@@ -120,20 +124,20 @@ pub(crate) async fn leases(
 }
 
 async fn renew(
-    api: Arc<Shared>,
+    api: Arc<ApiState>,
     context: RequestContext,
     request: Result<LeaseKeepAliveRequest, Status>,
 ) -> Result<LeaseKeepAliveResponse, Status> {
     let id = request?.id;
     // Taken before the renewal, so that it does not claim a later revision than the renewal saw.
     let header = Some(api.header());
-    let kept = api.door.lease_keep_alive(context, id.cast_unsigned()).await;
+    let kept = api.service.lease_keep_alive(context, id.cast_unsigned()).await;
     let ttl = match kept {
         Ok(kept) => seconds_up(kept.outcome),
         Err(DoorError::Refused(Refusal::LeaseNotFound { .. })) => {
-            sabotage::ttl_of_missing_lease(api.door.buggify(), 0)
+            sabotage::ttl_of_missing_lease(api.service.buggify(), 0)
         }
-        Err(error) => return Err(error::of_door(error)),
+        Err(error) => return Err(error::from_service(error)),
     };
     Ok(LeaseKeepAliveResponse { header, id, ttl })
 }

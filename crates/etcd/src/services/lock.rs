@@ -8,23 +8,23 @@ use mainstay_kv::{Delete, KeyRange};
 use mainstay_service::RequestContext;
 use tonic::Status;
 
-use crate::{error, services::wait_queue::Client, state::Shared};
+use crate::{error, services::wait_queue::QueueClient, state::ApiState};
 
 pub(crate) async fn lock(
-    api: &Arc<Shared>,
+    api: &Arc<ApiState>,
     context: &RequestContext,
     request: LockRequest,
 ) -> Result<LockResponse, Status> {
     let LockRequest { name, lease } = request;
-    let client = Client::new(api, context);
-    let place = client.take_place(&name, lease, Bytes::new()).await?;
-    let key = place.key.clone();
-    let header = Some(client.wait_for_turn(place).await?);
+    let client = QueueClient::new(api, context);
+    let entry = client.enqueue(&name, lease, Bytes::new()).await?;
+    let key = entry.key.clone();
+    let header = Some(client.wait_until_first(entry).await?);
     Ok(LockResponse { header, key })
 }
 
 pub(crate) async fn unlock(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: UnlockRequest,
 ) -> Result<UnlockResponse, Status> {
@@ -33,6 +33,6 @@ pub(crate) async fn unlock(
         return Err(error::key_empty());
     }
     let delete = Delete { range: KeyRange::key(key), want_previous: false };
-    let deleted = api.door.delete(context, delete).await.map_err(error::of_door)?;
+    let deleted = api.service.delete(context, delete).await.map_err(error::from_service)?;
     Ok(UnlockResponse { header: Some(api.header_at(deleted.revision)) })
 }

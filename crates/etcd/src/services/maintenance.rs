@@ -21,19 +21,19 @@ use tonic::Status;
 use self::{key_hash::key_hash, snapshot::blobs};
 use crate::{
     error,
-    grpc::{context::leader, shutdown::Answers},
-    state::{Shared, signed},
+    grpc::{context::leader, shutdown::ResponseStream},
+    state::{ApiState, signed},
     version::{ETCD_VERSION, STORAGE_VERSION},
 };
 
 pub(crate) async fn status(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     _request: StatusRequest,
 ) -> Result<StatusResponse, Status> {
     api.require(context, "status", Access::Status).await?;
     let status = api.consensus().status();
-    let space = api.door.store(mainstay_kv::Store::space);
+    let space = api.service.store(mainstay_kv::Store::space);
     // `etcdctl endpoint status` divides by the size.
     let db_size = signed(space.bytes.max(1));
     let mut errors = Vec::new();
@@ -60,7 +60,7 @@ pub(crate) async fn status(
 }
 
 pub(crate) async fn alarm(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: AlarmRequest,
 ) -> Result<AlarmResponse, Status> {
@@ -92,7 +92,7 @@ pub(crate) async fn alarm(
 }
 
 pub(crate) async fn defragment(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     _request: DefragmentRequest,
 ) -> Result<DefragmentResponse, Status> {
@@ -102,12 +102,12 @@ pub(crate) async fn defragment(
 }
 
 pub(crate) async fn hash(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     _request: HashRequest,
 ) -> Result<HashResponse, Status> {
     api.require(context, "hash", Access::Administer).await?;
-    let (hash, revision) = api.door.store(|store| (store.hash(), store.revision()));
+    let (hash, revision) = api.service.store(|store| (store.hash(), store.revision()));
     let folded = hash
         .to_le_bytes()
         .as_chunks::<4>()
@@ -118,14 +118,14 @@ pub(crate) async fn hash(
 }
 
 pub(crate) async fn hash_kv(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: HashKvRequest,
 ) -> Result<HashKvResponse, Status> {
     let HashKvRequest { revision } = request;
     api.require(context, "hash_kv", Access::Administer).await?;
     let revision = u64::try_from(revision).unwrap_or_default();
-    let found = key_hash(&api.door, revision, context.deadline).await?;
+    let found = key_hash(&api.service, revision, context.deadline).await?;
     Ok(HashKvResponse {
         header: Some(api.header()),
         hash: found.hash,
@@ -139,15 +139,15 @@ pub(crate) async fn hash_kv(
 }
 
 pub(crate) fn snapshot(
-    api: &Arc<Shared>,
+    api: &Arc<ApiState>,
     context: RequestContext,
     _request: SnapshotRequest,
-) -> Result<Answers<SnapshotResponse>, Status> {
+) -> Result<ResponseStream<SnapshotResponse>, Status> {
     blobs(api, &context)
 }
 
 pub(crate) async fn move_leader(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: MoveLeaderRequest,
 ) -> Result<MoveLeaderResponse, Status> {
@@ -156,7 +156,7 @@ pub(crate) async fn move_leader(
     if api.consensus().status().role != Role::Leader {
         return Err(error::not_leader());
     }
-    match api.door.transfer_leadership(context, Some(target_id)).await {
+    match api.service.transfer_leadership(context, Some(target_id)).await {
         Ok(_) | Err(TransferError::HandOver(HandOverError::AlreadyLeads { .. })) => {
             // etcd sends no header here.
             Ok(MoveLeaderResponse { header: None })
@@ -166,7 +166,7 @@ pub(crate) async fn move_leader(
 }
 
 pub(crate) async fn downgrade(
-    api: &Shared,
+    api: &ApiState,
     context: &RequestContext,
     request: DowngradeRequest,
 ) -> Result<DowngradeResponse, Status> {
@@ -197,7 +197,7 @@ fn text(alarm: &AlarmMember) -> String {
 
 fn of_transfer(error: TransferError) -> Status {
     let error = match error {
-        TransferError::Denied(denied) => return error::of_denied(&denied),
+        TransferError::Denied(denied) => return error::from_denied(&denied),
         TransferError::HandOver(error) => error,
     };
     match error {

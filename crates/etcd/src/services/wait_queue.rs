@@ -13,12 +13,12 @@ use mainstay_kv::{
     RangeAnswer, RangeQuery, Relation, SortOrder, SortTarget, Txn,
 };
 use mainstay_service::{
-    Consistency, Read, RequestContext, TxnAnswer, Watch, WatchMessage, WatchRequest,
+    Consistency, Read, RequestContext, TxnResult, Watch, WatchMessage, WatchRequest,
 };
 use tokio::sync::oneshot;
 use tonic::Status;
 
-use crate::{alarms::Write, error, grpc::context::next_step, state::Shared};
+use crate::{alarms::WriteEffect, error, grpc::context::with_new_deadline, state::ApiState};
 
 /// The time to live of the lease for a client without one, as in etcd's sessions.
 const LEASE_TTL_MS: u64 = 60_000;
@@ -28,13 +28,13 @@ const LEASE_TTL_MS: u64 = 60_000;
 /// All operations run with the context of its call. Since it may wait for a long time, each has a
 /// deadline of its own.
 #[derive(Clone)]
-pub(crate) struct Client {
-    pub(crate) api: Arc<Shared>,
+pub(crate) struct QueueClient {
+    pub(crate) api: Arc<ApiState>,
     context: RequestContext,
 }
 
-/// A place in a queue.
-pub(crate) struct Place {
+/// A client's key in a queue.
+pub(crate) struct QueueEntry {
     prefix: Bytes,
     /// The key of the client.
     pub(crate) key: Bytes,
@@ -42,32 +42,33 @@ pub(crate) struct Place {
     pub(crate) revision: u64,
     /// The lease that the key is attached to.
     pub(crate) lease: u64,
-    /// The header of the answer to the first write.
+    /// The header of the response to the first write.
     pub(crate) header: ResponseHeader,
     /// The value of the key, if it already existed.
     pub(crate) value_before: Option<Bytes>,
-    /// Sending on it keeps the place; dropping it without sending gives the place up.
-    keep: oneshot::Sender<()>,
+    /// Cancellation guard: unless signalled, dropping it deletes the waiter's key.
+    cancel_guard: oneshot::Sender<()>,
 }
 
-impl Client {
-    pub(crate) fn new(api: &Arc<Shared>, context: &RequestContext) -> Self {
+impl QueueClient {
+    pub(crate) fn new(api: &Arc<ApiState>, context: &RequestContext) -> Self {
         Self { api: Arc::clone(api), context: context.clone() }
     }
 
-    /// Joins the queue `name`, or returns the place that the lease already has.
-    pub(crate) async fn take_place(
+    /// Joins the queue `name`, or returns the entry that the lease already has.
+    pub(crate) async fn enqueue(
         &self,
         name: &[u8],
         lease: i64,
         value: Bytes,
-    ) -> Result<Place, Status> {
+    ) -> Result<QueueEntry, Status> {
         let Self { api, context } = self;
-        api.may_write(context, Write::Grows).await?;
+        api.may_write(context, WriteEffect::Grows).await?;
         let lease = match lease.cast_unsigned() {
             0 => {
-                let granted = api.door.lease_grant(&next_step(context), 0, LEASE_TTL_MS).await;
-                granted.map_err(error::of_door)?.outcome.0
+                let granted =
+                    api.service.lease_grant(&with_new_deadline(context), 0, LEASE_TTL_MS).await;
+                granted.map_err(error::from_service)?.outcome.0
             }
             lease => lease,
         };
@@ -79,52 +80,55 @@ impl Client {
             lease: Some(lease),
             want_previous: false,
         };
-        let answer = self
+        let result = self
             .txn(Txn {
                 compares: vec![created_at(&key, 0)],
                 success: vec![Operation::Put(put)],
                 failure: vec![Operation::Range(RangeQuery::new(KeyRange::key(key.clone())))],
             })
             .await?;
-        let header = api.header_at(answer.revision);
-        let before = match answer.outcome.operations.into_iter().next() {
-            Some(OperationOutcome::Range(answer)) => answer.pairs.into_iter().next(),
+        let header = api.header_at(result.revision);
+        let before = match result.outcome.operations.into_iter().next() {
+            Some(OperationOutcome::Range(result)) => result.pairs.into_iter().next(),
             _ => None,
         };
-        let revision = before.as_ref().map_or(answer.revision, |pair| pair.create_revision);
+        let revision = before.as_ref().map_or(result.revision, |pair| pair.create_revision);
         let value_before = before.map(|pair| pair.value);
-        let keep = self.give_up_unless_kept(key.clone(), revision);
-        Ok(Place { prefix, key, revision, lease, header, value_before, keep })
+        let cancel_guard = self.cancellation_guard(key.clone(), revision);
+        Ok(QueueEntry { prefix, key, revision, lease, header, value_before, cancel_guard })
     }
 
-    /// Gives a place up when its client stops waiting.
-    fn give_up_unless_kept(&self, key: Bytes, revision: u64) -> oneshot::Sender<()> {
-        let (keep, kept) = oneshot::channel();
+    /// Starts the task that deletes the key if the returned guard is dropped without a signal.
+    fn cancellation_guard(&self, key: Bytes, revision: u64) -> oneshot::Sender<()> {
+        let (cancel_guard, signalled) = oneshot::channel();
         let client = self.clone();
         mainstay_world::spawn(async move {
-            if kept.await.is_err() {
-                // If this fails, the place ends with its lease.
-                let _given_up = client.give_up(key, revision).await;
+            if signalled.await.is_err() {
+                // If this fails, the key ends with its lease.
+                let _given_up = client.dequeue(key, revision).await;
             }
         });
-        keep
+        cancel_guard
     }
 
-    /// Waits until `place` is the first in its queue; the header of the last answer. The place is
-    /// then kept until its key is deleted.
+    /// Waits until `entry` is the first in its queue; returns the header of the last response. The
+    /// entry is then kept until its key is deleted.
     ///
     /// # Errors
-    /// The key was deleted while the client waited, or the store could not be asked.
-    pub(crate) async fn wait_for_turn(&self, place: Place) -> Result<ResponseHeader, Status> {
+    /// The key was deleted while the client waited, or the store could not be read.
+    pub(crate) async fn wait_until_first(
+        &self,
+        entry: QueueEntry,
+    ) -> Result<ResponseHeader, Status> {
         let before = RangeQuery {
             limit: 1,
             order: SortOrder::Descend,
             target: SortTarget::CreateRevision,
             // Not 0, which would mean no bound: the first write of a store has revision 2.
-            max_create_revision: place.revision - 1,
-            ..RangeQuery::new(KeyRange::prefix(place.prefix))
+            max_create_revision: entry.revision - 1,
+            ..RangeQuery::new(KeyRange::prefix(entry.prefix))
         };
-        let mut header = place.header;
+        let mut header = entry.header;
         let mut waited = false;
         loop {
             let read = self.range(&before).await?;
@@ -133,19 +137,19 @@ impl Client {
             self.deleted(last.key, read.revision + 1).await?;
         }
         if waited {
-            let read = self.range(&RangeQuery::new(KeyRange::key(place.key))).await?;
-            if read.answer.pairs.iter().all(|pair| pair.create_revision != place.revision) {
+            let read = self.range(&RangeQuery::new(KeyRange::key(entry.key))).await?;
+            if read.answer.pairs.iter().all(|pair| pair.create_revision != entry.revision) {
                 return Err(Status::unknown("mutex: session is expired"));
             }
             header = self.api.header_at(read.revision);
         }
-        let _kept = place.keep.send(());
+        let _kept = entry.cancel_guard.send(());
         Ok(header)
     }
 
     /// Deletes a key if it still is the one created at `revision`; returns the header of the
-    /// answer.
-    pub(crate) async fn give_up(
+    /// response.
+    pub(crate) async fn dequeue(
         &self,
         key: Bytes,
         revision: u64,
@@ -153,11 +157,11 @@ impl Client {
         let compares = vec![created_at(&key, revision)];
         let delete = Delete { range: KeyRange::key(key), want_previous: false };
         let success = vec![Operation::Delete(delete)];
-        let answer = self.txn(Txn { compares, success, failure: Vec::new() }).await?;
-        Ok(self.api.header_at(answer.revision))
+        let result = self.txn(Txn { compares, success, failure: Vec::new() }).await?;
+        Ok(self.api.header_at(result.revision))
     }
 
-    /// Writes a key if it still is the one created at `revision`. Returns the header of the answer,
+    /// Writes a key if it still is the one created at `revision`. Returns the header of the response,
     /// or `None` if it is not.
     pub(crate) async fn write(
         &self,
@@ -166,13 +170,13 @@ impl Client {
         lease: u64,
         value: Bytes,
     ) -> Result<Option<ResponseHeader>, Status> {
-        self.api.may_write(&self.context, Write::Grows).await?;
+        self.api.may_write(&self.context, WriteEffect::Grows).await?;
         let compares = vec![created_at(&key, revision)];
         let value = Some(Bytes::copy_from_slice(&value));
         let put = Put { key, value, lease: Some(lease), want_previous: false };
         let success = vec![Operation::Put(put)];
-        let answer = self.txn(Txn { compares, success, failure: Vec::new() }).await?;
-        Ok(answer.outcome.succeeded.then(|| self.api.header_at(answer.revision)))
+        let result = self.txn(Txn { compares, success, failure: Vec::new() }).await?;
+        Ok(result.outcome.succeeded.then(|| self.api.header_at(result.revision)))
     }
 
     /// Reads the first key of the queue `name`, and the store's revision.
@@ -198,7 +202,7 @@ impl Client {
             progress_interval: None,
             catch_up_when_slow: true,
         };
-        self.api.door.watch(&self.context, request).map_err(error::of_door)
+        self.api.service.watch(&self.context, request).map_err(error::from_service)
     }
 
     /// Waits until a key is deleted at `from_revision` or later.
@@ -214,26 +218,26 @@ impl Client {
                 Some(WatchMessage::Progress { .. }) => {}
                 // The caller reads the queue again.
                 Some(WatchMessage::Compacted { .. }) => return Ok(()),
-                ended => return Err(of_ended(ended.as_ref())),
+                ended => return Err(watch_end_status(ended.as_ref())),
             }
         }
     }
 
-    async fn txn(&self, txn: Txn) -> Result<TxnAnswer, Status> {
-        let context = next_step(&self.context);
-        let answer = self.api.door.txn(&context, Consistency::Linearizable, txn).await;
-        answer.map_err(error::of_door)
+    async fn txn(&self, txn: Txn) -> Result<TxnResult, Status> {
+        let context = with_new_deadline(&self.context);
+        let result = self.api.service.txn(&context, Consistency::Linearizable, txn).await;
+        result.map_err(error::from_service)
     }
 
     async fn range(&self, query: &RangeQuery) -> Result<Read<RangeAnswer>, Status> {
-        let context = next_step(&self.context);
-        let read = self.api.door.range(&context, Consistency::Linearizable, query).await;
-        read.map_err(error::of_door)
+        let context = with_new_deadline(&self.context);
+        let read = self.api.service.range(&context, Consistency::Linearizable, query).await;
+        read.map_err(error::from_service)
     }
 }
 
 /// The error of an operation whose watch has ended.
-pub(crate) fn of_ended(message: Option<&WatchMessage>) -> Status {
+pub(crate) fn watch_end_status(message: Option<&WatchMessage>) -> Status {
     match message {
         Some(WatchMessage::Compacted { .. }) => error::compacted(),
         _ => error::server_stopped(),

@@ -1,8 +1,8 @@
 //! One stream of the Watch service, which multiplexes watchers.
 //!
-//! The rules are etcd's (`v3rpc/watch.go`): requests are answered in order; the events of a watcher
-//! follow the message that it was created; a progress request is answered once for all watchers,
-//! when all of them have sent everything up to the revision in the answer.
+//! The rules are etcd's (`v3rpc/watch.go`): requests are served in order; the events of a watcher
+//! follow the message that it was created; a progress request is served once for all watchers,
+//! when all of them have sent everything up to the revision in the response.
 //!
 //! A client that does not read blocks nobody: its stream is not polled, and each of its watches
 //! drops its queue above a limit and reads the changes from the store again later.
@@ -30,18 +30,18 @@ use prost::Message as _;
 use tokio::time::Sleep;
 use tonic::Status;
 
-use self::watchers::{Input, Manner, Watchers};
+use self::watchers::{StreamInput, StreamWatchers, WatcherOptions};
 use crate::{
     convert::key_range::key_range,
     error,
     grpc::{
-        Requests,
+        RequestStream,
         leader_loss::until_leaderless,
-        message::{Reply, WatchAnswer, encoded_event},
-        shutdown::{Answers, until_stopped},
+        message::{EncodedWatchResponse, OutgoingMessage, encoded_event},
+        shutdown::{ResponseStream, until_stopped},
     },
     sabotage,
-    state::{MESSAGE_BYTES_MAX, Shared, signed},
+    state::{ApiState, MESSAGE_BYTES_MAX, signed},
 };
 
 /// The most watchers of one stream.
@@ -50,15 +50,15 @@ const WATCHERS_MAX: usize = 10_000;
 /// The interval at which a pending progress request checks whether all watchers have caught up.
 const PROGRESS_CHECK: Duration = Duration::from_millis(5);
 
-/// The watcher id in answers that concern all watchers or none.
+/// The watcher id in responses that concern all watchers or none.
 const NO_WATCHER: i64 = -1;
 
 /// One stream of watchers.
 struct WatchStream {
-    api: Arc<Shared>,
+    api: Arc<ApiState>,
     context: RequestContext,
-    watchers: Watchers,
-    answers: VecDeque<WatchAnswer>,
+    watchers: StreamWatchers,
+    responses: VecDeque<EncodedWatchResponse>,
     /// While a progress request is pending: until the next check whether all have caught up.
     progress_check: Option<Pin<Box<Sleep>>>,
     /// The highest revision that was sent in a header.
@@ -67,45 +67,46 @@ struct WatchStream {
 
 /// The method `Watch`.
 pub(crate) fn watch(
-    api: &Arc<Shared>,
+    api: &Arc<ApiState>,
     context: RequestContext,
-    requests: Requests,
-) -> Answers<Reply> {
+    requests: RequestStream,
+) -> ResponseStream<OutgoingMessage> {
     let requires_leader = requests.requires_leader;
     let stream = WatchStream::new(Arc::clone(api), context, requests.decoded());
     let stream = stream.map(crate::services::auth::until_enabled(api));
-    let answers = until_stopped(stream.map(|answer| answer.map(Reply::Watch)), api.stopping());
-    until_leaderless(answers, api, requires_leader)
+    let responses =
+        until_stopped(stream.map(|response| response.map(OutgoingMessage::Watch)), api.stopping());
+    until_leaderless(responses, api, requires_leader)
 }
 
 impl Stream for WatchStream {
-    type Item = Result<WatchAnswer, Status>;
+    type Item = Result<EncodedWatchResponse, Status>;
 
     fn poll_next(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<WatchAnswer, Status>>> {
-        while self.answers.is_empty() {
+    ) -> Poll<Option<Result<EncodedWatchResponse, Status>>> {
+        while self.responses.is_empty() {
             ready!(self.poll_inputs(context))?;
         }
-        let answer = self.answers.pop_front();
-        let head = answer.as_ref().and_then(|answer| answer.head.header.as_ref());
+        let response = self.responses.pop_front();
+        let head = response.as_ref().and_then(|response| response.head.header.as_ref());
         self.sent_revision = self.sent_revision.max(head.map_or(0, |header| header.revision));
-        Poll::Ready(answer.map(Ok))
+        Poll::Ready(response.map(Ok))
     }
 }
 
 impl WatchStream {
     fn new(
-        api: Arc<Shared>,
+        api: Arc<ApiState>,
         context: RequestContext,
         requests: BoxStream<'static, Result<WatchRequest, Status>>,
     ) -> Self {
         Self {
             api,
             context,
-            watchers: Watchers::new(requests),
-            answers: VecDeque::new(),
+            watchers: StreamWatchers::new(requests),
+            responses: VecDeque::new(),
             progress_check: None,
             sent_revision: 0,
         }
@@ -115,9 +116,9 @@ impl WatchStream {
     fn poll_inputs(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         if let Poll::Ready(input) = self.watchers.poll_next(context) {
             match input {
-                Input::Request(request) => self.take(request?),
-                Input::Changes(id, changes) => self.send_changes(id, &changes),
-                Input::Message(id, message) => self.forward(id, message),
+                StreamInput::Request(request) => self.handle_request(request?),
+                StreamInput::Changes(id, changes) => self.send_changes(id, &changes),
+                StreamInput::Message(id, message) => self.forward(id, message),
             }
             return Poll::Ready(Ok(()));
         }
@@ -130,20 +131,20 @@ impl WatchStream {
         Poll::Pending
     }
 
-    fn take(&mut self, request: WatchRequest) {
+    fn handle_request(&mut self, request: WatchRequest) {
         match request.request_union {
             Some(RequestUnion::CreateRequest(request)) => {
-                let answer = match self.create(request) {
-                    Ok(id) => WatchResponse { watch_id: id, created: true, ..self.answer() },
+                let response = match self.create(request) {
+                    Ok(id) => WatchResponse { watch_id: id, created: true, ..self.response() },
                     Err(reason) => WatchResponse {
                         watch_id: NO_WATCHER,
                         created: true,
                         canceled: true,
                         cancel_reason: reason,
-                        ..self.answer()
+                        ..self.response()
                     },
                 };
-                self.push(answer);
+                self.push(response);
             }
             Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id),
             Some(RequestUnion::ProgressRequest(_)) => self.send_progress(),
@@ -151,10 +152,10 @@ impl WatchStream {
         }
     }
 
-    /// Cancels a watcher. As in etcd, there is no answer for an unknown one.
+    /// Cancels a watcher. As in etcd, there is no response for an unknown one.
     fn cancel(&mut self, watch_id: i64) {
         if self.watchers.remove(watch_id) {
-            self.push(WatchResponse { watch_id, canceled: true, ..self.answer() });
+            self.push(WatchResponse { watch_id, canceled: true, ..self.response() });
         }
     }
 
@@ -187,25 +188,25 @@ impl WatchStream {
         let Some(id) = self.watchers.id_for(request.watch_id) else {
             return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned());
         };
-        let watch = self.api.door.watch(&self.context, wanted);
+        let watch = self.api.service.watch(&self.context, wanted);
         let watch = watch.map_err(|error| match error {
-            DoorError::Denied(denied) => error::as_cancel_reason(&error::of_denied(&denied)),
-            other => text(error::of_door(other)),
+            DoorError::Denied(denied) => error::as_cancel_reason(&error::from_denied(&denied)),
+            other => text(error::from_service(other)),
         })?;
-        let manner = Manner { previous: request.prev_kv, fragment: request.fragment };
-        self.watchers.insert(id, watch, manner);
+        let options = WatcherOptions { previous: request.prev_kv, fragment: request.fragment };
+        self.watchers.insert(id, watch, options);
         Ok(id)
     }
 
-    /// Converts a message of a watch to answers.
+    /// Converts a message of a watch to responses.
     fn forward(&mut self, id: i64, message: WatchMessage) {
-        if self.watchers.manner(id).is_none() {
+        if self.watchers.options(id).is_none() {
             return;
         }
         match message {
             WatchMessage::Changes(changes) => self.send_changes(id, &[changes]),
             WatchMessage::Progress { revision } => {
-                self.push(WatchResponse { watch_id: id, ..self.answer_at(revision) });
+                self.push(WatchResponse { watch_id: id, ..self.response_at(revision) });
             }
             WatchMessage::Compacted { compact_revision } => {
                 self.watchers.remove(id);
@@ -214,7 +215,7 @@ impl WatchStream {
                     watch_id: id,
                     canceled: true,
                     compact_revision: signed(compact_revision),
-                    ..self.answer_at(0)
+                    ..self.response_at(0)
                 });
             }
             WatchMessage::Cancelled { reason, .. } => {
@@ -236,7 +237,7 @@ impl WatchStream {
                     watch_id: id,
                     canceled: true,
                     cancel_reason: reason,
-                    ..self.answer()
+                    ..self.response()
                 });
             }
         }
@@ -244,40 +245,40 @@ impl WatchStream {
 
     fn send_changes(&mut self, id: i64, changes: &[WatchedRevision]) {
         let Some(last) = changes.last() else { return };
-        let Some(Manner { previous, fragment }) = self.watchers.manner(id) else { return };
+        let Some(WatcherOptions { previous, fragment }) = self.watchers.options(id) else { return };
         let encode = |event: &Event| encoded_event(event, previous);
         let events = changes.iter().flat_map(|revision| revision.encoded_events(previous, encode));
         let events = events.collect();
         // As in etcd, the revision in headers never decreases, even for old changes: some clients
         // would assume that the store was restored to an older state.
         let revision = last.revision().max(self.sent_revision.cast_unsigned());
-        let head = WatchResponse { watch_id: id, ..self.answer_at(revision) };
-        let answer = WatchAnswer { head, events };
+        let head = WatchResponse { watch_id: id, ..self.response_at(revision) };
+        let response = EncodedWatchResponse { head, events };
         if fragment {
-            self.answers.extend(fragments(answer, MESSAGE_BYTES_MAX));
+            self.responses.extend(fragments(response, MESSAGE_BYTES_MAX));
         } else {
-            self.answers.push_back(answer);
+            self.responses.push_back(response);
         }
     }
 
-    /// Answers a progress request if all watchers have sent everything up to some revision;
+    /// Handles a progress request if all watchers have sent everything up to some revision;
     /// otherwise this is tried again later.
     fn send_progress(&mut self) {
         self.progress_check = None;
         if self.watchers.count() == 0 {
-            self.push(WatchResponse { watch_id: NO_WATCHER, ..self.answer() });
+            self.push(WatchResponse { watch_id: NO_WATCHER, ..self.response() });
             return;
         }
         // The order matters, see `WatchPosition`. The revision must not be lower than one that was
         // already sent.
-        let revision = self.api.door.watched_revision();
+        let revision = self.api.service.watched_revision();
         let is_sent =
             self.watchers.have_returned(revision) && signed(revision) >= self.sent_revision;
         let sent = is_sent.then_some(revision);
-        let buggify = self.api.door.buggify();
+        let buggify = self.api.service.buggify();
         match sabotage::sent_revision(buggify, sent, || self.api.revision()) {
             Some(revision) => {
-                self.push(WatchResponse { watch_id: NO_WATCHER, ..self.answer_at(revision) });
+                self.push(WatchResponse { watch_id: NO_WATCHER, ..self.response_at(revision) });
             }
             None => {
                 self.progress_check = Some(Box::pin(mainstay_world::sleep(PROGRESS_CHECK)));
@@ -286,14 +287,14 @@ impl WatchStream {
     }
 
     fn push(&mut self, head: WatchResponse) {
-        self.answers.push_back(WatchAnswer { head, events: Vec::new() });
+        self.responses.push_back(EncodedWatchResponse { head, events: Vec::new() });
     }
 
-    fn answer(&self) -> WatchResponse {
-        self.answer_at(self.api.revision().max(self.api.door.acknowledged_revision()))
+    fn response(&self) -> WatchResponse {
+        self.response_at(self.api.revision().max(self.api.service.acknowledged_revision()))
     }
 
-    fn answer_at(&self, revision: u64) -> WatchResponse {
+    fn response_at(&self, revision: u64) -> WatchResponse {
         WatchResponse { header: Some(self.api.header_at(revision)), ..WatchResponse::default() }
     }
 }
@@ -306,9 +307,9 @@ fn is_empty(range: &KeyRange) -> bool {
     }
 }
 
-/// Splits an answer into answers of less than `bytes_max` bytes with at least one event each.
-fn fragments(answer: WatchAnswer, bytes_max: usize) -> Vec<WatchAnswer> {
-    let WatchAnswer { head, events } = answer;
+/// Splits a response into responses of less than `bytes_max` bytes with at least one event each.
+fn fragments(response: EncodedWatchResponse, bytes_max: usize) -> Vec<EncodedWatchResponse> {
+    let EncodedWatchResponse { head, events } = response;
     // The flag that more follows takes two bytes.
     let head_bytes = head.encoded_len() + 2;
     let mut fragments = Vec::new();
@@ -316,13 +317,13 @@ fn fragments(answer: WatchAnswer, bytes_max: usize) -> Vec<WatchAnswer> {
     for event in events {
         if !part.is_empty() && bytes + event.len() >= bytes_max {
             let head = WatchResponse { fragment: true, ..head.clone() };
-            fragments.push(WatchAnswer { head, events: std::mem::take(&mut part) });
+            fragments.push(EncodedWatchResponse { head, events: std::mem::take(&mut part) });
             bytes = head_bytes;
         }
         bytes += event.len();
         part.push(event);
     }
-    fragments.push(WatchAnswer { head, events: part });
+    fragments.push(EncodedWatchResponse { head, events: part });
     fragments
 }
 
@@ -330,21 +331,21 @@ fn fragments(answer: WatchAnswer, bytes_max: usize) -> Vec<WatchAnswer> {
 mod tests {
     use super::*;
 
-    fn answer(event_sizes: &[usize]) -> WatchAnswer {
+    fn response(event_sizes: &[usize]) -> EncodedWatchResponse {
         let event = |(at, size): (u8, &usize)| Bytes::from(vec![at; *size]);
         let head = WatchResponse { watch_id: 3, ..WatchResponse::default() };
-        WatchAnswer { head, events: (0..).zip(event_sizes).map(event).collect() }
+        EncodedWatchResponse { head, events: (0..).zip(event_sizes).map(event).collect() }
     }
 
     #[test]
     fn fragments_hold_all_events_in_order_and_stay_small() {
-        let whole = answer(&[10, 400, 20, 300, 900, 5, 5, 2_000, 1]);
+        let whole = response(&[10, 400, 20, 300, 900, 5, 5, 2_000, 1]);
         let parts = fragments(whole.clone(), 1_000);
         let together: Vec<Bytes> = parts.iter().flat_map(|part| part.events.clone()).collect();
         assert_eq!(together, whole.events);
         let (last, others) = parts.split_last().expect("there is one");
         assert!(!last.head.fragment && others.iter().all(|part| part.head.fragment));
-        for WatchAnswer { head, events } in &parts {
+        for EncodedWatchResponse { head, events } in &parts {
             assert_eq!(head.watch_id, 3);
             let bytes = head.encoded_len() + events.iter().map(Bytes::len).sum::<usize>();
             assert!(bytes < 1_000 || events.len() == 1, "{bytes} bytes");
@@ -352,8 +353,8 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_within_the_limit_is_not_split() {
-        let parts = fragments(answer(&[10, 10]), 1_000);
+    fn a_response_within_the_limit_is_not_split() {
+        let parts = fragments(response(&[10, 10]), 1_000);
         assert_eq!(parts.len(), 1);
         assert!(!parts[0].head.fragment);
     }

@@ -1,12 +1,12 @@
 //! The resources that a request uses on a node, as the limits count them.
 
-/// A write takes one more place in the queue for every this many bytes.
-pub(crate) const BYTES_PER_PLACE: usize = 4 * 1024;
+/// A write takes one more slot in the queue for every this many bytes.
+pub(crate) const BYTES_PER_SLOT: usize = 4 * 1024;
 
 /// What a request occupies while it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Cost {
-    /// It is answered by this node alone: a stale read, or the start of a watch.
+pub enum RequestCost {
+    /// It is served by this node alone: a stale read, or the start of a watch.
     Local,
     /// It waits for a read index.
     Read,
@@ -19,7 +19,7 @@ pub enum Cost {
     },
 }
 
-impl Cost {
+impl RequestCost {
     pub(super) const fn bytes(self) -> usize {
         match self {
             Self::Local | Self::Read => 0,
@@ -27,7 +27,7 @@ impl Cost {
         }
     }
 
-    pub(super) fn places(self) -> u32 {
-        u32::try_from(self.bytes() / BYTES_PER_PLACE + 1).unwrap_or(u32::MAX)
+    pub(super) fn slots(self) -> u32 {
+        u32::try_from(self.bytes() / BYTES_PER_SLOT + 1).unwrap_or(u32::MAX)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Reads, writes, watches and their memory are limited separately, so that one kind of work cannot
 //! starve another. A request over a limit is refused at once with a time to retry. The limits that
-//! an operator sets, and all waiting, are in `entrance`.
+//! an operator sets, and all waiting, are in `admission`.
 
 use std::sync::{
     Arc,
@@ -12,15 +12,15 @@ use std::sync::{
 use tokio::sync::Semaphore;
 
 use crate::{
-    admission::{cost::Cost, stats::Tally},
+    admission::{cost::RequestCost, stats::LimitStats},
     error::{DoorError, limit::Limit},
 };
 
-/// Urgent requests may exceed a limit by the limit divided by this.
+/// Urgent requests get 1/8 of each limit as headroom.
 const URGENT_RESERVE: usize = 8;
 
-/// Responses that are built, those that are sent, and the queues of watches may each take
-/// the node's memory divided by this.
+/// Responses that are built, those that are sent, and the queues of watches may each take 1/4 of
+/// the node's memory.
 const BUFFER_SHARE: u64 = 4;
 
 /// A response may always hold this many bytes while it is sent, so that clients that do not read
@@ -45,10 +45,10 @@ pub struct Limits {
     /// Concurrent readers of the whole history; each keeps versions in memory that were compacted.
     pub histories_max: usize,
     /// Bytes of keys and values in one response that is built in memory.
-    pub answer_bytes_max: usize,
+    pub response_bytes_max: usize,
     /// Bytes of keys and values in all responses that are being built, and as many in those that
     /// are being sent.
-    pub answers_bytes_max: usize,
+    pub responses_bytes_max: usize,
     /// Revisions queued for one watcher before it counts as too slow.
     pub watch_queue_revisions_max: usize,
     /// Bytes queued for one watcher before it counts as too slow.
@@ -67,8 +67,8 @@ impl Default for Limits {
             write_bytes_max: 256 * 1024 * 1024,
             watches_max: 16_384,
             histories_max: 2,
-            answer_bytes_max: 2 * 1024 * 1024 * 1024,
-            answers_bytes_max: 2 * 1024 * 1024 * 1024,
+            response_bytes_max: 2 * 1024 * 1024 * 1024,
+            responses_bytes_max: 2 * 1024 * 1024 * 1024,
             watch_queue_revisions_max: 1_024,
             watch_queue_bytes_max: 4 * 1024 * 1024,
             watch_changes_bytes_max: 256 * 1024 * 1024,
@@ -78,21 +78,21 @@ impl Default for Limits {
 
 /// The work that is running.
 #[derive(Debug)]
-pub(crate) struct Admission {
+pub(crate) struct InFlight {
     limits: Limits,
     reads: AtomicUsize,
     writes: AtomicUsize,
     write_bytes: AtomicUsize,
     watches: AtomicUsize,
     histories: AtomicUsize,
-    answers_bytes: AtomicUsize,
+    building_bytes: AtomicUsize,
     sending_bytes: AtomicUsize,
     buffer_bytes_max: AtomicUsize,
     pub(crate) slices: Semaphore,
-    pub(crate) tally: Tally,
+    pub(crate) stats: LimitStats,
 }
 
-impl Admission {
+impl InFlight {
     pub(crate) fn new(limits: Limits) -> Self {
         Self {
             limits,
@@ -101,11 +101,11 @@ impl Admission {
             write_bytes: AtomicUsize::new(0),
             watches: AtomicUsize::new(0),
             histories: AtomicUsize::new(0),
-            answers_bytes: AtomicUsize::new(0),
+            building_bytes: AtomicUsize::new(0),
             sending_bytes: AtomicUsize::new(0),
             buffer_bytes_max: AtomicUsize::new(usize::MAX),
             slices: Semaphore::new(SLICES_MAX),
-            tally: Tally::default(),
+            stats: LimitStats::default(),
         }
     }
 
@@ -114,16 +114,22 @@ impl Admission {
     }
 
     /// Admits a read or a write.
-    pub(crate) fn take(&self, cost: Cost, is_urgent: bool) -> Result<Permits<'_>, DoorError> {
+    pub(crate) fn take(
+        &self,
+        cost: RequestCost,
+        is_urgent: bool,
+    ) -> Result<InFlightPermits<'_>, DoorError> {
         let permit = |counter, amount, max: usize, limit| {
             let reserve = if is_urgent { max.div_ceil(URGENT_RESERVE) } else { 0 };
             let reserved = self.reserve(counter, amount, max.saturating_add(reserve), limit);
-            reserved.map(|()| Permit { counter, amount })
+            reserved.map(|()| InFlightPermit { counter, amount })
         };
         let Limits { reads_max, writes_max, write_bytes_max, .. } = self.limits;
         Ok(match cost {
-            Cost::Local | Cost::Read => (permit(&self.reads, 1, reads_max, Limit::Reads)?, None),
-            Cost::Write { bytes, .. } => (
+            RequestCost::Local | RequestCost::Read => {
+                (permit(&self.reads, 1, reads_max, Limit::Reads)?, None)
+            }
+            RequestCost::Write { bytes, .. } => (
                 permit(&self.writes, 1, writes_max, Limit::Writes)?,
                 Some(permit(&self.write_bytes, bytes, write_bytes_max, Limit::WriteBytes)?),
             ),
@@ -131,26 +137,26 @@ impl Admission {
     }
 
     /// Whether more than three quarters of the capacity for such requests is in use.
-    pub(crate) fn is_crowded(&self, cost: Cost) -> bool {
+    pub(crate) fn is_nearly_full(&self, cost: RequestCost) -> bool {
         let above =
             |counter: &AtomicUsize, max: usize| counter.load(Ordering::Relaxed) > max - max / 4;
         match cost {
-            Cost::Local | Cost::Read => above(&self.reads, self.limits.reads_max),
-            Cost::Write { .. } => {
+            RequestCost::Local | RequestCost::Read => above(&self.reads, self.limits.reads_max),
+            RequestCost::Write { .. } => {
                 above(&self.writes, self.limits.writes_max)
                     || above(&self.write_bytes, self.within_memory(self.limits.write_bytes_max))
             }
         }
     }
 
-    /// The bytes of all writes and answers under way.
+    /// The bytes of all writes and responses under way.
     pub(crate) fn bytes_in_use(&self) -> usize {
-        let counters = [&self.write_bytes, &self.answers_bytes, &self.sending_bytes];
+        let counters = [&self.write_bytes, &self.building_bytes, &self.sending_bytes];
         counters.iter().map(|bytes| bytes.load(Ordering::Relaxed)).sum()
     }
 
     /// Makes [`Self::within_memory`] follow the memory limit of the node.
-    pub(crate) fn fit_buffers(&self, memory_bytes_max: Option<u64>) {
+    pub(crate) fn set_memory_limit(&self, memory_bytes_max: Option<u64>) {
         let share = memory_bytes_max.and_then(|max| usize::try_from(max / BUFFER_SHARE).ok());
         self.buffer_bytes_max.store(share.unwrap_or(usize::MAX), Ordering::Relaxed);
     }
@@ -169,12 +175,12 @@ impl Admission {
     ) -> Result<(), DoorError> {
         if counter.fetch_add(amount, Ordering::Relaxed).saturating_add(amount) > max {
             counter.fetch_sub(amount, Ordering::Relaxed);
-            return Err(self.tally.refuse(limit));
+            return Err(self.stats.refuse(limit));
         }
         Ok(())
     }
 
-    /// Admits a watch; [`Admission::watch_ended`] releases it.
+    /// Admits a watch; [`InFlight::watch_ended`] releases it.
     pub(crate) fn watch_started(&self) -> Result<(), DoorError> {
         self.reserve(&self.watches, 1, self.limits.watches_max, Limit::Watches)
     }
@@ -183,7 +189,7 @@ impl Admission {
         self.watches.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Admits a reader of the history; [`Admission::history_ended`] releases it.
+    /// Admits a reader of the history; [`InFlight::history_ended`] releases it.
     pub(crate) fn history_started(&self) -> Result<(), DoorError> {
         self.reserve(&self.histories, 1, self.limits.histories_max, Limit::Histories)
     }
@@ -192,9 +198,9 @@ impl Admission {
         self.histories.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Starts to account for an answer that grows while it is built.
-    pub(crate) const fn answer(&self) -> AnswerRoom<'_> {
-        AnswerRoom { admission: self, bytes: 0 }
+    /// Starts to account for a response that grows while it is built.
+    pub(crate) const fn reserve_response(&self) -> ResponseReservation<'_> {
+        ResponseReservation { in_flight: self, bytes: 0 }
     }
 
     pub(crate) fn watches(&self) -> usize {
@@ -204,28 +210,28 @@ impl Admission {
 
 /// A share of a limit, released when dropped.
 #[derive(Debug)]
-pub(crate) struct Permit<'a> {
+pub(crate) struct InFlightPermit<'a> {
     counter: &'a AtomicUsize,
     amount: usize,
 }
 
 /// The permits of one request: for itself, and for its bytes.
-pub(crate) type Permits<'a> = (Permit<'a>, Option<Permit<'a>>);
+pub(crate) type InFlightPermits<'a> = (InFlightPermit<'a>, Option<InFlightPermit<'a>>);
 
-impl Drop for Permit<'_> {
+impl Drop for InFlightPermit<'_> {
     fn drop(&mut self) {
         self.counter.fetch_sub(self.amount, Ordering::Relaxed);
     }
 }
 
-/// The bytes of one answer, released when dropped.
+/// The bytes of one response, released when dropped.
 #[derive(Debug)]
-pub(crate) struct AnswerRoom<'a> {
-    admission: &'a Admission,
+pub(crate) struct ResponseReservation<'a> {
+    in_flight: &'a InFlight,
     bytes: usize,
 }
 
-impl AnswerRoom<'_> {
+impl ResponseReservation<'_> {
     /// The bytes accounted for so far.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
@@ -233,13 +239,13 @@ impl AnswerRoom<'_> {
 
     /// Adds `bytes`.
     pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), DoorError> {
-        let admission = self.admission;
-        let limit = admission.within_memory(admission.limits.answer_bytes_max);
+        let in_flight = self.in_flight;
+        let limit = in_flight.within_memory(in_flight.limits.response_bytes_max);
         if self.bytes + bytes > limit {
             return Err(DoorError::AnswerTooLarge { limit });
         }
-        let together = admission.within_memory(admission.limits.answers_bytes_max);
-        admission.reserve(&admission.answers_bytes, bytes, together, Limit::AnswerBytes)?;
+        let together = in_flight.within_memory(in_flight.limits.responses_bytes_max);
+        in_flight.reserve(&in_flight.building_bytes, bytes, together, Limit::ResponseBytes)?;
         self.bytes += bytes;
         Ok(())
     }
@@ -249,7 +255,7 @@ impl AnswerRoom<'_> {
         match self.bytes.checked_sub(bytes) {
             None => self.grow(bytes - self.bytes),
             Some(surplus) => {
-                self.admission.answers_bytes.fetch_sub(surplus, Ordering::Relaxed);
+                self.in_flight.building_bytes.fetch_sub(surplus, Ordering::Relaxed);
                 self.bytes = bytes;
                 Ok(())
             }
@@ -257,9 +263,9 @@ impl AnswerRoom<'_> {
     }
 }
 
-impl Drop for AnswerRoom<'_> {
+impl Drop for ResponseReservation<'_> {
     fn drop(&mut self) {
-        self.admission.answers_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.in_flight.building_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -267,13 +273,13 @@ impl Drop for AnswerRoom<'_> {
 /// own limit, because a client decides how long that takes. Released when dropped.
 #[derive(Debug)]
 pub(crate) struct SendingPermit {
-    admission: Arc<Admission>,
+    in_flight: Arc<InFlight>,
     bytes: usize,
 }
 
 impl SendingPermit {
-    pub(crate) fn new(admission: &Arc<Admission>) -> Self {
-        Self { admission: Arc::clone(admission), bytes: 0 }
+    pub(crate) fn new(in_flight: &Arc<InFlight>) -> Self {
+        Self { in_flight: Arc::clone(in_flight), bytes: 0 }
     }
 
     pub(crate) const fn bytes(&self) -> usize {
@@ -282,9 +288,9 @@ impl SendingPermit {
 
     /// Adds `bytes` if there is room for them.
     pub(crate) fn try_grow(&mut self, bytes: usize) -> bool {
-        let admission = &self.admission;
-        let max = admission.within_memory(admission.limits.answers_bytes_max);
-        let together = admission.sending_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        let in_flight = &self.in_flight;
+        let max = in_flight.within_memory(in_flight.limits.responses_bytes_max);
+        let together = in_flight.sending_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         self.bytes += bytes;
         let fits = together <= max || self.bytes <= SMALL_RESPONSE_BYTES;
         if !fits {
@@ -295,7 +301,7 @@ impl SendingPermit {
 
     pub(crate) fn release(&mut self, bytes: usize) {
         self.bytes -= bytes;
-        self.admission.sending_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.in_flight.sending_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 }
 
@@ -309,25 +315,25 @@ impl Drop for SendingPermit {
 mod tests {
     use super::*;
 
-    fn admission() -> Admission {
-        Admission::new(Limits {
+    fn in_flight() -> InFlight {
+        InFlight::new(Limits {
             reads_max: 1,
             writes_max: 2,
             write_bytes_max: 10,
             watches_max: 1,
-            answer_bytes_max: 8,
-            answers_bytes_max: 10,
+            response_bytes_max: 8,
+            responses_bytes_max: 10,
             ..Limits::default()
         })
     }
 
-    impl Admission {
-        fn read(&self) -> Result<Permits<'_>, DoorError> {
-            self.take(Cost::Read, false)
+    impl InFlight {
+        fn read(&self) -> Result<InFlightPermits<'_>, DoorError> {
+            self.take(RequestCost::Read, false)
         }
 
-        fn write(&self, bytes: usize) -> Result<Permits<'_>, DoorError> {
-            self.take(Cost::Write { bytes, grows: true }, false)
+        fn write(&self, bytes: usize) -> Result<InFlightPermits<'_>, DoorError> {
+            self.take(RequestCost::Write { bytes, grows: true }, false)
         }
     }
 
@@ -340,42 +346,42 @@ mod tests {
 
     #[test]
     fn each_kind_of_work_has_its_own_limit_and_releases_its_permits() {
-        let admission = admission();
-        let read = admission.read().expect("fits");
-        assert_eq!(overloaded(admission.read()), Some(Limit::Reads));
-        admission.write(1).expect("reads do not count");
+        let in_flight = in_flight();
+        let read = in_flight.read().expect("fits");
+        assert_eq!(overloaded(in_flight.read()), Some(Limit::Reads));
+        in_flight.write(1).expect("reads do not count");
         drop(read);
-        admission.read().expect("the place was given back");
+        in_flight.read().expect("the permit was released");
     }
 
     #[test]
     fn writes_are_bounded_by_number_and_by_bytes() {
-        let admission = admission();
-        let first = admission.write(6).expect("fits");
-        assert_eq!(overloaded(admission.write(5)), Some(Limit::WriteBytes));
-        let second = admission.write(4).expect("what was refused took nothing");
-        assert_eq!(overloaded(admission.write(0)), Some(Limit::Writes));
+        let in_flight = in_flight();
+        let first = in_flight.write(6).expect("fits");
+        assert_eq!(overloaded(in_flight.write(5)), Some(Limit::WriteBytes));
+        let second = in_flight.write(4).expect("what was refused took nothing");
+        assert_eq!(overloaded(in_flight.write(0)), Some(Limit::Writes));
         drop((first, second));
-        admission.write(10).expect("all places were given back");
+        in_flight.write(10).expect("all permits were released");
     }
 
     #[test]
-    fn a_watch_holds_its_place_until_it_ends() {
-        let admission = admission();
-        admission.watch_started().expect("fits");
-        assert_eq!(overloaded(admission.watch_started()), Some(Limit::Watches));
-        admission.watch_ended();
-        admission.watch_started().expect("the place was given back");
+    fn a_watch_holds_its_permit_until_it_ends() {
+        let in_flight = in_flight();
+        in_flight.watch_started().expect("fits");
+        assert_eq!(overloaded(in_flight.watch_started()), Some(Limit::Watches));
+        in_flight.watch_ended();
+        in_flight.watch_started().expect("the permit was released");
     }
 
     #[test]
-    fn an_answer_is_bounded_alone_and_together_with_others() {
-        let admission = admission();
-        let mut first = admission.answer();
+    fn a_response_is_bounded_alone_and_together_with_others() {
+        let in_flight = in_flight();
+        let mut first = in_flight.reserve_response();
         first.grow(8).expect("fits");
         assert_eq!(first.grow(1), Err(DoorError::AnswerTooLarge { limit: 8 }));
-        let mut second = admission.answer();
-        assert_eq!(overloaded(second.grow(3)), Some(Limit::AnswerBytes));
+        let mut second = in_flight.reserve_response();
+        assert_eq!(overloaded(second.grow(3)), Some(Limit::ResponseBytes));
         drop(first);
         second.grow(3).expect("the first gave its bytes back");
     }

@@ -15,9 +15,9 @@ pub struct Load {
     pub admitted: u64,
     /// Those of them that took the urgent lane.
     pub urgent: u64,
-    /// Linearizable reads that were answered from this node's copy instead.
+    /// Linearizable reads that were served from this node's copy instead.
     pub degraded: u64,
-    /// The memory account: the process, and the writes and answers under way.
+    /// The memory account: the process, and the writes and responses under way.
     pub memory_bytes: u64,
     /// Its limit, if one is set or the system reports one.
     pub memory_bytes_max: Option<u64>,
@@ -28,11 +28,11 @@ pub struct Load {
 /// The fair queue of one kind of request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Compartment {
-    /// The places that running requests hold.
+    /// The slots that running requests hold.
     pub running: u64,
-    /// The requests that wait for a place.
+    /// The requests that wait for a slot.
     pub waiting: u64,
-    /// The present number of places.
+    /// The present number of slots.
     pub places: u64,
     /// The clients whose requests run or wait.
     pub clients: u64,

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// How long the size must not have grown to count as settled.
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
 
-/// Growth by less than the limit divided by this is ignored.
+/// Growth by less than 1/400 of the limit is ignored.
 const NOISE: u64 = 400;
 
 /// The percentage of the limit that a settled size counts as: below the first threshold.
@@ -24,15 +24,15 @@ const STORE_OVERHEAD: u64 = 2;
 
 /// One measurement, in bytes.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Sizes {
+pub(crate) struct MemorySample {
     pub(crate) resident: u64,
     pub(crate) stored: u64,
 }
 
-/// See the module comment.
+/// The estimate of the memory in use, corrected for what the allocator keeps.
 #[derive(Debug, Default)]
 pub(super) struct MemoryGauge {
-    last: Sizes,
+    last: MemorySample,
     /// Freed by the store, and still resident.
     reusable: u64,
     /// The lowest resident size since it last grew, and the time of that growth.
@@ -42,7 +42,7 @@ pub(super) struct MemoryGauge {
 }
 
 impl MemoryGauge {
-    pub(super) fn measure(&mut self, sizes: Sizes, limit: Option<u64>, now: Duration) {
+    pub(super) fn measure(&mut self, sizes: MemorySample, limit: Option<u64>, now: Duration) {
         // A process that shrinks has returned free memory, and one that grows had none to reuse.
         let spent = sizes.stored + sizes.resident.abs_diff(self.last.resident);
         self.reusable = (self.reusable + self.last.stored).saturating_sub(spent);
@@ -74,7 +74,7 @@ mod tests {
     fn assert_estimates(steps: &[(u64, u64, u64, u64)]) {
         let (mut gauge, limit) = (MemoryGauge::default(), Some(1_000));
         for &(second, resident, stored, expected) in steps {
-            gauge.measure(Sizes { resident, stored }, limit, Duration::from_secs(second));
+            gauge.measure(MemorySample { resident, stored }, limit, Duration::from_secs(second));
             assert_eq!(gauge.used(limit), expected, "at {second} s");
         }
     }

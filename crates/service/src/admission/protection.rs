@@ -1,7 +1,7 @@
 //! The settings of a node's protection, read from and written as text.
 //!
 //! Configuration, command line and API all pass `key = value` pairs to [`Protection::set`], so they
-//! accept the same settings and give the same errors. `entrance` enforces them.
+//! accept the same settings and give the same errors. `admission` enforces them.
 
 use std::{collections::BTreeMap, num::NonZeroU32, ops::RangeInclusive};
 
@@ -11,7 +11,7 @@ use mainstay_resilience::{
     rollout::{Action, Step},
 };
 
-use crate::context::Listener;
+use crate::context::ClientApi;
 
 const CONCURRENCY_DEFAULT: u32 = 4_096;
 
@@ -28,7 +28,7 @@ const KEY_BYTES_MAX: usize = 512;
 
 /// A protection that is rolled out by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pattern {
+pub(crate) enum Mechanism {
     Rates,
     Fairness,
     Memory,
@@ -36,8 +36,8 @@ pub(crate) enum Pattern {
     Fallback,
 }
 
-/// The names of the patterns, in the order of [`Pattern`].
-const PATTERNS: [&str; 5] = ["rates", "fairness", "memory", "lanes", "fallback"];
+/// The names of the patterns, in the order of [`Mechanism`].
+const MECHANISMS: [&str; 5] = ["rates", "fairness", "memory", "lanes", "fallback"];
 
 /// The limits that an operator sets for one node; `docs/protection.md` lists the keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub struct Protection {
     client_concurrency: Option<u32>,
     /// `None` for the limit of the container or machine.
     pub(crate) memory_bytes: Option<u64>,
-    rollouts: [Rollout; PATTERNS.len()],
+    rollouts: [Rollout; MECHANISMS.len()],
 }
 
 /// Requests per second; `None` for no limit.
@@ -68,7 +68,7 @@ pub enum ProtectionError {
         "there is no setting protection.{key}; the keys are node_rate, client_rate, user_rate.NAME, \
          prefix_rate.PREFIX, concurrency, client_concurrency, memory_bytes, and rollout.PATTERN or \
          rollout.PATTERN.native|etcd for the patterns {}",
-        PATTERNS.join(", ")
+        MECHANISMS.join(", ")
     )]
     Unknown {
         /// The key.
@@ -113,7 +113,7 @@ impl Default for Protection {
             concurrency: CONCURRENCY_DEFAULT,
             client_concurrency: None,
             memory_bytes: None,
-            rollouts: PATTERNS.map(|_pattern| Rollout::new(Step::Percent(100))),
+            rollouts: MECHANISMS.map(|_mechanism| Rollout::new(Step::Percent(100))),
         }
     }
 }
@@ -139,12 +139,12 @@ impl Protection {
             ("memory_bytes", None) => self.memory_bytes = given.bytes()?,
             ("rollout", Some(rest)) => {
                 let mut parts = rest.splitn(2, '.');
-                let (pattern, listener) = (parts.next(), parts.next());
-                let at = PATTERNS.iter().position(|name| Some(*name) == pattern);
+                let (mechanism, listener) = (parts.next(), parts.next());
+                let at = MECHANISMS.iter().position(|name| Some(*name) == mechanism);
                 let rollout = &mut self.rollouts[at.ok_or_else(unknown)?];
                 match listener {
                     None => rollout.step = given.step()?.unwrap_or(Step::Percent(100)),
-                    Some(name) if Listener::NAMES.contains(&name) => {
+                    Some(name) if ClientApi::NAMES.contains(&name) => {
                         put(&mut rollout.listeners, name, given.step()?);
                     }
                     Some(_other) => return Err(unknown()),
@@ -165,10 +165,10 @@ impl Protection {
         entries
             .insert("client_concurrency".to_owned(), text_or(self.client_concurrency, "default"));
         entries.insert("memory_bytes".to_owned(), text_or(self.memory_bytes, "default"));
-        for (pattern, rollout) in PATTERNS.iter().zip(&self.rollouts) {
-            entries.insert(format!("rollout.{pattern}"), step_text(rollout.step));
+        for (mechanism, rollout) in MECHANISMS.iter().zip(&self.rollouts) {
+            entries.insert(format!("rollout.{mechanism}"), step_text(rollout.step));
             for (listener, step) in &rollout.listeners {
-                entries.insert(format!("rollout.{pattern}.{listener}"), step_text(*step));
+                entries.insert(format!("rollout.{mechanism}.{listener}"), step_text(*step));
             }
         }
         entries
@@ -198,21 +198,21 @@ impl Protection {
         }
     }
 
-    /// The places that one client may hold: all, unless a share is set. A share applies even while
+    /// The slots that one client may hold: all, unless a share is set. A share applies even while
     /// no other client is active, because the client also competes with those of other nodes, which
     /// this node does not see.
     pub(crate) fn share(&self) -> u32 {
         self.client_concurrency.unwrap_or(self.concurrency)
     }
 
-    /// What `pattern` does for a request of `client` at `listener`.
-    pub(crate) fn action(&self, pattern: Pattern, listener: Listener, client: u64) -> Action {
-        self.rollouts[pattern as usize].action(Listener::NAMES[listener as usize], client)
+    /// What `mechanism` does for a request of `client` at `listener`.
+    pub(crate) fn action(&self, mechanism: Mechanism, listener: ClientApi, client: u64) -> Action {
+        self.rollouts[mechanism as usize].action(ClientApi::NAMES[listener as usize], client)
     }
 
-    /// Whether `pattern` is enforced for every request.
-    pub(crate) fn is_on(&self, pattern: Pattern) -> bool {
-        let Rollout { step, listeners } = &self.rollouts[pattern as usize];
+    /// Whether `mechanism` is enforced for every request.
+    pub(crate) fn is_on(&self, mechanism: Mechanism) -> bool {
+        let Rollout { step, listeners } = &self.rollouts[mechanism as usize];
         listeners.values().chain([step]).all(|step| *step == Step::Percent(100))
     }
 }
@@ -244,7 +244,7 @@ impl Given<'_> {
 
     fn concurrency(&self) -> Result<Option<u32>, ProtectionError> {
         self.parse("1 to 16384 requests", |text| {
-            text.parse().ok().filter(|places| CONCURRENCIES.contains(places))
+            text.parse().ok().filter(|slots| CONCURRENCIES.contains(slots))
         })
     }
 

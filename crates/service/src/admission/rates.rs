@@ -6,10 +6,10 @@
 use std::{collections::BTreeMap, num::NonZeroU32, sync::Arc, time::Duration};
 
 use mainstay_kv::{Command, Operation, Txn};
-use mainstay_resilience::{Priority as Room, TokenBucket};
+use mainstay_resilience::{Priority as BucketPriority, TokenBucket};
 
 use crate::{
-    admission::{Request, protection::RateSettings},
+    admission::{AdmissionRequest, protection::RateSettings},
     auth::rules::Access,
     context::Priority,
     error::limit::{Limit, RETRY_AFTER},
@@ -22,7 +22,7 @@ const CLIENTS_MAX: usize = 65_536;
 const FURTHER_CLIENTS: u64 = 0;
 
 #[derive(Debug, Default)]
-pub(super) struct Rates {
+pub(super) struct RateLimiter {
     client_rate: Option<NonZeroU32>,
     clients: BTreeMap<u64, TokenBucket>,
     users: BTreeMap<Arc<str>, Option<TokenBucket>>,
@@ -42,7 +42,7 @@ pub(super) struct Throttled {
     pub(super) is_reserved: bool,
 }
 
-impl Rates {
+impl RateLimiter {
     /// `None` if no rate is limited.
     pub(super) fn new(settings: &RateSettings) -> Option<Self> {
         let named = |(name, rate): (&String, &Option<_>)| (Arc::from(&**name), rate.map(bucket));
@@ -56,13 +56,13 @@ impl Rates {
         })
     }
 
-    /// Charges a request that can wait for `patience`. Returns the bucket that refuses it, or else
+    /// Charges a request that can wait for `wait_max`. Returns the bucket that refuses it, or else
     /// the one that delays it the longest.
     pub(super) fn charge(
         &mut self,
-        request: &Request<'_>,
+        request: &AdmissionRequest<'_>,
         now: Duration,
-        patience: Duration,
+        wait_max: Duration,
     ) -> Option<Throttled> {
         let own = match request.user.and_then(|user| self.users.get_key_value(user)) {
             Some((user, own)) => own.as_ref().map(|own| (Limit::UserRate, Some(user), own)),
@@ -80,10 +80,11 @@ impl Rates {
         for (limit, of, bucket) in own.into_iter().chain(prefixes).chain(node) {
             let is_shed_first =
                 limit == Limit::NodeRate && request.context.priority == Priority::Scan;
-            let room = if is_shed_first { Room::Low } else { Room::Critical };
+            let priority =
+                if is_shed_first { BucketPriority::Low } else { BucketPriority::Critical };
             let throttled =
                 |wait, is_reserved| Some(Throttled { limit, of: of.cloned(), wait, is_reserved });
-            match bucket.reserve(room, 1, now, patience) {
+            match bucket.reserve(priority, 1, now, wait_max) {
                 Ok(wait) if wait <= longest.as_ref().map_or(Duration::ZERO, |one| one.wait) => {}
                 Ok(wait) => longest = throttled(wait, true),
                 Err(exceeded) => {

@@ -1,9 +1,9 @@
-//! What the entrance knows about a request: who sends it, and what it costs.
+//! What admission control knows about a request: who sends it, and what it costs.
 
 use std::net::IpAddr;
 
 use crate::{
-    admission::cost::Cost,
+    admission::cost::RequestCost,
     auth::{authorizer::Caller, rules::Access},
     context::{Priority, RequestContext},
 };
@@ -11,24 +11,24 @@ use crate::{
 /// The largest urgent write. A larger one, such as a step of an import, would hold the others up.
 const URGENT_BYTES_MAX: usize = 64 * 1024;
 
-/// A request at the entrance.
+/// A request as admission control sees it.
 #[derive(Debug)]
-pub(crate) struct Request<'a> {
+pub(crate) struct AdmissionRequest<'a> {
     pub(super) context: &'a RequestContext,
     pub(super) access: Access<'a>,
-    pub(super) cost: Cost,
+    pub(super) cost: RequestCost,
     /// The verified user. A name that is merely claimed must not spend that user's rate.
     pub(super) user: Option<&'a str>,
     /// A hash of the user, or else of the address without its port; the same on every node.
     pub(super) client: u64,
 }
 
-impl<'a> Request<'a> {
+impl<'a> AdmissionRequest<'a> {
     pub(crate) fn new(
         context: &'a RequestContext,
         caller: Option<&'a Caller>,
         access: Access<'a>,
-        cost: Cost,
+        cost: RequestCost,
     ) -> Self {
         let user = match caller {
             Some(Caller::User(rights)) => Some(rights.user.as_str()),
@@ -51,7 +51,7 @@ impl<'a> Request<'a> {
     /// do not grow the store, since they may free memory.
     pub(super) fn shed_from(&self) -> Option<u64> {
         match (self.context.priority, self.cost) {
-            (_, Cost::Write { grows: false, .. }) => None,
+            (_, RequestCost::Write { grows: false, .. }) => None,
             (Priority::Scan, _) => Some(85),
             _ => Some(95),
         }

@@ -28,13 +28,13 @@ pub struct LimitCounts {
 
 /// Counts what the limits do.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct LimitStats {
     refused: [AtomicU64; LIMITS.len()],
     observed: [AtomicU64; LIMITS.len()],
     delayed: [AtomicU64; LIMITS.len()],
 }
 
-impl Tally {
+impl LimitStats {
     /// Counts a refusal and returns its error.
     pub(crate) fn refuse(&self, limit: Limit) -> DoorError {
         self.refuse_for(limit, None, RETRY_AFTER)

@@ -1,4 +1,4 @@
-//! Tests of the entrance, on a paused clock and without a cluster.
+//! Tests of admission control, on a paused clock and without a cluster.
 
 use std::net::SocketAddr;
 
@@ -7,63 +7,65 @@ use mainstay_kv::KeyRange;
 use mainstay_world::Buggify;
 
 use crate::{
-    Access, Identity, Limits, Listener, Priority, RequestContext,
+    Access, ClientApi, Identity, Limits, Priority, RequestContext,
     admission::{protection::tests::protection, *},
 };
 
-const PUT: Cost = Cost::Write { bytes: 10, grows: true };
+const PUT: RequestCost = RequestCost::Write { bytes: 10, grows: true };
 const TIMEOUT: Duration = Duration::from_secs(4);
 const MIB: u64 = 1 << 20;
 
 #[derive(Clone, Copy)]
-struct Asked {
+struct TestRequest {
     host: u8,
     user: Option<&'static str>,
     key: &'static str,
     priority: Priority,
-    listener: Listener,
-    cost: Cost,
+    listener: ClientApi,
+    cost: RequestCost,
 }
 
-const WRITE: Asked = Asked {
+const WRITE: TestRequest = TestRequest {
     host: 1,
     user: None,
     key: "k",
     priority: Priority::Write,
-    listener: Listener::Native,
+    listener: ClientApi::Native,
     cost: PUT,
 };
-/// It takes more than 256 places.
-const LARGE: Asked = Asked { cost: Cost::Write { bytes: 1 << 20, grows: true }, ..WRITE };
-const OTHER: Asked = Asked { host: 2, ..WRITE };
-const URGENT: Asked = Asked { priority: Priority::Urgent, ..WRITE };
-const READ: Asked = Asked { priority: Priority::Read, cost: Cost::Read, ..WRITE };
-const SCAN: Asked = Asked { priority: Priority::Scan, ..READ };
+/// It takes more than 256 slots.
+const LARGE: TestRequest =
+    TestRequest { cost: RequestCost::Write { bytes: 1 << 20, grows: true }, ..WRITE };
+const OTHER: TestRequest = TestRequest { host: 2, ..WRITE };
+const URGENT: TestRequest = TestRequest { priority: Priority::Urgent, ..WRITE };
+const READ: TestRequest =
+    TestRequest { priority: Priority::Read, cost: RequestCost::Read, ..WRITE };
+const SCAN: TestRequest = TestRequest { priority: Priority::Scan, ..READ };
 
-fn entrance(settings: &str) -> Entrance {
-    let admission = Admission::new(Limits { writes_max: 8, ..Limits::default() });
-    let entrance = Entrance::new(Arc::new(admission), Sabotage(Buggify::none()));
-    entrance.protect(protection(settings).expect("are valid"));
-    entrance
+fn admission(settings: &str) -> AdmissionController {
+    let in_flight = InFlight::new(Limits { writes_max: 8, ..Limits::default() });
+    let admission = AdmissionController::new(Arc::new(in_flight), Sabotage(Buggify::none()));
+    admission.protect(protection(settings).expect("are valid"));
+    admission
 }
 
-impl Entrance {
-    async fn ask(&self, asked: Asked) -> Result<Pass<'_>, DoorError> {
+impl AdmissionController {
+    async fn request_permit(&self, spec: TestRequest) -> Result<AdmissionPermit<'_>, DoorError> {
         let (client, deadline) =
-            (SocketAddr::from(([127, 0, 0, asked.host], 1)), Instant::now() + TIMEOUT);
-        let mut context =
-            RequestContext::new(Identity::Anonymous, client, deadline, asked.priority);
-        context.listener = asked.listener;
-        let caller = asked.user.map(|user| Caller::for_tests(user, 2));
-        let range = KeyRange::key(Bytes::from(asked.key));
-        let request = Request::new(&context, caller.as_ref(), Access::Read(&range), asked.cost);
-        let mut pass = self.pass(&request);
-        self.admit(&request, &mut pass).await.map(|()| pass)
+            (SocketAddr::from(([127, 0, 0, spec.host], 1)), Instant::now() + TIMEOUT);
+        let mut context = RequestContext::new(Identity::Anonymous, client, deadline, spec.priority);
+        context.listener = spec.listener;
+        let caller = spec.user.map(|user| Caller::for_tests(user, 2));
+        let range = KeyRange::key(Bytes::from(spec.key));
+        let request =
+            AdmissionRequest::new(&context, caller.as_ref(), Access::Read(&range), spec.cost);
+        let mut permit = self.permit(&request);
+        self.admit(&request, &mut permit).await.map(|()| permit)
     }
 
     /// The limit that refuses the request.
-    async fn refusal(&self, asked: Asked) -> Option<Limit> {
-        match self.ask(asked).await.err()? {
+    async fn refusal(&self, spec: TestRequest) -> Option<Limit> {
+        match self.request_permit(spec).await.err()? {
             DoorError::Overloaded { limit, .. } => Some(limit),
             other => panic!("{other}"),
         }
@@ -71,165 +73,169 @@ impl Entrance {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_waits_for_half_of_its_timeout_and_leaks_no_place() {
-    let (entrance, began) = (entrance("concurrency=1"), Instant::now());
-    let running = entrance.ask(WRITE).await.expect("has room");
-    assert_eq!(entrance.refusal(OTHER).await, Some(Limit::Concurrency));
+async fn a_request_waits_for_half_of_its_timeout_and_leaks_no_slot() {
+    let (admission, began) = (admission("concurrency=1"), Instant::now());
+    let running = admission.request_permit(WRITE).await.expect("has room");
+    assert_eq!(admission.refusal(OTHER).await, Some(Limit::Concurrency));
     assert_eq!(began.elapsed(), TIMEOUT / 2);
-    world::timeout(TIMEOUT / 4, entrance.ask(OTHER)).await.expect_err("the client goes away");
-    let (next, ()) = tokio::join!(entrance.refusal(OTHER), async { drop(running) });
+    world::timeout(TIMEOUT / 4, admission.request_permit(OTHER))
+        .await
+        .expect_err("the client goes away");
+    let (next, ()) = tokio::join!(admission.refusal(OTHER), async { drop(running) });
     assert_eq!(next, None);
-    assert_eq!(entrance.load().writes, Compartment { places: 1, ..Compartment::default() });
+    assert_eq!(admission.load().writes, Compartment { places: 1, ..Compartment::default() });
 }
 
 #[tokio::test(start_paused = true)]
 async fn urgent_writes_and_reads_pass_writes_that_fill_every_limit() {
-    let entrance = entrance("concurrency=8 node_rate=9");
+    let admission = admission("concurrency=8 node_rate=9");
     let mut running = Vec::new();
     for _write in 0..8 {
-        running.push(entrance.ask(WRITE).await.expect("has room"));
+        running.push(admission.request_permit(WRITE).await.expect("has room"));
     }
-    assert_eq!(entrance.refusal(WRITE).await, Some(Limit::Writes));
-    assert_eq!(entrance.refusal(READ).await, None);
-    assert!(entrance.ask(URGENT).await.expect("has a reserve").is_urgent);
-    let import = Asked { cost: Cost::Write { bytes: 1 << 20, grows: true }, ..URGENT };
-    assert_eq!(entrance.refusal(import).await, Some(Limit::Writes));
-    entrance.protect(protection("rollout.lanes=off").expect("is valid"));
-    assert_eq!(entrance.refusal(URGENT).await, Some(Limit::Writes));
+    assert_eq!(admission.refusal(WRITE).await, Some(Limit::Writes));
+    assert_eq!(admission.refusal(READ).await, None);
+    assert!(admission.request_permit(URGENT).await.expect("has a reserve").is_urgent);
+    let import = TestRequest { cost: RequestCost::Write { bytes: 1 << 20, grows: true }, ..URGENT };
+    assert_eq!(admission.refusal(import).await, Some(Limit::Writes));
+    admission.protect(protection("rollout.lanes=off").expect("is valid"));
+    assert_eq!(admission.refusal(URGENT).await, Some(Limit::Writes));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_client_is_held_to_a_share_only_if_one_is_set() {
-    let entrance = entrance("");
-    let _running = entrance.ask(LARGE).await.expect("has room");
-    assert_eq!(entrance.refusal(OTHER).await, None);
-    entrance.upkeep(Sizes::default(), None);
-    assert_eq!(entrance.refusal(WRITE).await, None);
-    entrance.protect(protection("client_concurrency=256").expect("is valid"));
-    assert_eq!(entrance.refusal(WRITE).await, Some(Limit::ClientConcurrency));
-    assert_eq!(entrance.refusal(OTHER).await, None);
+    let admission = admission("");
+    let _running = admission.request_permit(LARGE).await.expect("has room");
+    assert_eq!(admission.refusal(OTHER).await, None);
+    admission.record_load(MemorySample::default(), None);
+    assert_eq!(admission.refusal(WRITE).await, None);
+    admission.protect(protection("client_concurrency=256").expect("is valid"));
+    assert_eq!(admission.refusal(WRITE).await, Some(Limit::ClientConcurrency));
+    assert_eq!(admission.refusal(OTHER).await, None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_client_cannot_fill_the_wait_queue() {
-    let entrance = Arc::new(entrance("concurrency=1"));
-    let running = entrance.ask(WRITE).await.expect("has room");
+    let admission = Arc::new(admission("concurrency=1"));
+    let running = admission.request_permit(WRITE).await.expect("has room");
     for _write in 0..20 {
-        let entrance = Arc::clone(&entrance);
-        world::spawn(async move { entrance.refusal(WRITE).await });
+        let admission = Arc::clone(&admission);
+        world::spawn(async move { admission.refusal(WRITE).await });
     }
     world::sleep(TIMEOUT / 4).await;
-    assert_eq!(entrance.load().writes.waiting, 5);
-    assert_eq!(tokio::join!(entrance.refusal(OTHER), async { drop(running) }).0, None);
+    assert_eq!(admission.load().writes.waiting, 5);
+    assert_eq!(tokio::join!(admission.refusal(OTHER), async { drop(running) }).0, None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_client_slightly_above_its_rate_is_slowed_down_to_it() {
-    let (entrance, began) = (entrance("client_rate=100"), Instant::now());
+    let (admission, began) = (admission("client_rate=100"), Instant::now());
     for _request in 0..300 {
-        assert_eq!(entrance.refusal(WRITE).await, None);
+        assert_eq!(admission.refusal(WRITE).await, None);
     }
     assert_eq!(began.elapsed(), Duration::from_secs(2));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_retries_at_once_gets_its_refusals_slowly() {
-    let (entrance, began) = (entrance("client_rate=1"), Instant::now());
+    let (admission, began) = (admission("client_rate=1"), Instant::now());
     for _request in 0..600 {
-        entrance.refusal(WRITE).await;
+        admission.refusal(WRITE).await;
     }
     assert!(began.elapsed() >= Duration::from_millis(1_950), "{:?}", began.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
 async fn each_rate_refuses_its_own_requests_and_names_its_setting() {
-    let (ann, root) = (Asked { user: Some("ann"), ..WRITE }, Asked { user: Some("root"), ..WRITE });
+    let (ann, root) =
+        (TestRequest { user: Some("ann"), ..WRITE }, TestRequest { user: Some("root"), ..WRITE });
     for (key, limited, spared) in [
         ("client_rate", WRITE, OTHER),
         ("client_rate", ann, root),
         ("user_rate.ann", ann, WRITE),
-        ("prefix_rate.jobs/", Asked { key: "jobs/1", ..WRITE }, WRITE),
+        ("prefix_rate.jobs/", TestRequest { key: "jobs/1", ..WRITE }, WRITE),
         ("node_rate", WRITE, URGENT),
     ] {
-        let entrance = entrance(&format!("{key}=1 user_rate.root=off"));
-        assert_eq!(entrance.refusal(limited).await, None);
-        let refusal = entrance.ask(limited).await.expect_err(key).to_string();
+        let admission = admission(&format!("{key}=1 user_rate.root=off"));
+        assert_eq!(admission.refusal(limited).await, None);
+        let refusal = admission.request_permit(limited).await.expect_err(key).to_string();
         let end = format!("protection.{key}); nothing was done: retry after 1000 ms");
         assert!(refusal.ends_with(&end), "{refusal}");
-        assert_eq!(entrance.refusal(spared).await, None, "{key}");
+        assert_eq!(admission.refusal(spared).await, None, "{key}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn scans_are_shed_first_and_writes_that_free_memory_never() {
-    let entrance = entrance("memory_bytes=100MiB");
-    let delete = Asked { cost: Cost::Write { bytes: 0, grows: false }, ..WRITE };
-    let large = Asked { cost: Cost::Write { bytes: 8 << 20, grows: true }, ..WRITE };
+    let admission = admission("memory_bytes=100MiB");
+    let delete = TestRequest { cost: RequestCost::Write { bytes: 0, grows: false }, ..WRITE };
+    let large = TestRequest { cost: RequestCost::Write { bytes: 8 << 20, grows: true }, ..WRITE };
     for (used_mib, shed) in [(84, 0), (86, 1), (90, 2), (96, 4), (200, 4), (50, 0)] {
-        entrance.upkeep(Sizes { resident: used_mib * MIB, stored: 0 }, None);
-        for (at, asked) in [SCAN, large, READ, WRITE, delete, URGENT].into_iter().enumerate() {
+        admission.record_load(MemorySample { resident: used_mib * MIB, stored: 0 }, None);
+        for (at, spec) in [SCAN, large, READ, WRITE, delete, URGENT].into_iter().enumerate() {
             let expected = (at < shed).then_some(Limit::Memory);
-            assert_eq!(entrance.refusal(asked).await, expected, "{used_mib} MiB, request {at}");
+            assert_eq!(admission.refusal(spec).await, expected, "{used_mib} MiB, request {at}");
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_rollout_enforces_for_some_clients_and_listeners_and_counts_the_others() {
-    let entrance = entrance("memory_bytes=1MiB rollout.memory=25% rollout.memory.etcd=off");
-    entrance.upkeep(Sizes { resident: MIB, stored: 0 }, None);
+    let admission = admission("memory_bytes=1MiB rollout.memory=25% rollout.memory.etcd=off");
+    admission.record_load(MemorySample { resident: MIB, stored: 0 }, None);
     for host in 0..200 {
-        let etcd = Asked { host, listener: Listener::Etcd, ..WRITE };
-        assert_eq!(entrance.refusal(etcd).await, None);
-        entrance.refusal(Asked { host, ..WRITE }).await;
+        let etcd = TestRequest { host, listener: ClientApi::Etcd, ..WRITE };
+        assert_eq!(admission.refusal(etcd).await, None);
+        admission.refusal(TestRequest { host, ..WRITE }).await;
     }
-    let counts = entrance.load().limits[Limit::Memory as usize];
+    let counts = admission.load().limits[Limit::Memory as usize];
     assert!((35..=65).contains(&counts.refused), "{counts:?}");
     assert_eq!(counts.refused + counts.observed, 200);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_standing_queue_of_proposals_lowers_the_places_for_writes_until_it_is_gone() {
-    let entrance = entrance("");
+async fn a_standing_queue_of_proposals_lowers_the_slots_for_writes_until_it_is_gone() {
+    let admission = admission("");
     for (delay, places) in [(Some(2 * QUEUE_DELAY_TARGET), 256), (None, 4_096)] {
-        for _upkeep in 0..70 {
+        for _sample in 0..70 {
             world::sleep(Duration::from_millis(100)).await;
-            entrance.upkeep(Sizes::default(), delay);
+            admission.record_load(MemorySample::default(), delay);
         }
-        assert_eq!(entrance.load().writes.places, places);
+        assert_eq!(admission.load().writes.places, places);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_busy_client_is_not_delayed_however_slow_light_clients_become() {
-    let entrance = entrance("");
+    let admission = admission("");
     for (writes, read_ms) in [(0, 1)].into_iter().chain([(200, 10); 10]) {
         for host in 2..14 {
-            let _running = entrance.ask(Asked { host, ..READ }).await.expect("has room");
+            let _running =
+                admission.request_permit(TestRequest { host, ..READ }).await.expect("has room");
             world::sleep(Duration::from_millis(read_ms)).await;
         }
         for _write in 0..writes {
-            let _running = entrance.ask(LARGE).await.expect("has room");
-            assert_eq!(entrance.refusal(WRITE).await, None);
+            let _running = admission.request_permit(LARGE).await.expect("has room");
+            assert_eq!(admission.refusal(WRITE).await, None);
         }
-        entrance.upkeep(Sizes::default(), None);
+        admission.record_load(MemorySample::default(), None);
     }
-    assert!(entrance.load().limits.iter().all(|counts| counts.delayed == 0));
+    assert!(admission.load().limits.iter().all(|counts| counts.delayed == 0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_light_client_beside_a_saturating_one_is_never_refused_and_waits_less() {
     const COMMIT: Duration = Duration::from_millis(10);
-    let entrance = Arc::new(entrance("concurrency=2"));
+    let admission = Arc::new(admission("concurrency=2"));
     let end = Instant::now() + 200 * COMMIT;
     // Returns the longest wait of the requests that were admitted, and the number of refusals.
-    let connection = |asked| {
-        let entrance = Arc::clone(&entrance);
+    let connection = |spec| {
+        let admission = Arc::clone(&admission);
         world::spawn(async move {
             let (mut longest, mut refused) = (Duration::ZERO, 0);
             while Instant::now() < end {
                 let began = Instant::now();
-                let running = entrance.ask(asked).await;
+                let running = admission.request_permit(spec).await;
                 match running {
                     Ok(_) => longest = longest.max(began.elapsed()),
                     Err(_) => refused += 1,

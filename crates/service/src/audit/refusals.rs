@@ -75,20 +75,20 @@ impl RefusalQuery {
 }
 
 /// Records refused requests at a limited rate.
-pub(crate) struct Audit {
-    pace: Mutex<Pace>,
+pub(crate) struct RefusalLog {
+    window: Mutex<RateWindow>,
 }
 
-struct Pace {
+struct RateWindow {
     second_began: Instant,
     written: u32,
     skipped: u64,
 }
 
-impl Audit {
+impl RefusalLog {
     pub(crate) fn new() -> Self {
-        let pace = Pace { second_began: Instant::now(), written: 0, skipped: 0 };
-        Self { pace: Mutex::new(pace) }
+        let window = RateWindow { second_began: Instant::now(), written: 0, skipped: 0 };
+        Self { window: Mutex::new(window) }
     }
 
     /// Records that `operation` was refused.
@@ -122,18 +122,18 @@ impl Audit {
 
     /// The number of refusals skipped since the last record, or `None` if this one is skipped, too.
     fn admit(&self) -> Option<u64> {
-        let mut pace = self.pace.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
-        if now.since(pace.second_began).as_secs() >= 1 {
-            pace.second_began = now;
-            pace.written = 0;
+        if now.since(window.second_began).as_secs() >= 1 {
+            window.second_began = now;
+            window.written = 0;
         }
-        if pace.written >= REFUSED_PER_SECOND {
-            pace.skipped += 1;
+        if window.written >= REFUSED_PER_SECOND {
+            window.skipped += 1;
             return None;
         }
-        pace.written += 1;
-        Some(std::mem::take(&mut pace.skipped))
+        window.written += 1;
+        Some(std::mem::take(&mut window.skipped))
     }
 }
 
@@ -180,7 +180,7 @@ mod tests {
     async fn a_long_name_or_reason_is_cut_and_stays_on_one_line() {
         let (history, text) = (MemoryHistory::default(), "ä\n".repeat(100_000));
         let client = SocketAddr::from(([127, 0, 0, 1], 2379));
-        Audit::new().refused(&history, "log_in", || text.clone(), client, [0; 16], &text);
+        RefusalLog::new().refused(&history, "log_in", || text.clone(), client, [0; 16], &text);
         let RefusedRequest { principal, why, .. } = records(&history).remove(0);
         assert_eq!(principal, "ä\\n".repeat(NAME_LEN_MAX / 4) + "...");
         assert_eq!(why, "ä\\n".repeat(TEXT_BYTES_MAX / 4) + "...");
@@ -188,7 +188,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_flood_is_written_slowly_and_counted() {
-        let (audit, history) = (Audit::new(), MemoryHistory::default());
+        let (audit, history) = (RefusalLog::new(), MemoryHistory::default());
         let client = SocketAddr::from(([127, 0, 0, 1], 2379));
         let refuse = || {
             audit.refused(

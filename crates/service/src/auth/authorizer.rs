@@ -26,9 +26,9 @@ use tokio::sync::watch;
 
 use crate::{
     auth::{
-        passwords::{Attempt, Passwords},
-        rules::{Access, Denied, Leases, Rights},
-        tokens::{Claims, Renewals, TokenId, TokenPolicy},
+        passwords::{PasswordAttempt, PasswordChecker},
+        rules::{Access, Denied, LeaseKeys, UserRights},
+        tokens::{Claims, TokenId, TokenPolicy, TokenRenewals},
     },
     context::{Identity, RequestContext},
     error::DoorError,
@@ -49,17 +49,17 @@ const SIGNATURES_MAX: usize = 1_024;
 const CUT_OFF_AFTER: Duration = Duration::from_secs(60);
 
 /// How often the node checks whether it is cut off.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The permissions as this node knows them.
-pub(crate) struct Permissions {
+pub(crate) struct Authorizer {
     consensus: Consensus,
     sabotage: Sabotage,
-    known: RwLock<Arc<Known>>,
-    pub(crate) passwords: Passwords,
+    cache: RwLock<Arc<AuthCache>>,
+    pub(crate) passwords: PasswordChecker,
     pub(crate) policy: OnceLock<TokenPolicy>,
-    /// Unlike [`Known`], they outlast changes of permissions.
-    renewals: Mutex<Renewals>,
+    /// Unlike [`AuthCache`], they outlast changes of permissions.
+    renewals: Mutex<TokenRenewals>,
     /// Whether clients without a user may call etcd's `MemberList`.
     pub(crate) is_member_list_public: AtomicBool,
     /// Signs JWTs: with RSA that takes milliseconds.
@@ -70,9 +70,9 @@ pub(crate) struct Permissions {
 
 /// The cache of rights and verified tokens for one auth revision.
 #[derive(Default)]
-struct Known {
+struct AuthCache {
     auth: Arc<Auth>,
-    users: RwLock<BTreeMap<String, Arc<Rights>>>,
+    users: RwLock<BTreeMap<String, Arc<UserRights>>>,
     tokens: RwLock<BTreeMap<TokenId, VerifiedToken>>,
 }
 
@@ -81,7 +81,7 @@ struct VerifiedToken {
     token: Bytes,
     /// When the token expires or is due for renewal.
     until_ms: u64,
-    rights: Arc<Rights>,
+    rights: Arc<UserRights>,
 }
 
 /// Who makes a request.
@@ -90,7 +90,7 @@ pub(crate) enum Caller {
     /// Anybody, while authentication is disabled.
     Anybody,
     /// A verified user.
-    User(Arc<Rights>),
+    User(Arc<UserRights>),
 }
 
 impl Caller {
@@ -113,7 +113,7 @@ impl Caller {
     /// A user without permissions.
     #[cfg(test)]
     pub(crate) fn for_tests(user: &str, auth_revision: u64) -> Self {
-        Self::User(Arc::new(Rights {
+        Self::User(Arc::new(UserRights {
             user: user.to_owned(),
             stored: mainstay_kv::auth::User::default(),
             grants: mainstay_kv::Grants::default(),
@@ -122,13 +122,13 @@ impl Caller {
     }
 }
 
-impl Permissions {
+impl Authorizer {
     pub(crate) fn new(consensus: Consensus, buggify: Buggify) -> Self {
         Self {
             consensus,
             sabotage: Sabotage(buggify),
-            known: RwLock::default(),
-            passwords: Passwords::new(),
+            cache: RwLock::default(),
+            passwords: PasswordChecker::new(),
             policy: OnceLock::new(),
             renewals: Mutex::default(),
             is_member_list_public: AtomicBool::new(false),
@@ -144,7 +144,7 @@ impl Permissions {
     }
 
     /// Checks a request against the permissions that this node knows.
-    pub(crate) fn check_request(
+    pub(crate) fn authorize_now(
         &self,
         context: &RequestContext,
         access: Access<'_>,
@@ -155,16 +155,16 @@ impl Permissions {
         self.check_user(context, access)
     }
 
-    /// As [`Self::check_request`]; a denied request is checked again once this node has caught up.
-    pub(crate) async fn admit(
+    /// As [`Self::authorize_now`]; a denied request is checked again once this node has caught up.
+    pub(crate) async fn authorize(
         &self,
         context: &RequestContext,
         access: Access<'_>,
     ) -> Result<Caller, Denied> {
-        match self.check_request(context, access) {
+        match self.authorize_now(context, access) {
             Ok(caller) => Ok(caller),
             // Boxed: rare, and it keeps the futures of requests small.
-            Err(_denied) => Box::pin(self.admit_again(context, access)).await,
+            Err(_denied) => Box::pin(self.authorize_after_catch_up(context, access)).await,
         }
     }
 
@@ -173,7 +173,7 @@ impl Permissions {
         self.consensus.read_index(context.deadline).await.map_err(DoorError::from)
     }
 
-    async fn admit_again(
+    async fn authorize_after_catch_up(
         &self,
         context: &RequestContext,
         access: Access<'_>,
@@ -183,13 +183,14 @@ impl Permissions {
         let _caught_up = self.catch_up(context).await;
         if let Identity::Password { user, password } = &context.identity {
             let (auth, connection) = (self.auth(), context.client);
-            let attempt = Attempt { connection, name: user, user: auth.user(user), password };
-            self.passwords.check(attempt, context.patience(Instant::now())).await?;
+            let attempt =
+                PasswordAttempt { connection, name: user, user: auth.user(user), password };
+            self.passwords.check(attempt, context.wait_max(Instant::now())).await?;
         }
-        self.check_request(context, access)
+        self.authorize_now(context, access)
     }
 
-    /// Refuses a request that is answered without the leader if this node has been cut off for too
+    /// Refuses a request that is served without the leader if this node has been cut off for too
     /// long.
     pub(crate) fn check_freshness(&self) -> Result<(), Denied> {
         if self.is_cut_off.load(Ordering::Relaxed) { Err(Denied::CutOff) } else { Ok(()) }
@@ -208,8 +209,8 @@ impl Permissions {
             return Err(DoorError::AuthDisabled);
         }
         let user = auth.user(name);
-        let attempt = Attempt { connection: context.client, name, user, password };
-        self.passwords.check(attempt, context.patience(Instant::now())).await?;
+        let attempt = PasswordAttempt { connection: context.client, name, user, password };
+        self.passwords.check(attempt, context.wait_max(Instant::now())).await?;
         let login_revision = user.ok_or(Denied::WrongPassword)?.login_revision();
         let TokenPolicy { ttl, jwt } = self.policy().clone();
         let claims = Claims { user: name.to_owned(), login_revision, ends_ms: end_after(ttl) };
@@ -236,19 +237,19 @@ impl Permissions {
 
     /// Whether a caller that was checked before still has `access`; returns it with its present
     /// rights. Changed credentials invalidate the caller, as they do its tokens.
-    pub(crate) fn check_again(&self, caller: &Caller, access: Access<'_>) -> Option<Caller> {
-        let known = self.known();
-        if !known.auth.is_enabled() {
+    pub(crate) fn reauthorize(&self, caller: &Caller, access: Access<'_>) -> Option<Caller> {
+        let cache = self.cache();
+        if !cache.auth.is_enabled() {
             return Some(Caller::Anybody);
         }
         let Caller::User(before) = caller else { return None };
-        let rights = known.rights(&before.user)?;
+        let rights = cache.rights(&before.user)?;
         let is_same = rights.stored.login_revision() == before.stored.login_revision();
         (is_same && rights.allow(access, &self.consensus)).then_some(Caller::User(rights))
     }
 
     /// The name of the user, for records; unverified and so possibly empty.
-    pub(crate) fn name_of(&self, identity: &Identity) -> String {
+    pub(crate) fn user_name(&self, identity: &Identity) -> String {
         match identity {
             Identity::Anonymous => String::new(),
             Identity::Certificate(user) | Identity::Password { user, .. } => (**user).to_owned(),
@@ -260,21 +261,21 @@ impl Permissions {
     }
 
     fn check_user(&self, context: &RequestContext, access: Access<'_>) -> Result<Caller, Denied> {
-        let known = self.known();
-        if !known.auth.is_enabled() {
+        let cache = self.cache();
+        if !cache.auth.is_enabled() {
             return Ok(Caller::Anybody);
         }
         let rights = match &context.identity {
             Identity::Anonymous => return Err(Denied::NoUser),
-            Identity::Token(token) => known.of_token(self.policy(), &self.renewals, token)?,
-            Identity::Certificate(user) => known
+            Identity::Token(token) => cache.of_token(self.policy(), &self.renewals, token)?,
+            Identity::Certificate(user) => cache
                 .rights(user)
                 .ok_or_else(|| Denied::NotPermitted { user: (**user).to_owned() })?,
-            Identity::Password { user, password } => known
+            Identity::Password { user, password } => cache
                 .rights(user)
                 .filter(|rights| {
                     let (connection, stored) = (context.client, Some(&rights.stored));
-                    self.passwords.is_known(Attempt {
+                    self.passwords.is_known(PasswordAttempt {
                         connection,
                         name: user,
                         user: stored,
@@ -296,15 +297,15 @@ impl Permissions {
     }
 
     /// The cache for the present auth revision.
-    fn known(&self) -> Arc<Known> {
+    fn cache(&self) -> Arc<AuthCache> {
         let in_force = self.consensus.auth_in_force();
-        let known = Arc::clone(&self.known.read().unwrap_or_else(PoisonError::into_inner));
-        let is_current = self.sabotage.is_current(known.auth.revision() == in_force);
-        if known.auth.is_enabled() && is_current {
-            return known;
+        let cache = Arc::clone(&self.cache.read().unwrap_or_else(PoisonError::into_inner));
+        let is_current = self.sabotage.is_current(cache.auth.revision() == in_force);
+        if cache.auth.is_enabled() && is_current {
+            return cache;
         }
-        let next = Arc::new(Known { auth: self.auth(), ..Known::default() });
-        *self.known.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&next);
+        let next = Arc::new(AuthCache { auth: self.auth(), ..AuthCache::default() });
+        *self.cache.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&next);
         next
     }
 }
@@ -315,19 +316,22 @@ fn end_after(ttl: Duration) -> u64 {
 }
 
 /// Marks the node as cut off when its permissions may have been outdated for too long. Ends with
-/// the door or with consensus.
-pub(crate) async fn look_after(permissions: Weak<Permissions>, mut changes: watch::Receiver<u64>) {
+/// the service or with consensus.
+pub(crate) async fn detect_cut_off(
+    authorizer: Weak<Authorizer>,
+    mut changes: watch::Receiver<u64>,
+) {
     let mut fresh_at = Instant::now();
-    while let Some(known) = permissions.upgrade() {
+    while let Some(cache) = authorizer.upgrade() {
         let is_enabled = *changes.borrow_and_update() != 0;
-        let is_fresh = known.consensus.staleness().is_some_and(|age| age < CUT_OFF_AFTER);
+        let is_fresh = cache.consensus.staleness().is_some_and(|age| age < CUT_OFF_AFTER);
         if is_fresh || !is_enabled {
             fresh_at = Instant::now();
         }
-        known.is_cut_off.store(fresh_at.elapsed() >= CUT_OFF_AFTER, Ordering::Relaxed);
-        drop(known);
+        cache.is_cut_off.store(fresh_at.elapsed() >= CUT_OFF_AFTER, Ordering::Relaxed);
+        drop(cache);
         let changed = if is_enabled {
-            timeout(LOOK_INTERVAL, changes.changed()).await.unwrap_or(Ok(()))
+            timeout(CHECK_INTERVAL, changes.changed()).await.unwrap_or(Ok(()))
         } else {
             changes.changed().await
         };
@@ -337,15 +341,15 @@ pub(crate) async fn look_after(permissions: Weak<Permissions>, mut changes: watc
     }
 }
 
-impl Known {
+impl AuthCache {
     /// The rights of a user; `None` if it does not exist.
-    fn rights(&self, user: &str) -> Option<Arc<Rights>> {
+    fn rights(&self, user: &str) -> Option<Arc<UserRights>> {
         let users = self.users.read().unwrap_or_else(PoisonError::into_inner);
         if let Some(rights) = users.get(user) {
             return Some(Arc::clone(rights));
         }
         drop(users);
-        let rights = Arc::new(Rights {
+        let rights = Arc::new(UserRights {
             user: user.to_owned(),
             stored: self.auth.user(user)?.clone(),
             grants: self.auth.grants(user)?,
@@ -359,13 +363,13 @@ impl Known {
     fn of_token(
         &self,
         policy: &TokenPolicy,
-        renewals: &Mutex<Renewals>,
+        renewals: &Mutex<TokenRenewals>,
         token: &Bytes,
-    ) -> Result<Arc<Rights>, Denied> {
+    ) -> Result<Arc<UserRights>, Denied> {
         let id: TokenId = *token.last_chunk().ok_or(Denied::InvalidToken)?;
         let now_ms = wall_clock_ms();
         let tokens = self.tokens.read().unwrap_or_else(PoisonError::into_inner);
-        let is_current = |known: &&VerifiedToken| known.token == *token && now_ms < known.until_ms;
+        let is_current = |cache: &&VerifiedToken| cache.token == *token && now_ms < cache.until_ms;
         if let Some(verified) = tokens.get(&id).filter(is_current) {
             return Ok(Arc::clone(&verified.rights));
         }
@@ -393,7 +397,7 @@ impl Known {
     }
 }
 
-impl Leases for Consensus {
+impl LeaseKeys for Consensus {
     fn every_key(&self, lease: u64, holds: &dyn Fn(&[u8]) -> bool) -> bool {
         self.read(|store| store.lease_keys(lease).all(holds))
     }

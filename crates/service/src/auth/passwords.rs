@@ -4,7 +4,7 @@
 //! a limited number of passwords may wait, and a correct password is cached until it is changed.
 //!
 //! After a few different wrong ones, an address has to wait before it may try another one for the
-//! same user ([`guesses`]). Meanwhile the right password is refused as well, or the cache would answer
+//! same user ([`guesses`]). Meanwhile the right password is refused as well, or the cache would serve
 //! any number of guesses. Connections that have already given it are exempt.
 //!
 //! A check runs to its end and is recorded even if its caller stops waiting: otherwise a client whose
@@ -33,7 +33,7 @@ use mainstay_world::{Instant, Worker, secret_bytes, sleep, spawn};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
-use self::guesses::{Client, Digest, FREE_GUESSES, Guesses};
+use self::guesses::{Digest, FREE_GUESSES, GuessLimiter, GuessSource};
 use crate::{auth::rules::Denied, error::DoorError};
 
 /// The cost of new hashes, as in etcd.
@@ -54,31 +54,31 @@ const REPEAT_PAUSE: Duration = Duration::from_secs(1);
 
 /// A hash that no password has. Checking it for unknown users takes as long as for known ones, so
 /// the time does not tell which users exist.
-const NOBODYS_HASH: &str = "$2a$10$abcdefghijklmnopqrstuunobody.has.this.password.at.al.";
+const DUMMY_HASH: &str = "$2a$10$abcdefghijklmnopqrstuunobody.has.this.password.at.al.";
 
 /// Checks passwords for one node.
-pub(crate) struct Passwords {
+pub(crate) struct PasswordChecker {
     worker: Worker,
     /// The key for the digests of remembered passwords.
     key: OnceLock<[u8; 32]>,
-    results: Arc<Mutex<Results>>,
+    cache: Arc<Mutex<CheckCache>>,
 }
 
 /// What the checks have found, shared with the tasks that finish them.
 #[derive(Default)]
-struct Results {
+struct CheckCache {
     right: BTreeSet<Digest>,
     /// The right password that a connection gave last. Any other ends its exemption from the delay,
     /// so a later connection from the same port gains one guess at most.
     connections: BTreeMap<SocketAddr, Digest>,
-    guesses: Guesses,
+    guesses: GuessLimiter,
     /// The checks under way; at most [`WAITING_MAX`].
-    running: BTreeMap<Digest, Check>,
+    running: BTreeMap<Digest, VerdictReceiver>,
 }
 
 /// The credentials in one request.
 #[derive(Clone, Copy)]
-pub(crate) struct Attempt<'a> {
+pub(crate) struct PasswordAttempt<'a> {
     pub(crate) connection: SocketAddr,
     pub(crate) name: &'a str,
     /// `None` if there is no such user.
@@ -86,23 +86,23 @@ pub(crate) struct Attempt<'a> {
     pub(crate) password: &'a Secret,
 }
 
-impl Attempt<'_> {
-    fn client(&self) -> Client {
-        Client::new(self.connection.ip(), self.name, self.user.is_some())
+impl PasswordAttempt<'_> {
+    fn client(&self) -> GuessSource {
+        GuessSource::new(self.connection.ip(), self.name, self.user.is_some())
     }
 }
 
 /// What is known about a password without computing its hash.
 #[derive(PartialEq, Eq)]
-enum Known {
+enum CachedVerdict {
     Right,
     Wrong { refusals: u32 },
     Nothing,
 }
 
 /// Tells whether a password is right; it closes without telling if the thread was busy.
-type Check = watch::Receiver<Option<bool>>;
-type Tell = watch::Sender<Option<bool>>;
+type VerdictReceiver = watch::Receiver<Option<bool>>;
+type VerdictSender = watch::Sender<Option<bool>>;
 
 /// The length of bcrypt's salts.
 const SALT_LEN: usize = 16;
@@ -130,12 +130,12 @@ pub(crate) fn salt(origin: &Origin, user: &str) -> Salt {
     salt
 }
 
-impl Passwords {
+impl PasswordChecker {
     pub(crate) fn new() -> Self {
         Self {
             worker: Worker::new("passwords", WAITING_MAX),
             key: OnceLock::new(),
-            results: Arc::default(),
+            cache: Arc::default(),
         }
     }
 
@@ -154,57 +154,57 @@ impl Passwords {
 
     /// Whether this password was checked before, was right, and may be tried now. If not,
     /// [`Self::check`] decides.
-    pub(crate) fn is_known(&self, attempt: Attempt<'_>) -> bool {
+    pub(crate) fn is_known(&self, attempt: PasswordAttempt<'_>) -> bool {
         let digest = self.digest(attempt);
-        lock(&self.results).look_up(attempt, digest) == Ok(Known::Right)
+        lock(&self.cache).look_up(attempt, digest) == Ok(CachedVerdict::Right)
     }
 
-    /// Checks a password. A refusal is held back for no longer than `patience`.
+    /// Checks a password. A refusal is held back for no longer than `wait_max`.
     pub(crate) async fn check(
         &self,
-        attempt: Attempt<'_>,
-        patience: Duration,
+        attempt: PasswordAttempt<'_>,
+        wait_max: Duration,
     ) -> Result<(), Denied> {
         let (client, digest) = (attempt.client(), self.digest(attempt));
-        let known = lock(&self.results).look_up(attempt, digest)?;
+        let known = lock(&self.cache).look_up(attempt, digest)?;
         let is_right = match known {
-            Known::Right => return Ok(()),
-            Known::Wrong { refusals } => {
+            CachedVerdict::Right => return Ok(()),
+            CachedVerdict::Wrong { refusals } => {
                 if refusals > FREE_GUESSES {
-                    sleep(REPEAT_PAUSE.min(patience)).await;
+                    sleep(REPEAT_PAUSE.min(wait_max)).await;
                 }
                 false
             }
-            Known::Nothing => self.compute(attempt, digest).await?,
+            CachedVerdict::Nothing => self.compute(attempt, digest).await?,
         };
-        let mut results = lock(&self.results);
-        results.note(&client, digest, is_right);
+        let mut cache = lock(&self.cache);
+        cache.record(&client, digest, is_right);
         if !is_right {
             return Err(Denied::WrongPassword);
         }
-        results.exempt(attempt.connection, digest);
+        cache.exempt(attempt.connection, digest);
         Ok(())
     }
 
     /// Starts or joins the computation that tells whether the password is right.
-    async fn compute(&self, attempt: Attempt<'_>, digest: Digest) -> Result<bool, Denied> {
-        let (mut check, tell) = lock(&self.results).join(digest)?;
-        if let Some(tell) = tell {
+    async fn compute(&self, attempt: PasswordAttempt<'_>, digest: Digest) -> Result<bool, Denied> {
+        let (mut check, sender) = lock(&self.cache).join(digest)?;
+        if let Some(sender) = sender {
             let verified = self.worker.run(verification(attempt.user, attempt.password));
-            let (results, client) = (Arc::clone(&self.results), attempt.client());
+            let (cache, client) = (Arc::clone(&self.cache), attempt.client());
             spawn(async move {
                 if let Ok(is_right) = verified.await {
-                    lock(&results).note(&client, digest, is_right);
-                    tell.send_replace(Some(is_right));
+                    lock(&cache).record(&client, digest, is_right);
+                    sender.send_replace(Some(is_right));
                 }
             });
         }
-        let told = check.wait_for(Option::is_some).await.map(|told| *told == Some(true));
-        told.map_err(|_closed| Denied::Busy)
+        let verdict = check.wait_for(Option::is_some).await.map(|verdict| *verdict == Some(true));
+        verdict.map_err(|_closed| Denied::Busy)
     }
 
     /// Identifies a user's credentials together with a password, without revealing it.
-    fn digest(&self, Attempt { name, user, password, .. }: Attempt<'_>) -> Digest {
+    fn digest(&self, PasswordAttempt { name, user, password, .. }: PasswordAttempt<'_>) -> Digest {
         let key = self.key.get_or_init(|| {
             let mut key = [0; 32];
             secret_bytes(&mut key);
@@ -226,16 +226,20 @@ fn verification(user: Option<&User>, password: &Secret) -> impl FnOnce() -> bool
     // A copy of what bcrypt reads, so that a waiting check does not keep a large request in memory.
     let given: Vec<u8> = password.expose().iter().take(PASSWORD_LEN_MAX).copied().collect();
     move || {
-        let text = hash.as_ref().map_or(Ok(NOBODYS_HASH), |hash| str::from_utf8(hash.expose()));
+        let text = hash.as_ref().map_or(Ok(DUMMY_HASH), |hash| str::from_utf8(hash.expose()));
         bcrypt::verify(given, text.unwrap_or_default()).unwrap_or(false) && hash.is_some()
     }
 }
 
-impl Results {
+impl CheckCache {
     /// What is known about a password, if the client may try it now. A new one is counted.
-    fn look_up(&mut self, attempt: Attempt<'_>, digest: Digest) -> Result<Known, Denied> {
+    fn look_up(
+        &mut self,
+        attempt: PasswordAttempt<'_>,
+        digest: Digest,
+    ) -> Result<CachedVerdict, Denied> {
         if self.connections.get(&attempt.connection) == Some(&digest) {
-            return Ok(Known::Right);
+            return Ok(CachedVerdict::Right);
         }
         self.connections.remove(&attempt.connection);
         let (client, now) = (attempt.client(), Instant::now());
@@ -244,20 +248,20 @@ impl Results {
             return Err(Denied::TooManyFailures { retry_after });
         }
         if self.right.contains(&digest) {
-            self.guesses.take_back(&client, &digest);
+            self.guesses.uncount(&client, &digest);
             self.exempt(attempt.connection, digest);
-            return Ok(Known::Right);
+            return Ok(CachedVerdict::Right);
         }
         match refusals {
             None => self.guesses.count(client, digest, now),
             Some(0) => {}
-            Some(refusals) => return Ok(Known::Wrong { refusals }),
+            Some(refusals) => return Ok(CachedVerdict::Wrong { refusals }),
         }
-        Ok(Known::Nothing)
+        Ok(CachedVerdict::Nothing)
     }
 
     /// The running check of these credentials, or a new one with the sender of its result.
-    fn join(&mut self, digest: Digest) -> Result<(Check, Option<Tell>), Denied> {
+    fn join(&mut self, digest: Digest) -> Result<(VerdictReceiver, Option<VerdictSender>), Denied> {
         self.running.retain(|_digest, check| check.has_changed().is_ok());
         if let Some(check) = self.running.get(&digest) {
             return Ok((check.clone(), None));
@@ -265,14 +269,14 @@ impl Results {
         if self.running.len() >= WAITING_MAX {
             return Err(Denied::Busy);
         }
-        let (tell, check) = watch::channel(None);
+        let (sender, check) = watch::channel(None);
         self.running.insert(digest, check.clone());
-        Ok((check, Some(tell)))
+        Ok((check, Some(sender)))
     }
 
-    fn note(&mut self, client: &Client, digest: Digest, is_right: bool) {
+    fn record(&mut self, client: &GuessSource, digest: Digest, is_right: bool) {
         if is_right {
-            self.guesses.take_back(client, &digest);
+            self.guesses.uncount(client, &digest);
             if self.right.len() >= REMEMBERED_MAX {
                 self.right.clear();
             }

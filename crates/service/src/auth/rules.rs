@@ -1,12 +1,12 @@
 //! The rules of authorization: which permissions an operation needs.
 //!
 //! An operation is checked for everything that it accesses: the operations nested in a transaction,
-//! its compares, the previous values that an answer includes, the lease that a key is attached to,
+//! its compares, the previous values that a response includes, the lease that a key is attached to,
 //! and the keys of a lease. The rules are etcd's, and stricter where etcd omits a check:
 //! `docs/security.md` shows them for every call.
 //!
 //! Who the client is, and when a check has to be repeated, is decided in
-//! [`permissions`](crate::auth::authorizer).
+//! [`authorizer`](crate::auth::authorizer).
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub enum Access<'a> {
     Lease {
         /// The lease.
         id: u64,
-        /// Whether the answer names its keys.
+        /// Whether the response names its keys.
         with_keys: bool,
     },
     /// Renews a lease.
@@ -91,7 +91,7 @@ pub enum Denied {
 
 /// A verified user with its rights.
 #[derive(Debug)]
-pub(crate) struct Rights {
+pub(crate) struct UserRights {
     pub(crate) user: String,
     pub(crate) stored: StoredUser,
     pub(crate) grants: Grants,
@@ -99,9 +99,9 @@ pub(crate) struct Rights {
     pub(crate) auth_revision: u64,
 }
 
-impl Rights {
+impl UserRights {
     /// Whether the user may have `access`. The keys of leases are read from `leases`.
-    pub(crate) fn allow(&self, access: Access<'_>, leases: &impl Leases) -> bool {
+    pub(crate) fn allow(&self, access: Access<'_>, leases: &impl LeaseKeys) -> bool {
         let Self { user, stored, grants, .. } = self;
         if grants.is_root() {
             return true;
@@ -122,7 +122,7 @@ impl Rights {
         }
     }
 
-    fn may_run(&self, command: &Command, leases: &impl Leases) -> bool {
+    fn may_run(&self, command: &Command, leases: &impl LeaseKeys) -> bool {
         match command {
             Command::Put(put) => self.may_put(put, leases),
             Command::Delete(delete) => self.may_delete(delete),
@@ -143,7 +143,7 @@ impl Rights {
         }
     }
 
-    fn may_put(&self, put: &Put, leases: &impl Leases) -> bool {
+    fn may_put(&self, put: &Put, leases: &impl LeaseKeys) -> bool {
         self.grants.may_write_key(&put.key)
             && (!put.want_previous || self.grants.may_read_key(&put.key))
             && put.lease.is_none_or(|lease| lease == 0 || self.may_use_lease(lease, leases))
@@ -155,7 +155,7 @@ impl Rights {
     }
 
     /// Both branches count, because only `apply` knows which one runs.
-    fn may_txn(&self, txn: &Txn, leases: &impl Leases) -> bool {
+    fn may_txn(&self, txn: &Txn, leases: &impl LeaseKeys) -> bool {
         txn.compares.iter().all(|compare| self.grants.may_read(&compare.range))
             && txn.success.iter().chain(&txn.failure).all(|operation| match operation {
                 Operation::Range(query) => self.grants.may_read(&query.range),
@@ -167,13 +167,13 @@ impl Rights {
 
     /// Attaching a key to a lease, renewing it or revoking it affects all of its keys, so all of
     /// them must be writable.
-    fn may_use_lease(&self, id: u64, leases: &impl Leases) -> bool {
+    fn may_use_lease(&self, id: u64, leases: &impl LeaseKeys) -> bool {
         id < RESERVED_LEASES && leases.every_key(id, &|key| self.grants.may_write_key(key))
     }
 }
 
 /// Access to the keys of leases.
-pub(crate) trait Leases {
+pub(crate) trait LeaseKeys {
     /// Whether all keys of a lease fulfil a condition; true if there is no such lease.
     fn every_key(&self, lease: u64, holds: &dyn Fn(&[u8]) -> bool) -> bool;
 }

@@ -19,7 +19,7 @@ use mainstay_kv::Auth;
 use sha2::Sha256;
 
 pub use self::jwt::JwtKey;
-pub(crate) use self::renewals::{Renewals, TokenId};
+pub(crate) use self::renewals::{TokenId, TokenRenewals};
 
 /// Makes tokens recognisable, for people and for tools that search for secrets.
 const PREFIX: &[u8] = b"mainstay.";

@@ -30,7 +30,7 @@ limits! {
     Reads "reads" "too many reads are running or waiting";
     Writes "writes" "too many writes are running or waiting";
     WriteBytes "write_bytes" "the writes that are running or waiting are too large together";
-    AnswerBytes "answer_bytes" "the responses that are being built or sent are too large together";
+    ResponseBytes "answer_bytes" "the responses that are being built or sent are too large together";
     Watches "watches" "too many watches are open";
     Histories "histories" "too many readers of the whole history are running";
     KeepAlives "keep_alives" "too many keep-alives are waiting";

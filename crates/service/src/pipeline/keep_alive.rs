@@ -2,7 +2,7 @@
 //!
 //! A lease is renewed by a command in the log, so that an acknowledged renewal survives a change of
 //! leader. To avoid one log entry per client, the keep-alives that wait are combined into one
-//! command, up to a limit, and answered individually after it is applied. A few batches are in
+//! command, up to a limit, and completed individually after it is applied. A few batches are in
 //! flight while the next one is collected.
 //!
 //! Permissions are checked before. A command has one auth revision, so keep-alives are grouped by
@@ -15,14 +15,14 @@ use mainstay_world::Instant;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::{
-    admission::limits::Admission,
+    admission::limits::InFlight,
     auth::{
         authorizer::Caller,
         rules::{Access, Denied},
     },
     context::RequestContext,
     error::{DoorError, limit::Limit},
-    pipeline::Writes,
+    pipeline::Pipeline,
     response::Written,
 };
 
@@ -41,28 +41,28 @@ const ATTEMPTS_MAX: u32 = 10;
 /// The pause before a batch of unknown outcome is proposed again.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A keep-alive that waits for its answer.
-struct Waiting {
+/// A keep-alive that waits for its response.
+struct PendingKeepAlive {
     context: RequestContext,
     caller: Caller,
     id: u64,
-    answer: oneshot::Sender<Result<Written<KeepAlive>, DoorError>>,
+    respond: oneshot::Sender<Result<Written<KeepAlive>, DoorError>>,
 }
 
 /// A handle to the batching task, which ends when all handles are dropped.
 #[derive(Clone)]
-pub(crate) struct KeepAlives {
-    waiting: mpsc::Sender<Waiting>,
-    admission: Arc<Admission>,
+pub(crate) struct KeepAliveBatcher {
+    waiting: mpsc::Sender<PendingKeepAlive>,
+    in_flight: Arc<InFlight>,
 }
 
-impl KeepAlives {
+impl KeepAliveBatcher {
     /// Starts the batching task.
-    pub(crate) fn start(writes: Arc<Writes>) -> Self {
+    pub(crate) fn start(pipeline: Arc<Pipeline>) -> Self {
         let (waiting, queue) = mpsc::channel(WAITING_MAX);
-        let admission = Arc::clone(&writes.admission);
-        mainstay_world::spawn_critical("keep-alives", run(writes, queue));
-        Self { waiting, admission }
+        let in_flight = Arc::clone(&pipeline.in_flight);
+        mainstay_world::spawn_critical("keep-alives", run(pipeline, queue));
+        Self { waiting, in_flight }
     }
 
     /// Renews the lease `id`; the permission of `caller` was checked already.
@@ -72,10 +72,10 @@ impl KeepAlives {
         caller: Caller,
         id: u64,
     ) -> Result<Written<KeepAlive>, DoorError> {
-        let (answer, outcome) = oneshot::channel();
+        let (respond, outcome) = oneshot::channel();
         let deadline = context.deadline;
-        if self.waiting.try_send(Waiting { context, caller, id, answer }).is_err() {
-            return Err(self.admission.tally.refuse(Limit::KeepAlives));
+        if self.waiting.try_send(PendingKeepAlive { context, caller, id, respond }).is_err() {
+            return Err(self.in_flight.stats.refuse(Limit::KeepAlives));
         }
         match mainstay_world::timeout(deadline.since(Instant::now()), outcome).await {
             Ok(Ok(outcome)) => outcome,
@@ -87,43 +87,45 @@ impl KeepAlives {
     }
 }
 
-async fn run(writes: Arc<Writes>, mut queue: mpsc::Receiver<Waiting>) {
+async fn run(pipeline: Arc<Pipeline>, mut queue: mpsc::Receiver<PendingKeepAlive>) {
     let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     let mut batch = Vec::new();
     loop {
-        let Ok(place) = Arc::clone(&in_flight).acquire_owned().await else { return };
+        let Ok(permit) = Arc::clone(&in_flight).acquire_owned().await else { return };
         if queue.recv_many(&mut batch, BATCH_MAX).await == 0 {
             return;
         }
         let by_revision = by_auth_revision(batch.drain(..));
-        let writes = Arc::clone(&writes);
+        let pipeline = Arc::clone(&pipeline);
         mainstay_world::spawn(async move {
             for waiting in by_revision.into_values() {
-                propose(&writes, waiting).await;
+                propose(&pipeline, waiting).await;
             }
-            drop(place);
+            drop(permit);
         });
     }
 }
 
 /// Groups keep-alives by the auth revision at which they were checked.
-fn by_auth_revision(batch: impl Iterator<Item = Waiting>) -> BTreeMap<u64, Vec<Waiting>> {
-    let mut by_revision: BTreeMap<u64, Vec<Waiting>> = BTreeMap::new();
+fn by_auth_revision(
+    batch: impl Iterator<Item = PendingKeepAlive>,
+) -> BTreeMap<u64, Vec<PendingKeepAlive>> {
+    let mut by_revision: BTreeMap<u64, Vec<PendingKeepAlive>> = BTreeMap::new();
     for waiting in batch {
         by_revision.entry(waiting.caller.auth_revision()).or_default().push(waiting);
     }
     by_revision
 }
 
-/// Proposes keep-alives as one command and answers each of them.
-async fn propose(writes: &Writes, mut waiting: Vec<Waiting>) {
+/// Proposes keep-alives as one command and responses each of them.
+async fn propose(pipeline: &Pipeline, mut waiting: Vec<PendingKeepAlive>) {
     let mut attempts = 0;
     let written = loop {
         let Some(context) = batch_context(&waiting) else { return };
         let caller = waiting[0].caller.clone();
         let ids: Vec<u64> = waiting.iter().map(|one| one.id).collect();
-        let written = until_known(context.deadline, || {
-            writes.write_as(&caller, &context, Command::LeaseKeepAlive { ids: ids.clone() })
+        let written = retry_if_unknown(context.deadline, || {
+            pipeline.write_as(&caller, &context, Command::LeaseKeepAlive { ids: ids.clone() })
         });
         match written.await {
             Err(error) if error.is_outdated() => {
@@ -131,7 +133,7 @@ async fn propose(writes: &Writes, mut waiting: Vec<Waiting>) {
                 if attempts >= ATTEMPTS_MAX {
                     break Err(Denied::Outdated.into());
                 }
-                waiting = check_again(writes, waiting).await;
+                waiting = reauthorize(pipeline, waiting).await;
             }
             written => break written,
         }
@@ -144,13 +146,13 @@ async fn propose(writes: &Writes, mut waiting: Vec<Waiting>) {
             assert_eq!(kept.len(), waiting.len(), "keep-alives are answered one by one");
             for (one, kept) in waiting.into_iter().zip(kept) {
                 // The client may have stopped waiting.
-                let _ = one.answer.send(Ok(written.with(*kept)));
+                let _ = one.respond.send(Ok(written.with(*kept)));
             }
         }
         Err(error) => {
             for one in waiting {
-                writes.note("lease_keep_alive", &one.context, &Err::<(), _>(error.clone()));
-                let _ = one.answer.send(Err(error.clone()));
+                pipeline.note("lease_keep_alive", &one.context, &Err::<(), _>(error.clone()));
+                let _ = one.respond.send(Err(error.clone()));
             }
         }
     }
@@ -158,20 +160,20 @@ async fn propose(writes: &Writes, mut waiting: Vec<Waiting>) {
 
 /// Checks the permissions again after they have changed, and refuses the keep-alives that have lost
 /// theirs.
-async fn check_again(writes: &Writes, waiting: Vec<Waiting>) -> Vec<Waiting> {
+async fn reauthorize(pipeline: &Pipeline, waiting: Vec<PendingKeepAlive>) -> Vec<PendingKeepAlive> {
     let mut allowed = Vec::with_capacity(waiting.len());
     for one in waiting {
         // Catch up with the change first; otherwise this node would check the old permissions.
-        let checked = match writes.permissions.catch_up(&one.context).await {
+        let checked = match pipeline.authorizer.catch_up(&one.context).await {
             Ok(()) => {
                 let access = Access::KeepAlive(one.id);
-                writes.permissions.admit(&one.context, access).await.map_err(DoorError::from)
+                pipeline.authorizer.authorize(&one.context, access).await.map_err(DoorError::from)
             }
             Err(error) => Err(error),
         };
         match checked {
-            Ok(caller) => allowed.push(Waiting { caller, ..one }),
-            Err(error) => drop(one.answer.send(Err(error))),
+            Ok(caller) => allowed.push(PendingKeepAlive { caller, ..one }),
+            Err(error) => drop(one.respond.send(Err(error))),
         }
     }
     allowed
@@ -179,14 +181,14 @@ async fn check_again(writes: &Writes, waiting: Vec<Waiting>) -> Vec<Waiting> {
 
 /// The context of a batch: the latest deadline, no trace, since several may be involved, and no
 /// idempotency key, since renewing a lease is idempotent.
-fn batch_context(waiting: &[Waiting]) -> Option<RequestContext> {
+fn batch_context(waiting: &[PendingKeepAlive]) -> Option<RequestContext> {
     let last = waiting.iter().map(|one| &one.context).max_by_key(|context| context.deadline)?;
     Some(RequestContext { trace_id: [0; 16], origin: Origin::Unnumbered, ..last.clone() })
 }
 
 /// Repeats a write of unknown outcome until the deadline. Renewing a lease is idempotent, and this
 /// hides a change of leader from its holder.
-async fn until_known<T, W>(deadline: Instant, write: impl Fn() -> W) -> Result<T, DoorError>
+async fn retry_if_unknown<T, W>(deadline: Instant, write: impl Fn() -> W) -> Result<T, DoorError>
 where
     W: Future<Output = Result<T, DoorError>>,
 {
@@ -207,22 +209,22 @@ mod tests {
     use super::*;
     use crate::context::{Identity, Priority};
 
-    fn waiting(auth_revision: u64, id: u64, patience: Duration) -> Waiting {
+    fn waiting(auth_revision: u64, id: u64, wait_max: Duration) -> PendingKeepAlive {
         let caller = Caller::for_tests("ann", auth_revision);
         let (client, deadline) =
-            (SocketAddr::from(([127, 0, 0, 1], 2379)), Instant::now() + patience);
+            (SocketAddr::from(([127, 0, 0, 1], 2379)), Instant::now() + wait_max);
         let context = RequestContext {
             trace_id: [7; 16],
             origin: Origin::Key(bytes::Bytes::from_static(b"k")),
             ..RequestContext::new(Identity::Anonymous, client, deadline, Priority::Urgent)
         };
-        Waiting { context, caller, id, answer: oneshot::channel().0 }
+        PendingKeepAlive { context, caller, id, respond: oneshot::channel().0 }
     }
 
     #[tokio::test(start_paused = true)]
     async fn keep_alives_are_batched_by_auth_revision_with_the_latest_deadline() {
         let batch = [(7, 1, PAUSE), (8, 2, PAUSE), (7, 3, 2 * PAUSE)];
-        let batch = batch.map(|(revision, id, patience)| waiting(revision, id, patience));
+        let batch = batch.map(|(revision, id, wait_max)| waiting(revision, id, wait_max));
         let batches: Vec<_> = by_auth_revision(batch.into_iter())
             .into_iter()
             .map(|(revision, waiting)| {
@@ -247,16 +249,16 @@ mod tests {
             }
         };
         let deadline = Instant::now() + 10 * PAUSE;
-        assert_eq!(until_known(deadline, write(3)).await, Ok(()));
+        assert_eq!(retry_if_unknown(deadline, write(3)).await, Ok(()));
         assert_eq!(writes.get(), 3);
-        assert_eq!(until_known(deadline, write(u32::MAX)).await, Err(unknown()));
+        assert_eq!(retry_if_unknown(deadline, write(u32::MAX)).await, Err(unknown()));
         assert!((9..=12).contains(&writes.get()), "{} writes", writes.get());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_refused_renewal_is_not_written_again() {
         let writes = Cell::new(0);
-        let refused = until_known(Instant::now() + 10 * PAUSE, || async {
+        let refused = retry_if_unknown(Instant::now() + 10 * PAUSE, || async {
             writes.set(writes.get() + 1);
             Err::<(), _>(DoorError::ReadTimeout)
         });

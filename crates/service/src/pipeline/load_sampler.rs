@@ -1,23 +1,25 @@
-//! The task that measures memory and queue delay for the limits at the door.
+//! The task that measures memory and queue delay for the limits at the service.
 
 use std::{sync::Weak, time::Duration};
 
 use mainstay_world as world;
 
-use crate::{admission::Sizes, pipeline::Writes};
+use crate::{admission::MemorySample, pipeline::Pipeline};
 
 /// The time between two measurements.
-const UPKEEP_INTERVAL: Duration = Duration::from_millis(100);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Measures the node periodically, so that no request has to. Ends with the door.
-pub(crate) async fn keep_up(writes: Weak<Writes>) {
-    while let Some(writes) = writes.upgrade() {
-        let consensus = &writes.consensus;
+/// Measures the node periodically, so that no request has to. Ends with the service.
+pub(crate) async fn sample_load(pipeline: Weak<Pipeline>) {
+    while let Some(pipeline) = pipeline.upgrade() {
+        let consensus = &pipeline.consensus;
         let stored = consensus.read(|store| store.space().bytes);
         let resident = world::memory_bytes_used().unwrap_or(stored);
-        writes.entrance.upkeep(Sizes { resident, stored }, consensus.take_queue_delay());
-        writes.fallback.note(consensus.staleness_across_sites());
-        drop(writes);
-        world::sleep(UPKEEP_INTERVAL).await;
+        pipeline
+            .admission
+            .record_load(MemorySample { resident, stored }, consensus.take_queue_delay());
+        pipeline.fallback.record_staleness(consensus.staleness_across_sites());
+        drop(pipeline);
+        world::sleep(SAMPLE_INTERVAL).await;
     }
 }

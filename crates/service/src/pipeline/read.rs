@@ -4,7 +4,7 @@
 use mainstay_kv::SiteRole;
 
 use crate::{
-    admission::{Pass, cost::Cost},
+    admission::{AdmissionPermit, cost::RequestCost},
     auth::{authorizer::Caller, rules::Access},
     context::RequestContext,
     error::DoorError,
@@ -14,7 +14,7 @@ use crate::{
 
 impl Door {
     /// Admits a request: checks its permission, the memory account and its rates, and waits for its
-    /// turn. Every read and write of the door starts with this.
+    /// turn. Every read and write of the service starts with this.
     ///
     /// A read is not denied here, because its permission is only known after its read index. Until
     /// then, a read that seems to lack the permission is charged to its address and not to a user.
@@ -25,10 +25,10 @@ impl Door {
         &self,
         context: &RequestContext,
         (operation, access): (&'static str, Access<'_>),
-        cost: Cost,
-    ) -> Result<Pass<'_>, DoorError> {
-        let entered = self.writes().enter(context, access, cost).await;
-        self.writes().note(operation, context, &entered);
+        cost: RequestCost,
+    ) -> Result<AdmissionPermit<'_>, DoorError> {
+        let entered = self.pipeline().enter(context, access, cost).await;
+        self.pipeline().note(operation, context, &entered);
         entered
     }
 
@@ -40,17 +40,18 @@ impl Door {
         context: &RequestContext,
         (operation, access): (&'static str, Access<'_>),
         consistency: Consistency,
-    ) -> Result<(Pass<'_>, Freshness), DoorError> {
-        let cost = if consistency == Consistency::Stale { Cost::Local } else { Cost::Read };
-        let pass = self.enter(context, (operation, access), cost).await?;
-        let (writes, consensus) = (self.writes(), self.consensus());
+    ) -> Result<(AdmissionPermit<'_>, Freshness), DoorError> {
+        let cost =
+            if consistency == Consistency::Stale { RequestCost::Local } else { RequestCost::Read };
+        let permit = self.enter(context, (operation, access), cost).await?;
+        let (pipeline, consensus) = (self.pipeline(), self.consensus());
         let freshness = match (consistency, context.stale_if_error) {
             (Consistency::Stale, _) => Freshness::Stale(consensus.staleness_across_sites()),
-            // Only reads of keys may fall back: other answers cannot be marked as degraded.
+            // Only reads of keys may fall back: other responses cannot be marked as degraded.
             (Consistency::Linearizable, Some(staleness_max))
-                if pass.may_fall_back && matches!(access, Access::Read(_)) =>
+                if permit.may_fall_back && matches!(access, Access::Read(_)) =>
             {
-                Box::pin(writes.fallback.catch_up(consensus, context, staleness_max)).await?
+                Box::pin(pipeline.fallback.catch_up(consensus, context, staleness_max)).await?
             }
             (Consistency::Linearizable, _) => {
                 let key = if let Access::Read(range) = access { Some(&range.start) } else { None };
@@ -59,22 +60,22 @@ impl Door {
             }
         };
         if freshness != Freshness::Linearizable {
-            writes.permissions.check_freshness()?;
+            pipeline.authorizer.check_freshness()?;
         }
-        if !self.is_still_permitted(&pass, access) {
+        if !self.is_still_permitted(&permit, access) {
             self.allow(context, operation, access).await?;
         }
-        Ok((pass, freshness))
+        Ok((permit, freshness))
     }
 
     /// As [`Door::enter_read`], for an operation that is limited in another way while it runs.
     pub(crate) async fn catch_up(
         &self,
         context: &RequestContext,
-        asked: (&'static str, Access<'_>),
+        operation: (&'static str, Access<'_>),
         consistency: Consistency,
     ) -> Result<Freshness, DoorError> {
-        let (_pass, freshness) = self.enter_read(context, asked, consistency).await?;
+        let (_pass, freshness) = self.enter_read(context, operation, consistency).await?;
         self.at_this_site(context, freshness, std::future::ready(freshness)).await
     }
 
@@ -102,9 +103,9 @@ impl Door {
 
     /// Whether the permission check made at admission is still valid. The right to read keys
     /// depends on the permissions alone; other rights also depend on the keys of leases.
-    fn is_still_permitted(&self, pass: &Pass<'_>, access: Access<'_>) -> bool {
+    fn is_still_permitted(&self, permit: &AdmissionPermit<'_>, access: Access<'_>) -> bool {
         let in_force = self.consensus().auth_in_force();
-        match (&pass.caller, access) {
+        match (&permit.caller, access) {
             (Some(Caller::User(rights)), Access::Read(_)) => rights.auth_revision == in_force,
             _ => in_force == 0,
         }

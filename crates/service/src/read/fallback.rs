@@ -1,4 +1,4 @@
-//! Answers a linearizable read from this node's copy when no leader answers, if the client allows
+//! Serves a linearizable read from this node's copy when no leader responds, if the client allows
 //! it.
 //!
 //! A node without a leader cannot find out how stale it is. So the last moment at which its copy
@@ -20,17 +20,17 @@ use crate::{context::RequestContext, error::DoorError, response::Freshness};
 /// The longest wait for a leader before the copy is used: enough for a usual election.
 const LEADER_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// See the module comment.
+/// Tracks how stale this node's store is, for reads that allow `stale_if_error`.
 #[derive(Debug, Default)]
-pub(crate) struct Fallback {
+pub(crate) struct StaleFallback {
     /// The time of the last measurement, and the staleness at that time.
     known: Mutex<Option<(Instant, Duration)>>,
-    taken: AtomicU64,
+    used: AtomicU64,
 }
 
-impl Fallback {
+impl StaleFallback {
     /// Notes the present staleness, if it is known; returns the best bound.
-    pub(crate) fn note(&self, staleness: Option<Duration>) -> Option<Duration> {
+    pub(crate) fn record_staleness(&self, staleness: Option<Duration>) -> Option<Duration> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         let remembered = known.map(|(then, staleness)| staleness + now.since(then));
@@ -46,23 +46,23 @@ impl Fallback {
         context: &RequestContext,
         staleness_max: Duration,
     ) -> Result<Freshness, DoorError> {
-        let asked = Instant::now();
-        let soon = asked + LEADER_WAIT_MAX.min(context.patience(asked));
+        let started = Instant::now();
+        let soon = started + LEADER_WAIT_MAX.min(context.wait_max(started));
         if !consensus.is_site_open() || consensus.read_index(soon).await.is_err() {
-            let staleness = self.note(consensus.staleness_across_sites());
+            let staleness = self.record_staleness(consensus.staleness_across_sites());
             if let Some(staleness) = staleness.filter(|staleness| *staleness <= staleness_max) {
-                self.taken.fetch_add(1, Relaxed);
+                self.used.fetch_add(1, Relaxed);
                 return Ok(Freshness::Degraded(staleness));
             }
             consensus.read_index(context.deadline).await?;
         }
-        self.note(consensus.is_site_open().then(|| asked.elapsed()));
+        self.record_staleness(consensus.is_site_open().then(|| started.elapsed()));
         Ok(Freshness::Linearizable)
     }
 
-    /// How many reads were answered from the copy.
-    pub(crate) fn taken(&self) -> u64 {
-        self.taken.load(Relaxed)
+    /// How many reads were served from the copy.
+    pub(crate) fn used(&self) -> u64 {
+        self.used.load(Relaxed)
     }
 }
 
@@ -72,10 +72,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_bound_grows_with_the_time_since_the_copy_was_current() {
-        let (fallback, seconds) = (Fallback::default(), |n| Some(Duration::from_secs(n)));
-        assert_eq!((fallback.note(None), fallback.note(seconds(1))), (None, seconds(1)));
+        let (fallback, seconds) = (StaleFallback::default(), |n| Some(Duration::from_secs(n)));
+        assert_eq!(
+            (fallback.record_staleness(None), fallback.record_staleness(seconds(1))),
+            (None, seconds(1))
+        );
         mainstay_world::sleep(Duration::from_secs(5)).await;
-        assert_eq!((fallback.note(None), fallback.note(seconds(9))), (seconds(6), seconds(6)));
-        assert_eq!(fallback.note(seconds(2)), seconds(2));
+        assert_eq!(
+            (fallback.record_staleness(None), fallback.record_staleness(seconds(9))),
+            (seconds(6), seconds(6))
+        );
+        assert_eq!(fallback.record_staleness(seconds(2)), seconds(2));
     }
 }

@@ -8,34 +8,34 @@ use std::{
 use mainstay_consensus::{Consensus, PinnedHistory};
 use mainstay_kv::Refusal;
 
-use crate::{admission::limits::Admission, error::DoorError};
+use crate::{admission::limits::InFlight, error::DoorError};
 
 /// The history as of one moment, together with its share of the limit on readers.
-pub struct History {
+pub struct HistoryReader {
     pinned: PinnedHistory,
-    _place: Place,
+    _permit: ReaderPermit,
 }
 
 /// A share of the limit, released when dropped.
 #[derive(Debug)]
-struct Place(Arc<Admission>);
+struct ReaderPermit(Arc<InFlight>);
 
-impl History {
+impl HistoryReader {
     pub(crate) fn begin(
         consensus: &Consensus,
-        admission: Arc<Admission>,
+        in_flight: Arc<InFlight>,
     ) -> Result<Self, DoorError> {
-        admission.history_started()?;
-        let place = Place(admission);
+        in_flight.history_started()?;
+        let permit = ReaderPermit(in_flight);
         let pinned = consensus.pin_history();
         if pinned.moment().is_importing() {
             return Err(Refusal::Importing.into());
         }
-        Ok(Self { pinned, _place: place })
+        Ok(Self { pinned, _permit: permit })
     }
 }
 
-impl Deref for History {
+impl Deref for HistoryReader {
     type Target = PinnedHistory;
 
     fn deref(&self) -> &PinnedHistory {
@@ -43,13 +43,13 @@ impl Deref for History {
     }
 }
 
-impl DerefMut for History {
+impl DerefMut for HistoryReader {
     fn deref_mut(&mut self) -> &mut PinnedHistory {
         &mut self.pinned
     }
 }
 
-impl Drop for Place {
+impl Drop for ReaderPermit {
     fn drop(&mut self) {
         self.0.history_ended();
     }

@@ -11,11 +11,13 @@ use mainstay_kv::{KeyValue, QueryError, RangeAnswer, RangeEnd, RangeQuery};
 use mainstay_world::Instant;
 
 use crate::{
-    admission::limits::{Admission, SendingPermit},
+    admission::limits::{InFlight, SendingPermit},
     auth::rules::Access,
     context::RequestContext,
     error::{DoorError, limit::Limit},
-    read::{RESTARTS_MAX, RangeRead, Replica, SLICE_KEYS, pairs_bytes, validation::check_range},
+    read::{
+        RESTARTS_MAX, RangeRead, SLICE_KEYS, StoreReader, pairs_bytes, validation::check_range,
+    },
     response::{Consistency, Read},
     service::Door,
 };
@@ -79,9 +81,9 @@ impl Door {
         size: PairSize,
     ) -> Result<Read<RangeParts>, DoorError> {
         check_range(&query.range, &self.settings())?;
-        let asked = ("range", Access::Read(&query.range));
-        let (_pass, freshness) = self.enter_read(context, asked, consistency).await?;
-        let mut reader = PartsReader::new(&self.writes().admission, context.deadline, size);
+        let operation = ("range", Access::Read(&query.range));
+        let (_pass, freshness) = self.enter_read(context, operation, consistency).await?;
+        let mut reader = PartsReader::new(&self.pipeline().in_flight, context.deadline, size);
         let read = reader.read(self.consensus(), query);
         let (answer, revision) = self.at_this_site(context, freshness, read).await??;
         Ok(Read { answer, revision, freshness })
@@ -90,7 +92,7 @@ impl Door {
 
 /// Reads the ranges of one response.
 pub(crate) struct PartsReader<'a> {
-    admission: &'a Arc<Admission>,
+    in_flight: &'a Arc<InFlight>,
     deadline: Instant,
     size: PairSize,
     /// The bytes that further ranges in key order may keep.
@@ -99,28 +101,28 @@ pub(crate) struct PartsReader<'a> {
 
 impl<'a> PartsReader<'a> {
     pub(crate) const fn new(
-        admission: &'a Arc<Admission>,
+        in_flight: &'a Arc<InFlight>,
         deadline: Instant,
         size: PairSize,
     ) -> Self {
-        Self { admission, deadline, size, keepable_bytes: KEPT_BYTES_MAX }
+        Self { in_flight, deadline, size, keepable_bytes: KEPT_BYTES_MAX }
     }
 
     /// Runs a query; also returns the store's revision at that time.
     pub(crate) async fn read(
         &mut self,
-        replica: &(impl Replica + Clone + Send + 'static),
+        store_reader: &(impl StoreReader + Clone + Send + 'static),
         query: &RangeQuery,
     ) -> Result<(RangeParts, u64), DoorError> {
-        let (admission, deadline) = (&**self.admission, self.deadline);
-        let read = RangeRead { query, admission, deadline, page: None };
+        let (in_flight, deadline) = (&**self.in_flight, self.deadline);
+        let read = RangeRead { query, in_flight, deadline, page: None };
         if !query.is_plain() || query.count_only || query.range.end == RangeEnd::Single {
-            let (answer, revision) = read.run(replica).await?;
+            let (answer, revision) = read.run(store_reader).await?;
             return Ok((self.keep_whole(answer)?, revision));
         }
         let mut restarts = 0;
         loop {
-            match self.scan(replica, &read).await {
+            match self.scan(store_reader, &read).await {
                 Err(DoorError::Query(QueryError::Compacted { .. }))
                     if query.revision == 0 && restarts < RESTARTS_MAX =>
                 {
@@ -133,9 +135,9 @@ impl<'a> PartsReader<'a> {
 
     fn keep_whole(&self, answer: RangeAnswer) -> Result<RangeParts, DoorError> {
         let RangeAnswer { pairs, more, count } = answer;
-        let mut permit = SendingPermit::new(self.admission);
+        let mut permit = SendingPermit::new(self.in_flight);
         if !permit.try_grow(pairs_bytes(&pairs)) {
-            return Err(self.admission.tally.refuse(Limit::AnswerBytes));
+            return Err(self.in_flight.stats.refuse(Limit::ResponseBytes));
         }
         let bytes = self.measure(&pairs);
         Ok(RangeParts { more, count, bytes, kept: [pairs].into(), permit, rest: None })
@@ -143,16 +145,16 @@ impl<'a> PartsReader<'a> {
 
     async fn scan(
         &mut self,
-        replica: &(impl Replica + Clone + Send + 'static),
+        store_reader: &(impl StoreReader + Clone + Send + 'static),
         read: &RangeRead<'_>,
     ) -> Result<(RangeParts, u64), DoorError> {
         let limit = if read.query.limit == 0 { u64::MAX } else { read.query.limit };
-        let (kept, permit) = (VecDeque::new(), SendingPermit::new(self.admission));
+        let (kept, permit) = (VecDeque::new(), SendingPermit::new(self.in_flight));
         let mut parts = RangeParts { more: false, count: 0, bytes: 0, kept, permit, rest: None };
         let (mut slice, mut first_revision) = (read.query.clone(), None);
         loop {
             slice.limit = SLICE_KEYS.min(limit - parts.count);
-            let (page, now) = replica.read(|store| (store.page(&slice), store.revision()));
+            let (page, now) = store_reader.read(|store| (store.page(&slice), store.revision()));
             let RangeAnswer { mut pairs, more, .. } = page?;
             // The first slice fixes the revision.
             let revision = *first_revision.get_or_insert(now);
@@ -170,8 +172,8 @@ impl<'a> PartsReader<'a> {
                     let mut rest = slice.clone();
                     rest.range.start = first.key.clone();
                     rest.limit = (pairs.len() - stays) as u64;
-                    let replica = replica.clone();
-                    let page = move |query: &_| replica.read(|store| store.page(query));
+                    let store_reader = store_reader.clone();
+                    let page = move |query: &_| store_reader.read(|store| store.page(query));
                     parts.rest = Some((rest, Box::new(page)));
                     pairs.truncate(stays);
                     pairs.shrink_to_fit();
@@ -181,11 +183,11 @@ impl<'a> PartsReader<'a> {
             if let Some(last) = last {
                 slice.range.start_after(&last);
                 if parts.count < limit {
-                    read.let_others_run().await?;
+                    read.yield_between_slices().await?;
                     continue;
                 }
                 parts.more = true;
-                parts.count += read.count(replica, slice.range, slice.revision).await?;
+                parts.count += read.count(store_reader, slice.range, slice.revision).await?;
             }
             self.keepable_bytes -= parts.permit.bytes();
             return Ok((parts, revision));
@@ -228,19 +230,19 @@ mod tests {
         store
     }
 
-    fn admission(answers_bytes_max: usize) -> Arc<Admission> {
-        Arc::new(Admission::new(Limits { answers_bytes_max, ..Limits::default() }))
+    fn in_flight(responses_bytes_max: usize) -> Arc<InFlight> {
+        Arc::new(InFlight::new(Limits { responses_bytes_max, ..Limits::default() }))
     }
 
     async fn read(
         store: &TestStore,
         query: &RangeQuery,
-        admission: &Arc<Admission>,
+        in_flight: &Arc<InFlight>,
         keepable_bytes: usize,
     ) -> Result<RangeParts, DoorError> {
         let deadline = Instant::now() + Duration::from_secs(60);
         let size: PairSize = |pair| pair.key.len();
-        let mut reader = PartsReader { admission, deadline, size, keepable_bytes };
+        let mut reader = PartsReader { in_flight, deadline, size, keepable_bytes };
         Ok(reader.read(store, query).await?.0)
     }
 
@@ -259,7 +261,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_parts_equal_a_single_read_however_many_are_kept() {
-        let (store, admission) = (filled(), admission(usize::MAX));
+        let (store, in_flight) = (filled(), in_flight(usize::MAX));
         for limit in [0, 1, SLICE_KEYS, SLICE_KEYS + 1, KEYS, KEYS + 1] {
             for query in [
                 RangeQuery { limit, ..ALL },
@@ -267,22 +269,22 @@ mod tests {
                 RangeQuery { limit, order: SortOrder::Descend, ..ALL },
             ] {
                 for kept in [0, 10_000, 500_000, KEPT_BYTES_MAX] {
-                    let parts = read(&store, &query, &admission, kept).await.expect("is read");
+                    let parts = read(&store, &query, &in_flight, kept).await.expect("is read");
                     assert_eq!(joined(parts), Ok(at_once(&store, &query)), "{query:?} {kept}");
                 }
             }
         }
-        assert_eq!(admission.bytes_in_use(), 0);
+        assert_eq!(in_flight.bytes_in_use(), 0);
     }
 
     #[tokio::test]
     async fn later_writes_do_not_show_and_a_compaction_fails_only_what_was_not_kept() {
-        let (store, admission) = (filled(), admission(usize::MAX));
+        let (store, in_flight) = (filled(), in_flight(usize::MAX));
         let before = at_once(&store, &ALL);
-        let first = read(&store, &ALL, &admission, 10_000).await.expect("is read");
-        let second = read(&store, &ALL, &admission, 10_000).await.expect("is read");
-        assert!((1..=20_000).contains(&admission.bytes_in_use()));
-        let kept = read(&store, &ALL, &admission, KEPT_BYTES_MAX).await.expect("is read");
+        let first = read(&store, &ALL, &in_flight, 10_000).await.expect("is read");
+        let second = read(&store, &ALL, &in_flight, 10_000).await.expect("is read");
+        assert!((1..=20_000).contains(&in_flight.bytes_in_use()));
+        let kept = read(&store, &ALL, &in_flight, KEPT_BYTES_MAX).await.expect("is read");
         store.delete("k004000");
         let revision = store.put("k004001", "later");
         assert_eq!(joined(first).as_ref(), Ok(&before));
@@ -293,15 +295,15 @@ mod tests {
 
     #[tokio::test]
     async fn responses_that_are_not_received_get_only_large_sorted_ranges_refused() {
-        let (store, admission) = (filled(), admission(600_000));
-        let _unsent = read(&store, &ALL, &admission, KEPT_BYTES_MAX).await.expect("is read");
+        let (store, in_flight) = (filled(), in_flight(600_000));
+        let _unsent = read(&store, &ALL, &in_flight, KEPT_BYTES_MAX).await.expect("is read");
         let sorted = RangeQuery { order: SortOrder::Descend, ..ALL };
         for query in [ALL, RangeQuery { limit: 1_000, ..sorted.clone() }] {
-            let parts = read(&store, &query, &admission, KEPT_BYTES_MAX).await.expect("is read");
-            assert!(admission.bytes_in_use() < 700_000);
+            let parts = read(&store, &query, &in_flight, KEPT_BYTES_MAX).await.expect("is read");
+            assert!(in_flight.bytes_in_use() < 700_000);
             assert_eq!(joined(parts), Ok(at_once(&store, &query)));
         }
-        let refused = read(&store, &sorted, &admission, KEPT_BYTES_MAX).await.err();
-        assert!(matches!(refused, Some(DoorError::Overloaded { limit: Limit::AnswerBytes, .. })));
+        let refused = read(&store, &sorted, &in_flight, KEPT_BYTES_MAX).await.err();
+        assert!(matches!(refused, Some(DoorError::Overloaded { limit: Limit::ResponseBytes, .. })));
     }
 }

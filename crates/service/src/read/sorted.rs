@@ -1,15 +1,15 @@
 //! Range reads in another order than that of the keys, or filtered by revision.
 //!
-//! All keys of the range have to be read to know the answer. A small range, as in etcd's lock
+//! All keys of the range have to be read to know the response. A small range, as in etcd's lock
 //! recipes, is read under one lock. A large one is read in slices of one revision and sorted
-//! without the lock. The answer is the same as that of [`Store::range`].
+//! without the lock. The response is the same as that of [`Store::range`].
 
 use mainstay_kv::{KeyValue, RangeAnswer, RangeQuery, SortOrder, SortTarget, Store};
 
 use crate::{
-    admission::limits::AnswerRoom,
+    admission::limits::ResponseReservation,
     error::DoorError,
-    read::{RangeRead, Replica, SLICE_KEYS, pairs_bytes},
+    read::{RangeRead, SLICE_KEYS, StoreReader, pairs_bytes},
 };
 
 /// The most keys that are read under one lock.
@@ -20,28 +20,28 @@ const SORTED_IN_PLACE_MAX: usize = 2 * FEW_KEYS;
 
 impl RangeRead<'_> {
     /// Runs the query; also returns the store's revision at that time.
-    pub(crate) async fn in_another_order(
+    pub(crate) async fn read_sorted(
         &self,
-        replica: &impl Replica,
-        room: &mut AnswerRoom<'_>,
+        reader: &impl StoreReader,
+        reservation: &mut ResponseReservation<'_>,
     ) -> Result<(RangeAnswer, u64), DoorError> {
         let query = self.query;
         let few = |store: &Store| {
             let is_large = store.has_more_than(&query.range, FEW_KEYS);
             (!is_large).then(|| (store.range(query), store.revision()))
         };
-        let (answer, revision) = match replica.read(few) {
-            Some((answer, revision)) => (answer?, revision),
-            None => self.sorted_in_slices(replica, room).await?,
+        let (result, revision) = match reader.read(few) {
+            Some((result, revision)) => (result?, revision),
+            None => self.sorted_in_slices(reader, reservation).await?,
         };
-        room.hold(pairs_bytes(&answer.pairs))?;
-        Ok((answer, revision))
+        reservation.hold(pairs_bytes(&result.pairs))?;
+        Ok((result, revision))
     }
 
     async fn sorted_in_slices(
         &self,
-        replica: &impl Replica,
-        room: &mut AnswerRoom<'_>,
+        reader: &impl StoreReader,
+        reservation: &mut ResponseReservation<'_>,
     ) -> Result<(RangeAnswer, u64), DoorError> {
         let query = self.query;
         let limit = match usize::try_from(query.limit) {
@@ -57,48 +57,48 @@ impl RangeRead<'_> {
             keys_only: query.keys_only && query.target != SortTarget::Value,
             ..RangeQuery::new(query.range.clone())
         };
-        let mut answer = RangeAnswer::default();
+        let mut result = RangeAnswer::default();
         let mut first_revision = None;
         loop {
-            let (next, now) = replica.read(|store| (store.page(&slice), store.revision()));
+            let (next, now) = reader.read(|store| (store.page(&slice), store.revision()));
             let next = next?;
             // The first slice fixes the revision.
             let revision = *first_revision.get_or_insert(now);
             if slice.revision == 0 {
                 slice.revision = revision;
             }
-            answer.count += next.count;
+            result.count += next.count;
             let last = next.pairs.last().filter(|_last| next.more).map(|last| last.key.clone());
-            let before = answer.pairs.len();
-            answer.pairs.extend(next.pairs.into_iter().filter(|pair| query.admits(pair)));
-            let gathered = answer.pairs.len();
+            let before = result.pairs.len();
+            result.pairs.extend(next.pairs.into_iter().filter(|pair| query.admits(pair)));
+            let gathered = result.pairs.len();
             if limit_is_first {
-                answer.pairs.truncate(with_one_more);
-            } else if answer.pairs.len() / 2 > limit.max(FEW_KEYS) {
-                self.sort(&mut answer.pairs).await?;
-                answer.pairs.truncate(with_one_more);
+                result.pairs.truncate(with_one_more);
+            } else if result.pairs.len() / 2 > limit.max(FEW_KEYS) {
+                self.sort(&mut result.pairs).await?;
+                result.pairs.truncate(with_one_more);
             }
             // Long values are shared with the store, not copied.
-            if answer.pairs.len() == gathered {
-                room.grow(answer.pairs[before..].iter().map(key_bytes).sum())?;
+            if result.pairs.len() == gathered {
+                reservation.grow(result.pairs[before..].iter().map(key_bytes).sum())?;
             } else {
-                room.hold(answer.pairs.iter().map(key_bytes).sum())?;
+                reservation.hold(result.pairs.iter().map(key_bytes).sum())?;
             }
             let Some(last) = last else { break };
             slice.range.start_after(&last);
-            if limit_is_first && answer.pairs.len() == with_one_more {
-                answer.count += self.count(replica, slice.range.clone(), slice.revision).await?;
+            if limit_is_first && result.pairs.len() == with_one_more {
+                result.count += self.count(reader, slice.range.clone(), slice.revision).await?;
                 break;
             }
-            self.let_others_run().await?;
+            self.yield_between_slices().await?;
         }
-        self.sort(&mut answer.pairs).await?;
-        answer.more = answer.pairs.len() > limit;
-        answer.pairs.truncate(limit);
+        self.sort(&mut result.pairs).await?;
+        result.more = result.pairs.len() > limit;
+        result.pairs.truncate(limit);
         if query.keys_only {
-            answer.pairs.iter_mut().for_each(|pair| pair.value.clear());
+            result.pairs.iter_mut().for_each(|pair| pair.value.clear());
         }
-        Ok((answer, first_revision.unwrap_or_default()))
+        Ok((result, first_revision.unwrap_or_default()))
     }
 
     /// Sorts pairs, many of them on another thread.
@@ -113,7 +113,7 @@ impl RangeRead<'_> {
             unsorted
         })
         .await;
-        self.let_others_run().await
+        self.yield_between_slices().await
     }
 }
 
@@ -133,14 +133,14 @@ mod tests {
 
     use super::*;
     use crate::{
-        admission::limits::{Admission, Limits},
+        admission::limits::{InFlight, Limits},
         test_store::TestStore,
     };
 
     /// A store that counts how often it is locked.
     struct Counted(TestStore, AtomicUsize);
 
-    impl Replica for Counted {
+    impl StoreReader for Counted {
         fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
             self.1.fetch_add(1, Ordering::Relaxed);
             self.0.read(read)
@@ -153,11 +153,11 @@ mod tests {
         for number in 0..keys {
             counted.0.put(&format!("k{number:06}"), "x");
         }
-        let admission = Admission::new(Limits::default());
+        let in_flight = InFlight::new(Limits::default());
         let deadline = Instant::now() + Duration::from_secs(60);
-        let read = RangeRead { query: &query, admission: &admission, deadline, page: None };
-        let (answer, _revision) = read.run(&counted).await.expect("it is answered");
-        assert_eq!(answer, counted.0.read(|store| store.range(&query)).expect("the same"));
+        let read = RangeRead { query: &query, in_flight: &in_flight, deadline, page: None };
+        let (result, _revision) = read.run(&counted).await.expect("is read");
+        assert_eq!(result, counted.0.read(|store| store.range(&query)).expect("the same"));
         counted.1.load(Ordering::Relaxed)
     }
 

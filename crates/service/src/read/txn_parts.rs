@@ -18,7 +18,7 @@ use crate::{
         RESTARTS_MAX,
         range_parts::{PairSize, PartsReader, RangeParts},
     },
-    response::{Consistency, TxnAnswer},
+    response::{Consistency, TxnResult},
     service::Door,
 };
 
@@ -28,7 +28,7 @@ const FEW_OPERATIONS: usize = 4;
 /// The result of a transaction, and the pairs that its outcome lacks.
 pub struct TxnParts {
     /// The result.
-    pub answer: TxnAnswer,
+    pub answer: TxnResult,
     /// Empty if the outcome is complete. Otherwise one entry for each range, put and delete in the
     /// outcome, in order: the result of the range or the previous pairs of the delete, if missing.
     pub parts: Vec<Option<RangeParts>>,
@@ -102,7 +102,7 @@ impl Door {
         mut txn: Txn,
         size: PairSize,
     ) -> Result<TxnParts, TxnPartsError> {
-        let plan = Plan::take_from(&mut txn, false, false);
+        let plan = ReadPlan::take_from(&mut txn, false, false);
         if txn.is_read_only() {
             return Ok(self.read_only_in_parts(context, consistency, &txn, &plan, size).await?);
         }
@@ -124,11 +124,11 @@ impl Door {
         context: &RequestContext,
         consistency: Consistency,
         txn: &Txn,
-        plan: &Plan,
+        plan: &ReadPlan,
         size: PairSize,
     ) -> Result<TxnParts, DoorError> {
-        let asked = ("txn", Access::Txn(txn));
-        let (_pass, freshness) = self.enter_read(context, asked, consistency).await?;
+        let operation = ("txn", Access::Txn(txn));
+        let (_pass, freshness) = self.enter_read(context, operation, consistency).await?;
         let read = async {
             let mut restarts = 0;
             loop {
@@ -141,7 +141,7 @@ impl Door {
                         restarts += 1;
                     }
                     parts => {
-                        let answer = TxnAnswer { outcome, revision, repeated: false, freshness };
+                        let answer = TxnResult { outcome, revision, repeated: false, freshness };
                         return Ok(TxnParts { answer, parts: parts? });
                     }
                 }
@@ -153,14 +153,14 @@ impl Door {
     async fn read_planned(
         &self,
         context: &RequestContext,
-        plan: &Plan,
+        plan: &ReadPlan,
         outcome: &TxnOutcome,
         revision: u64,
         size: PairSize,
     ) -> Result<Vec<Option<RangeParts>>, DoorError> {
         let mut queries = Vec::new();
         plan.collect(outcome, revision - u64::from(has_written(outcome)), revision, &mut queries);
-        let mut reader = PartsReader::new(&self.writes().admission, context.deadline, size);
+        let mut reader = PartsReader::new(&self.pipeline().in_flight, context.deadline, size);
         let mut parts = Vec::with_capacity(queries.len());
         for query in queries {
             parts.push(match query {
@@ -174,21 +174,21 @@ impl Door {
 }
 
 /// Where the pairs of each operation of a transaction come from.
-struct Plan {
-    success: Vec<Source>,
-    failure: Vec<Source>,
+struct ReadPlan {
+    success: Vec<PairSource>,
+    failure: Vec<PairSource>,
 }
 
-enum Source {
+enum PairSource {
     Outcome,
     /// This query, at the revision before the transaction unless it names one.
     Before(RangeQuery),
     /// This query, at the revision of the transaction.
     After(RangeQuery),
-    Nested(Plan),
+    Nested(ReadPlan),
 }
 
-impl Plan {
+impl ReadPlan {
     /// Changes `txn` so that it returns no pairs that can be read from the history. The flags say
     /// whether an enclosing transaction may write before and after it.
     fn take_from(txn: &mut Txn, follows_write: bool, precedes_write: bool) -> Self {
@@ -198,7 +198,7 @@ impl Plan {
             let source = |(at, operation)| {
                 let follows_write = follows_write || first.is_some_and(|first| first < at);
                 let precedes_write = precedes_write || last.is_some_and(|last| last > at);
-                Source::take_from(operation, follows_write, precedes_write)
+                PairSource::take_from(operation, follows_write, precedes_write)
             };
             branch.iter_mut().enumerate().map(source).collect()
         };
@@ -220,18 +220,18 @@ impl Plan {
         let sources = if outcome.succeeded { &self.success } else { &self.failure };
         for (source, outcome) in sources.iter().zip(&outcome.operations) {
             match (source, outcome) {
-                (Source::Nested(plan), OperationOutcome::Txn(nested)) => {
+                (PairSource::Nested(plan), OperationOutcome::Txn(nested)) => {
                     plan.collect(nested, before, after, queries);
                 }
-                (Source::Before(query), _) => queries.push(at(query, before)),
-                (Source::After(query), _) => queries.push(at(query, after)),
-                (Source::Outcome | Source::Nested(_), _) => queries.push(None),
+                (PairSource::Before(query), _) => queries.push(at(query, before)),
+                (PairSource::After(query), _) => queries.push(at(query, after)),
+                (PairSource::Outcome | PairSource::Nested(_), _) => queries.push(None),
             }
         }
     }
 }
 
-impl Source {
+impl PairSource {
     fn take_from(operation: &mut Operation, follows_write: bool, precedes_write: bool) -> Self {
         match operation {
             Operation::Range(query) if !query.count_only => {
@@ -249,7 +249,7 @@ impl Source {
                 Self::Before(RangeQuery::new(delete.range.clone()))
             }
             Operation::Txn(nested) => {
-                Self::Nested(Plan::take_from(nested, follows_write, precedes_write))
+                Self::Nested(ReadPlan::take_from(nested, follows_write, precedes_write))
             }
             Operation::Range(_) | Operation::Put(_) | Operation::Delete(_) => Self::Outcome,
         }
@@ -280,7 +280,7 @@ mod tests {
     use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
 
     use super::*;
-    use crate::{read::Replica as _, test_store::TestStore};
+    use crate::{read::StoreReader as _, test_store::TestStore};
 
     fn operation() -> impl Strategy<Value = Operation> {
         let range = || "[a-c]?".prop_map(|prefix| KeyRange::prefix(Bytes::from(prefix)));
@@ -344,7 +344,7 @@ mod tests {
         #[test]
         fn pairs_from_the_history_complete_the_outcome(mut txn in txn(operation())) {
             let (_store, whole) = applied(txn.clone());
-            let plan = Plan::take_from(&mut txn, false, false);
+            let plan = ReadPlan::take_from(&mut txn, false, false);
             let (store, mut completed) = applied(txn);
             if let Some((outcome, revision)) = &mut completed {
                 let (before, mut queries) = (*revision - u64::from(has_written(outcome)), vec![]);

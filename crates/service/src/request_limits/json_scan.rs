@@ -21,7 +21,7 @@ const BLOCK_BYTES: usize = 512;
 #[derive(Debug)]
 pub struct JsonScan {
     limits: ListLimits,
-    open: Vec<Container>,
+    open: Vec<OpenContainer>,
     open_lists: u64,
     total: u64,
     /// The length of the string so far, if the scan is in one.
@@ -34,7 +34,7 @@ pub struct JsonScan {
 
 /// An object or a list that has not ended.
 #[derive(Debug)]
-struct Container {
+struct OpenContainer {
     is_list: bool,
     /// The items of a list, or of the longest list of an object.
     items: u64,
@@ -136,13 +136,13 @@ impl JsonScan {
         if self.open_lists > TXN_DEPTH_MAX || self.open.len() == OPEN_MAX {
             return Err(Excess::Depth);
         }
-        self.open.push(Container { is_list, items: 0, nested: 0 });
+        self.open.push(OpenContainer { is_list, items: 0, nested: 0 });
         self.awaits_item = is_list;
         Ok(())
     }
 
     fn end(&mut self) -> Result<(), Excess> {
-        let Some(Container { is_list, items, nested }) = self.open.pop() else { return Ok(()) };
+        let Some(OpenContainer { is_list, items, nested }) = self.open.pop() else { return Ok(()) };
         self.open_lists -= u64::from(is_list);
         if items + nested > self.limits.items {
             return Err(Excess::Items(self.limits.items));

@@ -17,7 +17,7 @@ use crate::{
     auth::rules::{Access, Denied},
     context::RequestContext,
     error::{DoorError, MembersError, SnapshotError, TransferError},
-    read::history::History,
+    read::history::HistoryReader,
     response::{Consistency, Freshness, ImportState, Read, Written},
     service::{Door, wrong_kind},
 };
@@ -62,7 +62,7 @@ impl<'a> AuditEntry<'a> {
 impl Drop for AuditEntry<'_> {
     fn drop(&mut self) {
         let Some(outcome) = self.outcome else { return };
-        let user = || self.door.writes().permissions.name_of(&self.context.identity);
+        let user = || self.door.pipeline().authorizer.user_name(&self.context.identity);
         audit::administered(self.operation, user, self.context, &self.subject, outcome);
     }
 }
@@ -119,8 +119,8 @@ impl Door {
         &self,
         context: &RequestContext,
     ) -> Result<Read<ImportState>, DoorError> {
-        let asked = ("import_state", Access::Administer);
-        self.read(context, asked, Consistency::Linearizable, |store| ImportState {
+        let operation = ("import_state", Access::Administer);
+        self.read(context, operation, Consistency::Linearizable, |store| ImportState {
             source: store.import_source(),
             keys: store.key_count(),
             leases: store.lease_count(),
@@ -160,7 +160,7 @@ impl Door {
     ) -> Result<Freshness, DoorError> {
         let freshness =
             self.catch_up(context, ("whole_state", Access::Administer), consistency).await?;
-        self.writes().allowed("whole_state", context, None);
+        self.pipeline().allowed("whole_state", context, None);
         Ok(freshness)
     }
 
@@ -170,10 +170,10 @@ impl Door {
     /// # Errors
     /// [`DoorError::Overloaded`] if there are too many readers; [`Refusal::Importing`](mainstay_kv::Refusal::Importing) during an
     /// import.
-    pub fn history(&self, context: &RequestContext) -> Result<History, DoorError> {
+    pub fn history(&self, context: &RequestContext) -> Result<HistoryReader, DoorError> {
         self.allow_now(context, "history", Access::Administer)?;
-        self.writes().allowed("history", context, None);
-        History::begin(self.consensus(), Arc::clone(&self.writes().admission))
+        self.pipeline().allowed("history", context, None);
+        HistoryReader::begin(self.consensus(), Arc::clone(&self.pipeline().in_flight))
     }
 
     /// The requests that this node has refused, newest first. It needs no quorum.
@@ -192,7 +192,7 @@ impl Door {
     }
 
     /// Transfers the leadership to member `to`, or if that is `None` to the healthiest voter that
-    /// has caught up. The answer names the new leader, which may be another node if `to` fails
+    /// has caught up. The response names the new leader, which may be another node if `to` fails
     /// during the transfer.
     ///
     /// # Errors
@@ -259,7 +259,7 @@ impl Door {
         operation: &'static str,
         subject: String,
     ) -> Result<AuditEntry<'a>, Denied> {
-        let admitted = self.writes().permissions.admit(context, Access::Administer).await;
+        let admitted = self.pipeline().authorizer.authorize(context, Access::Administer).await;
         let entry = AuditEntry::new(self, context, operation, subject);
         match admitted {
             Ok(_caller) => Ok(entry),
@@ -279,7 +279,7 @@ impl Door {
     ) -> Result<Written<Outcome>, DoorError> {
         // First, so that clients without the permission cannot fill the log by disconnecting.
         let mut entry = self.administer(context, operation, audit::subject(&command)).await?;
-        let written = self.writes().write(operation, context, command).await;
+        let written = self.pipeline().write(operation, context, command).await;
         if !matches!(written, Err(DoorError::OutcomeUnknown { .. })) {
             entry.outcome = None;
         }

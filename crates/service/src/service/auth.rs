@@ -37,12 +37,16 @@ impl Door {
     /// # Panics
     /// If it was set before.
     pub fn issue_tokens(&self, policy: TokenPolicy) {
-        self.writes().permissions.policy.set(policy).expect("the policy is set once, at the start");
+        self.pipeline()
+            .authorizer
+            .policy
+            .set(policy)
+            .expect("the policy is set once, at the start");
     }
 
     /// Sets whether clients without a user may call etcd's `MemberList`; by default they may not.
     pub fn publish_member_list(&self, is_public: bool) {
-        self.writes().permissions.is_member_list_public.store(is_public, Ordering::Relaxed);
+        self.pipeline().authorizer.is_member_list_public.store(is_public, Ordering::Relaxed);
     }
 
     /// Checks that the client may call etcd's `MemberList`.
@@ -50,11 +54,13 @@ impl Door {
     /// # Errors
     /// [`Denied`], which is recorded together with the option that allows the call.
     pub async fn may_list_members(&self, context: &RequestContext) -> Result<(), Denied> {
-        let permissions = &self.writes().permissions;
-        if permissions.is_member_list_public.load(Ordering::Relaxed) {
+        let authorizer = &self.pipeline().authorizer;
+        if authorizer.is_member_list_public.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let Err(denied) = permissions.admit(context, Access::Status).await else { return Ok(()) };
+        let Err(denied) = authorizer.authorize(context, Access::Status).await else {
+            return Ok(());
+        };
         let advice = match denied {
             Denied::NoUser => {
                 "; for clients that list the members before they log in, such as Patroni up to \
@@ -77,7 +83,7 @@ impl Door {
         operation: &'static str,
     ) -> Result<Option<Bytes>, DoorError> {
         let caller = self.allow(context, operation, Access::Status).await?;
-        Ok(self.writes().permissions.token_of(&caller, DELEGATION))
+        Ok(self.pipeline().authorizer.token_of(&caller, DELEGATION))
     }
 
     /// Logs a user in; returns a token for [`Identity::Token`](crate::Identity::Token).
@@ -90,13 +96,13 @@ impl Door {
         name: &str,
         password: &Secret,
     ) -> Result<Bytes, DoorError> {
-        let token = self.writes().permissions.log_in(context, name, password).await;
+        let token = self.pipeline().authorizer.log_in(context, name, password).await;
         // The name is part of the request, and not of its identity.
         let identity = Identity::Password { user: name.into(), password: Secret::default() };
         let user = RequestContext { identity, ..context.clone() };
         match &token {
-            Ok(_token) => self.writes().allowed("log_in", &user, None),
-            Err(_refused) => self.writes().note("log_in", &user, &token),
+            Ok(_token) => self.pipeline().allowed("log_in", &user, None),
+            Err(_refused) => self.pipeline().note("log_in", &user, &token),
         }
         token
     }
@@ -106,11 +112,11 @@ impl Door {
     /// # Errors
     /// As [`Door::range`].
     pub async fn auth_status(&self, context: &RequestContext) -> Result<(bool, u64), DoorError> {
-        self.writes().permissions.catch_up(context).await?;
+        self.pipeline().authorizer.catch_up(context).await?;
         Ok(self.store(|store| (store.auth().is_enabled(), store.auth().revision())))
     }
 
-    /// Reads users and roles. `access` says which part the answer will contain.
+    /// Reads users and roles. `access` says which part the response will contain.
     ///
     /// # Errors
     /// As [`Door::range`].
@@ -119,9 +125,9 @@ impl Door {
         context: &RequestContext,
         access: Access<'_>,
     ) -> Result<Arc<Auth>, DoorError> {
-        let asked = ("auth", access);
-        let read =
-            self.read(context, asked, Consistency::Linearizable, |store| Arc::clone(store.auth()));
+        let operation = ("auth", access);
+        let read = self
+            .read(context, operation, Consistency::Linearizable, |store| Arc::clone(store.auth()));
         Ok(read.await?.answer)
     }
 
@@ -202,6 +208,6 @@ impl Door {
         password: Secret,
     ) -> Result<Secret, DoorError> {
         self.require(context, "change_auth", Access::Administer).await?;
-        self.writes().permissions.passwords.hash(password, salt(&context.origin, user)).await
+        self.pipeline().authorizer.passwords.hash(password, salt(&context.origin, user)).await
     }
 }

@@ -53,7 +53,7 @@ impl ChangeSource for Consensus {
     }
 }
 
-/// See the module comment.
+/// A cursor over the store's changes, fed by the feed and, across gaps, by the store.
 pub(crate) struct ChangeReader {
     feed: Arc<AppliedTurns>,
     /// The next revision to return.

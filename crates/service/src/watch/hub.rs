@@ -2,7 +2,7 @@
 //!
 //! A single task reads all changes and puts each revision into the queues of the watches that
 //! include one of its keys. It processes every revision once and in order, so each queue is ordered
-//! and complete. While no watch follows, changes are not read at all.
+//! and complete. While no watch is subscribed, changes are not read at all.
 //!
 //! The task never waits for a watch: if its queue is full, the watch ends, or later reads from the
 //! store what it missed. Other tasks run after a bounded number of deliveries, even if ten thousand
@@ -27,14 +27,14 @@ use tokio::sync::Notify;
 use tracing::warn;
 
 use crate::{
-    admission::limits::Admission,
+    admission::limits::InFlight,
     sabotage::Sabotage,
     watch::{
         CancelReason, WatchRequest,
         change_reader::{ChangeReader, ChangeSource},
         index::WatchIndex,
         queue::{WatchEnd, WatchQueue, passes},
-        revision::{HeldBytes, HeldRevision, WatchedRevision},
+        revision::{QueuedBytes, SharedRevision, WatchedRevision},
     },
 };
 
@@ -43,7 +43,7 @@ const DELIVERIES_MAX: usize = 1_024;
 
 /// A revision that goes to this many watches is followed by a pause.
 const WIDE_FAN_OUT: usize = 16;
-const GATHER_FOR: Duration = Duration::from_millis(2);
+const BATCH_PAUSE: Duration = Duration::from_millis(2);
 
 /// Events of one revision for which watches are looked up before other tasks run.
 const EVENTS_MAX: usize = 4_096;
@@ -54,28 +54,28 @@ const DELIVERIES_KEPT_MAX: usize = 32 * 1_024;
 /// All watches of one node.
 pub(crate) struct WatchHub {
     source: Box<dyn ChangeSource>,
-    admission: Arc<Admission>,
-    followers: Mutex<Followers>,
+    in_flight: Arc<InFlight>,
+    subscribers: Mutex<Subscribers>,
     /// All changes up to this revision are in the queues.
     dispatched_revision: AtomicU64,
-    held: HeldBytes,
-    /// Wakes the task when the first watch follows and when the hub is closed.
+    held: QueuedBytes,
+    /// Wakes the task when the first watch subscribes and when the hub is closed.
     changed: Notify,
     slow_total: AtomicU64,
     sabotage: Sabotage,
 }
 
-/// The watches that follow, and the changes on their way to them.
+/// The subscribed watches, and the changes on their way to them.
 #[derive(Default)]
-struct Followers {
-    by_id: BTreeMap<u64, Follower>,
+struct Subscribers {
+    by_id: BTreeMap<u64, Subscriber>,
     index: WatchIndex,
     next_id: u64,
-    /// `None` while no watch follows.
+    /// `None` while no watch is subscribed.
     reader: Option<ChangeReader>,
     /// Revisions that were read and not dispatched.
     pending: VecDeque<Arc<RevisionChanges>>,
-    current: Option<Dispatching>,
+    current: Option<RevisionDispatch>,
     /// An empty list whose capacity is reused.
     deliveries: Vec<(u64, usize)>,
     /// Whether a revision has gone to many watches since the last pause.
@@ -84,21 +84,21 @@ struct Followers {
 }
 
 /// A revision whose watches are being looked up.
-struct Dispatching {
+struct RevisionDispatch {
     revision: Arc<RevisionChanges>,
     /// The next event to look up.
     next_event: usize,
-    /// Pairs of a watch and the place of an event that it receives.
+    /// Pairs of a watch and the index of an event that it receives.
     deliveries: Vec<(u64, usize)>,
 }
 
-struct Follower {
+struct Subscriber {
     request: WatchRequest,
     from_revision: u64,
     queue: Arc<WatchQueue>,
 }
 
-impl Follower {
+impl Subscriber {
     /// Ends a watch whose queue has no room for `next_revision`.
     fn end_slow(&self, next_revision: u64) {
         if self.request.catch_up_when_slow {
@@ -110,19 +110,19 @@ impl Follower {
     }
 }
 
-/// A watch that follows.
+/// The subscription of a watch to the hub.
 #[derive(Debug)]
-pub(crate) struct Followed {
+pub(crate) struct Subscription {
     pub(crate) id: u64,
     /// The first revision that is put into the queue.
     pub(crate) next_revision: u64,
     pub(crate) queue: Arc<WatchQueue>,
 }
 
-/// A watch cannot follow: its next revision is already dispatched or compacted, or the hub is
+/// A watch cannot subscribe: its next revision is already dispatched or compacted, or the hub is
 /// closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Behind {
+pub(crate) struct NeedsCatchUp {
     /// The next revision of the watch.
     pub(crate) next_revision: u64,
 }
@@ -130,15 +130,15 @@ pub(crate) struct Behind {
 impl WatchHub {
     pub(crate) fn new(
         source: Box<dyn ChangeSource>,
-        admission: Arc<Admission>,
+        in_flight: Arc<InFlight>,
         buggify: Buggify,
     ) -> Self {
         Self {
             source,
-            admission,
-            followers: Mutex::default(),
+            in_flight,
+            subscribers: Mutex::default(),
             dispatched_revision: AtomicU64::new(0),
-            held: HeldBytes::default(),
+            held: QueuedBytes::default(),
             changed: Notify::new(),
             slow_total: AtomicU64::new(0),
             sabotage: Sabotage(buggify),
@@ -151,11 +151,11 @@ impl WatchHub {
             while self.dispatch_slice() {
                 tokio::task::yield_now().await;
             }
-            if std::mem::take(&mut self.followers().has_fanned_out) {
-                mainstay_world::sleep(GATHER_FOR).await;
+            if std::mem::take(&mut self.subscribers().has_fanned_out) {
+                mainstay_world::sleep(BATCH_PAUSE).await;
                 continue;
             }
-            let feed = self.followers().reader.as_ref().map(ChangeReader::feed);
+            let feed = self.subscribers().reader.as_ref().map(ChangeReader::feed);
             let applied = async {
                 match feed {
                     Some(feed) => feed.ready().await,
@@ -176,64 +176,64 @@ impl WatchHub {
 
     /// Dispatches some changes; returns whether there may be more.
     pub(crate) fn dispatch_slice(&self) -> bool {
-        let mut followers = self.followers();
-        match self.read_changes(&mut followers) {
+        let mut subscribers = self.subscribers();
+        match self.read_changes(&mut subscribers) {
             Ok(true) => {}
             Ok(false) => return false,
-            Err(error) => return self.end_those_behind(&mut followers, error),
+            Err(error) => return self.end_lagging(&mut subscribers, error),
         }
         let mut delivered = 0;
         while delivered < DELIVERIES_MAX {
-            let Some(mut current) = followers.next_to_dispatch() else { break };
-            if !look_up(&followers, &mut current) {
-                followers.current = Some(current);
+            let Some(mut current) = subscribers.next_to_dispatch() else { break };
+            if !look_up(&subscribers, &mut current) {
+                subscribers.current = Some(current);
                 break;
             }
-            delivered += 1 + self.deliver(&mut followers, current);
+            delivered += 1 + self.deliver(&mut subscribers, current);
         }
-        if let Some(dispatched) = followers.dispatched_revision() {
+        if let Some(dispatched) = subscribers.dispatched_revision() {
             self.dispatched_revision.store(dispatched, Ordering::Release);
         }
         true
     }
 
     /// Reads the next changes unless some are pending; returns whether there may be any.
-    fn read_changes(&self, followers: &mut Followers) -> Result<bool, QueryError> {
-        if followers.current.is_some() || !followers.pending.is_empty() {
+    fn read_changes(&self, subscribers: &mut Subscribers) -> Result<bool, QueryError> {
+        if subscribers.current.is_some() || !subscribers.pending.is_empty() {
             return Ok(true);
         }
-        let Some(reader) = &mut followers.reader else { return Ok(false) };
+        let Some(reader) = &mut subscribers.reader else { return Ok(false) };
         let Some(changes) = reader.next(self.source.as_ref(), &self.sabotage)? else {
             return Ok(false);
         };
-        followers.pending.extend(changes);
+        subscribers.pending.extend(changes);
         Ok(true)
     }
 
     /// Puts a revision into the queues of its watches; returns their number.
-    fn deliver(&self, followers: &mut Followers, dispatching: Dispatching) -> usize {
-        let Dispatching { revision, mut deliveries, .. } = dispatching;
+    fn deliver(&self, subscribers: &mut Subscribers, dispatching: RevisionDispatch) -> usize {
+        let RevisionDispatch { revision, mut deliveries, .. } = dispatching;
         let number = revision.revision;
         if revision.events.len() > 1 {
             deliveries.sort_unstable();
         }
-        let revision = HeldRevision::new(revision, &self.held);
+        let revision = SharedRevision::new(revision, &self.held);
         let mut delivered = 0;
         for events in deliveries.chunk_by(|(one, _), (other, _)| one == other) {
             let [(id, _), ..] = events else { continue };
-            let Some(follower) = followers.by_id.get(id) else { continue };
+            let Some(subscriber) = subscribers.by_id.get(id) else { continue };
             let watched = WatchedRevision::new(&revision, events.iter().map(|(_, at)| *at));
-            if follower.queue.push(watched, self.has_room()).is_err() {
+            if subscriber.queue.push(watched, self.has_room()).is_err() {
                 self.slow_total.fetch_add(1, Ordering::Relaxed);
-                follower.end_slow(number);
-                followers.remove(*id);
+                subscriber.end_slow(number);
+                subscribers.remove(*id);
             }
             delivered += 1;
         }
-        followers.has_fanned_out |= delivered >= WIDE_FAN_OUT;
+        subscribers.has_fanned_out |= delivered >= WIDE_FAN_OUT;
         deliveries.clear();
         if deliveries.capacity() <= DELIVERIES_KEPT_MAX {
-            followers.deliveries = deliveries;
+            subscribers.deliveries = deliveries;
         }
         delivered
     }
@@ -241,86 +241,86 @@ impl WatchHub {
     /// Whether queues may take more changes.
     pub(crate) fn has_room(&self) -> bool {
         self.held.get()
-            <= self.admission.within_memory(self.admission.limits().watch_changes_bytes_max)
+            <= self.in_flight.within_memory(self.in_flight.limits().watch_changes_bytes_max)
     }
 
     /// Counts changes for as long as a watch holds them.
-    pub(crate) fn hold(&self, revision: RevisionChanges) -> Arc<HeldRevision> {
-        HeldRevision::new(Arc::new(revision), &self.held)
+    pub(crate) fn hold(&self, revision: RevisionChanges) -> Arc<SharedRevision> {
+        SharedRevision::new(Arc::new(revision), &self.held)
     }
 
-    /// Registers a watch as following. It has received all changes before `next_revision`; 0 stands
+    /// Subscribes a watch. It has received all changes before `next_revision`; 0 stands
     /// for the revision after the present one.
-    pub(crate) fn follow(
+    pub(crate) fn subscribe(
         &self,
         request: &WatchRequest,
         next_revision: u64,
-    ) -> Result<Followed, Behind> {
-        let limits = self.admission.limits();
-        let mut followers = self.followers();
-        let is_first = followers.reader.is_none();
+    ) -> Result<Subscription, NeedsCatchUp> {
+        let limits = self.in_flight.limits();
+        let mut subscribers = self.subscribers();
+        let is_first = subscribers.reader.is_none();
         let reader =
-            followers.reader.get_or_insert_with(|| ChangeReader::start(self.source.as_ref()));
+            subscribers.reader.get_or_insert_with(|| ChangeReader::start(self.source.as_ref()));
         let read_below = reader.next_revision();
         // Read after the reader has started, so that no change is missed in between.
         let (revision, compact_revision) = self.source.bounds();
         let next_revision = if next_revision == 0 { revision + 1 } else { next_revision };
-        let first_pending = followers.pending.front().map_or(read_below, |next| next.revision);
-        // Compacted changes that are still pending are only for watches that followed before.
+        let first_pending = subscribers.pending.front().map_or(read_below, |next| next.revision);
+        // Compacted changes that are still pending are only for watches that subscribed before.
         let is_compacted = next_revision < compact_revision;
-        if next_revision < first_pending || is_compacted || followers.closed.is_some() {
-            followers.rest_if_empty();
-            return Err(Behind { next_revision });
+        if next_revision < first_pending || is_compacted || subscribers.closed.is_some() {
+            subscribers.stop_reading_if_empty();
+            return Err(NeedsCatchUp { next_revision });
         }
         if is_first {
             self.dispatched_revision.store(read_below - 1, Ordering::Release);
             self.changed.notify_one();
         }
-        followers.next_id += 1;
-        let id = followers.next_id;
+        subscribers.next_id += 1;
+        let id = subscribers.next_id;
         let queue = Arc::new(WatchQueue::new(
             limits.watch_queue_revisions_max,
             limits.watch_queue_bytes_max,
         ));
-        followers.index.insert(&request.range, id);
-        let follower = Follower {
+        subscribers.index.insert(&request.range, id);
+        let subscriber = Subscriber {
             request: request.clone(),
             from_revision: self.sabotage.first_revision(next_revision),
             queue: Arc::clone(&queue),
         };
-        followers.by_id.insert(id, follower);
-        Ok(Followed { id, next_revision, queue })
+        subscribers.by_id.insert(id, subscriber);
+        Ok(Subscription { id, next_revision, queue })
     }
 
-    /// Removes a watch that follows.
-    pub(crate) fn leave(&self, id: u64) {
-        self.followers().remove(id);
+    /// Removes a subscribed watch.
+    pub(crate) fn unsubscribe(&self, id: u64) {
+        self.subscribers().remove(id);
     }
 
-    /// Releases the place of a watch.
+    /// Releases the slot of a watch.
     pub(crate) fn watch_dropped(&self) {
-        self.admission.watch_ended();
+        self.in_flight.watch_ended();
     }
 
     /// Ends all watches, including those that start later.
     pub(crate) fn close(&self, reason: CancelReason) {
-        let mut followers = self.followers();
-        followers.closed.get_or_insert(reason);
-        followers.end_all(|resume_revision| WatchEnd::Cancelled { reason, resume_revision });
-        drop(followers);
+        let mut subscribers = self.subscribers();
+        subscribers.closed.get_or_insert(reason);
+        subscribers.end_all(|resume_revision| WatchEnd::Cancelled { reason, resume_revision });
+        drop(subscribers);
         self.changed.notify_one();
     }
 
     /// Lets all watches check their permissions again.
     pub(crate) fn wake_all(&self) {
-        for follower in self.followers().by_id.values() {
-            follower.queue.wake();
+        for subscriber in self.subscribers().by_id.values() {
+            subscriber.queue.wake();
         }
     }
 
     /// Why the hub is closed, if it is.
     pub(crate) fn closed(&self) -> Option<CancelReason> {
-        self.followers().closed
+        self.subscribers().closed
     }
 
     /// Reads past changes for one watch.
@@ -340,7 +340,7 @@ impl WatchHub {
         &self.sabotage
     }
 
-    /// All changes up to this revision are in the queues of the watches that follow.
+    /// All changes up to this revision are in the queues of the subscribed watches.
     pub(crate) fn dispatched_revision(&self) -> u64 {
         self.dispatched_revision.load(Ordering::Acquire)
     }
@@ -351,8 +351,8 @@ impl WatchHub {
     }
 
     #[cfg(test)]
-    pub(crate) fn admission(&self) -> &Admission {
-        &self.admission
+    pub(crate) fn in_flight(&self) -> &InFlight {
+        &self.in_flight
     }
 
     #[cfg(test)]
@@ -360,34 +360,34 @@ impl WatchHub {
         self.held.get()
     }
 
-    /// The number of watches that follow.
-    pub(crate) fn followers_count(&self) -> usize {
-        self.followers().by_id.len()
+    /// The number of subscribed watches.
+    pub(crate) fn subscriber_count(&self) -> usize {
+        self.subscribers().by_id.len()
     }
 
     /// Ends the watches whose next changes cannot be read. Returns whether any remain: a watch that
     /// starts at the compaction revision or later has missed nothing.
-    fn end_those_behind(&self, followers: &mut Followers, error: QueryError) -> bool {
+    fn end_lagging(&self, subscribers: &mut Subscribers, error: QueryError) -> bool {
         match error {
             QueryError::Compacted { compact_revision, .. } => {
-                if let Some(reader) = &mut followers.reader {
+                if let Some(reader) = &mut subscribers.reader {
                     reader.skip_to(compact_revision);
                 }
-                followers.end_below(compact_revision);
+                subscribers.end_below(compact_revision);
                 self.dispatched_revision.store(compact_revision - 1, Ordering::Release);
             }
             QueryError::Future { .. } => {
                 let reason = CancelReason::StoreReplaced;
-                followers
+                subscribers
                     .end_all(|resume_revision| WatchEnd::Cancelled { reason, resume_revision });
             }
         }
-        warn!(%error, remaining = followers.by_id.len(), "watches ended");
-        !followers.by_id.is_empty()
+        warn!(%error, remaining = subscribers.by_id.len(), "watches ended");
+        !subscribers.by_id.is_empty()
     }
 
-    fn followers(&self) -> MutexGuard<'_, Followers> {
-        self.followers.lock().unwrap_or_else(PoisonError::into_inner)
+    fn subscribers(&self) -> MutexGuard<'_, Subscribers> {
+        self.subscribers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -399,15 +399,15 @@ impl std::fmt::Debug for WatchHub {
 }
 
 /// Looks up the watches of the next events of a revision; returns whether that was the last part.
-fn look_up(followers: &Followers, dispatching: &mut Dispatching) -> bool {
-    let Dispatching { revision, next_event, deliveries } = dispatching;
+fn look_up(subscribers: &Subscribers, dispatching: &mut RevisionDispatch) -> bool {
+    let RevisionDispatch { revision, next_event, deliveries } = dispatching;
     let number = revision.revision;
     let events = revision.events.iter().enumerate().skip(*next_event).take(EVENTS_MAX);
     for (at, event) in events {
-        followers.index.watching(&event.pair.key, &mut |id| {
-            if let Some(follower) = followers.by_id.get(&id)
-                && number >= follower.from_revision
-                && passes(&follower.request, event)
+        subscribers.index.watching(&event.pair.key, &mut |id| {
+            if let Some(subscriber) = subscribers.by_id.get(&id)
+                && number >= subscriber.from_revision
+                && passes(&subscriber.request, event)
             {
                 deliveries.push((id, at));
             }
@@ -417,17 +417,17 @@ fn look_up(followers: &Followers, dispatching: &mut Dispatching) -> bool {
     *next_event >= revision.events.len()
 }
 
-impl Followers {
+impl Subscribers {
     /// The revision that is being dispatched, or the next one.
-    fn next_to_dispatch(&mut self) -> Option<Dispatching> {
+    fn next_to_dispatch(&mut self) -> Option<RevisionDispatch> {
         self.current.take().or_else(|| {
             let revision = self.pending.pop_front()?;
             let deliveries = std::mem::take(&mut self.deliveries);
-            Some(Dispatching { revision, next_event: 0, deliveries })
+            Some(RevisionDispatch { revision, next_event: 0, deliveries })
         })
     }
 
-    /// All changes up to this revision are in the queues; `None` while no watch follows.
+    /// All changes up to this revision are in the queues; `None` while no watch is subscribed.
     fn dispatched_revision(&self) -> Option<u64> {
         let read_below = self.reader.as_ref()?.next_revision();
         let current = self.current.as_ref().map(|current| &current.revision);
@@ -436,15 +436,15 @@ impl Followers {
     }
 
     fn remove(&mut self, id: u64) {
-        if let Some(follower) = self.by_id.remove(&id) {
-            self.index.remove(&follower.request.range, id);
-            self.rest_if_empty();
+        if let Some(subscriber) = self.by_id.remove(&id) {
+            self.index.remove(&subscriber.request.range, id);
+            self.stop_reading_if_empty();
         }
     }
 
-    /// Stops reading changes if no watch follows. A watch that starts later reads past changes
+    /// Stops reading changes if no watch is subscribed. A watch that starts later reads past changes
     /// itself.
-    fn rest_if_empty(&mut self) {
+    fn stop_reading_if_empty(&mut self) {
         if self.by_id.is_empty() {
             self.reader = None;
             self.pending.clear();
@@ -457,9 +457,9 @@ impl Followers {
         let behind: Vec<u64> = self
             .by_id
             .iter()
-            .filter(|(_id, follower)| follower.from_revision < compact_revision)
-            .map(|(id, follower)| {
-                follower.queue.end(WatchEnd::Compacted { compact_revision });
+            .filter(|(_id, subscriber)| subscriber.from_revision < compact_revision)
+            .map(|(id, subscriber)| {
+                subscriber.queue.end(WatchEnd::Compacted { compact_revision });
                 *id
             })
             .collect();
@@ -471,11 +471,11 @@ impl Followers {
     /// Ends every watch; `end` receives the revision from which the watch can be resumed.
     fn end_all(&mut self, end: impl Fn(u64) -> WatchEnd) {
         let next_revision = self.dispatched_revision().map_or(0, |dispatched| dispatched + 1);
-        for follower in self.by_id.values() {
-            follower.queue.end(end(next_revision.max(follower.from_revision)));
+        for subscriber in self.by_id.values() {
+            subscriber.queue.end(end(next_revision.max(subscriber.from_revision)));
         }
         self.by_id.clear();
         self.index = WatchIndex::default();
-        self.rest_if_empty();
+        self.stop_reading_if_empty();
     }
 }

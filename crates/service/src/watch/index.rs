@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use mainstay_kv::{KeyRange, RangeEnd};
 
-use crate::watch::interval_tree::RangeTree;
+use crate::watch::interval_tree::IntervalTree;
 
 /// Watches by their range.
 #[derive(Debug, Default)]
 pub(crate) struct WatchIndex {
     keys: BTreeMap<Bytes, BTreeSet<u64>>,
-    ranges: RangeTree,
+    ranges: IntervalTree,
 }
 
 impl WatchIndex {
@@ -50,7 +50,7 @@ impl WatchIndex {
         if let Some(ids) = self.keys.get(key) {
             ids.iter().copied().for_each(&mut *found);
         }
-        self.ranges.holding(key, found);
+        self.ranges.containing(key, found);
     }
 }
 

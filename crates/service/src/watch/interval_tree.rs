@@ -1,7 +1,7 @@
-//! Which of many ranges hold a key: an interval tree.
+//! An interval tree, which finds the ranges that contain a key.
 //!
 //! A treap (Seidel and Aragon 1996) ordered by the ranges' starts, each node knowing the furthest
-//! end below it, so that a key is answered in O(log n) and the number of answers, however many
+//! end below it, so that a look-up takes O(log n) plus the number of matches, however many
 //! ranges lie elsewhere. Equal ranges share one node. Priorities come from a generator with
 //! a fixed seed: the tree is balanced in expectation, and the same in every run.
 
@@ -11,37 +11,37 @@ use bytes::Bytes;
 use mainstay_world::Rng;
 
 /// An exclusive end of a range; `None` is the end of all keys.
-type End = Option<Bytes>;
+type IntervalEnd = Option<Bytes>;
 
 /// Ids by the range they belong to.
 #[derive(Debug, Default)]
-pub(crate) struct RangeTree {
-    root: Link,
+pub(crate) struct IntervalTree {
+    root: Subtree,
     priorities: Rng,
 }
 
-type Link = Option<Box<Node>>;
+type Subtree = Option<Box<TreeNode>>;
 
 #[derive(Debug)]
-struct Node {
+struct TreeNode {
     start: Bytes,
-    end: End,
+    end: IntervalEnd,
     /// The furthest end of this node and everything below it.
-    end_max: End,
+    end_max: IntervalEnd,
     ids: BTreeSet<u64>,
     priority: u64,
-    left: Link,
-    right: Link,
+    left: Subtree,
+    right: Subtree,
 }
 
-impl RangeTree {
+impl IntervalTree {
     /// Adds `id` to the range from `start` to before `end`.
-    pub(crate) fn insert(&mut self, start: &Bytes, end: &End, id: u64) {
+    pub(crate) fn insert(&mut self, start: &Bytes, end: &IntervalEnd, id: u64) {
         if let Some(node) = find(&mut self.root, start, end) {
             node.ids.insert(id);
             return;
         }
-        let node = Box::new(Node {
+        let node = Box::new(TreeNode {
             start: start.clone(),
             end: end.clone(),
             end_max: end.clone(),
@@ -55,7 +55,7 @@ impl RangeTree {
     }
 
     /// Removes `id` from the range.
-    pub(crate) fn remove(&mut self, start: &Bytes, end: &End, id: u64) {
+    pub(crate) fn remove(&mut self, start: &Bytes, end: &IntervalEnd, id: u64) {
         let Some(node) = find(&mut self.root, start, end) else { return };
         node.ids.remove(&id);
         if node.ids.is_empty() {
@@ -64,13 +64,13 @@ impl RangeTree {
     }
 
     /// Calls `found` with the id of every range that holds `key`.
-    pub(crate) fn holding(&self, key: &[u8], found: &mut impl FnMut(u64)) {
+    pub(crate) fn containing(&self, key: &[u8], found: &mut impl FnMut(u64)) {
         visit(&self.root, key, found);
     }
 }
 
-fn visit(link: &Link, key: &[u8], found: &mut impl FnMut(u64)) {
-    let Some(node) = link else { return };
+fn visit(subtree: &Subtree, key: &[u8], found: &mut impl FnMut(u64)) {
+    let Some(node) = subtree else { return };
     if !before(key, &node.end_max) {
         return;
     }
@@ -83,8 +83,12 @@ fn visit(link: &Link, key: &[u8], found: &mut impl FnMut(u64)) {
     }
 }
 
-fn find<'a>(link: &'a mut Link, start: &Bytes, end: &End) -> Option<&'a mut Node> {
-    let node = link.as_deref_mut()?;
+fn find<'a>(
+    subtree: &'a mut Subtree,
+    start: &Bytes,
+    end: &IntervalEnd,
+) -> Option<&'a mut TreeNode> {
+    let node = subtree.as_deref_mut()?;
     match order(start, end, node) {
         Ordering::Less => find(&mut node.left, start, end),
         Ordering::Greater => find(&mut node.right, start, end),
@@ -93,54 +97,54 @@ fn find<'a>(link: &'a mut Link, start: &Bytes, end: &End) -> Option<&'a mut Node
 }
 
 /// Splits into what comes before (`start`, `end`) and what comes after.
-fn split(link: Link, start: &Bytes, end: &End) -> (Link, Link) {
-    let Some(mut node) = link else { return (None, None) };
+fn split(subtree: Subtree, start: &Bytes, end: &IntervalEnd) -> (Subtree, Subtree) {
+    let Some(mut node) = subtree else { return (None, None) };
     if order(start, end, &node) == Ordering::Less {
         let (left, right) = split(node.left.take(), start, end);
         node.left = right;
-        node.measure();
+        node.update_end_max();
         (left, Some(node))
     } else {
         let (left, right) = split(node.right.take(), start, end);
         node.right = left;
-        node.measure();
+        node.update_end_max();
         (Some(node), right)
     }
 }
 
 /// Joins two trees of which `left` comes wholly before `right`.
-fn merge(left: Link, right: Link) -> Link {
+fn merge(left: Subtree, right: Subtree) -> Subtree {
     match (left, right) {
         (None, one) | (one, None) => one,
         (Some(mut left), Some(mut right)) => {
             if left.priority > right.priority {
                 left.right = merge(left.right.take(), Some(right));
-                left.measure();
+                left.update_end_max();
                 Some(left)
             } else {
                 right.left = merge(Some(left), right.left.take());
-                right.measure();
+                right.update_end_max();
                 Some(right)
             }
         }
     }
 }
 
-fn remove_node(link: &mut Link, start: &Bytes, end: &End) {
-    let Some(node) = link.as_deref_mut() else { return };
+fn remove_node(subtree: &mut Subtree, start: &Bytes, end: &IntervalEnd) {
+    let Some(node) = subtree.as_deref_mut() else { return };
     match order(start, end, node) {
         Ordering::Less => remove_node(&mut node.left, start, end),
         Ordering::Greater => remove_node(&mut node.right, start, end),
         Ordering::Equal => {
-            *link = merge(node.left.take(), node.right.take());
+            *subtree = merge(node.left.take(), node.right.take());
             return;
         }
     }
-    node.measure();
+    node.update_end_max();
 }
 
-impl Node {
-    fn measure(&mut self) {
+impl TreeNode {
+    fn update_end_max(&mut self) {
         let mut end_max = &self.end;
         for below in [&self.left, &self.right].into_iter().flatten() {
             if order_ends(&below.end_max, end_max) == Ordering::Greater {
@@ -151,11 +155,11 @@ impl Node {
     }
 }
 
-fn order(start: &Bytes, end: &End, node: &Node) -> Ordering {
+fn order(start: &Bytes, end: &IntervalEnd, node: &TreeNode) -> Ordering {
     start.cmp(&node.start).then_with(|| order_ends(end, &node.end))
 }
 
-fn order_ends(left: &End, right: &End) -> Ordering {
+fn order_ends(left: &IntervalEnd, right: &IntervalEnd) -> Ordering {
     match (left, right) {
         (None, None) => Ordering::Equal,
         (None, Some(_)) => Ordering::Greater,
@@ -164,7 +168,7 @@ fn order_ends(left: &End, right: &End) -> Ordering {
     }
 }
 
-fn before(key: &[u8], end: &End) -> bool {
+fn before(key: &[u8], end: &IntervalEnd) -> bool {
     end.as_ref().is_none_or(|end| *key < end[..])
 }
 
@@ -173,38 +177,38 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn depth(link: &Link) -> usize {
-        link.as_ref().map_or(0, |node| 1 + depth(&node.left).max(depth(&node.right)))
+    fn depth(subtree: &Subtree) -> usize {
+        subtree.as_ref().map_or(0, |node| 1 + depth(&node.left).max(depth(&node.right)))
     }
 
-    fn holding(tree: &RangeTree, key: &[u8]) -> Vec<u64> {
+    fn containing(tree: &IntervalTree, key: &[u8]) -> Vec<u64> {
         let mut ids = Vec::new();
-        tree.holding(key, &mut |id| ids.push(id));
+        tree.containing(key, &mut |id| ids.push(id));
         ids.sort_unstable();
         ids
     }
 
     #[test]
     fn ten_thousand_ascending_ranges_make_a_shallow_tree() {
-        let mut tree = RangeTree::default();
+        let mut tree = IntervalTree::default();
         for id in 0..10_000_u64 {
             let start = Bytes::copy_from_slice(&id.to_be_bytes());
             let end = Some(Bytes::copy_from_slice(&(id + 1).to_be_bytes()));
             tree.insert(&start, &end, id);
         }
         assert!(depth(&tree.root) < 60, "the depth is {}", depth(&tree.root));
-        assert_eq!(holding(&tree, &77_u64.to_be_bytes()), [77]);
+        assert_eq!(containing(&tree, &77_u64.to_be_bytes()), [77]);
     }
 
     proptest! {
         #[test]
-        fn the_tree_answers_as_a_list_would(
+        fn the_tree_finds_the_same_ranges_as_a_list(
             steps in prop::collection::vec(
                 (any::<bool>(), 0_u8..12, prop::option::of(0_u8..12), 0_u64..6), 0..200),
             keys in prop::collection::vec(0_u8..12, 1..12),
         ) {
-            let mut tree = RangeTree::default();
-            let mut list: Vec<(Bytes, End, u64)> = Vec::new();
+            let mut tree = IntervalTree::default();
+            let mut list: Vec<(Bytes, IntervalEnd, u64)> = Vec::new();
             for (insert, start, end, id) in steps {
                 let start = Bytes::from(vec![start]);
                 let end = end.map(|end| Bytes::from(vec![end]));
@@ -224,7 +228,7 @@ mod tests {
                     .map(|(_start, _end, id)| *id)
                     .collect();
                 wanted.sort_unstable();
-                prop_assert_eq!(holding(&tree, &key), wanted);
+                prop_assert_eq!(containing(&tree, &key), wanted);
             }
         }
     }

@@ -13,29 +13,29 @@ use tokio::sync::watch;
 
 use crate::{
     auth::{
-        authorizer::{Caller, Permissions},
+        authorizer::{Authorizer, Caller},
         rules::Access,
     },
-    watch::{hub::WatchHub, registry::Listed},
+    watch::{hub::WatchHub, registry::Registration},
 };
 
-/// See the module comment.
+/// The authorization of a running watch, checked again when permissions change.
 pub(crate) struct WatchPermit {
-    permissions: Arc<Permissions>,
+    authorizer: Arc<Authorizer>,
     caller: Caller,
     /// Subscribed before `caller` was checked.
     changes: watch::Receiver<u64>,
-    _listed: Listed,
+    _registration: Registration,
 }
 
 impl WatchPermit {
     pub(crate) const fn new(
-        permissions: Arc<Permissions>,
+        authorizer: Arc<Authorizer>,
         caller: Caller,
         changes: watch::Receiver<u64>,
-        listed: Listed,
+        registration: Registration,
     ) -> Self {
-        Self { permissions, caller, changes, _listed: listed }
+        Self { authorizer, caller, changes, _registration: registration }
     }
 
     /// Whether the watch may continue to read `range`.
@@ -45,7 +45,7 @@ impl WatchPermit {
             return true;
         }
         self.changes.mark_unchanged();
-        match self.permissions.check_again(&self.caller, Access::Read(range)) {
+        match self.authorizer.reauthorize(&self.caller, Access::Read(range)) {
             Some(caller) => {
                 self.caller = caller;
                 true

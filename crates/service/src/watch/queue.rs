@@ -35,7 +35,7 @@ pub(crate) enum WatchEnd {
 }
 
 /// The next element of a queue.
-pub(crate) enum Next {
+pub(crate) enum QueueItem {
     Revision(WatchedRevision),
     End(WatchEnd),
     Nothing,
@@ -44,22 +44,22 @@ pub(crate) enum Next {
 /// The queue of one watch.
 #[derive(Debug)]
 pub(crate) struct WatchQueue {
-    waiting: Mutex<Waiting>,
+    state: Mutex<QueueState>,
     filled: Notify,
     revisions_max: usize,
     bytes_max: usize,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct QueueState {
     revisions: VecDeque<(WatchedRevision, usize)>,
     bytes: usize,
     end: Option<WatchEnd>,
 }
 
-impl Waiting {
+impl QueueState {
     /// Accounts for the removal of a revision of `bytes`.
-    fn took(&mut self, bytes: usize) {
+    fn release(&mut self, bytes: usize) {
         self.bytes -= bytes;
         // There may be ten thousand queues, so a burst must not leave large empty ones behind.
         if self.revisions.is_empty() && self.revisions.capacity() > KEPT_REVISIONS_MAX {
@@ -70,76 +70,76 @@ impl Waiting {
 
 /// A revision that does not fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Full;
+pub(crate) struct QueueFull;
 
 impl WatchQueue {
     pub(crate) fn new(revisions_max: usize, bytes_max: usize) -> Self {
-        Self { waiting: Mutex::default(), filled: Notify::new(), revisions_max, bytes_max }
+        Self { state: Mutex::default(), filled: Notify::new(), revisions_max, bytes_max }
     }
 
-    /// Adds a revision if this queue has room, and all queues together do, which is `room`. An empty
+    /// Adds a revision if this queue has room, and all queues together do, which is `has_room`. An empty
     /// queue takes one revision of any size, so that a watch which keeps up receives everything.
-    pub(crate) fn push(&self, revision: WatchedRevision, room: bool) -> Result<(), Full> {
+    pub(crate) fn push(&self, revision: WatchedRevision, has_room: bool) -> Result<(), QueueFull> {
         let bytes = revision.bytes();
-        let mut waiting = self.waiting();
-        let fits = room
-            && waiting.revisions.len() < self.revisions_max
-            && waiting.bytes + bytes <= self.bytes_max;
-        if !fits && !waiting.revisions.is_empty() {
-            return Err(Full);
+        let mut state = self.state();
+        let fits = has_room
+            && state.revisions.len() < self.revisions_max
+            && state.bytes + bytes <= self.bytes_max;
+        if !fits && !state.revisions.is_empty() {
+            return Err(QueueFull);
         }
-        waiting.bytes += bytes;
-        waiting.revisions.push_back((revision, bytes));
-        drop(waiting);
+        state.bytes += bytes;
+        state.revisions.push_back((revision, bytes));
+        drop(state);
         self.filled.notify_one();
         Ok(())
     }
 
     /// Ends the watch after the queued changes; only the first end counts.
     pub(crate) fn end(&self, end: WatchEnd) {
-        let _first = self.waiting().end.get_or_insert(end);
+        let _first = self.state().end.get_or_insert(end);
         self.filled.notify_one();
     }
 
     /// Ends the watch and drops the queued changes. The watch resumes from the first of them, or from
     /// `next_revision` if there are none.
     pub(crate) fn end_empty(&self, next_revision: u64) {
-        let mut waiting = self.waiting();
-        let revisions = std::mem::take(&mut waiting.revisions);
-        waiting.bytes = 0;
+        let mut state = self.state();
+        let revisions = std::mem::take(&mut state.revisions);
+        state.bytes = 0;
         let first = revisions.front().map(|(first, _)| first.revision());
         let resume_revision = first.unwrap_or(next_revision);
         let reason = CancelReason::Slow;
-        waiting.end.get_or_insert(WatchEnd::Cancelled { reason, resume_revision });
-        drop(waiting);
+        state.end.get_or_insert(WatchEnd::Cancelled { reason, resume_revision });
+        drop(state);
         self.filled.notify_one();
     }
 
     /// Removes the next element; the end of the watch stays.
-    pub(crate) fn pop(&self) -> Next {
-        let mut waiting = self.waiting();
-        match (waiting.revisions.pop_front(), waiting.end) {
+    pub(crate) fn pop(&self) -> QueueItem {
+        let mut state = self.state();
+        match (state.revisions.pop_front(), state.end) {
             (Some((revision, bytes)), _) => {
-                waiting.took(bytes);
-                Next::Revision(revision)
+                state.release(bytes);
+                QueueItem::Revision(revision)
             }
-            (None, Some(end)) => Next::End(end),
-            (None, None) => Next::Nothing,
+            (None, Some(end)) => QueueItem::End(end),
+            (None, None) => QueueItem::Nothing,
         }
     }
 
     /// Removes the next revision, if there is one.
     pub(crate) fn pop_revision(&self) -> Option<WatchedRevision> {
-        let mut waiting = self.waiting();
-        let (revision, bytes) = waiting.revisions.pop_front()?;
-        waiting.took(bytes);
+        let mut state = self.state();
+        let (revision, bytes) = state.revisions.pop_front()?;
+        state.release(bytes);
         Some(revision)
     }
 
     /// Whether there is no next element.
     pub(crate) fn is_empty(&self) -> bool {
-        let waiting = self.waiting();
-        waiting.revisions.is_empty() && waiting.end.is_none()
+        let state = self.state();
+        state.revisions.is_empty() && state.end.is_none()
     }
 
     /// Wakes the owner without a new element, so that it rechecks its other conditions.
@@ -152,8 +152,8 @@ impl WatchQueue {
         self.filled.notified().await;
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, QueueState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -164,8 +164,8 @@ mod tests {
 
     fn pop_revision(queue: &WatchQueue) -> Option<u64> {
         match queue.pop() {
-            Next::Revision(revision) => Some(revision.revision()),
-            Next::End(_) | Next::Nothing => None,
+            QueueItem::Revision(revision) => Some(revision.revision()),
+            QueueItem::End(_) | QueueItem::Nothing => None,
         }
     }
 
@@ -173,11 +173,11 @@ mod tests {
     fn a_queue_is_bounded_by_number_and_by_bytes_but_always_takes_one() {
         let queue = WatchQueue::new(2, 1_000);
         assert_eq!(queue.push(revision(1, 5_000), true), Ok(()));
-        assert_eq!(queue.push(revision(2, 1), true), Err(Full));
+        assert_eq!(queue.push(revision(2, 1), true), Err(QueueFull));
         assert_eq!(pop_revision(&queue), Some(1));
         assert_eq!(queue.push(revision(2, 1), true), Ok(()));
         assert_eq!(queue.push(revision(3, 1), true), Ok(()));
-        assert_eq!(queue.push(revision(4, 1), true), Err(Full));
+        assert_eq!(queue.push(revision(4, 1), true), Err(QueueFull));
     }
 
     #[test]
@@ -187,7 +187,7 @@ mod tests {
         queue.end(WatchEnd::Compacted { compact_revision: 5 });
         queue.end(WatchEnd::Compacted { compact_revision: 6 });
         assert_eq!(pop_revision(&queue), Some(1));
-        let Next::End(end) = queue.pop() else { panic!("the end is next") };
+        let QueueItem::End(end) = queue.pop() else { panic!("the end is next") };
         assert_eq!(end, WatchEnd::Compacted { compact_revision: 5 });
     }
 
@@ -195,7 +195,7 @@ mod tests {
     fn at_the_shared_limit_only_an_empty_queue_accepts_a_revision() {
         let queue = WatchQueue::new(9, 1_000);
         assert_eq!(queue.push(revision(1, 1), false), Ok(()));
-        assert_eq!(queue.push(revision(2, 1), false), Err(Full));
+        assert_eq!(queue.push(revision(2, 1), false), Err(QueueFull));
         assert_eq!(pop_revision(&queue), Some(1));
         assert_eq!(queue.push(revision(2, 1), false), Ok(()));
     }
@@ -207,7 +207,7 @@ mod tests {
             queue.push(revision(number, 1), true).expect("fits");
         }
         queue.end_empty(7);
-        let Next::End(WatchEnd::Cancelled { resume_revision, .. }) = queue.pop() else {
+        let QueueItem::End(WatchEnd::Cancelled { resume_revision, .. }) = queue.pop() else {
             panic!("the end is next")
         };
         assert_eq!(resume_revision, 4);
@@ -220,6 +220,6 @@ mod tests {
             queue.push(revision(number, 1), true).expect("fits");
         }
         while queue.pop_revision().is_some() {}
-        assert!(queue.waiting().revisions.capacity() <= KEPT_REVISIONS_MAX);
+        assert!(queue.state().revisions.capacity() <= KEPT_REVISIONS_MAX);
     }
 }

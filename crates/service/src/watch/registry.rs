@@ -25,21 +25,26 @@ pub struct Watcher {
 
 /// The clients of all open watches, oldest first.
 #[derive(Clone, Default)]
-pub(crate) struct Watchers(Arc<Mutex<BTreeMap<u64, Watcher>>>);
+pub(crate) struct WatcherRegistry(Arc<Mutex<BTreeMap<u64, Watcher>>>);
 
-/// An entry of [`Watchers`], removed when dropped.
-pub(crate) struct Listed {
-    watchers: Watchers,
+/// An entry of [`WatcherRegistry`], removed when dropped.
+pub(crate) struct Registration {
+    watchers: WatcherRegistry,
     id: u64,
 }
 
-impl Watchers {
-    pub(crate) fn add(&self, caller: &Caller, client: SocketAddr, range: &KeyRange) -> Listed {
+impl WatcherRegistry {
+    pub(crate) fn add(
+        &self,
+        caller: &Caller,
+        client: SocketAddr,
+        range: &KeyRange,
+    ) -> Registration {
         let (user, _auth_revision) = caller.signature();
         let mut all = self.all();
         let id = all.last_key_value().map_or(0, |(last, _watcher)| last + 1);
         all.insert(id, Watcher { user, client, range: range.clone() });
-        Listed { watchers: self.clone(), id }
+        Registration { watchers: self.clone(), id }
     }
 
     /// The first `limit` watchers of `key`, and their total number.
@@ -54,7 +59,7 @@ impl Watchers {
     }
 }
 
-impl Drop for Listed {
+impl Drop for Registration {
     fn drop(&mut self) {
         self.watchers.all().remove(&self.id);
     }
@@ -66,11 +71,12 @@ mod tests {
 
     #[test]
     fn a_watcher_is_listed_for_the_keys_of_its_range_until_it_ends() {
-        let (watchers, client) = (Watchers::default(), SocketAddr::from(([127, 0, 0, 1], 7)));
+        let (watchers, client) =
+            (WatcherRegistry::default(), SocketAddr::from(([127, 0, 0, 1], 7)));
         let add = |user, range| watchers.add(&Caller::for_tests(user, 1), client, &range);
         let first = |key: &[u8]| {
-            let (listed, count) = watchers.of(key, 1);
-            (listed.into_iter().map(|watcher| watcher.user).collect::<String>(), count)
+            let (registration, count) = watchers.of(key, 1);
+            (registration.into_iter().map(|watcher| watcher.user).collect::<String>(), count)
         };
         let ann = add("ann", KeyRange::key("app/a".into()));
         let _bob = add("bob", KeyRange::prefix("app/".into()));

@@ -16,9 +16,9 @@ const EVENT_OVERHEAD_BYTES: usize = 128;
 
 /// Bytes of all changes that any watcher still holds, each counted once; cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct HeldBytes(Arc<AtomicUsize>);
+pub(crate) struct QueuedBytes(Arc<AtomicUsize>);
 
-impl HeldBytes {
+impl QueuedBytes {
     pub(crate) fn get(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
@@ -26,20 +26,20 @@ impl HeldBytes {
 
 /// The changes of one revision, counted for as long as anybody holds them.
 #[derive(Debug)]
-pub(crate) struct HeldRevision {
+pub(crate) struct SharedRevision {
     changes: Arc<RevisionChanges>,
     bytes: usize,
     /// The encoded events without and with the previous pair.
     encoded: [OnceLock<EncodedEvents>; 2],
     encoded_bytes: AtomicUsize,
-    held: HeldBytes,
+    held: QueuedBytes,
 }
 
-/// A place for each event of a revision, filled when the first watcher needs it.
+/// A cell for each event of a revision, filled when the first watcher needs it.
 type EncodedEvents = Box<[OnceLock<Bytes>]>;
 
-impl HeldRevision {
-    pub(crate) fn new(changes: Arc<RevisionChanges>, held: &HeldBytes) -> Arc<Self> {
+impl SharedRevision {
+    pub(crate) fn new(changes: Arc<RevisionChanges>, held: &QueuedBytes) -> Arc<Self> {
         let bytes = changes.events.iter().map(event_bytes).sum();
         held.0.fetch_add(bytes, Ordering::Relaxed);
         Arc::new(Self {
@@ -65,7 +65,7 @@ impl HeldRevision {
     }
 }
 
-impl Drop for HeldRevision {
+impl Drop for SharedRevision {
     fn drop(&mut self) {
         self.held.0.fetch_sub(self.bytes + *self.encoded_bytes.get_mut(), Ordering::Relaxed);
     }
@@ -74,15 +74,15 @@ impl Drop for HeldRevision {
 /// The events of one revision that one watcher wants; shared with all that want the same.
 #[derive(Debug, Clone)]
 pub struct WatchedRevision {
-    held: Arc<HeldRevision>,
-    /// The places of these events, ascending; `None` is all.
+    held: Arc<SharedRevision>,
+    /// The indexes of these events, ascending; `None` is all.
     wanted: Option<Box<[usize]>>,
 }
 
 impl WatchedRevision {
     /// The events of `held` that `wanted` lists, in ascending order; one at least.
     pub(crate) fn new(
-        held: &Arc<HeldRevision>,
+        held: &Arc<SharedRevision>,
         wanted: impl ExactSizeIterator<Item = usize>,
     ) -> Self {
         let all = wanted.len() == held.changes.events.len();
@@ -98,7 +98,7 @@ impl WatchedRevision {
 
     /// Its events for this watcher, in the order of the writes.
     pub fn events(&self) -> impl Iterator<Item = &Event> {
-        self.places().map(|at| &self.held.changes.events[at])
+        self.indexes().map(|at| &self.held.changes.events[at])
     }
 
     /// The encoded events for this watcher. `encode` is called only for events that no watcher has
@@ -108,7 +108,7 @@ impl WatchedRevision {
         previous: bool,
         encode: impl Fn(&Event) -> Vec<u8>,
     ) -> impl Iterator<Item = Bytes> {
-        self.places().map(move |at| self.held.encoded(at, previous, &encode))
+        self.indexes().map(move |at| self.held.encoded(at, previous, &encode))
     }
 
     /// Bytes that this takes, as if it were not shared.
@@ -120,7 +120,7 @@ impl WatchedRevision {
         }
     }
 
-    fn places(&self) -> impl Iterator<Item = usize> {
+    fn indexes(&self) -> impl Iterator<Item = usize> {
         let wanted = self.wanted.as_deref();
         let count = wanted.map_or(self.held.changes.events.len(), <[usize]>::len);
         (0..count).map(move |at| wanted.map_or(at, |wanted| wanted[at]))
@@ -152,19 +152,19 @@ pub(crate) mod tests {
         Event { kind: EventKind::Put, pair, previous: None }
     }
 
-    fn held(revision: u64, events: Vec<Event>, held: &HeldBytes) -> Arc<HeldRevision> {
-        HeldRevision::new(Arc::new(RevisionChanges { revision, events }), held)
+    fn held(revision: u64, events: Vec<Event>, held: &QueuedBytes) -> Arc<SharedRevision> {
+        SharedRevision::new(Arc::new(RevisionChanges { revision, events }), held)
     }
 
     /// A revision with one event.
     pub(crate) fn revision(number: u64, value_bytes: usize) -> WatchedRevision {
-        let held = held(number, vec![put(number, value_bytes)], &HeldBytes::default());
+        let held = held(number, vec![put(number, value_bytes)], &QueuedBytes::default());
         WatchedRevision::new(&held, [0].into_iter())
     }
 
     #[test]
     fn shared_changes_are_counted_once_until_the_last_holder_drops_them() {
-        let bytes = HeldBytes::default();
+        let bytes = QueuedBytes::default();
         let revision = held(2, vec![put(2, 5)], &bytes);
         let watched: Vec<_> =
             (0..100).map(|_| WatchedRevision::new(&revision, [0].into_iter())).collect();
@@ -181,7 +181,7 @@ pub(crate) mod tests {
     #[test]
     fn an_event_is_encoded_once_in_each_form_and_only_on_demand() {
         let events = (0..3).map(|size| put(2, size)).collect();
-        let revision = held(2, events, &HeldBytes::default());
+        let revision = held(2, events, &QueuedBytes::default());
         let encoded = Cell::new(0);
         let encode = |event: &Event| {
             encoded.set(encoded.get() + 1);

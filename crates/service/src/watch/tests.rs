@@ -9,8 +9,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    admission::limits::{Admission, Limits},
-    read::Replica as _,
+    admission::limits::{InFlight, Limits},
+    read::StoreReader as _,
     test_store::TestStore,
 };
 
@@ -32,8 +32,8 @@ impl Setup {
 
     fn with(limits: Limits) -> Self {
         let store = TestStore::new();
-        let admission = Arc::new(Admission::new(limits));
-        let hub = Arc::new(WatchHub::new(Box::new(store.clone()), admission, Buggify::none()));
+        let in_flight = Arc::new(InFlight::new(limits));
+        let hub = Arc::new(WatchHub::new(Box::new(store.clone()), in_flight, Buggify::none()));
         Self { store, hub }
     }
 
@@ -61,7 +61,7 @@ impl Setup {
     }
 
     fn watch_with(&self, request: WatchRequest) -> Watch {
-        self.hub.admission().watch_started().expect("there is room");
+        self.hub.in_flight().watch_started().expect("there is room");
         Watch::start(Arc::clone(&self.hub), request)
     }
 }
@@ -112,20 +112,20 @@ async fn a_revision_of_very_many_keys_is_read_in_slices_and_delivered_whole() {
         setup.store.put(&format!("k{number}"), "x");
     }
     setup.dispatch();
-    let mut follower = setup.watch(prefix("k"), 0);
+    let mut subscriber = setup.watch(prefix("k"), 0);
     let deleted = setup.store.delete_all();
     let mut turns = 1;
-    let told = loop {
+    let message = loop {
         assert!(setup.hub.dispatch_slice(), "there is more");
-        let told = follower.ready_changes();
+        let message = subscriber.ready_changes();
         let dispatched = setup.hub.dispatched_revision();
-        assert_eq!(dispatched, if told.is_some() { deleted } else { deleted - 1 });
-        match told {
-            Some(told) => break told,
+        assert_eq!(dispatched, if message.is_some() { deleted } else { deleted - 1 });
+        match message {
+            Some(message) => break message,
             None => turns += 1,
         }
     };
-    assert_eq!((told.revision(), told.events().count()), (deleted, KEYS));
+    assert_eq!((message.revision(), message.events().count()), (deleted, KEYS));
     assert!(turns > KEYS / 8_192, "{turns} turns");
     let mut reader = setup.watch(prefix("k"), deleted);
     match next(&mut reader).await {
@@ -171,8 +171,11 @@ async fn a_compacted_start_is_reported_and_ends_the_watch() {
     }
     setup.store.compact(4);
     let mut watch = setup.watch(key("a"), 3);
-    let told = next(&mut watch).await;
-    assert!(matches!(told, Some(WatchMessage::Compacted { compact_revision: 4 })), "{told:?}");
+    let message = next(&mut watch).await;
+    assert!(
+        matches!(message, Some(WatchMessage::Compacted { compact_revision: 4 })),
+        "{message:?}"
+    );
     assert!(next(&mut watch).await.is_none());
     let mut watch = setup.watch(key("a"), 4);
     assert_eq!(next_revision(&mut watch).await, 4);
@@ -200,8 +203,11 @@ async fn changes_compacted_before_the_hub_wakes_still_reach_up_to_date_watches()
     // A watch that starts at a compacted revision does not get the changes that were retained for
     // other watches.
     let mut late = setup.watch(key("a"), 3);
-    let told = next(&mut late).await;
-    assert!(matches!(told, Some(WatchMessage::Compacted { compact_revision: 6 })), "{told:?}");
+    let message = next(&mut late).await;
+    assert!(
+        matches!(message, Some(WatchMessage::Compacted { compact_revision: 6 })),
+        "{message:?}"
+    );
 }
 
 #[tokio::test]
@@ -217,8 +223,11 @@ async fn a_snapshot_with_compacted_history_ends_only_watches_that_lack_some_of_i
     leader.compact(4);
     setup.store.install(&leader);
     setup.dispatch();
-    let told = next(&mut behind).await;
-    assert!(matches!(told, Some(WatchMessage::Compacted { compact_revision: 4 })), "{told:?}");
+    let message = next(&mut behind).await;
+    assert!(
+        matches!(message, Some(WatchMessage::Compacted { compact_revision: 4 })),
+        "{message:?}"
+    );
     assert_eq!(next_revision(&mut ahead).await, 4);
     assert_eq!(next_revision(&mut ahead).await, 5);
     assert!(now(&mut ahead).is_none());
@@ -229,7 +238,7 @@ async fn a_slow_watch_is_cancelled_and_resumes_from_the_reported_revision() {
     let setup = Setup::new();
     let mut slow = setup.watch(key("a"), 0);
     let mut quick = setup.watch(prefix("a"), 0);
-    // Both follow before anything happens.
+    // Both subscribe before anything happens.
     assert!(now(&mut slow).is_none() && now(&mut quick).is_none());
     for _ in 0..7 {
         let revision = setup.store.put("a", "1");
@@ -239,9 +248,9 @@ async fn a_slow_watch_is_cancelled_and_resumes_from_the_reported_revision() {
     for revision in 2..=5 {
         assert_eq!(next_revision(&mut slow).await, revision);
     }
-    let told = next(&mut slow).await;
-    let Some(WatchMessage::Cancelled { reason, resume_revision }) = told else {
-        panic!("{told:?}")
+    let message = next(&mut slow).await;
+    let Some(WatchMessage::Cancelled { reason, resume_revision }) = message else {
+        panic!("{message:?}")
     };
     assert_eq!((reason, resume_revision), (CancelReason::Slow, 6));
     assert!(next(&mut slow).await.is_none());
@@ -290,8 +299,11 @@ async fn a_slow_watch_is_bounded_by_bytes_too() {
     }
     setup.dispatch();
     assert_eq!(next_revision(&mut slow).await, 2);
-    let told = next(&mut slow).await;
-    assert!(matches!(told, Some(WatchMessage::Cancelled { resume_revision: 3, .. })), "{told:?}");
+    let message = next(&mut slow).await;
+    assert!(
+        matches!(message, Some(WatchMessage::Cancelled { resume_revision: 3, .. })),
+        "{message:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -331,9 +343,9 @@ async fn all_watches_end_when_the_node_stops_and_no_new_one_starts() {
     setup.hub.close(CancelReason::ShuttingDown);
     for mut watch in [following, setup.watch(key("a"), 2)] {
         let from = watch.from_revision();
-        let told = next(&mut watch).await;
-        let Some(WatchMessage::Cancelled { reason, resume_revision }) = told else {
-            panic!("{told:?}")
+        let message = next(&mut watch).await;
+        let Some(WatchMessage::Cancelled { reason, resume_revision }) = message else {
+            panic!("{message:?}")
         };
         assert_eq!((reason, resume_revision), (CancelReason::ShuttingDown, from));
     }
@@ -353,8 +365,8 @@ async fn replacing_the_store_by_an_older_one_ends_the_watches() {
     }
     setup.store.replace_by_new();
     setup.dispatch();
-    let told = next(&mut watch).await;
-    let Some(WatchMessage::Cancelled { reason, .. }) = told else { panic!("{told:?}") };
+    let message = next(&mut watch).await;
+    let Some(WatchMessage::Cancelled { reason, .. }) = message else { panic!("{message:?}") };
     assert_eq!(reason, CancelReason::StoreReplaced);
 }
 
@@ -372,8 +384,9 @@ async fn ten_thousand_watches_receive_only_their_own_keys() {
         setup.store.put(&format!("key{number}"), "1");
     }
     setup.dispatch();
-    let told: Vec<usize> = (0..watches.len()).filter(|at| watches[*at].ready().is_some()).collect();
-    assert_eq!(told, [0, 5_000, 9_999]);
+    let message: Vec<usize> =
+        (0..watches.len()).filter(|at| watches[*at].ready().is_some()).collect();
+    assert_eq!(message, [0, 5_000, 9_999]);
 }
 
 #[tokio::test]
@@ -396,8 +409,9 @@ async fn dispatching_to_ten_thousand_watches_of_one_key_yields_to_other_tasks() 
     assert_eq!(next_revision(&mut between).await, 3);
     assert_eq!(next_revision(&mut from_now).await, 4);
     for watch in &mut watches {
-        let told = std::iter::from_fn(|| watch.ready_changes()).map(|told| told.revision());
-        assert_eq!(told.collect::<Vec<_>>(), [2, 3, 4]);
+        let message =
+            std::iter::from_fn(|| watch.ready_changes()).map(|message| message.revision());
+        assert_eq!(message.collect::<Vec<_>>(), [2, 3, 4]);
     }
 }
 
@@ -419,7 +433,7 @@ async fn a_thousand_unread_watches_use_bounded_memory_and_delay_no_other_watch()
         for number in 0..unread.len() {
             let revision = setup.store.put(&format!("key{number}"), &"x".repeat(1_000));
             setup.dispatch();
-            assert_eq!(reader.ready_changes().map(|told| told.revision()), Some(revision));
+            assert_eq!(reader.ready_changes().map(|message| message.revision()), Some(revision));
         }
         // The one revision that each queue always accepts, plus the shared limit on further ones.
         let bound = 1_000 * if round == 0 { 1_200 } else { 2_300 } + 100_000;
@@ -453,9 +467,9 @@ fn dropped_watches_leave_nothing_behind() {
     for _ in 0..3 {
         let mut watch = setup.watch(prefix("a"), 0);
         assert!(now(&mut watch).is_none());
-        assert_eq!((setup.hub.followers_count(), setup.hub.admission().watches()), (1, 1));
+        assert_eq!((setup.hub.subscriber_count(), setup.hub.in_flight().watches()), (1, 1));
         drop(watch);
-        assert_eq!((setup.hub.followers_count(), setup.hub.admission().watches()), (0, 0));
+        assert_eq!((setup.hub.subscriber_count(), setup.hub.in_flight().watches()), (0, 0));
     }
 }
 
@@ -532,9 +546,9 @@ proptest! {
                 }
                 Step::Dispatch => setup.dispatch(),
                 Step::Take(at, count) => {
-                    if let Some(told) = &mut watchers[at] {
+                    if let Some(message) = &mut watchers[at] {
                         for _ in 0..count {
-                            told.take(&setup);
+                            message.take(&setup);
                         }
                     }
                 }
@@ -547,17 +561,17 @@ proptest! {
                 }
             }
         }
-        for told in watchers.iter_mut().flatten() {
+        for message in watchers.iter_mut().flatten() {
             for _ in 0..400 {
                 setup.dispatch();
-                told.take(&setup);
+                message.take(&setup);
             }
             let wanted: Vec<_> = history
                 .iter()
-                .filter(|(revision, key, _)| *revision >= told.from && told.range.contains(key))
+                .filter(|(revision, key, _)| *revision >= message.from && message.range.contains(key))
                 .cloned()
                 .collect();
-            prop_assert_eq!(&told.events, &wanted);
+            prop_assert_eq!(&message.events, &wanted);
         }
     }
 }

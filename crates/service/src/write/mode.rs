@@ -25,7 +25,7 @@ pub enum WriteMode {
 
 /// The facts that decide about writes.
 #[derive(Debug, Clone, Copy)]
-struct Look {
+struct WriteConditions {
     consensus: Option<ReadOnlyReason>,
     permitted: bool,
     operator: bool,
@@ -43,8 +43,8 @@ impl WriteMode {
         }
     }
 
-    fn of(look: Look) -> Self {
-        let Look { consensus, permitted, operator, importing, full } = look;
+    fn of(conditions: WriteConditions) -> Self {
+        let WriteConditions { consensus, permitted, operator, importing, full } = conditions;
         let reason = match consensus {
             Some(reason @ ReadOnlyReason::StorageFailed) => Some(reason),
             _ if !permitted => Some(ReadOnlyReason::DisasterRecovery),
@@ -66,7 +66,7 @@ impl Door {
             let importing = store.import_source().is_some();
             (store.settings().read_only, importing, store.space().full)
         });
-        WriteMode::of(Look {
+        WriteMode::of(WriteConditions {
             consensus: self.consensus().read_only_reason(),
             permitted: self.consensus().is_site_open(),
             operator,
@@ -94,30 +94,38 @@ impl DoorError {
 mod tests {
     use super::*;
 
-    const WELL: Look =
-        Look { consensus: None, permitted: true, operator: false, importing: false, full: false };
+    const WRITABLE: WriteConditions = WriteConditions {
+        consensus: None,
+        permitted: true,
+        operator: false,
+        importing: false,
+        full: false,
+    };
 
     #[test]
     fn of_several_reasons_the_one_that_is_hardest_to_clear_is_reported() {
         use ReadOnlyReason::{DisasterRecovery, DiskReserve, Import, NoQuorum, Operator, Quota};
-        let all = Look {
+        let all = WriteConditions {
             consensus: Some(ReadOnlyReason::StorageFailed),
             permitted: false,
             operator: true,
             importing: true,
             full: true,
         };
-        for (look, reason) in [
-            (WELL, None),
-            (Look { full: true, ..WELL }, Some(Quota)),
-            (Look { operator: true, full: true, ..WELL }, Some(Operator)),
-            (Look { importing: true, full: true, ..WELL }, Some(Import)),
-            (Look { consensus: Some(DiskReserve), operator: true, ..WELL }, Some(DiskReserve)),
-            (Look { consensus: Some(NoQuorum), full: true, ..WELL }, Some(NoQuorum)),
-            (Look { consensus: Some(NoQuorum), ..all }, Some(DisasterRecovery)),
+        for (conditions, reason) in [
+            (WRITABLE, None),
+            (WriteConditions { full: true, ..WRITABLE }, Some(Quota)),
+            (WriteConditions { operator: true, full: true, ..WRITABLE }, Some(Operator)),
+            (WriteConditions { importing: true, full: true, ..WRITABLE }, Some(Import)),
+            (
+                WriteConditions { consensus: Some(DiskReserve), operator: true, ..WRITABLE },
+                Some(DiskReserve),
+            ),
+            (WriteConditions { consensus: Some(NoQuorum), full: true, ..WRITABLE }, Some(NoQuorum)),
+            (WriteConditions { consensus: Some(NoQuorum), ..all }, Some(DisasterRecovery)),
             (all, Some(ReadOnlyReason::StorageFailed)),
         ] {
-            assert_eq!(WriteMode::of(look).reason(), reason, "{look:?}");
+            assert_eq!(WriteMode::of(conditions).reason(), reason, "{conditions:?}");
         }
     }
 

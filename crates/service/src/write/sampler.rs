@@ -28,9 +28,9 @@ const MILLION: u32 = 1_000_000;
 /// The ratio that stands for no tracing at all.
 const OFF: u32 = u32::MAX;
 
-/// See the module comment.
+/// Chooses the writes that are timed or traced, and buffers their timings.
 #[derive(Debug)]
-pub(crate) struct Sampler {
+pub(crate) struct WriteSampler {
     recorder: Arc<Recorder>,
     traced_per_million: AtomicU32,
     is_timing: AtomicBool,
@@ -45,12 +45,12 @@ struct Timings {
 
 /// A write that was chosen.
 #[derive(Debug)]
-pub(crate) struct Sample {
+pub(crate) struct WriteSample {
     stopwatch: Arc<Stopwatch>,
     is_timed: bool,
 }
 
-impl Sample {
+impl WriteSample {
     /// Ends the admission. A wait for a rate is intended, so it stays out of the latency budget.
     pub(crate) fn admitted(&mut self, was_throttled: bool) -> Arc<Stopwatch> {
         self.is_timed &= !was_throttled;
@@ -59,7 +59,7 @@ impl Sample {
     }
 }
 
-impl Sampler {
+impl WriteSampler {
     pub(crate) fn new(recorder: Arc<Recorder>) -> Self {
         Self {
             recorder,
@@ -79,15 +79,15 @@ impl Sampler {
     }
 
     /// Starts to time the write, if it is chosen.
-    pub(crate) fn sample(&self, context: &RequestContext) -> Option<Sample> {
+    pub(crate) fn sample(&self, context: &RequestContext) -> Option<WriteSample> {
         let (parent, is_timed) =
             (self.parent(context), self.is_timing.load(Relaxed) && self.is_due());
         (is_timed || parent.is_some())
-            .then(|| Sample { stopwatch: self.recorder.start(parent), is_timed })
+            .then(|| WriteSample { stopwatch: self.recorder.start(parent), is_timed })
     }
 
     /// Ends the timing of a write.
-    pub(crate) fn finish(&self, sample: &Sample, operation: &'static str, failed: bool) {
+    pub(crate) fn finish(&self, sample: &WriteSample, operation: &'static str, failed: bool) {
         let times = sample.stopwatch.finish(operation, failed);
         let finished = &mut self.timings().finished;
         if sample.is_timed && !failed && finished.len() < TIMINGS_MAX {
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn the_sampling_decision_of_the_client_overrides_the_ratio() {
-        let sampler = Sampler::new(Arc::default());
+        let sampler = WriteSampler::new(Arc::default());
         let parent = |flags| format!("00-{}-{}-{flags}", "a".repeat(32), "b".repeat(16));
         let contexts = [context(&parent("01")), context(&parent("00")), context("")];
         for (ratio, expected) in [
@@ -156,7 +156,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn one_write_in_ten_milliseconds_is_timed_and_makes_no_span() {
-        let sampler = Sampler::new(Arc::default());
+        let sampler = WriteSampler::new(Arc::default());
         sampler.set_timing(true);
         for _write in 0..100 {
             if let Some(sample) = sampler.sample(&context("")) {

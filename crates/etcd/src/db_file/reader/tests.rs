@@ -8,7 +8,7 @@ use mainstay_kv::{
 
 use crate::db_file::{
     reader::*,
-    writer::{DatabasePlanner, DatabaseWriter, Frame},
+    writer::{DatabasePlanner, DatabaseWriter, FileMetadata},
 };
 
 struct Memory(Vec<u8>);
@@ -27,13 +27,13 @@ impl Source for Memory {
 /// The file of a store, as an etcd client gets it.
 fn file(store: &mut Store) -> Vec<u8> {
     let mut walk = store.history_begin();
-    let mut planner = DatabasePlanner::new(Frame::new(&walk, 77, 5));
+    let mut planner = DatabasePlanner::new(FileMetadata::new(&walk, 77, 5));
     while store
         .history_next(&mut walk, 1_000, |version| planner.version(version))
         .expect("is whole")
     {}
-    let (plan, frame) = planner.finish();
-    let mut writer = DatabaseWriter::new(plan, frame);
+    let (plan, metadata) = planner.finish();
+    let mut writer = DatabaseWriter::new(plan, metadata);
     walk.rewind();
     let mut show = |version: HistoryVersion<'_>| writer.version(version);
     while store.history_next(&mut walk, 1_000, &mut show).expect("is whole") {}
@@ -192,8 +192,9 @@ fn the_limits_are_raised_to_fit_every_version_of_the_file() {
 fn a_version_that_fits_no_store_is_refused_by_name_only_if_it_is_the_present_one() {
     let replaced = [(1, Some(3 << 20)), (70_000, Some(1)), (1, Some(1)), (70_000, None)];
     assert_eq!(read(&file_of_sizes(&replaced)).expect("is restored").store.key_count(), 1);
-    let said = read(&file_of_sizes(&[(3, Some(1)), (3, Some(3 << 20))])).expect_err("is too large");
-    assert!(said.to_string().starts_with(r#"its key "kkk" has 3 bytes and a value of 3145728"#));
+    let message =
+        read(&file_of_sizes(&[(3, Some(1)), (3, Some(3 << 20))])).expect_err("is too large");
+    assert!(message.to_string().starts_with(r#"its key "kkk" has 3 bytes and a value of 3145728"#));
 }
 
 #[test]

@@ -15,7 +15,7 @@ use mainstay_world::secret_bytes;
 use prost::Message;
 
 use crate::{
-    db_file::reader::{Filling, SavedDatabaseError, open, value},
+    db_file::reader::{SavedDatabaseError, StoreBuilder, open, value},
     services::auth::stored_permission,
 };
 
@@ -95,13 +95,13 @@ impl SavedUsers {
         len: u64,
     ) -> Result<Self, SavedDatabaseError> {
         let (mut file, _had_hash) = open(source, len)?;
-        Self::add(&mut file, &mut Filling::begin(len)?)
+        Self::add(&mut file, &mut StoreBuilder::begin(len)?)
     }
 
     /// Adds the roles and users of a file to a store, and enables authentication if it was.
     pub(crate) fn add<S: Source<Error = io::Error>>(
         file: &mut FileReader<S>,
-        store: &mut Filling,
+        store: &mut StoreBuilder,
     ) -> Result<Self, SavedDatabaseError> {
         let is_enabled = value(file, "auth", b"authEnabled")?.is_some_and(|enabled| enabled == [1]);
         let mut saved = Self { is_enabled, ..Self::default() };
@@ -120,7 +120,7 @@ impl SavedUsers {
         Ok(saved)
     }
 
-    fn add_role(&mut self, row: RoleRow, store: &mut Filling) {
+    fn add_role(&mut self, row: RoleRow, store: &mut StoreBuilder) {
         let what = format!("the role {}", quoted(&row.name));
         let added = named(&row.name, store, |name| AuthCommand::AddRole { name });
         let Some(name) = self.kept(added, || what.clone()) else { return };
@@ -138,7 +138,7 @@ impl SavedUsers {
         self.roles.push(SavedRole { name, permissions });
     }
 
-    fn add_user(&mut self, row: UserRow, store: &mut Filling) {
+    fn add_user(&mut self, row: UserRow, store: &mut StoreBuilder) {
         let what = format!("the user {}", quoted(&row.name));
         // etcd may store a hash for a user without a password, and never accepts it.
         let has_none = row.options.is_some_and(|options| options.no_password);
@@ -166,7 +166,7 @@ impl SavedUsers {
 /// key, and may have one permission to read and another to write.
 fn joined(stored: Vec<authpb::Permission>) -> Vec<authpb::Permission> {
     let mut permissions: Vec<authpb::Permission> = Vec::new();
-    let mut places = BTreeMap::new();
+    let mut indexes = BTreeMap::new();
     for mut permission in stored {
         if permission.key.is_empty() && !permission.range_end.is_empty() {
             // No key is empty, so this is the lowest one.
@@ -174,7 +174,7 @@ fn joined(stored: Vec<authpb::Permission>) -> Vec<authpb::Permission> {
         }
         if Type::try_from(permission.perm_type).is_ok() {
             let range = (permission.key.clone(), permission.range_end.clone());
-            let at = *places.entry(range).or_insert(permissions.len());
+            let at = *indexes.entry(range).or_insert(permissions.len());
             if let Some(same) = permissions.get_mut(at) {
                 if same.perm_type != permission.perm_type {
                     same.set_perm_type(Type::Readwrite);
@@ -190,14 +190,14 @@ fn joined(stored: Vec<authpb::Permission>) -> Vec<authpb::Permission> {
 /// Runs the command for a name; returns the name, or why it is refused.
 fn named(
     name: &[u8],
-    store: &mut Filling,
+    store: &mut StoreBuilder,
     command: impl FnOnce(String) -> AuthCommand,
 ) -> Result<String, String> {
     let name = str::from_utf8(name).map_err(|_other| "its name is not UTF-8".to_owned())?;
     run(store, command(name.to_owned())).map(|()| name.to_owned())
 }
 
-fn run(store: &mut Filling, command: AuthCommand) -> Result<(), String> {
+fn run(store: &mut StoreBuilder, command: AuthCommand) -> Result<(), String> {
     store.apply(Command::Auth(command)).map_err(|error| match error {
         SavedDatabaseError::Refused { refusal, .. } => refusal.to_string(),
         other => other.to_string(),
@@ -239,7 +239,8 @@ mod tests {
 
     #[test]
     fn odd_permissions_keep_their_effect_or_are_reported_with_their_role() {
-        let (mut saved, mut store) = (SavedUsers::default(), Filling::begin(0).expect("begins"));
+        let (mut saved, mut store) =
+            (SavedUsers::default(), StoreBuilder::begin(0).expect("begins"));
         let (read, write) = (Type::Read.into(), Type::Write.into());
         let permissions = vec![
             permission(read, "", "b"),
@@ -254,16 +255,17 @@ mod tests {
         let kept: Vec<_> = kept.iter().map(|one| (&one.range.start[..], one.access)).collect();
         assert_eq!(kept, [(&b"\0"[..], KeyAccess::Read), (b"k", KeyAccess::ReadWrite)]);
         assert_eq!((saved.roles[0].permissions.len(), saved.omitted.len()), (2, 3));
-        let said = &saved.omitted[0];
+        let message = &saved.omitted[0];
         assert!(
-            said.starts_with(r#"the permission of the role "odd" from "z" to "a": "#),
-            "{said}"
+            message.starts_with(r#"the permission of the role "odd" from "z" to "a": "#),
+            "{message}"
         );
     }
 
     #[test]
     fn names_that_a_store_refuses_are_reported_and_the_other_users_are_kept() {
-        let (mut saved, mut store) = (SavedUsers::default(), Filling::begin(0).expect("begins"));
+        let (mut saved, mut store) =
+            (SavedUsers::default(), StoreBuilder::begin(0).expect("begins"));
         saved.add_role(RoleRow::default(), &mut store);
         let user = |name: &[u8], no_password| UserRow {
             name: Bytes::copy_from_slice(name),

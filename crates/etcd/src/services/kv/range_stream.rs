@@ -1,6 +1,6 @@
 //! `RangeStream`: a range in several messages, so that neither side buffers a large one.
 //!
-//! All messages are of the revision of the first one. Merged, they equal the answer to the same
+//! All messages are of the revision of the first one. Merged, they equal the response to the same
 //! `Range` call: each has pairs, and the last one also has the header, `count` and `more`. If the
 //! revision is compacted before the end, the stream fails and the client has to start again.
 
@@ -16,22 +16,22 @@ use crate::{
     convert::operations::{range_query, range_response},
     error,
     grpc::{
-        context::next_step,
-        shutdown::{Answers, until_stopped},
+        context::with_new_deadline,
+        shutdown::{ResponseStream, until_stopped},
     },
     services::kv::consistency,
-    state::{Shared, signed},
+    state::{ApiState, signed},
 };
 
 /// The size of one message.
-const PIECE_BYTES: usize = 512 * 1024;
+const CHUNK_BYTES: usize = 512 * 1024;
 
 /// The messages of a range.
-pub(crate) type Pieces = Answers<RangeStreamResponse>;
+pub(crate) type RangeChunks = ResponseStream<RangeStreamResponse>;
 
 /// A range that is being read.
-struct Reading {
-    api: Arc<Shared>,
+struct RangeCursor {
+    api: Arc<ApiState>,
     context: RequestContext,
     consistency: Consistency,
     query: RangeQuery,
@@ -47,11 +47,11 @@ struct Reading {
 /// # Errors
 /// As `Range`; ranges with an order or a filter are not supported. Without an order, each message
 /// is sorted by itself, as in etcd.
-pub(crate) fn pieces(
-    api: &Arc<Shared>,
+pub(crate) fn chunks(
+    api: &Arc<ApiState>,
     context: RequestContext,
     request: RangeRequest,
-) -> Result<Pieces, Status> {
+) -> Result<RangeChunks, Status> {
     let api = Arc::clone(api);
     let consistency = consistency(request.serializable);
     let mut query = range_query(request)?;
@@ -65,23 +65,24 @@ pub(crate) fn pieces(
         return Err(Status::unimplemented(format!("RangeStream does not support {what}")));
     }
     let stopping = api.stopping();
-    let reading = Reading { api, context, consistency, query, target, whole: None, ended: false };
-    let pieces = stream::try_unfold(reading, |mut reading| async move {
-        Ok(reading.next_piece().await?.map(|piece| (piece, reading)))
+    let cursor =
+        RangeCursor { api, context, consistency, query, target, whole: None, ended: false };
+    let chunks = stream::try_unfold(cursor, |mut cursor| async move {
+        Ok(cursor.next_chunk().await?.map(|chunk| (chunk, cursor)))
     });
-    Ok(until_stopped(pieces, stopping))
+    Ok(until_stopped(chunks, stopping))
 }
 
-impl Reading {
-    async fn next_piece(&mut self) -> Result<Option<RangeStreamResponse>, Status> {
+impl RangeCursor {
+    async fn next_chunk(&mut self) -> Result<Option<RangeStreamResponse>, Status> {
         if self.ended {
             return Ok(None);
         }
         // Only the first read starts at the beginning of the range.
-        let bounds = PageBounds { bytes_max: PIECE_BYTES, counted: self.whole.is_none() };
+        let bounds = PageBounds { bytes_max: CHUNK_BYTES, counted: self.whole.is_none() };
         let Self { context, consistency, query, .. } = &*self;
-        let read = self.api.door.page(context, *consistency, query, bounds).await;
-        let mut read = read.map_err(error::of_door)?;
+        let read = self.api.service.page(context, *consistency, query, bounds).await;
+        let mut read = read.map_err(error::from_service)?;
         let (count, revision) = *self.whole.get_or_insert((read.answer.count, read.revision));
         let got = read.answer.pairs.len() as u64;
         let limited = self.query.limit > 0;
@@ -90,10 +91,10 @@ impl Reading {
             let sorted = RangeQuery { target: self.target, ..self.query.clone() };
             sorted.sort(&mut read.answer.pairs);
         }
-        let mut piece = range_response(read.answer);
-        let rest = last.filter(|_last| piece.more && !(limited && got >= self.query.limit));
+        let mut chunk = range_response(read.answer);
+        let rest = last.filter(|_last| chunk.more && !(limited && got >= self.query.limit));
         if let Some(last) = rest {
-            (piece.more, piece.count) = (false, 0);
+            (chunk.more, chunk.count) = (false, 0);
             if limited {
                 self.query.limit -= got;
             }
@@ -104,12 +105,12 @@ impl Reading {
             // This node has applied the revision, so later reads need no read index. They get new
             // deadlines, because the client may read slowly.
             self.consistency = Consistency::Stale;
-            self.context = next_step(&self.context);
+            self.context = with_new_deadline(&self.context);
         } else {
             self.ended = true;
-            piece.header = Some(self.api.header_at(revision));
-            piece.count = signed(count);
+            chunk.header = Some(self.api.header_at(revision));
+            chunk.count = signed(count);
         }
-        Ok(Some(RangeStreamResponse { range_response: Some(piece) }))
+        Ok(Some(RangeStreamResponse { range_response: Some(chunk) }))
     }
 }

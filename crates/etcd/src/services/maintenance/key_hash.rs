@@ -30,12 +30,12 @@ pub(crate) struct KeyHash {
 /// # Errors
 /// The revision is compacted or in the future, or the deadline passed.
 pub(crate) async fn key_hash(
-    door: &Door,
+    service: &Door,
     revision: u64,
     deadline: Instant,
 ) -> Result<KeyHash, Status> {
     let (present, compact_revision) =
-        door.store(|store| (store.revision(), store.compact_revision()));
+        service.store(|store| (store.revision(), store.compact_revision()));
     let revision = if revision == 0 { present } else { revision };
     if revision > present {
         return Err(error::future_revision());
@@ -52,32 +52,33 @@ pub(crate) async fn key_hash(
             ..RangeQuery::new(KeyRange::all())
         };
         loop {
-            let slice = door.store(|store| store.page(&query)).map_err(error::of_query)?;
+            let slice =
+                service.store(|store| store.page(&query)).map_err(error::from_query_error)?;
             slice.pairs.iter().for_each(|pair| add(&mut hash, EventKind::Put, pair));
             let Some(last) = slice.pairs.last().filter(|_| slice.more) else { break };
             query.range.start_after(&last.key);
-            breathe(deadline).await?;
+            yield_until(deadline).await?;
         }
     }
     let mut next_revision = compact_revision + 1;
     let (all, mut unfinished) = (KeyRange::all(), UnfinishedRevision::default());
     while next_revision <= revision {
-        let changes = door.store(|store| {
+        let changes = service.store(|store| {
             store.changes_in_parts(&all, next_revision, SLICE_BYTES, &mut unfinished)
         });
-        let changes = changes.map_err(error::of_query)?;
+        let changes = changes.map_err(error::from_query_error)?;
         for change in changes.revisions.iter().filter(|change| change.revision <= revision) {
             change.events.iter().for_each(|event| add(&mut hash, event.kind, &event.pair));
         }
         next_revision = changes.next_revision;
-        breathe(deadline).await?;
+        yield_until(deadline).await?;
     }
     let hash = if hash == 0 { EMPTY_HASH } else { hash };
     Ok(KeyHash { hash, revision, compact_revision })
 }
 
 /// Lets other tasks use the store.
-async fn breathe(deadline: Instant) -> Result<(), Status> {
+async fn yield_until(deadline: Instant) -> Result<(), Status> {
     tokio::task::yield_now().await;
     if Instant::now() >= deadline { Err(error::timed_out()) } else { Ok(()) }
 }

@@ -19,14 +19,14 @@ use mainstay_service::{Watch, WatchMessage, WatchPosition, WatchedRevision};
 use tonic::Status;
 
 /// A message is sent at this size even if more changes are queued.
-const PIECE_BYTES: usize = 256 * 1024;
+const CHUNK_BYTES: usize = 256 * 1024;
 
 /// A message is sent with this many revisions even if more are queued.
-const PIECE_REVISIONS: usize = 128;
+const CHUNK_REVISIONS: usize = 128;
 
 /// The options of a watcher for its messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Manner {
+pub(crate) struct WatcherOptions {
     /// Events include the previous pair.
     pub(crate) previous: bool,
     /// Large revisions may be split.
@@ -34,7 +34,7 @@ pub(crate) struct Manner {
 }
 
 /// The next input of a stream.
-pub(crate) enum Input {
+pub(crate) enum StreamInput {
     /// A request of the client, or why there can be no more.
     Request(Result<WatchRequest, Status>),
     /// Revisions with their events for a watcher, in order.
@@ -44,26 +44,26 @@ pub(crate) enum Input {
 }
 
 /// The watchers of one stream, and its inputs.
-pub(crate) struct Watchers {
-    by_id: BTreeMap<i64, Watcher>,
-    inputs: SelectAll<Inputs>,
+pub(crate) struct StreamWatchers {
+    by_id: BTreeMap<i64, StreamWatcher>,
+    inputs: SelectAll<InputStream>,
     next_id: i64,
 }
 
-type Inputs = Pin<Box<dyn Stream<Item = Input> + Send>>;
+type InputStream = Pin<Box<dyn Stream<Item = StreamInput> + Send>>;
 
-struct Watcher {
-    manner: Manner,
+struct StreamWatcher {
+    options: WatcherOptions,
     position: WatchPosition,
     end: AbortHandle,
 }
 
-impl Watchers {
+impl StreamWatchers {
     /// No watchers yet. When the client closes its half of the stream, watchers continue: clients of
     /// the JSON gateway do that at once.
     pub(crate) fn new(requests: BoxStream<'static, Result<WatchRequest, Status>>) -> Self {
         let mut inputs = SelectAll::new();
-        inputs.push(Box::pin(requests.map(Input::Request)) as Inputs);
+        inputs.push(Box::pin(requests.map(StreamInput::Request)) as InputStream);
         Self { by_id: BTreeMap::new(), inputs, next_id: 0 }
     }
 
@@ -86,14 +86,14 @@ impl Watchers {
     }
 
     /// Adds a watcher with an unused id.
-    pub(crate) fn insert(&mut self, id: i64, watch: Watch, manner: Manner) {
+    pub(crate) fn insert(&mut self, id: i64, watch: Watch, options: WatcherOptions) {
         let position = watch.position();
         let inputs = stream::unfold(watch, move |mut watch| async move {
             Some((next(id, &mut watch).await?, watch))
         });
         let (inputs, end) = stream::abortable(inputs);
         self.inputs.push(Box::pin(inputs));
-        self.by_id.insert(id, Watcher { manner, position, end });
+        self.by_id.insert(id, StreamWatcher { options, position, end });
     }
 
     /// Removes a watcher; returns whether it existed.
@@ -103,8 +103,8 @@ impl Watchers {
     }
 
     /// The options of a watcher.
-    pub(crate) fn manner(&self, id: i64) -> Option<Manner> {
-        self.by_id.get(&id).map(|watcher| watcher.manner)
+    pub(crate) fn options(&self, id: i64) -> Option<WatcherOptions> {
+        self.by_id.get(&id).map(|watcher| watcher.options)
     }
 
     /// Whether all watches have returned all changes up to `revision`.
@@ -113,7 +113,7 @@ impl Watchers {
     }
 
     /// The next input; pending if there is none.
-    pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Input> {
+    pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<StreamInput> {
         match self.inputs.poll_next_unpin(context) {
             Poll::Ready(Some(input)) => Poll::Ready(input),
             // The client has closed its half of the stream, and there are no watchers.
@@ -123,16 +123,16 @@ impl Watchers {
 }
 
 /// The next input from a watch: all queued changes, up to a limit, or another message.
-async fn next(id: i64, watch: &mut Watch) -> Option<Input> {
+async fn next(id: i64, watch: &mut Watch) -> Option<StreamInput> {
     let mut changes = match watch.next().await? {
         WatchMessage::Changes(first) => vec![first],
-        other => return Some(Input::Message(id, other)),
+        other => return Some(StreamInput::Message(id, other)),
     };
     let mut bytes = changes[0].bytes();
-    while bytes < PIECE_BYTES && changes.len() < PIECE_REVISIONS {
+    while bytes < CHUNK_BYTES && changes.len() < CHUNK_REVISIONS {
         let Some(next) = watch.ready_changes() else { break };
         bytes += next.bytes();
         changes.push(next);
     }
-    Some(Input::Changes(id, changes))
+    Some(StreamInput::Changes(id, changes))
 }

@@ -8,9 +8,9 @@ use mainstay_kv::{
     auth::{KeyAccess, Permission},
 };
 
-use crate::{auth::rules::*, read::Replica as _, test_store::TestStore};
+use crate::{auth::rules::*, read::StoreReader as _, test_store::TestStore};
 
-impl Leases for TestStore {
+impl LeaseKeys for TestStore {
     fn every_key(&self, lease: u64, holds: &dyn Fn(&[u8]) -> bool) -> bool {
         self.read(|store| store.lease_keys(lease).all(holds))
     }
@@ -50,9 +50,9 @@ fn store() -> TestStore {
     store
 }
 
-fn ann(store: &TestStore) -> Rights {
+fn ann(store: &TestStore) -> UserRights {
     let auth: Arc<Auth> = store.read(|store| Arc::clone(store.auth()));
-    Rights {
+    UserRights {
         user: "ann".to_owned(),
         stored: auth.user("ann").expect("was added").clone(),
         grants: auth.grants("ann").expect("was added"),

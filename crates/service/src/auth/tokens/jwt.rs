@@ -29,7 +29,7 @@ pub trait JwtKey: std::fmt::Debug + Send + Sync {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Payload {
+struct JwtPayload {
     username: String,
     revision: u64,
     /// Seconds since 1970.
@@ -43,7 +43,8 @@ impl Claims {
         let exp = self.ends_ms.div_ceil(1_000);
         let claims = Self { ends_ms: exp.checked_mul(1_000)?, ..self };
         let jti = BASE64.encode(signing(auth, &claims.to_bytes()).finalize().into_bytes());
-        let payload = Payload { username: claims.user, revision: claims.login_revision, exp, jti };
+        let payload =
+            JwtPayload { username: claims.user, revision: claims.login_revision, exp, jti };
         let signed = header(key) + &BASE64.encode(serde_json::to_vec(&payload).ok()?);
         let signature = BASE64.encode(key.sign(signed.as_bytes())?);
         Some(Bytes::from(format!("{signed}.{signature}")))
@@ -55,7 +56,7 @@ impl Claims {
         }
         let (signed, signature) = str::from_utf8(token).ok()?.rsplit_once('.')?;
         let payload = BASE64.decode(signed.strip_prefix(&header(key))?).ok()?;
-        let Payload { username, revision, exp, jti } = serde_json::from_slice(&payload).ok()?;
+        let JwtPayload { username, revision, exp, jti } = serde_json::from_slice(&payload).ok()?;
         let claims =
             Self { user: username, login_revision: revision, ends_ms: exp.checked_mul(1_000)? };
         // Verify the MAC first, so that a forged token costs no public-key operation.
@@ -77,9 +78,9 @@ mod tests {
 
     /// A key that everybody has: its signature is the digest.
     #[derive(Debug)]
-    struct Leaked(&'static str);
+    struct LeakedKey(&'static str);
 
-    impl JwtKey for Leaked {
+    impl JwtKey for LeakedKey {
         fn algorithm(&self) -> &'static str {
             self.0
         }
@@ -93,7 +94,7 @@ mod tests {
         }
     }
 
-    const KEY: Leaked = Leaked("ES256");
+    const KEY: LeakedKey = LeakedKey("ES256");
 
     fn claims() -> Claims {
         Claims { user: "ann \"ä\"".to_owned(), login_revision: 7, ends_ms: 8_000 }
@@ -110,7 +111,7 @@ mod tests {
             assert_eq!(Claims::verify_jwt(&auth, &KEY, &changed), None, "bit {bit}");
             assert_eq!(Claims::verify_jwt(&auth, &KEY, &token[..bit / 8]), None);
         }
-        let other = claims().sign_jwt(&auth, &Leaked("none")).expect("is signed");
+        let other = claims().sign_jwt(&auth, &LeakedKey("none")).expect("is signed");
         assert_eq!(Claims::verify_jwt(&auth, &KEY, &other), None, "another algorithm");
     }
 

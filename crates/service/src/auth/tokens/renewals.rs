@@ -18,9 +18,9 @@ pub(crate) type TokenId = [u8; 16];
 
 /// The expiry of each renewed token, in milliseconds since 1970.
 #[derive(Default)]
-pub(crate) struct Renewals(BTreeMap<TokenId, u64>);
+pub(crate) struct TokenRenewals(BTreeMap<TokenId, u64>);
 
-impl Renewals {
+impl TokenRenewals {
     /// Notes the use of a verified token that was signed to expire at `signed_ms`. Returns the time
     /// until which further uses need not be noted; `None` if the token has expired.
     pub(crate) fn renew(
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn a_token_lives_while_it_is_used_and_expires_one_time_to_live_after_its_last_use() {
-        let mut renewals = Renewals::default();
+        let mut renewals = TokenRenewals::default();
         let mut used = |now_ms| renewals.renew([1; 16], TTL_MS, TTL_MS, now_ms);
         assert_eq!(used(500), Some(1_000));
         for now_ms in (9_000..=90_000).step_by(9_000) {
@@ -76,7 +76,7 @@ mod tests {
     fn a_full_table_keeps_the_tokens_that_were_used_last() {
         let id = |number: u64| u128::from(number).to_le_bytes();
         let full = (0..).take(RENEWALS_MAX).map(|number| (id(number), TTL_MS + number));
-        let mut renewals = Renewals(full.collect());
+        let mut renewals = TokenRenewals(full.collect());
         assert!(renewals.renew([9; 16], TTL_MS, TTL_MS, 5_000).is_some());
         assert_eq!(renewals.0.len(), RENEWALS_MAX / 2);
         assert!(renewals.0.contains_key(&id(99_999)) && !renewals.0.contains_key(&id(0)));
